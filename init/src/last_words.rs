@@ -41,6 +41,7 @@ fn meaning(fatal: Fatal) -> &'static str {
         Fatal::StopFailed => "a VIP or service could not be stopped in time",
         Fatal::ReleaseOverdue => "the lease ended and the release was not confirmed in time",
         Fatal::HelperLost => "a privileged helper died",
+        Fatal::DiskLost => "the disk of a volume in use failed, or was taken away",
         Fatal::Drill => "an operator's drill",
     }
 }

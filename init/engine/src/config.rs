@@ -166,6 +166,9 @@ pub enum Exclusivity {
     /// On one of two nodes that each have a copy of its data. A copy accepts no write alone without
     /// the engine's permission, so it does no harm after the lease has ended.
     Mirrored,
+    /// On one. Its start takes its data away from all other nodes, so an earlier holder does no harm
+    /// to it.
+    Seized,
 }
 
 impl Exclusivity {
@@ -174,7 +177,12 @@ impl Exclusivity {
         self != Exclusivity::Shared
     }
 
-    /// It stops before all others when this node gives way. Mirrored data is in use until
+    /// It is the data of its group.
+    pub fn is_data(self) -> bool {
+        matches!(self, Exclusivity::Mirrored | Exclusivity::Seized)
+    }
+
+    /// It stops before all others when this node gives way. Data is in use until
     /// the others have stopped.
     pub(crate) fn stops_at_once(self) -> bool {
         matches!(self, Exclusivity::Gated | Exclusivity::Promoted(_))
@@ -189,7 +197,7 @@ impl Exclusivity {
     pub fn promotes(self) -> Option<ResourceId> {
         match self {
             Exclusivity::Promoted(instance) => Some(instance),
-            Exclusivity::Gated | Exclusivity::Shared | Exclusivity::Mirrored => None,
+            _ => None,
         }
     }
 }

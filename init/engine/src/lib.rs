@@ -26,6 +26,7 @@ mod level;
 pub mod limits;
 mod membership;
 pub mod operator;
+mod pauses;
 mod peer;
 pub mod placement;
 mod progress;

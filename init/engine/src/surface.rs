@@ -200,6 +200,8 @@ pub enum Fatal {
     HelperLost = 3,
     /// An operator's test.
     Drill = 4,
+    /// The disk under data that is in use has failed, or was taken away.
+    DiskLost = 5,
 }
 
 /// The severity of an [`Event`].

@@ -339,13 +339,11 @@ impl<W: Write> Text<'_, W> {
             }
             Event::CopyOld { group, yes: true } => {
                 self.group(group)?;
-                self.put(
-                    ": may not start here until its copy is in sync: the other one may be newer",
-                )
+                self.put(": may not start here at present: its data here is missing, or may be old")
             }
             Event::CopyOld { group, yes: false } => {
                 self.group(group)?;
-                self.put(": its copy here can be used")
+                self.put(": its data here can be used")
             }
             Event::CopyWaits { group, left } => {
                 self.group(group)?;
@@ -421,6 +419,7 @@ impl<W: Write> Text<'_, W> {
                         Fatal::StopFailed => "could not be stopped in time",
                         Fatal::ReleaseOverdue => "the release was not confirmed in time",
                         Fatal::HelperLost => "a privileged helper was lost",
+                        Fatal::DiskLost => "its disk has failed, or was taken away",
                         Fatal::Drill => "an operator's drill",
                     },
                     fatal as u8

@@ -60,6 +60,8 @@ impl Engine {
         if let Err(reject) = result {
             self.rejects.counters.count(reject);
             self.report_witness(now, reject);
+        } else if let Some(reading) = self.witness().and_then(Client::reading) {
+            self.compare_clocks(None, reading);
         }
         self.decide(now);
         result

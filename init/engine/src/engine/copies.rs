@@ -12,14 +12,16 @@
 //! The right is in memory only, and lasts for T on the partner's clock, from when the partner
 //! *sent* the heartbeat that the holder's one echoes. The holder counts T′ from its own newest
 //! lending heartbeat, which is later. See "Mirrored data" in `docs/protocol.md`.
+//!
+//! A seized resource has no partner. Its data here is either usable by itself, or not at all.
 
 use super::Engine;
 use super::outbox::Queued;
 use crate::claims::Hold;
-use crate::codec::{Beat, Bond};
-use crate::config::Exclusivity;
+use crate::codec::{Beat, Bond, Standing};
 use crate::group::Member;
 use crate::limits;
+use crate::pauses::Reading;
 use crate::schedule::Timer;
 use crate::surface::{CopyState, CopyStatus, Event, Fatal, Gone};
 use crate::timing;
@@ -32,6 +34,9 @@ const SYNCED: i16 = 1;
 const RIGHT: i16 = 2;
 /// The copy there can be used.
 const USABLE: i16 = 4;
+/// From a holder that stops the group: it still lends the right, for it may die before it is done.
+/// Older releases lend none then, and do not say this.
+const STILL_LENDS: i16 = 8;
 
 /// What this node knows of the copies of a group's data.
 #[derive(Clone, Copy, Debug, Hash)]
@@ -40,6 +45,8 @@ pub(crate) struct Copies {
     own: CopyStatus,
     /// This node has a right to promote until then.
     right: Option<Now>,
+    /// This node's clock may have stood still until then, so no right counts from an earlier time.
+    awake: Now,
     /// When this node lent the partner a right that may not be over yet, and with which heartbeat.
     lent: Option<Now>,
     lent_by: u64,
@@ -60,6 +67,7 @@ impl Copies {
         Copies {
             own: CopyStatus::default(),
             right: None,
+            awake: Now::ZERO,
             lent: Some(now),
             lent_by: 0,
             taken: false,
@@ -74,17 +82,26 @@ impl Engine {
     /// Takes the state of the copy here of a mirrored resource. Other resources are ignored.
     pub fn handle_copy(&mut self, now: Now, resource: ResourceId, copy: CopyStatus) {
         self.enter(now);
-        let group = self.group_of(resource).filter(|id| self.mirrored(*id) == Some(resource));
+        let group = self.group_of(resource).filter(|id| self.data(*id) == Some(resource));
         if let Some(group) = group {
-            self.groups[group.index()].copies.own = copy;
+            let before = core::mem::replace(&mut self.groups[group.index()].copies.own, copy);
+            let in_use = match self.resources[resource.index()] {
+                Member::Idle => false,
+                Member::Running => true,
+                _ => before.state == CopyState::Synced,
+            };
+            // Before any heartbeat ends the partner's right: it takes over as from a dead node.
+            if in_use && copy.state == CopyState::Unusable {
+                self.outbox.reset(Fatal::DiskLost, Some(resource));
+            }
         }
         self.decide(now);
     }
 
-    /// The mirrored resource of a group.
-    pub(super) fn mirrored(&self, id: GroupId) -> Option<ResourceId> {
+    /// The resource with the data of a group.
+    pub(super) fn data(&self, id: GroupId) -> Option<ResourceId> {
         let mut members = self.config.groups[id.index()].members.iter();
-        members.find(|of| self.config.exclusivity(**of) == Exclusivity::Mirrored).copied()
+        members.find(|of| self.config.exclusivity(**of).is_data()).copied()
     }
 
     /// The other node with a copy.
@@ -96,7 +113,13 @@ impl Engine {
     pub(super) fn copy_word(&self, id: GroupId) -> i16 {
         let copies = &self.groups[id.index()].copies;
         let synced = copies.own.state == CopyState::Synced && !copies.own.asks;
-        let said = [(synced, SYNCED), (self.has_right(id), RIGHT), (!self.is_copy_old(id), USABLE)];
+        let releasing = self.groups[id.index()].claim.hold == Hold::Releasing;
+        let said = [
+            (synced, SYNCED),
+            (self.has_right(id), RIGHT),
+            (!self.is_copy_old(id), USABLE),
+            (releasing, STILL_LENDS),
+        ];
         said.into_iter().filter(|(yes, _)| *yes).map(|(_, bit)| bit).sum()
     }
 
@@ -111,7 +134,7 @@ impl Engine {
                 !word.claim.may_act() && word.fit.is_none_or(|said| said & USABLE == 0)
             })
         };
-        match self.mirrored(id) {
+        match self.data(id) {
             Some(_) => members.iter().filter(old).collect(),
             None => NodeSet::EMPTY,
         }
@@ -121,7 +144,7 @@ impl Engine {
     pub(super) fn is_connecting(&self, now: Now, id: GroupId) -> bool {
         let group = &self.groups[id.index()];
         let never = group.claim.tenure == 0 && group.newest_other(self.config.me).is_none();
-        self.mirrored(id).is_some() && never && now < 2 * self.config.timing.linkwait
+        self.data(id).is_some() && never && now < 2 * self.config.timing.linkwait
     }
 
     fn has_right(&self, id: GroupId) -> bool {
@@ -144,8 +167,8 @@ impl Engine {
     /// Records that the heartbeat that is encoded now lends the partner a right.
     pub(super) fn lend(&mut self) {
         for id in self.config.group_ids() {
-            let lends = self.mirrored(id).is_some()
-                && self.groups[id.index()].claim.hold == Hold::Holding
+            let lends = self.data(id).is_some()
+                && matches!(self.groups[id.index()].claim.hold, Hold::Holding | Hold::Releasing)
                 && self.copy_word(id) & SYNCED != 0
                 && !self.is_partner_off(id);
             if lends {
@@ -162,22 +185,42 @@ impl Engine {
         matches!(gone, Some((Gone::Fenced | Gone::DeclaredDead, _)))
     }
 
+    /// Ends the rights of this node unless an arbiter's clock shows that its own one has run. The
+    /// lease for a takeover needs a new answer of an arbiter: a third node, or else the witness.
+    pub(super) fn compare_clocks(&mut self, node: Option<NodeId>, reading: Reading) {
+        let now = self.schedule.now;
+        if self.detection.pauses.has_run(now, node, reading) {
+            return;
+        }
+        for id in self.config.group_ids() {
+            if self.data(id).is_some() && self.partner(id) != node {
+                let copies = &mut self.groups[id.index()].copies;
+                (copies.right, copies.awake) = (None, now);
+            }
+        }
+    }
+
     /// Takes over what a fresh heartbeat says of the partner's copy.
     pub(super) fn hear_of_copies(&mut self, sender: NodeId, beat: &Beat) {
+        let Some(echo) = beat.echo(self.config.me, self.boot) else { return };
+        let sent = self.beats.sends.time_of(echo.heard);
+        if let Some(asked) = sent {
+            let reading = Reading { boot: beat.core.boot, clock: beat.uptime(), asked };
+            self.compare_clocks(Some(sender), reading);
+        }
         for id in self.config.group_ids() {
-            if self.mirrored(id).is_none() || self.partner(id) != Some(sender) {
+            if self.data(id).is_none() || self.partner(id) != Some(sender) {
                 continue;
             }
-            let echo = beat.echo(self.config.me, self.boot);
-            let (Some(peer), Some(echo)) = (self.incarnation(sender), echo) else { continue };
+            let Some(peer) = self.incarnation(sender) else { continue };
             let Some(word) = peer.reported.groups[id.index()] else { continue };
             let newest = beat.core.seq == peer.heard;
             let said = word.fit.unwrap_or(0);
-            let lends = word.claim.hold == Hold::Holding
+            let lends = (word.claim.hold == Hold::Holding || said & STILL_LENDS != 0)
                 && said & SYNCED != 0
                 && echo.bond == Bond::Confirmed
                 && !self.groups[id.index()].claim.may_act();
-            let sent = self.beats.sends.time_of(echo.heard).filter(|_| lends);
+            let sent = sent.filter(|sent| lends && *sent >= self.groups[id.index()].copies.awake);
             let until = sent.map(|sent| sent + self.right_lasts(id));
             let copies = &mut self.groups[id.index()].copies;
             // It heard a later heartbeat than the last one that lent a right, and accepts no older
@@ -204,7 +247,7 @@ impl Engine {
     /// Whether the group must not start here because its copy may be old.
     pub(super) fn is_copy_old(&self, id: GroupId) -> bool {
         let group = &self.groups[id.index()];
-        if self.mirrored(id).is_none() || group.claim.may_act() {
+        if self.data(id).is_none() || group.claim.may_act() {
             return false;
         }
         let in_sync = || {
@@ -222,7 +265,7 @@ impl Engine {
 
     /// Logs when the copy here becomes too old to be used, or can be used again.
     pub(super) fn watch_copy(&mut self, now: Now, id: GroupId) {
-        if self.mirrored(id).is_none() {
+        if self.data(id).is_none() {
             return;
         }
         let old = self.is_copy_old(id);
@@ -245,9 +288,12 @@ impl Engine {
     /// Answers a copy that asks whether it may write alone. If this node has lost its lease
     /// meanwhile, the frozen copy cannot be unmounted, so the node resets itself.
     pub(super) fn answer_copy(&mut self, now: Now, id: GroupId) {
-        let Some(resource) = self.mirrored(id) else { return };
+        let Some(resource) = self.data(id) else { return };
         let over = timing::surely_over(self.right_lasts(id));
         let leased = self.holds_lease(now) && !self.groups[id.index()].yielding;
+        // An incarnation that leaves in order starts nothing any more, so its right does not matter.
+        let partner = self.partner(id).and_then(|partner| self.incarnation(partner));
+        let left = partner.is_some_and(|it| it.reported.standing == Standing::Leaving);
         let group = &mut self.groups[id.index()];
         let copies = &mut group.copies;
         if !copies.own.asks {
@@ -265,7 +311,7 @@ impl Engine {
             }
             return;
         }
-        let until = copies.lent.map_or(now, |lent| lent + over);
+        let until = copies.lent.filter(|_| !left).map_or(now, |lent| lent + over);
         if copies.taken || now >= until {
             let first = copies.answered.replace(now).is_none();
             copies.taken = false;

@@ -9,6 +9,7 @@ use super::outbox::Queued;
 use super::views::Lonely;
 use crate::codec::Bond;
 use crate::limits;
+use crate::pauses::Pauses;
 use crate::peer::Peer;
 use crate::schedule::Timer;
 use crate::surface::{Event, Evidence, Gone, PathState, Role, Sight};
@@ -25,6 +26,7 @@ pub(super) struct Detection {
     pub(super) exits: [Exits; limits::NODES],
     pub(super) twin: Twin,
     pub(super) wellness: Wellness,
+    pub(super) pauses: Unhashed<Pauses>,
     /// State of each path towards each peer, as last logged.
     pub(super) shown: Unhashed<[[PathState; limits::PATHS]; limits::NODES]>,
     /// Since when a path has been one-way, until that is logged.
@@ -64,6 +66,7 @@ impl Detection {
             clients: Default::default(),
             exits: Default::default(),
             twin: Twin::default(),
+            pauses: Unhashed::default(),
             wellness: Wellness::default(),
             shown: Unhashed([[PathState::Down; limits::PATHS]; limits::NODES]),
             doubted: Unhashed([[None; limits::PATHS]; limits::NODES]),

@@ -14,7 +14,7 @@
 
 use super::Engine;
 use super::outbox::Queued;
-use crate::config::{Config, Exclusivity};
+use crate::config::Config;
 use crate::group::{self, Member};
 use crate::limits;
 use crate::types::{GroupId, Now, ResourceId};
@@ -64,12 +64,12 @@ impl Engine {
     }
 
     /// Whether every exclusive resource of a group is down, or can do no harm while it stops: it is
-    /// behind a closed gate, or mirrored. The stop may then take as long as any other.
+    /// behind a closed gate, or data. The stop may then take as long as any other.
     pub(super) fn is_silenced(&self, id: GroupId) -> bool {
         let file = &self.config.groups[id.index()];
         let silent = |resource: ResourceId| match self.resources[resource.index()] {
             Member::Idle => true,
-            _ if self.config.exclusivity(resource) == Exclusivity::Mirrored => true,
+            _ if self.config.exclusivity(resource).is_data() => true,
             Member::Stopping { .. } => {
                 self.gates.works && self.config.exclusivity(resource).is_gated()
             }

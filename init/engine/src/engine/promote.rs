@@ -33,7 +33,7 @@ impl Engine {
     /// What heartbeats say of a promotion here: the state of the copy of mirrored data, or the score
     /// of the instance.
     pub(super) fn fit(&self, id: GroupId) -> Option<i16> {
-        match self.mirrored(id) {
+        match self.data(id) {
             Some(_) => Some(self.copy_word(id)),
             None => self.own_fitness(id),
         }

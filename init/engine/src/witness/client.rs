@@ -10,6 +10,7 @@ use core::hash::{Hash, Hasher};
 use super::codec::millis;
 use super::{Answer, Challenge, Codec, Question, WitnessFrame, Word};
 use crate::limits;
+use crate::pauses::Reading;
 use crate::sends::Sends;
 use crate::surface::Reject;
 use crate::types::{BootId, Key, NodeId, NodeSet, Now};
@@ -129,6 +130,13 @@ impl Client {
             restarted: before
                 .is_some_and(|(before, _)| before.challenge.life != answer.challenge.life),
         })
+    }
+
+    /// The witness's clock in the newest answer.
+    pub(crate) fn reading(&self) -> Option<Reading> {
+        let (Answer { seq, challenge, .. }, _) = self.newest?;
+        let asked = self.sends.time_of(seq)?;
+        Some(Reading { boot: challenge.life, clock: Now::from_micros(challenge.at), asked })
     }
 
     /// The asking node.

@@ -22,6 +22,10 @@ fn mirrored(draft: &mut Draft) {
             draft.plan.patience = Some(ms(500));
         }
     }
+    with_volume(draft);
+}
+
+fn with_volume(draft: &mut Draft) {
     draft.plan.cluster.volume = true;
     // Longer than a volume may take to start.
     draft.plan.cluster.failure_timeout = secs(90);
@@ -136,14 +140,87 @@ pub(super) const VOLUME_NOT_IN_THE_WAY: Scenario = Scenario {
     name: "volume-not-in-the-way",
     make: |draft| {
         witness::pair(draft);
-        draft.plan.cluster.volume = true;
-        draft.plan.cluster.failure_timeout = secs(90);
-        draft.plan.cluster.auto_failback = false;
+        with_volume(draft);
         let at = draft.moment();
         draft.fault(at, secs(40), cut());
         draft.fault(at + secs(6), secs(3), Fault::PowerCut(0));
     },
     judge: |plan, facts, _| held_by(facts, plan.healed - ms(100), Some(0)),
+};
+
+/// The primary loses the other copy, and a moment later everybody, while its lease still runs. The other
+/// node takes over by its right, so the first one must not have written alone.
+pub(super) const VOLUME_CUT_OFF: Scenario = Scenario {
+    name: "volume-cut-off",
+    make: |draft| {
+        mirrored(draft);
+        let at = draft.moment();
+        let later = at + draft.rng.time(ms(0), ms(1500));
+        let dies = later + draft.rng.time(ms(0), timing(&draft.plan).keepalive * 3);
+        draft.fault(at, secs(8), unreplicated());
+        draft.fault(later, secs(6), cut());
+        draft.fault(dies, secs(6), Fault::PowerCut(0));
+    },
+    judge: promises_suffice,
+};
+
+/// The standby is paused with its right to promote. The primary goes on alone and dies. When the
+/// standby wakes, its own clock says that the right still lasts.
+pub(super) const VOLUME_PAUSED: Scenario = Scenario {
+    name: "volume-paused",
+    make: |draft| {
+        mirrored(draft);
+        let at = draft.moment();
+        draft.fault(at, secs(8), Fault::Pause(1));
+        draft.fault(at, secs(8), cut());
+        draft.fault(at + secs(7), secs(8), Fault::PowerCut(0));
+    },
+    judge: promises_suffice,
+};
+
+/// No heartbeat passes while the copies stay connected. Whoever serves has every write.
+pub(super) const VOLUME_HEARTBEATS_LOST: Scenario = Scenario {
+    name: "volume-heartbeats-lost",
+    make: |draft| {
+        mirrored(draft);
+        let (at, these, those) = (draft.moment(), Part::only(0), Part::only(1));
+        draft.fault(
+            at,
+            secs(12),
+            Fault::Apart { these, those, way: Way::Both, on: On::Heartbeats },
+        );
+    },
+    judge: promises_suffice,
+};
+
+/// The primary dies while it stops the group for a planned move. The other node takes over.
+pub(super) const VOLUME_DEATH_IN_A_MOVE: Scenario = Scenario {
+    name: "volume-death-in-a-move",
+    make: |draft| {
+        mirrored(draft);
+        let at = draft.moment();
+        let dies = at + draft.rng.time(ms(0), ms(150));
+        draft.ask(at, 0, Wish::Move(1));
+        draft.fault(dies, secs(20), Fault::PowerCut(0));
+    },
+    judge: |plan, facts, _| held_by(facts, plan.healed - ms(100), Some(1)),
+};
+
+/// The holder switched the other node off and went on alone. That one starts again, and still hears
+/// nobody. Its copy is old, so it switches nobody off.
+pub(super) const VOLUME_OLD_COPY_BOOTS: Scenario = Scenario {
+    name: "volume-old-copy-boots",
+    make: |draft| {
+        fence::pair(draft);
+        with_volume(draft);
+        let at = draft.moment();
+        draft.fault(at, secs(70), cut());
+    },
+    judge: |plan, facts, _| {
+        let again = facts.begun(0, first_from(plan), plan.healed).next();
+        expect(again.is_none(), || format!("the holder was disturbed: {again:?}"))?;
+        held_by(facts, plan.healed, Some(0))
+    },
 };
 
 /// Both lose their power at once. One of them returns much later: it alone cannot know that its copy

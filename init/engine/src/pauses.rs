@@ -1,0 +1,61 @@
+//! Finds out from other machines' clocks that this one's stood still, as in a virtual machine that
+//! its hypervisor paused.
+//!
+//! Another machine reads its clock after it heard this one, and before its answer arrives here. So
+//! between two answers its clock advances at most by the time from the first question to the second
+//! answer. If it advanced further, that time was not all counted here.
+
+use crate::limits;
+use crate::timing;
+use crate::types::{NodeId, Now};
+
+/// Clocks are reported in whole milliseconds at worst.
+const ROUNDING: Now = Now::from_millis(1);
+
+/// The clock of another machine, from one of its answers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Reading {
+    /// The incarnation whose clock it is.
+    pub(crate) boot: u64,
+    pub(crate) clock: Now,
+    /// When this node sent what was answered.
+    pub(crate) asked: Now,
+}
+
+/// The newest reading of each node's clock, and of the witness's.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pauses {
+    nodes: [Option<Reading>; limits::NODES],
+    witness: Option<Reading>,
+}
+
+impl Pauses {
+    /// Takes a reading of a node's clock, or without a node of the witness's. Returns whether it
+    /// shows that this node's clock has run since the last one.
+    pub(crate) fn has_run(&mut self, now: Now, node: Option<NodeId>, new: Reading) -> bool {
+        let known = node.map_or(&mut self.witness, |node| &mut self.nodes[node.index()]);
+        known.replace(new).is_some_and(|old| {
+            let longest = timing::surely_over(now.saturating_sub(old.asked)) + ROUNDING;
+            old.boot == new.boot && new.clock.saturating_sub(old.clock) <= longest
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_answer_is_no_pause() {
+        let mut pauses = Pauses::default();
+        let mut has_run = |boot, times: [u64; 3]| {
+            let [asked, clock, now] = times.map(Now::from_millis);
+            pauses.has_run(now, None, Reading { boot, clock, asked })
+        };
+        assert!(!has_run(1, [0, 5000, 1]), "there is nothing to compare with");
+        assert!(has_run(1, [100, 5400, 401]));
+        assert!(has_run(1, [500, 5500, 900]));
+        assert!(!has_run(1, [1000, 6020, 1001]), "20 ms are missing");
+        assert!(!has_run(2, [1100, 50, 1101]), "it is another clock");
+    }
+}
