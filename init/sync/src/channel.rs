@@ -1,0 +1,102 @@
+//! An encrypted connection between two nodes that know the same secret.
+//!
+//! Each side sends [`HELLO`] and 16 random bytes. The key is HMAC-SHA-256 of the secret over both,
+//! the caller's first, so a recorded connection cannot be replayed. Every message is its length
+//! (4 bytes, little-endian) and ChaCha20-Poly1305 over postcard. Its nonce is the direction and its
+//! number.
+
+use std::io::{Error, ErrorKind, Read as _, Result, Write as _};
+use std::net::TcpStream;
+
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
+use ring::hmac;
+use ring::rand::{SecureRandom as _, SystemRandom};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::limits;
+
+/// The name and version of the protocol.
+const HELLO: &[u8; 12] = b"kodo sync 1\n";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Side {
+    Caller,
+    Server,
+}
+
+pub(crate) struct Channel {
+    stream: TcpStream,
+    side: Side,
+    /// One for each secret, until a message has shown which one the other side uses.
+    keys: Vec<LessSafeKey>,
+    sent: u64,
+    received: u64,
+}
+
+pub(crate) fn invalid(why: &str) -> Error {
+    Error::new(ErrorKind::InvalidData, why)
+}
+
+/// The nonce of the next message in one direction.
+fn nonce(from_caller: bool, number: u64) -> Nonce {
+    let mut nonce = [u8::from(from_caller); 12];
+    nonce[4..].copy_from_slice(&number.to_le_bytes());
+    Nonce::assume_unique_for_key(nonce)
+}
+
+impl Channel {
+    /// The caller sends the first message, by its first secret.
+    pub(crate) fn open(mut stream: TcpStream, side: Side, secrets: &[String]) -> Result<Channel> {
+        stream.set_read_timeout(Some(limits::SILENCE))?;
+        stream.set_write_timeout(Some(limits::SILENCE))?;
+        stream.set_nodelay(true)?;
+        let [mut own, mut theirs] = [[0; HELLO.len() + 16]; 2];
+        SystemRandom::new().fill(&mut own).map_err(|_| Error::other("no random numbers"))?;
+        own[..HELLO.len()].copy_from_slice(HELLO);
+        stream.write_all(&own)?;
+        stream.read_exact(&mut theirs)?;
+        if !theirs.starts_with(HELLO) {
+            return Err(invalid("it speaks another protocol"));
+        }
+        let both = if side == Side::Caller { [own, theirs] } else { [theirs, own] };
+        let key = |secret: &String| {
+            let secret = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
+            let key = hmac::sign(&secret, both.as_flattened());
+            UnboundKey::new(&CHACHA20_POLY1305, key.as_ref()).ok().map(LessSafeKey::new)
+        };
+        let keys = secrets.iter().filter_map(key).collect();
+        Ok(Channel { stream, side, keys, sent: 0, received: 0 })
+    }
+
+    pub(crate) fn send(&mut self, message: &impl Serialize) -> Result<()> {
+        let mut bytes = postcard::to_allocvec(message).map_err(Error::other)?;
+        let key = self.keys.first().ok_or_else(|| invalid("there is no key"))?;
+        self.sent += 1;
+        let nonce = nonce(self.side == Side::Caller, self.sent);
+        let sealed = key.seal_in_place_append_tag(nonce, Aad::empty(), &mut bytes);
+        let length = sealed.ok().and_then(|()| u32::try_from(bytes.len()).ok());
+        let length = length.ok_or_else(|| invalid("a message is too long"))?;
+        self.stream.write_all(&[&length.to_le_bytes(), &bytes[..]].concat())
+    }
+
+    pub(crate) fn receive<T: DeserializeOwned>(&mut self) -> Result<T> {
+        let mut length = [0; 4];
+        self.stream.read_exact(&mut length)?;
+        let length = u32::from_le_bytes(length) as usize;
+        if length > limits::MESSAGE {
+            return Err(invalid("a message is too long"));
+        }
+        let mut sealed = vec![0; length];
+        self.stream.read_exact(&mut sealed)?;
+        self.received += 1;
+        for key in std::mem::take(&mut self.keys) {
+            let nonce = nonce(self.side != Side::Caller, self.received);
+            if let Ok(bytes) = key.open_in_place(nonce, Aad::empty(), &mut sealed.clone()) {
+                self.keys.push(key);
+                return postcard::from_bytes(bytes).map_err(Error::other);
+            }
+        }
+        Err(invalid("it has another cluster key"))
+    }
+}
