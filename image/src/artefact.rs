@@ -66,6 +66,9 @@ pub(crate) struct BootNode {
     /// GPT name of the partition that stores operators' orders. It may be on any disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) state_partition: Option<String>,
+    /// GPT name of the partition for heartbeats, on a disk that the machines share.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) heartbeat_partition: Option<String>,
     /// GPT names of the partitions with copies of volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) volumes: Vec<String>,
@@ -190,6 +193,7 @@ mod tests {
                 .into(),
             watchdog: true,
             state_partition: None,
+            heartbeat_partition: None,
             volumes: Vec::new(),
             pvh,
         };

@@ -75,6 +75,8 @@ pub struct Built {
     pub boot: PathBuf,
     /// The size report.
     pub report: Vec<Line>,
+    /// The least memory of a node, in bytes.
+    pub memory: u64,
 }
 
 /// Builds the image into `request.out`.
@@ -83,9 +85,11 @@ pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> R
     forget(&request.out)?;
     let mut manifest = Manifest::parse(MANIFEST)?;
     let disks = std::mem::take(&mut manifest.disks);
-    manifest.modules.extend(volumes::modules(&request.plan.volumes, &manifest.volumes));
+    manifest.modules.extend(request.plan.modules.iter().cloned());
     let mut nodes = request.plan.nodes.iter();
-    let stateful = nodes.any(|node| node.state_partition.is_some() || !node.volumes.is_empty());
+    let stateful = nodes
+        .any(|node| node.state_partition.is_some() || node.heartbeat_partition.is_some())
+        || request.plan.volumes.iter().any(|volume| volume.partition().is_some());
     if stateful {
         manifest.modules.extend(disks.iter().cloned());
     }
@@ -208,7 +212,7 @@ pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> R
     let unpacked: u64 = trees.iter().map(|tree| tree.size()).sum();
     let memory = kernel_memory + size + 2 * unpacked;
     report.push(Line::new("a node's memory, at least", memory));
-    Ok(Built { boot: out(name::BOOT), report })
+    Ok(Built { boot: out(name::BOOT), report, memory })
 }
 
 /// The packages that the client offers for this build. A host with its own kernel package may have
@@ -386,6 +390,7 @@ fn write_loaders(plan: &Plan, pvh: Option<&BootForm>, out: &Path) -> Result<()> 
             serial: machine.serial.clone(),
             watchdog: machine.watchdog,
             state_partition: machine.state_partition.clone(),
+            heartbeat_partition: machine.heartbeat_partition.clone(),
             volumes: machine.volumes.clone(),
             pvh: pvh.cloned(),
         };

@@ -31,8 +31,6 @@ pub(crate) struct Manifest {
     pub(crate) modules: Vec<String>,
     /// Also wanted if a node has a state partition, and in `kodo.img`.
     pub(crate) disks: Vec<String>,
-    /// Also wanted if there are volumes. Includes all file systems.
-    pub(crate) volumes: Vec<String>,
     /// Also wanted in `kodo.img`.
     pub(crate) servers: Vec<String>,
     /// Packages that may have the firmware.
@@ -63,7 +61,6 @@ impl Manifest {
             }
             match *line.split_whitespace().collect::<Vec<_>>() {
                 [module] if group == "[disk]" => manifest.disks.push(normal(module)),
-                [module] if group == "[volume]" => manifest.volumes.push(normal(module)),
                 [module] if group == "[server]" => manifest.servers.push(normal(module)),
                 [module] => manifest.modules.push(normal(module)),
                 ["firmware", package, prefix] => manifest
@@ -377,7 +374,6 @@ mod tests {
         }
         assert!(manifest.disks.contains(&"virtio_blk".to_owned()));
         assert!(manifest.servers.contains(&"mlx5_core".to_owned()));
-        assert!(manifest.volumes.contains(&"drbd".to_owned()));
         assert!(!manifest.modules.iter().any(|name| manifest.disks.contains(name)));
         assert!(Manifest::parse("e1000 e1000e").unwrap_err().to_string().contains("line 1"));
     }

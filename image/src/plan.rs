@@ -41,7 +41,8 @@ pub struct Plan {
     pub(crate) files: Vec<File>,
     /// Services with a root of their own.
     pub roots: Vec<root::Wanted>,
-    /// The mirrored volumes.
+    /// Kernel modules beside those of the manifest.
+    pub modules: Vec<String>,
     pub(crate) volumes: Vec<Volume>,
     /// Signs images, so that the cluster's nodes accept them.
     pub(crate) signer: Signer,
@@ -86,6 +87,8 @@ pub(crate) struct Machine {
     pub(crate) watchdog: bool,
     /// Name of the partition for operators' orders, if it has one.
     pub(crate) state_partition: Option<String>,
+    /// Name of the partition for heartbeats, if it has one.
+    pub(crate) heartbeat_partition: Option<String>,
     /// Names of the partitions with its copies of volumes.
     pub(crate) volumes: Vec<String>,
     /// The node identifies itself by its serial number.
@@ -186,6 +189,7 @@ pub fn load(cluster_file: &Path) -> Result<(Plan, Vec<Diagnostic>)> {
         nodes: nodes.collect(),
         files,
         roots: root::wanted(&cluster, base),
+        modules: crate::volumes::modules(&cluster.volumes),
         volumes: cluster.volumes.clone(),
         signer: cluster.keys.first().map(signer).unwrap_or_default(),
         starts_others: cluster.boot_range.is_some(),
@@ -227,14 +231,16 @@ fn machine(cluster: &Cluster, node: usize) -> Machine {
         peer: other_end(cluster, End { node, port }),
     });
     let volumes = cluster.volumes.iter().enumerate();
-    let copies = volumes.filter(|(volume, _)| cluster.replication(*volume, node).is_some());
+    let copies = volumes
+        .filter(|(at, volume)| volume.is_mirrored() && cluster.copies(*at).any(|it| it == node));
     Machine {
         name: own.name.clone(),
         nics: nics.collect(),
         serial: serial_ports(&lines.collect::<Vec<_>>()),
         watchdog: true,
         state_partition: own.state_partition.clone(),
-        volumes: copies.map(|(_, volume)| volume.partition.clone()).collect(),
+        heartbeat_partition: own.heartbeat_partition.clone(),
+        volumes: copies.filter_map(|(_, volume)| Some(volume.partition()?.name.clone())).collect(),
         has_serial_number: own.serial_number.is_some(),
     }
 }

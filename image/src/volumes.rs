@@ -1,4 +1,4 @@
-//! Adds what mirrored volumes need: the modules of their file systems, and the programs that set
+//! Adds what volumes need: the modules of their file systems, and the programs that set
 //! them up. The programs come from Debian's packages, with their libraries, into a directory that
 //! the node's program knows.
 
@@ -10,38 +10,63 @@ use crate::root::{Patterns, Source, debian};
 use kodo_config::cluster::{FileSystem, Volume};
 
 const DIRECTORY: &str = "lib/volume";
-/// The program that controls the kernel's DRBD. All others are found through `KEEP`.
-const SETUP: &str = "/usr/lib/drbd/drbdsetup-84";
-const KEEP: [&str; 1] = ["/usr/sbin/drbdmeta"];
+/// The program that enlarges partitions.
+const SFDISK: &str = "/usr/sbin/sfdisk";
 
-/// A file system: its module, its package, and the programs to keep of that.
-struct Kind {
-    module: &'static str,
-    package: &'static str,
-    keep: &'static [&'static str],
+/// Something that some volumes need.
+struct Part {
+    needed_by: fn(&Volume) -> bool,
+    modules: &'static [&'static str],
+    packages: &'static [&'static str],
+    programs: &'static [&'static str],
 }
 
-const EXT4: Kind =
-    Kind { module: "ext4", package: "e2fsprogs", keep: &["/usr/sbin/mke2fs", "/usr/sbin/e2fsck"] };
-const XFS: Kind = Kind { module: "xfs", package: "xfsprogs", keep: &["/usr/sbin/mkfs.xfs"] };
+const PARTS: [Part; 5] = [
+    Part {
+        needed_by: |volume| volume.partition().is_some(),
+        modules: &["crc32c_generic"],
+        packages: &["fdisk", "util-linux"],
+        programs: &[SFDISK, "/usr/bin/partx"],
+    },
+    Part {
+        needed_by: Volume::is_mirrored,
+        modules: &["drbd"],
+        packages: &["drbd-utils"],
+        programs: &["/usr/lib/drbd/drbdsetup-84", "/usr/sbin/drbdmeta"],
+    },
+    Part {
+        needed_by: Volume::is_shared,
+        modules: &["lpfc", "qla2xxx"],
+        packages: &[],
+        programs: &[],
+    },
+    Part {
+        needed_by: |volume| has(volume, FileSystem::Ext4),
+        modules: &["ext4"],
+        packages: &["e2fsprogs"],
+        programs: &["/usr/sbin/mke2fs", "/usr/sbin/e2fsck", "/usr/sbin/resize2fs"],
+    },
+    Part {
+        needed_by: |volume| has(volume, FileSystem::Xfs),
+        modules: &["xfs"],
+        packages: &["xfsprogs"],
+        programs: &["/usr/sbin/mkfs.xfs", "/usr/sbin/xfs_growfs"],
+    },
+];
 
-/// The file systems that these volumes have.
-fn kinds(volumes: &[Volume]) -> impl Iterator<Item = Kind> {
-    let has = |kind| volumes.iter().any(|volume| volume.file_system == kind);
-    let (ext4, xfs) = (has(FileSystem::Ext4), has(FileSystem::Xfs));
-    ext4.then_some(EXT4).into_iter().chain(xfs.then_some(XFS))
+fn has(volume: &Volume, kind: FileSystem) -> bool {
+    volume.partition().is_some_and(|partition| partition.file_system == kind)
 }
 
-/// The modules that these volumes need, of the manifest's group for volumes.
-pub(crate) fn modules(volumes: &[Volume], all: &[String]) -> Vec<String> {
-    if volumes.is_empty() {
-        return Vec::new();
-    }
-    let others = [EXT4, XFS].map(|kind| kind.module);
-    let wanted = |module: &&String| {
-        !others.contains(&module.as_str()) || kinds(volumes).any(|kind| kind.module == *module)
-    };
-    all.iter().filter(wanted).cloned().collect()
+/// One list of each part that these volumes need.
+fn needed(volumes: &[Volume], list: fn(&Part) -> &'static [&'static str]) -> Vec<String> {
+    let parts = PARTS.iter().filter(|part| volumes.iter().any(part.needed_by));
+    parts.flat_map(list).map(|name| (*name).to_owned()).collect()
+}
+
+/// The modules that these volumes need.
+pub(crate) fn modules(volumes: &[Volume]) -> Vec<String> {
+    needed(volumes, |part| part.modules)
 }
 
 /// The programs that these volumes need, and the packages that they are from.
@@ -50,17 +75,15 @@ pub(crate) fn tools(
     cache: &Cache,
     progress: &mut dyn Progress,
 ) -> Result<Option<(Tree, Vec<Source>)>> {
-    if volumes.is_empty() {
+    let packages = needed(volumes, |part| part.packages);
+    if packages.is_empty() {
         return Ok(None);
     }
-    let packages = kinds(volumes).map(|kind| kind.package.to_owned());
-    let packages: Vec<String> = packages.chain(["drbd-utils".to_owned()]).collect();
-    let keep = kinds(volumes).flat_map(|kind| kind.keep);
-    let keep: Vec<String> = keep.chain(&KEEP).map(|path| (*path).to_owned()).collect();
+    let keep = needed(volumes, |part| part.programs);
     let wanted = debian::Wanted {
         packages: &packages,
         keep: &Patterns::new(&keep)?,
-        command: SETUP,
+        command: SFDISK,
         overlay: &Tree::default(),
     };
     let (programs, sources) =

@@ -87,7 +87,7 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Result<(Pid1, Early
     let image = kernel::parameter(slot::PARAMETER);
     let slots = image.map(|image| Ok::<_, String>((helper("slots")?, image)));
     let slots = slots.transpose()?;
-    let volume = match plan.volumes.iter().any(Option::is_some) {
+    let volume = match plan.volumes.iter().any(Option::is_some) || plan.heartbeat.is_some() {
         true => Some(helper("volume")?),
         false => None,
     };

@@ -65,6 +65,7 @@ fn main() -> ExitCode {
         "disk" => helpers::disk::run().map_err(Into::into),
         "slots" => helpers::slots::run().map_err(Into::into),
         "volume" => helpers::volume::run().map_err(Into::into),
+        "sync" => helpers::volume::sync_child().map_err(Into::into),
         "dev" => helpers::dev::run().map_err(Into::into),
         helpers::feeder::NAME => helpers::feeder::run().map_err(Into::into),
         "console" => console::run().map_err(Into::into),

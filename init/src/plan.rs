@@ -4,14 +4,15 @@
 //! [`Duties`] are the part that another cluster file may change while the machine runs.
 //! `kodo-config` makes the configuration of the engine and the other deciding parts.
 
+mod volumes;
+
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use kodo_admin::probe::{Ask, ProbeConfig, Target};
 use kodo_config::cluster::{
-    self, Agent, Cluster, Member, NicId, Node, ProbeKind, Replication, Root, Service, ServiceKind,
-    Volume,
+    self, Agent, Cluster, NicId, Node, ProbeKind, Replication, Root, Service, ServiceKind,
 };
 use kodo_config::slot::{Signer, signer};
 use kodo_config::start::{BOOT, COMMON_FILTER, Identity, Start};
@@ -26,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use crate::helpers::SELF;
 use crate::start;
 use crate::wire::{
-    AdminSetup, FencedNode, FileSystem, LineSetup, Nic, PortSetup, RootSetup, ServiceSetup,
+    AdminSetup, FencedNode, HeartbeatSetup, LineSetup, Nic, PortSetup, RootSetup, ServiceSetup,
     VolumeSetup,
 };
 
@@ -42,8 +43,9 @@ pub(crate) struct Plan {
     pub(crate) lines: Vec<LineSetup>,
     /// The partition that keeps operators' orders, if any.
     pub(crate) state_partition: Option<String>,
-    /// Volumes, by [`VolumeId`](kodo_node::io::VolumeId). `None` for one without a copy here.
+    /// Volumes, by [`VolumeId`](kodo_node::io::VolumeId). `None` for one that is never used here.
     pub(crate) volumes: Vec<Option<VolumeSetup>>,
+    pub(crate) heartbeat: Option<HeartbeatSetup>,
     /// Time after boot at which this node takes part, if it can.
     pub(crate) settled: Duration,
     /// The part that depends on the active cluster file.
@@ -65,6 +67,8 @@ pub(crate) struct Duties {
     pub(crate) boot: Option<BootServer>,
     /// Controllers of the other nodes, by `NodeId`.
     pub(crate) fences: Vec<FencedNode>,
+    /// The secrets by which the copies of volumes know each other.
+    pub(crate) secrets: Vec<String>,
 }
 
 impl Duties {
@@ -134,14 +138,18 @@ pub(crate) fn plan(
 ) -> Result<Plan, String> {
     let slots = (0..cluster.services.len()).map(|number| ServiceId(id(number)));
     let node = &cluster.nodes[position];
+    let duties = duties(cluster, position, config, &slots.collect(), starts)?;
     Ok(Plan {
         node: node.name.clone(),
         ports: ports(node),
         lines: lines(node),
         state_partition: node.state_partition.clone(),
-        volumes: (0..cluster.volumes.len()).map(|at| volume(cluster, at, position)).collect(),
+        volumes: (0..cluster.volumes.len())
+            .map(|at| volumes::volume(cluster, at, position, &duties))
+            .collect(),
+        heartbeat: volumes::heartbeat(cluster, position),
         settled: config.engine.timing.initdead + config.engine.timing.linkwait,
-        duties: duties(cluster, position, config, &slots.collect(), starts)?,
+        duties,
     })
 }
 
@@ -175,6 +183,7 @@ pub(crate) fn duties(
         signers: cluster.keys.iter().map(signer).collect(),
         boot: boot(cluster, node),
         fences: fences(cluster, node),
+        secrets: cluster.keys.iter().map(Replication::secret).collect(),
     })
 }
 
@@ -197,41 +206,6 @@ fn lines(node: &Node) -> Vec<LineSetup> {
         baud: serial.baud,
     });
     lines.collect()
-}
-
-/// The setup of a volume at its position in the file. `None` if this node has no copy of it.
-fn volume(cluster: &Cluster, at: usize, node: usize) -> Option<VolumeSetup> {
-    let Volume { name, partition, file_system, mount: _, compare } = &cluster.volumes[at];
-    let replication = cluster.replication(at, node)?;
-    let link = replication.crossover.or(replication.lan)?;
-    let end = |address| SocketAddr::new(address, replication.port);
-    Some(VolumeSetup {
-        name: name.clone(),
-        partition: partition.clone(),
-        file_system: match file_system {
-            cluster::FileSystem::Ext4 => FileSystem::Ext4,
-            cluster::FileSystem::Xfs => FileSystem::Xfs,
-        },
-        own: end(link.own),
-        peer: end(link.peer),
-        secrets: cluster.keys.iter().map(Replication::secret).collect(),
-        first: link.own < link.peer,
-        compare: *compare,
-    })
-}
-
-/// The volume in the group of a service, and where the service sees it.
-fn volume_of(cluster: &Cluster, service: &Service) -> Option<(String, String)> {
-    let at = cluster.services.iter().position(|other| other.name == service.name)?;
-    let mut groups = cluster.groups.iter();
-    let group = groups.find(|group| group.members.contains(&Member::Service(at)))?;
-    group.members.iter().find_map(|member| match member {
-        Member::Volume(at) => {
-            let Volume { name, mount, .. } = &cluster.volumes[*at];
-            Some((name.clone(), mount.clone()))
-        }
-        _ => None,
-    })
 }
 
 fn service(
@@ -329,7 +303,7 @@ fn rooted(
             writable: root.writable.clone(),
             environment: launch.environment,
             work: launch.directory,
-            volume: volume_of(cluster, service),
+            volume: volumes::of_service(cluster, service),
         }),
         agent: root.agent.is_some(),
         identity: launch.identity.unwrap_or(common.identity),
@@ -447,6 +421,7 @@ fn target(service: &Service) -> Target {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::StoreSetup;
 
     fn planned(starts: &Starts) -> Result<Plan, String> {
         let text = include_str!("../../image/examples/services.toml");
@@ -496,11 +471,12 @@ mod tests {
             let config = cluster.node(&cluster.nodes[at].name).unwrap();
             plan(&cluster, at, &config, &starts).unwrap()
         });
-        let [Some(one), Some(two)] = plans.each_ref().map(|plan| plan.volumes[0].as_ref()) else {
+        let stores = plans.each_ref().map(|plan| &plan.volumes[0].as_ref().unwrap().store);
+        let [StoreSetup::Mirrored(one), StoreSetup::Mirrored(two)] = stores else {
             panic!("two copies")
         };
         assert_eq!((one.own, one.peer), (two.peer, two.own));
-        assert!(one.first && !two.first && one.secrets == two.secrets);
+        assert!(one.first && !two.first && plans[0].duties.secrets == plans[1].duties.secrets);
         let service = plans[0].duties.services[0].as_ref().unwrap();
         let seen = service.root.as_ref().unwrap().volume.clone();
         assert_eq!(seen, Some(("data".to_owned(), "/data".to_owned())));

@@ -7,17 +7,17 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use kodo_admin::relay::Active;
-use kodo_api::{Device, Slots};
+use kodo_api::{Device, Slots, VolumeAction};
 use kodo_config::Bundle;
-use kodo_config::cluster::{Bounds, Signal};
+use kodo_config::cluster::{Bounds, Partition, Signal};
 use kodo_config::files::File;
 use kodo_config::slot::Signer;
 use kodo_config::start::Identity;
-use kodo_engine::NodeId;
-use kodo_engine::surface::Health;
+use kodo_engine::surface::{Health, Level};
+use kodo_engine::{NodeId, NodeSet};
 use kodo_node::io::{
-    ActError, Action, CopyStatus, Exit, Line, LogLine, Port, ProbeError, Resync, ServiceId, Token,
-    VolumeId,
+    ActError, Action, CopyStatus, Exit, Line, LogLine, Port, ProbeError, ServiceId, Token,
+    VolumeFacts, VolumeId,
 };
 use kodo_node::status::{Name, Status};
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ use crate::plan::{Duties, Starts};
 
 pub(crate) const MESSAGE: usize = 32 * 1024;
 
-/// To the net helper, which answers all of them except `Ungate`.
+/// To the net helper, which answers all of them except `Ungate` and `Detour`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum ToNet {
     /// Put a gate for these VIPs, by their ids, on every public port from now on. The first
@@ -40,6 +40,8 @@ pub(crate) enum ToNet {
     AddAddress(Token, u32, IpAddr),
     /// Remove a VIP from the NIC with this index.
     DelAddress(Token, u32, IpAddr),
+    /// Reach this address through that host. Without a host, reach it directly again.
+    Detour(IpAddr, Option<IpAddr>),
     /// Report whether the NIC with this index has carrier, because notifications were lost.
     Carrier(u32),
     /// Answer with `Pong`, as a sign that the helper still works.
@@ -210,59 +212,94 @@ pub(crate) enum FromSlots {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum ToVolume {
-    /// All volumes by their ids, `None` for one without a copy here. The first message, sent when
-    /// all other drivers are loaded.
-    Setup(Vec<Option<VolumeSetup>>),
+    /// All volumes by their ids, `None` for one that is never used here; the first secrets; and the
+    /// disk for heartbeats. The first message, sent when all other drivers are loaded.
+    Setup(Vec<Option<VolumeSetup>>, Vec<String>, Option<HeartbeatSetup>),
+    /// The secrets by which copies know each other, one for each key of the cluster.
+    Secrets(Vec<String>),
     /// Mount or unmount a volume. Answered by `Done`.
     Act(Token, Action),
+    /// Carry out an operator's order. Answered by `Obeyed`.
+    Obey(Token, VolumeId, VolumeAction),
     /// Answer the question with this number: the copy here may write alone.
     GoAlone(VolumeId, u32),
 }
 
-/// Settings of a volume with a copy here.
+/// Settings of a volume that this node may use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VolumeSetup {
     pub(crate) name: String,
-    /// The name of its partition.
-    pub(crate) partition: String,
-    pub(crate) file_system: FileSystem,
+    pub(crate) store: StoreSetup,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum StoreSetup {
+    Mirrored(MirrorSetup),
+    Shared(SharedSetup),
+    Synced(SyncSetup),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MirrorSetup {
+    pub(crate) partition: Partition,
     /// The end of the replication here.
     pub(crate) own: SocketAddr,
     /// The end at the other node.
     pub(crate) peer: SocketAddr,
-    /// The secrets by which the kernels may know each other, one for each key of the cluster.
-    pub(crate) secrets: Vec<String>,
+    /// That node.
+    pub(crate) node: NodeId,
+    /// The name of the crossover between the ends, and the other node's address on the LAN, which
+    /// replaces it.
+    pub(crate) fallback: Option<(String, IpAddr)>,
     /// Whether this node does what only one of the two may do.
     pub(crate) first: bool,
     /// Days between two comparisons of the copies; `None` for never.
     pub(crate) compare: Option<u32>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum FileSystem {
-    Ext4,
-    Xfs,
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SharedSetup {
+    pub(crate) partition: Partition,
+    /// The cluster's id, which is a part of its reservation keys.
+    pub(crate) cluster: u32,
+    pub(crate) own: NodeId,
+    /// The other nodes that may use it.
+    pub(crate) others: NodeSet,
 }
 
-impl FileSystem {
-    /// The kernel's name for it.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            FileSystem::Ext4 => "ext4",
-            FileSystem::Xfs => "xfs",
-        }
-    }
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SyncSetup {
+    /// Bytes of its files at most.
+    pub(crate) size: u64,
+    /// The user and group of its files.
+    pub(crate) owner: (u32, u32),
+    /// All addresses of the other nodes. The port is the same here.
+    pub(crate) peers: Vec<SocketAddr>,
+}
+
+/// Settings of the heartbeat path over a shared disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HeartbeatSetup {
+    pub(crate) partition: String,
+    /// The line that it is to the node.
+    pub(crate) line: Line,
+    pub(crate) own: NodeId,
+    pub(crate) others: NodeSet,
+    pub(crate) keepalive: Duration,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum FromVolume {
     /// The copy here has this state. If it asks, the number is that of its newest question.
     Copy(VolumeId, CopyStatus, u32),
-    /// Progress of a resync; `None` at its end.
-    Resync(VolumeId, Option<Resync>),
+    Facts(VolumeId, VolumeFacts),
     /// To `Act`.
     Done(Token, Result<(), ActError>),
-    Trouble(String),
+    /// To `Obey`: begun, or why not.
+    Obeyed(Token, Result<(), String>),
+    /// The disk carries heartbeats. Attached is a stream that works like a serial line.
+    Line(Line),
+    Log(Level, String),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -47,6 +47,7 @@ fn machine(name: &str) -> Machine {
         serial: vec![BootSerial { role: "console".into(), baud: None, peer: None }],
         watchdog: true,
         state_partition: None,
+        heartbeat_partition: None,
         volumes: Vec::new(),
         has_serial_number: false,
     }
@@ -72,6 +73,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
             files: vec![key],
             roots: vec![service(dir)],
             volumes: Vec::new(),
+            modules: Vec::new(),
             signer: [0; 32],
             starts_others: false,
             enrolled: false,

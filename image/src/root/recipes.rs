@@ -30,6 +30,8 @@ const READY: &[Overlay] = overlay! {
     "ocf-apache": "etc/apache2/apache2.conf", "etc/apache2/envvars", "var/www/html/index.html";
     "postgresql": "etc/passwd", "etc/postgresql/pg_hba.conf", "etc/postgresql/postgresql.conf",
         "usr/lib/ocf/resource.d/kodo/postgresql";
+    "postgresql-volume": "etc/passwd", "etc/postgresql/pg_hba.conf", "etc/postgresql/postgresql.conf",
+        "usr/bin/prepare-database";
 };
 
 /// The overlay of a recipe for one service; `base` is the cluster file's directory.

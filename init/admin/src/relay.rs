@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use kodo_api::{Device, FileRefused, Slots};
+use kodo_api::{Device, FileRefused, Slots, VolumeOrder};
 use kodo_node::io::{ProbeError, Reply, Request, ServiceId, Token};
 use kodo_node::status::Name;
 use serde::{Deserialize, Serialize};
@@ -55,6 +55,15 @@ pub enum ToNode {
     },
     /// Store the cluster's keys in this machine.
     Enrol(Token),
+    /// An order for a volume.
+    Volume {
+        /// Returned with the answer.
+        token: Token,
+        /// Name of the operator, for the log.
+        operator: Name,
+        /// The order.
+        order: VolumeOrder,
+    },
     /// The answer to [`FromNode::Ping`].
     Pong,
 }
@@ -78,7 +87,7 @@ pub enum FromNode {
         /// The file's changes, or the reason for a refusal.
         verdict: Result<FileRead, FileRefused>,
     },
-    /// The result for a part of an image, a whole image, or the storage of keys.
+    /// The result for a part of an image, a whole image, the storage of keys, or a volume.
     Done {
         /// From the request.
         token: Token,

@@ -12,7 +12,9 @@ use kodo_engine::placement::{Nodes, State};
 use kodo_engine::surface::{Health, Level, PathState};
 use kodo_engine::{NodeId, NodeSet};
 use kodo_node::Now;
-use kodo_node::io::{CopyState, CopyStatus, LogLine, Reply, Request, Resync, ServiceId, Token};
+use kodo_node::io::{
+    CopyState, CopyStatus, LogLine, Reply, Request, Resync, ServiceId, Token, VolumeFacts,
+};
 use kodo_node::status::{
     Bar, DiskStatus, GroupState, Role, Status, Stranger, VolumeStatus, WitnessStatus, WitnessWord,
 };
@@ -126,7 +128,10 @@ fn steal(status: &mut Status) {
 fn copy(status: &mut Status, state: CopyState) -> &mut VolumeStatus {
     let copy = CopyStatus { state, asks: false };
     let name = "data".try_into().unwrap();
-    status.volumes.push(VolumeStatus { name, copy, mounted: false, resync: None }).unwrap();
+    status
+        .volumes
+        .push(VolumeStatus { name, copy, mounted: false, facts: VolumeFacts::default() })
+        .unwrap();
     &mut status.volumes[0]
 }
 
@@ -276,10 +281,10 @@ fn every_fault_is_a_concern_and_says_where() {
         }),
         ("data is being copied to node1: 43 % done, 540 s left", |s| {
             let left = Some(Now::from_secs(540));
-            copy(s, CopyState::Unusable).resync = Some(Resync { done: 43, left });
+            copy(s, CopyState::Unusable).facts.resync = Some(Resync { done: 43, left });
         }),
         ("data is being copied from node1 to the other node: 0 % done", |s| {
-            copy(s, CopyState::Alone).resync = Some(Resync { done: 0, left: None });
+            copy(s, CopyState::Alone).facts.resync = Some(Resync { done: 0, left: None });
         }),
         (
             "the copy of data on node1 is the only current one: the other node is out of reach",
@@ -545,7 +550,15 @@ fn largest() -> Status {
     while status.strangers.push(stranger.clone()).is_ok() {}
     let resync = Some(Resync { done: u8::MAX, left: Some(Now::MAX) });
     let copy = CopyStatus { state: CopyState::Alone, asks: true };
-    let volume = VolumeStatus { name: name.clone(), copy, mounted: true, resync };
+    let facts = VolumeFacts {
+        size: u64::MAX,
+        resync,
+        comparison: resync,
+        differing: u64::MAX,
+        apart_since: Some(Now::MAX),
+        ..VolumeFacts::default()
+    };
+    let volume = VolumeStatus { name: name.clone(), copy, mounted: true, facts };
     while status.volumes.push(volume.clone()).is_ok() {}
     group.waits_for = Some(name.clone());
     group.stuck_on = Some(name.clone());

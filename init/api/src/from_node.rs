@@ -6,13 +6,12 @@ use kodo_engine::{NodeId, NodeSet, surface};
 use kodo_node::{io, status};
 
 use super::{
-    AddressConflict, Bar, BarCause, CopyState, Counters, Disk, DrillKind, Fitness, Gate, Group,
-    GroupFacts, GroupState, HaltKind, Health, Level, LogLine, Member, Node, NodeFacts, NodeHealth,
-    PastAlert, Path, PathState, Preference, Resync, Role, Status, View, Volume, Watchdog, Witness,
-    WitnessWord,
+    AddressConflict, Bar, BarCause, Counters, Disk, DrillKind, Fitness, Gate, Group, GroupFacts,
+    GroupState, HaltKind, Health, Level, LogLine, Member, Node, NodeFacts, NodeHealth, PastAlert,
+    Path, PathState, Preference, Role, Status, View, Volume, Watchdog, Witness, WitnessWord,
 };
 
-fn ms(time: Duration) -> u64 {
+pub(crate) fn ms(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -48,7 +47,7 @@ impl From<&status::Status> for Status {
             maintenance: node.maintenance,
             nodes: (0..).map(NodeId).zip(&node.nodes).map(nodes).collect(),
             groups: node.groups.iter().map(groups).collect(),
-            volumes: node.volumes.iter().map(volume).collect(),
+            volumes: node.volumes.iter().map(|volume| Volume::new(volume, node.uptime)).collect(),
             counters: Counters {
                 forged: node.counters.forged,
                 malformed: node.counters.malformed,
@@ -84,22 +83,6 @@ fn conflict(stranger: &status::Stranger) -> AddressConflict {
         address: stranger.address.to_string(),
         mac: stranger.mac.to_string(),
         group: stranger.group.to_string(),
-    }
-}
-
-fn volume(volume: &status::VolumeStatus) -> Volume {
-    let resync = |it: io::Resync| Resync { done: it.done, left_ms: it.left.map(ms) };
-    Volume {
-        name: volume.name.to_string(),
-        copy: match volume.copy.state {
-            io::CopyState::Unusable => CopyState::Unusable,
-            io::CopyState::Unsure => CopyState::Unsure,
-            io::CopyState::Synced => CopyState::InSync,
-            io::CopyState::Alone => CopyState::Alone,
-        },
-        frozen: volume.copy.asks,
-        mounted: volume.mounted,
-        resync: volume.resync.map(resync),
     }
 }
 

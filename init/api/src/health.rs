@@ -4,8 +4,8 @@
 //! disagree. Reads one node's status alone and changes nothing in the cluster.
 
 use crate::{
-    AddressConflict, BarCause, CopyState, Disk, Gate, Group, GroupState, Health, Node, NodeHealth,
-    PathState, Role, Slots, Status, Trial, Volume, Witness, WitnessWord,
+    AddressConflict, BarCause, Disk, Gate, Group, GroupState, Health, Node, NodeHealth, PathState,
+    Role, Slots, Status, Trial, Witness, WitnessWord,
 };
 
 /// Fills `health`, `concerns` and `notes` from the other fields.
@@ -34,7 +34,7 @@ pub fn judge(status: &mut Status) {
     if status.watchdog.is_none() {
         concerns.push(format!("{own} has no watchdog: stuck, it would stay stuck"));
     }
-    concerns.extend(status.volumes.iter().filter_map(|volume| self::volume(own, volume)));
+    concerns.extend(status.volumes.iter().filter_map(|volume| volume.concern(own)));
     concerns.extend(status.witness.as_ref().and_then(witness));
     let returned = status.image.iter().filter(|slots| slots.trial == Trial::Returned);
     concerns.extend(returned.map(|Slots { image, .. }| {
@@ -61,37 +61,6 @@ pub fn judge(status: &mut Status) {
         false => Health::Degraded,
     };
     (status.concerns, status.notes) = (concerns, notes);
-}
-
-/// Why a volume would not survive the next fault, if so.
-fn volume(node: &str, volume: &Volume) -> Option<String> {
-    let name = &volume.name;
-    if volume.frozen && volume.mounted {
-        return Some(format!(
-            "writes to {name} stand still on {node}: the other copy is out of reach, and its node \
-             may still take over"
-        ));
-    }
-    let progress = volume.resync.map(|resync| {
-        let left = resync.left_ms.map_or(String::new(), |left| format!(", {} left", seconds(left)));
-        format!("{} % done{left}", resync.done)
-    });
-    match (volume.copy, progress) {
-        (CopyState::InSync | CopyState::Unknown, _) => None,
-        (CopyState::Alone, Some(progress)) => {
-            Some(format!("{name} is being copied from {node} to the other node: {progress}"))
-        }
-        (_, Some(progress)) => Some(format!("{name} is being copied to {node}: {progress}")),
-        (CopyState::Alone, None) => Some(format!(
-            "the copy of {name} on {node} is the only current one: the other node is out of reach"
-        )),
-        (CopyState::Unsure, None) => {
-            Some(format!("{node} does not know whether its copy of {name} is current"))
-        }
-        (CopyState::Unusable, None) => {
-            Some(format!("{node} has no usable copy of {name}: see its log"))
-        }
-    }
 }
 
 /// Why the witness could not decide the next split, if so.
@@ -184,7 +153,7 @@ fn barred(status: &Status, group: &Group, node: &str) -> Option<String> {
             "it is guarded, and the watchdog there fires too late, or there is none".to_owned()
         }
         Some((BarCause::Copy, _)) => {
-            "the copy of its data on the other node may be newer; start that node".to_owned()
+            "its data there is missing, or may be older than that of the other node".to_owned()
         }
         Some((BarCause::Unknown, _)) | None => format!("the status of {node} says why"),
     };
@@ -275,7 +244,7 @@ fn judge_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
 }
 
 /// `1500` as `1.5 s`: whole seconds from ten on.
-fn seconds(ms: u64) -> String {
+pub(crate) fn seconds(ms: u64) -> String {
     if ms < 10_000 {
         format!("{}.{} s", ms / 1000, ms % 1000 / 100)
     } else {

@@ -8,10 +8,12 @@ mod from_node;
 mod health;
 mod order;
 mod refusal;
+mod volume;
 
 pub use health::judge;
 pub use order::{DrillKind, HaltKind, Order};
 pub use refusal::{Error, FileRefused};
+pub use volume::{Bytes, CopyState, Resync, Volume, VolumeAction, VolumeKind, VolumeOrder};
 
 use std::collections::BTreeMap;
 
@@ -35,6 +37,8 @@ pub const IMAGE: &str = "/v1/image";
 pub const IMAGE_START: &str = "/v1/image/start";
 /// `POST`: the machine stores the cluster's keys in its firmware.
 pub const ENROL: &str = "/v1/enrol";
+/// `POST`: a [`VolumeOrder`].
+pub const VOLUME: &str = "/v1/volume";
 
 /// `GET /v1/status`: the state of the cluster as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,7 +103,7 @@ pub struct Status {
     pub nodes: Vec<Node>,
     /// All groups of the cluster file.
     pub groups: Vec<Group>,
-    /// The mirrored volumes, as they are on this node; empty from an older node.
+    /// Volumes and synced directories, as they are on this node; empty from an older node.
     #[serde(default)]
     pub volumes: Vec<Volume>,
     /// Frames that were rejected or lost since boot.
@@ -491,47 +495,6 @@ pub struct Group {
     pub placement: Option<GroupFacts>,
     /// Its members on the answering node.
     pub members: Vec<Member>,
-}
-
-/// A mirrored volume on the node that answers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Volume {
-    /// Its name.
-    pub name: String,
-    /// The state of the copy on this node.
-    pub copy: CopyState,
-    /// Whether writes stand still until it is certain that the other node cannot take over.
-    pub frozen: bool,
-    /// Whether it is mounted on this node.
-    pub mounted: bool,
-    /// Progress of a resync between the two copies; `null` if there is none.
-    pub resync: Option<Resync>,
-}
-
-/// State of a copy of a mirrored volume.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum CopyState {
-    /// Missing, failed, outdated, or not complete yet.
-    Unusable,
-    /// Complete, but the other copy may be newer.
-    Unsure,
-    /// In sync with the other copy.
-    InSync,
-    /// The other copy is outdated.
-    Alone,
-    /// A state that only a newer node knows.
-    #[serde(other)]
-    Unknown,
-}
-
-/// Progress of a resync.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Resync {
-    /// Percent that are done.
-    pub done: u8,
-    /// The time left; `null` while it cannot be estimated.
-    pub left_ms: Option<u64>,
 }
 
 /// Why a group may not run on a node at present.

@@ -22,7 +22,7 @@ pub use crate::kind::service::root::{Agent, Origin, Provider, Root, Seccomp, Use
 pub use crate::kind::service::{Service, ServiceKind};
 pub use crate::kind::vip::Vip;
 pub use crate::kind::volume::replication::{Link, Replication};
-pub use crate::kind::volume::{FileSystem, Volume};
+pub use crate::kind::volume::{FileSystem, Partition, Store, Volume};
 pub use crate::net::{Cidr, Mac, PciAddress};
 pub use crate::password::Password;
 // These types are the engine's own. The order of their variants is part of the hash, too.
@@ -70,7 +70,7 @@ pub struct Cluster {
     pub services: Vec<Service>,
     /// All virtual addresses.
     pub vips: Vec<Vip>,
-    /// All mirrored volumes.
+    /// All volumes, then all synced directories.
     #[serde(skip)]
     pub volumes: Vec<Volume>,
     /// All groups.
@@ -79,7 +79,7 @@ pub struct Cluster {
     pub colocations: Vec<Colocation>,
     /// Which groups need others to run first.
     pub orders: Vec<Order>,
-    /// All heartbeat paths: crossovers, then LANs, then serial lines.
+    /// All heartbeat paths: crossovers, then LANs, then serial lines, then the disk.
     pub paths: Vec<Path>,
     /// Warnings and notes; `kodo check` prints them.
     #[serde(skip)]
@@ -244,6 +244,9 @@ pub struct Node {
     pub capacity: u16,
     /// The name of the partition that keeps operators' orders through a loss of power.
     pub state_partition: Option<String>,
+    /// The name of the partition on a shared disk that carries heartbeats.
+    #[serde(skip)]
+    pub heartbeat_partition: Option<String>,
     /// The machine's serial number in lower case, if the file identifies the node by it.
     #[serde(skip)]
     pub serial_number: Option<String>,
@@ -499,6 +502,8 @@ pub enum PathKind {
     Lan,
     /// A null-modem cable.
     Serial,
+    /// A partition on a shared disk. To a node it is one more line, after its serial ones.
+    Disk,
 }
 
 impl Group {

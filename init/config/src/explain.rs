@@ -128,7 +128,7 @@ fn paths(page: &mut Page, cluster: &Cluster) {
                 .filter_map(|end| cluster.nodes.get(end.node)?.serial.get(end.port))
                 .map(|line| line.baud)
                 .min(),
-            PathKind::Lan | PathKind::Crossover => None,
+            PathKind::Lan | PathKind::Crossover | PathKind::Disk => None,
         };
         let text = match (path.kind, baud) {
             (PathKind::Crossover, _) if path.ends.len() == 2 => {
@@ -139,6 +139,9 @@ fn paths(page: &mut Page, cluster: &Cluster) {
                 path.ends.len()
             ),
             (PathKind::Lan, _) => "The public network: a heartbeat so often.".to_owned(),
+            (PathKind::Disk, _) => {
+                "A shared disk: each node writes a heartbeat so often.".to_owned()
+            }
             (PathKind::Serial, baud) => {
                 let baud = baud.unwrap_or(1).max(1);
                 let share = u128::from(serial_bits(path.budget)) * 100_000

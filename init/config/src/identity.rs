@@ -101,6 +101,10 @@ impl Cluster {
                 digest.update(b"serial number");
                 digest.update(encoded(&(&node.name, number)));
             }
+            if let Some(partition) = &node.heartbeat_partition {
+                digest.update(b"heartbeat partition");
+                digest.update(encoded(&(&node.name, partition)));
+            }
         }
         for node in self.nodes.iter().filter(|node| !node.fences.is_empty()) {
             // A password can be guessed, but not by this hash: the random keys are in it too.

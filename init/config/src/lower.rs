@@ -275,7 +275,7 @@ impl Cluster {
                 addresses: all(nic.addresses.iter().map(Cidr::network)),
                 gateways: all(nic.gateways.iter().copied()),
             })),
-            lines: id(node.serial.len()),
+            lines: id(node.serial.len() + usize::from(node.heartbeat_partition.is_some())),
             vips: all(self
                 .vips
                 .iter()
@@ -320,7 +320,7 @@ fn wire(node: usize, path: &Path) -> Option<Wire> {
     let end = path.ends.iter().find(|end| end.node == node)?;
     Some(match path.kind {
         PathKind::Crossover | PathKind::Lan => Wire::Port(Port(id(end.port))),
-        PathKind::Serial => Wire::Line(Line(id(end.port))),
+        PathKind::Serial | PathKind::Disk => Wire::Line(Line(id(end.port))),
     })
 }
 

@@ -89,6 +89,7 @@ pub(crate) struct Node {
     pub(crate) voter: Option<Spanned<bool>>,
     pub(crate) capacity: Option<Spanned<u16>>,
     pub(crate) state_partition: Option<Text<PartitionName>>,
+    pub(crate) heartbeat_partition: Option<Text<PartitionName>>,
     pub(crate) serial_number: Option<Text<SerialNumber>>,
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kodo_config::Cluster;
-use kodo_config::cluster::{FileSystem, Link, Replication};
+use kodo_config::cluster::{FileSystem, Link, Partition, Replication, Store};
 use kodo_engine::config::Exclusivity;
 use kodo_node::config::Target;
 use kodo_node::io::VolumeId;
@@ -50,7 +50,8 @@ fn told(old: &str, new: &str) -> Vec<String> {
 fn a_node_gets_its_volumes_as_mirrored_resources() {
     let cluster = accepted(&(DATA.to_owned() + MORE));
     let volume = &cluster.volumes[0];
-    assert_eq!((volume.file_system, volume.compare), (FileSystem::Ext4, Some(30)));
+    let partition = Partition { name: "shop-data".into(), file_system: FileSystem::Ext4 };
+    assert_eq!(volume.store, Store::Mirrored(partition, Some(30)));
     let config = cluster.node("node1").unwrap();
     let members = config.engine.groups[1].members.iter();
     let names = members.map(|member| config.engine.resources[member.index()].name.as_str());
@@ -70,27 +71,28 @@ fn copies_reach_each_other_over_the_crossover_and_the_lan() {
     };
     let cluster = accepted(&(DATA.to_owned() + MORE));
     let first = Replication {
+        node: 1,
         port: 7788,
         crossover: link("10.9.9.1", "10.9.9.2"),
         lan: link("10.0.0.18", "10.0.0.19"),
     };
-    assert_eq!(cluster.replication(0, 0), Some(first));
+    assert_eq!(cluster.replications(0, 0).next(), Some(first));
     let second = Replication {
+        node: 0,
         port: 7789,
         crossover: link("10.9.9.2", "10.9.9.1"),
         lan: link("10.0.0.19", "10.0.0.18"),
     };
-    assert_eq!(cluster.replication(1, 1), Some(second));
+    assert_eq!(cluster.replications(1, 1).next(), Some(second));
     let apart = accepted(&with("10.9.9.2/24", "10.9.8.2/24"));
-    let ways = apart.replication(0, 0).unwrap();
+    let ways = apart.replications(0, 0).next().unwrap();
     assert_eq!((ways.crossover, ways.lan), (None, link("10.0.0.18", "10.0.0.19")));
 }
 
 #[test]
 fn a_node_that_may_not_run_the_group_has_no_copy() {
     let cluster = accepted(include_str!("good/volumes.toml"));
-    let copies = [0, 1, 2].map(|node| cluster.replication(0, node).is_some());
-    assert_eq!(copies, [true, true, false]);
+    assert_eq!(cluster.copies(0).collect::<Vec<_>>(), [0, 1]);
 }
 
 #[test]

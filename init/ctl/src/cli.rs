@@ -257,6 +257,8 @@ pub(crate) enum Command {
         #[arg(long)]
         yes: bool,
     },
+    /// Show a volume on all nodes; compare, grow or repair it.
+    Volume(crate::volume::Asked),
     /// Forget a group's failures on every node, so that all nodes may run it again.
     ///
     /// If the group could not be stopped and the cluster file says `on_stop_failure = "block"`, its

@@ -23,6 +23,7 @@ mod show;
 mod simulate;
 mod terminal;
 mod update;
+mod volume;
 mod witness;
 
 use std::process::ExitCode;

@@ -17,7 +17,7 @@ use crate::exit::{DONE, Error, REFUSED};
 use crate::served::Server;
 use crate::terminal::{agrees, print};
 use crate::{
-    apply, boot_server, cable, drain, fence, hardware, kept, offline, show, update, witness,
+    apply, boot_server, cable, drain, fence, hardware, kept, offline, show, update, volume, witness,
 };
 
 /// The environment variable with the operator's token.
@@ -81,6 +81,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             order(&connect(access)?, &Order::Cleanup { group }, &said)
         }
         Command::Reload { group } => reload(access, &group),
+        Command::Volume(asked) => volume::run(&asked, each(access)?),
         Command::Drill { kind } => {
             let client = connect_to_one(access)?;
             order(&client, &Order::Drill { kind }, "the drill begins")

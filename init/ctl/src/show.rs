@@ -8,8 +8,8 @@ use std::fmt::{Display, Write as _};
 
 use itertools::Itertools as _;
 use kodo_api::{
-    CopyState, Disk, Gate, Group, GroupState, Health, LogLine, Node, NodeHealth, Path, PathState,
-    Role, Status, Volume, Witness, WitnessWord,
+    Disk, Gate, Group, GroupState, Health, LogLine, Node, NodeHealth, Path, PathState, Role,
+    Status, Witness, WitnessWord,
 };
 
 /// Groups, nodes, paths and alerts.
@@ -32,7 +32,7 @@ pub(crate) fn status(status: &Status) -> String {
     if !paths.is_empty() {
         let _ = write!(out, "\nPATHS\n{paths}");
     }
-    let volumes = table(status.volumes.iter().map(volume_row));
+    let volumes = table(status.volumes.iter().map(|it| crate::volume::row(&it.name, it)));
     if !volumes.is_empty() {
         let _ = write!(out, "\nVOLUMES on {}\n{volumes}", status.node);
     }
@@ -238,23 +238,6 @@ fn path_row(node: &Node) -> Vec<String> {
     std::iter::once(format!("to {}", node.name)).chain(node.paths.iter().map(path)).collect()
 }
 
-fn volume_row(volume: &Volume) -> Vec<String> {
-    let copy = match volume.copy {
-        CopyState::InSync => "in sync",
-        CopyState::Alone => "THE ONLY CURRENT COPY",
-        CopyState::Unsure => "MAY BE OLD",
-        CopyState::Unusable => "NOT USABLE",
-        CopyState::Unknown => "UNKNOWN",
-    };
-    let use_here = match (volume.mounted, volume.frozen) {
-        (true, true) => "WRITES STAND STILL",
-        (true, false) => "in use",
-        (false, _) => "",
-    };
-    let resync = volume.resync.map(|resync| format!("RESYNC {} %", resync.done));
-    vec![volume.name.clone(), copy.to_owned(), use_here.to_owned(), resync.unwrap_or_default()]
-}
-
 fn rejected(status: &Status) -> String {
     let c = &status.counters;
     counted(&[
@@ -275,7 +258,7 @@ pub(crate) fn counted<N: Copy + Default + Display + PartialEq>(counts: &[(N, &st
 }
 
 /// Rows of cells, each column as wide as its widest cell.
-fn table(rows: impl Iterator<Item = Vec<String>>) -> String {
+pub(crate) fn table(rows: impl Iterator<Item = Vec<String>>) -> String {
     let mut out = String::new();
     let rows: Vec<Vec<String>> = rows.collect();
     let mut widths = vec![0; rows.iter().map(Vec::len).max().unwrap_or(0)];

@@ -53,7 +53,7 @@ pub enum Target {
     Service(ServiceId),
     /// The promoted role of this service's instance here.
     Role(ServiceId),
-    /// A mirrored volume.
+    /// A volume or synced directory.
     Volume(VolumeId),
 }
 

@@ -21,11 +21,42 @@ use crate::update::Unfit;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ServiceId(pub u8);
 
-/// A mirrored volume, by its position in the cluster file that this machine booted with.
+/// A volume or synced directory, by its position in the cluster file that this machine booted with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct VolumeId(pub u8);
 
-/// Progress of a resync. [`CopyState::Unusable`] says that the copy here is the target.
+/// Where the data of a volume is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeKind {
+    /// On a disk of each of two nodes.
+    #[default]
+    Mirrored,
+    /// On a disk that the nodes share.
+    Shared,
+    /// In the memory of each node.
+    Synced,
+}
+
+/// Facts about a volume for operators. No decision depends on them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeFacts {
+    /// Where its data is.
+    pub kind: VolumeKind,
+    /// Bytes of the volume, or of the files in a synced directory.
+    pub size: u64,
+    /// Progress of a resync.
+    pub resync: Option<Resync>,
+    /// Progress of a comparison of the copies.
+    pub comparison: Option<Resync>,
+    /// Bytes here that are known to differ from the other copy.
+    pub differing: u64,
+    /// Since when the copy here is not in sync; zero if it never was since the boot.
+    pub apart_since: Option<Now>,
+    /// Each copy has writes that the other one lacks.
+    pub diverged: bool,
+}
+
+/// Progress of a resync or comparison. [`CopyState::Unusable`] says that the copy here is the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resync {
     /// Percent that are done.
@@ -62,8 +93,8 @@ pub enum Input<'a> {
     Probed(Token, Result<i16, ProbeError>),
     /// The state of this node's copy of a volume. Until the first one it cannot be used.
     Copy(VolumeId, CopyStatus),
-    /// Progress of the resync between the two copies of a volume. `None` when there is none.
-    Resync(VolumeId, Option<Resync>),
+    /// New facts about a volume, for the status.
+    Volume(VolumeId, VolumeFacts),
     /// Result of [`Output::Fence`]: whether the node is off for certain.
     Fenced(NodeId, bool),
     /// An operator's request from the admin child. The node answers with [`Output::Reply`].

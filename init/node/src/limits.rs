@@ -3,7 +3,7 @@
 pub use kodo_netstack::limits::{LINES, PACKET, PORTS, SERIAL, VIPS};
 pub use kodo_resource::service::limits::SERVICES;
 
-/// Mirrored volumes of a cluster: one for each service that keeps data of its own.
+/// Volumes and synced directories of a cluster: one for each service that keeps data of its own.
 pub const VOLUMES: usize = 4;
 /// Bytes of the reason why an order stays open: five of the longest names and some text.
 pub const WHY: usize = 320;

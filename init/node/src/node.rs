@@ -18,7 +18,7 @@ use kodo_resource::volume::{self, Volume};
 
 use crate::config::{Config, Wire};
 use crate::io::{
-    ActError, Action, CopyStatus, Drill, Halt, Input, Line, Output, Port, Resync, Token,
+    ActError, Action, CopyStatus, Drill, Halt, Input, Line, Output, Port, Token, VolumeFacts,
 };
 use crate::log::Log;
 use crate::operator::Answer;
@@ -49,8 +49,8 @@ pub struct Node {
     pub(crate) illness: String<{ limits::ILLNESS }>,
     pub(crate) vips: [Vip; limits::VIPS],
     pub(crate) volumes: [Volume; limits::VOLUMES],
-    /// The copies of the volumes here, and the progress of their resyncs.
-    pub(crate) copies: [(CopyStatus, Option<Resync>); limits::VOLUMES],
+    /// The copies of the volumes here.
+    pub(crate) copies: [(CopyStatus, VolumeFacts); limits::VOLUMES],
     pub(crate) gates: [VipGate; limits::VIPS],
     pub(crate) delayed_stops: [Option<DelayedStop>; limits::SERVICES],
     pub(crate) neighbours: Neighbours,
@@ -83,7 +83,7 @@ impl Node {
             illness: String::new(),
             vips: [Vip::default(); limits::VIPS],
             volumes: [Volume::default(); limits::VOLUMES],
-            copies: [(CopyStatus::default(), None); limits::VOLUMES],
+            copies: Default::default(),
             gates: [VipGate::default(); limits::VIPS],
             delayed_stops: [None; limits::SERVICES],
             neighbours: [[None; limits::PORTS]; kodo_engine::limits::NODES],
@@ -131,7 +131,7 @@ impl Node {
             Input::Exited(service, exit) => self.exited(service, exit),
             Input::Probed(token, result) => self.probed(token, result),
             Input::Copy(volume, copy) => self.copy(volume, copy),
-            Input::Resync(volume, progress) => self.resync(volume, progress),
+            Input::Volume(volume, facts) => self.volume_facts(volume, facts),
             Input::Fenced(node, off) => self.engine.handle_fenced(now, node, off),
             Input::Operator(token, request) => self.request(token, request),
             Input::Stage(token, next) => self.stage(token, next),

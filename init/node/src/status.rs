@@ -11,7 +11,7 @@ use kodo_engine::surface::{Health, PathState};
 use kodo_engine::{NodeSet, Now};
 use serde::{Deserialize, Serialize};
 
-use crate::io::{CopyStatus, Resync};
+use crate::io::{CopyStatus, VolumeFacts};
 use crate::limits;
 use crate::log::Cut;
 
@@ -51,7 +51,7 @@ pub struct Status {
     pub nodes: Vec<NodeStatus, { engine::NODES }>,
     /// All groups of the cluster file.
     pub groups: Vec<GroupStatus, { engine::GROUPS }>,
-    /// The mirrored volumes, as they are on this node.
+    /// The volumes, as they are on this node.
     pub volumes: Vec<VolumeStatus, { limits::VOLUMES }>,
     /// The watchdog's name and the timeout that its driver granted.
     pub watchdog: Option<(Name, Now)>,
@@ -75,7 +75,7 @@ pub struct Status {
     pub last_alert: Option<(Now, String<{ limits::LOG_TEXT }>)>,
 }
 
-/// A mirrored volume on this node.
+/// A volume on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeStatus {
     /// From the cluster file.
@@ -84,8 +84,8 @@ pub struct VolumeStatus {
     pub copy: CopyStatus,
     /// Whether it is mounted here.
     pub mounted: bool,
-    /// Progress of a resync between the copies.
-    pub resync: Option<Resync>,
+    /// Its size, and how its copies differ.
+    pub facts: VolumeFacts,
 }
 
 /// The cluster file that follows the active one.

@@ -183,7 +183,7 @@ impl Config {
                 _ => false,
             },
             Target::Volume(id) => {
-                resource.exclusivity == Exclusivity::Mirrored && usize::from(id.0) < limits::VOLUMES
+                resource.exclusivity.is_data() && usize::from(id.0) < limits::VOLUMES
             }
         };
         let twice = |n: usize| targets.iter().skip(n + 1).any(|other| is_one(targets[n], *other));

@@ -1,4 +1,4 @@
-//! Connects the state machine of a mirrored volume to the helper and the engine.
+//! Connects the state machine of a volume to the helper and the engine.
 //!
 //! The helper mounts and unmounts it and reports the state of the copy here. The engine decides
 //! whether that copy may be used.
@@ -9,7 +9,7 @@ use kodo_engine::surface::Reason;
 use kodo_resource::volume::{Cue, Step, Volume};
 
 use crate::config::Target;
-use crate::io::{Action, CopyStatus, Output, Resync, VolumeId};
+use crate::io::{Action, CopyStatus, Output, VolumeFacts, VolumeId};
 use crate::limits;
 use crate::node::Node;
 use crate::status::VolumeStatus;
@@ -49,21 +49,24 @@ impl Node {
         }
     }
 
-    /// Notes the progress of a resync, for the status.
-    pub(crate) fn resync(&mut self, id: VolumeId, progress: Option<Resync>) {
+    /// Notes facts for the status.
+    pub(crate) fn volume_facts(&mut self, id: VolumeId, facts: VolumeFacts) {
         if let Some((_, known)) = self.copies.get_mut(usize::from(id.0)) {
-            *known = progress;
+            *known = facts;
         }
     }
 
-    /// The state of each volume here.
+    /// The state of each volume that this node may use.
     pub(crate) fn volume_status(&self) -> Vec<VolumeStatus, { limits::VOLUMES }> {
         let here = |(resource, target): (ResourceId, Target)| {
             let Target::Volume(id) = target else { return None };
-            let (copy, resync) = self.copies[usize::from(id.0)];
-            let name = self.config.engine.resources[resource.index()].name.clone();
+            let engine = &self.config.engine;
+            let mut own = engine.groups.iter().filter(|group| group.may_run(engine.me));
+            own.find(|group| group.members.contains(&resource))?;
+            let (copy, facts) = self.copies[usize::from(id.0)];
+            let name = engine.resources[resource.index()].name.clone();
             let mounted = self.volumes[usize::from(id.0)] == Volume::Up;
-            Some(VolumeStatus { name, copy, mounted, resync })
+            Some(VolumeStatus { name, copy, mounted, facts })
         };
         self.targets().filter_map(here).collect()
     }

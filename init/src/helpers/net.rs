@@ -110,6 +110,11 @@ fn serve(route: &mut Route, gates: &mut Gates, pid1: &mut Link, request: ToNet) 
             let result = del_address(route, index, address);
             FromNet::Done(token, result.map_err(|error| act_error(&error)))
         }
+        ToNet::Detour(address, through) => {
+            // Without the route the copies of a volume stay apart, which is an alert of its own.
+            let _ = detour(route, address, through);
+            return Ok(());
+        }
         ToNet::Carrier(index) => FromNet::Carrier(index, carrier(route, index).ok()),
         ToNet::Ping => FromNet::Pong,
     };
@@ -249,14 +254,34 @@ fn forget_neighbours(route: &mut Route, index: u32) -> Result<()> {
     Ok(())
 }
 
-fn add_default(route: &mut Route, index: u32, gateway: IpAddr) -> Result<()> {
-    let header = rt_route::Rtmsg {
-        rtm_family: family(gateway),
+/// The header of a route to addresses of this family, with a prefix of this length.
+fn static_route(address: IpAddr, prefix: u8) -> rt_route::Rtmsg {
+    rt_route::Rtmsg {
+        rtm_family: family(address),
+        rtm_dst_len: prefix,
         rtm_table: RT_TABLE_MAIN,
         rtm_protocol: RTPROT_STATIC,
         rtm_type: RTN_UNICAST,
         ..Default::default()
+    }
+}
+
+/// Adds or removes a route to one address.
+fn detour(route: &mut Route, address: IpAddr, through: Option<IpAddr>) -> Result<()> {
+    let header = static_route(address, host_prefix(address));
+    let Some(gateway) = through else {
+        let mut request = rt_route::Request::new().op_delroute_do(&header);
+        request.encode().push_dst(address);
+        return send(route, &request);
     };
+    let mut request =
+        rt_route::Request::new().set_flags(NLM_F_CREATE | NLM_F_REPLACE).op_newroute_do(&header);
+    request.encode().push_dst(address).push_gateway(gateway);
+    send(route, &request)
+}
+
+fn add_default(route: &mut Route, index: u32, gateway: IpAddr) -> Result<()> {
+    let header = static_route(gateway, 0);
     let mut request =
         rt_route::Request::new().set_flags(NLM_F_CREATE | NLM_F_REPLACE).op_newroute_do(&header);
     request.encode().push_gateway(gateway).push_oif(index);

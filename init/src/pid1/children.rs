@@ -339,6 +339,9 @@ impl Pid1 {
                 self.read_update(Asked::by_operator(token, operator, stage), memory);
             }
             relay::ToNode::Image { token, at } => self.image(token, at, memory.as_ref()),
+            relay::ToNode::Volume { token, operator, order } => {
+                self.volume_order(token, &operator, &order);
+            }
             relay::ToNode::Enrol(token) => self.enrol(token),
             relay::ToNode::Handed { token, node } => {
                 self.read_update(Asked::by_node(token, node), memory);

@@ -1,4 +1,4 @@
-//! The serial heartbeat lines. Reading and writing never block.
+//! The heartbeat lines: serial ones, and the disk. Reading and writing never block.
 
 use std::os::fd::OwnedFd;
 use std::time::Duration;
@@ -29,11 +29,8 @@ pub(super) struct Lines {
 
 impl Lines {
     pub(super) fn new(plan: &Plan) -> Lines {
-        Lines {
-            links: plan.lines.iter().map(|_| None).collect(),
-            due: vec![None; plan.lines.len()],
-            unsent: 0,
-        }
+        let lines = plan.lines.len() + usize::from(plan.heartbeat.is_some());
+        Lines { links: (0..lines).map(|_| None).collect(), due: vec![None; lines], unsent: 0 }
     }
 
     /// When [`Pid1::gather`] is due.
@@ -48,7 +45,7 @@ impl Lines {
 }
 
 impl Pid1 {
-    /// The dev helper has opened a line.
+    /// A helper has opened a line.
     pub(super) fn line_ready(&mut self, line: Line, tty: OwnedFd) {
         if let Err(error) = self.listen(&tty, Key::Line(line)) {
             return self.note(Level::Alert, &format!("serial line {}: {error}", line.0));

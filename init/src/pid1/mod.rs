@@ -72,7 +72,7 @@ pub(crate) struct Parts {
     pub(crate) disk: Option<Helper>,
     /// Helper for images, and the image's name, if this node started from a `kodo.img`.
     pub(crate) slots: Option<(Helper, String)>,
-    /// Helper for volumes, if this node has a copy of any.
+    /// Helper for volumes, if this node has any, or a disk for heartbeats.
     pub(crate) volume: Option<Helper>,
     /// The image's name there, if this node started over the network.
     pub(crate) served: Option<String>,

@@ -143,6 +143,7 @@ impl Pid1 {
         match reply {
             Reply::Status(status) if Pid1::is_own(token) => {
                 self.judge_image(&status);
+                self.watch_partners(&status);
                 self.children.send(Child::Console, &ToConsole::Status(status));
             }
             _ if Pid1::is_own(token) => {}

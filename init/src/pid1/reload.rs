@@ -331,7 +331,7 @@ impl Pid1 {
             panic!("a file that nobody kept was adopted: {hash:016x}");
         };
         core::mem::swap(&mut self.plan.duties, &mut staged.duties);
-        let Duties { services, admin, probe, fences, vips: _, signers: _, boot: _ } =
+        let Duties { services, admin, probe, fences, vips: _, signers: _, boot: _, secrets: _ } =
             &self.plan.duties;
         // If the helper takes no requests it is stuck, and its overdue answers show that.
         let _ = self.svc.send(&ToSvc::Setup(services.clone()));
@@ -345,6 +345,7 @@ impl Pid1 {
             self.renew_fences();
         }
         self.renew_gate();
+        self.renew_secrets();
         self.activate(staged);
     }
 

@@ -1,32 +1,109 @@
 //! PID 1's side of the volume helper. Unlike the other helpers for disks, the node depends on it:
 //! without it a volume could not be unmounted.
 
-use kodo_node::io::{Input, VolumeId};
+use std::net::IpAddr;
+
+use kodo_api::{VolumeAction, VolumeOrder};
+use kodo_engine::surface::PathState;
+use kodo_node::io::{Input, Token, VolumeId};
 use kodo_node::limits::VOLUMES;
+use kodo_node::status::Status;
 
 use super::{Helper, Level, Pid1};
-use crate::wire::{FromVolume, ToVolume};
+use crate::wire::{FromVolume, StoreSetup, ToNet, ToVolume, VolumeSetup};
 
 #[derive(Debug)]
 pub(super) struct Volumes {
     pub(super) helper: Helper,
     /// The number of the newest question that the node knows, by [`VolumeId`].
     questions: [u32; VOLUMES],
+    /// Whether no path brings heartbeats of the node with the other copy.
+    silent: [bool; VOLUMES],
+    /// The address through which the replication is routed, while it uses the LAN.
+    detours: [Option<IpAddr>; VOLUMES],
+    /// The helper has its setup.
+    begun: bool,
 }
 
 impl Volumes {
     pub(super) fn new(helper: Helper) -> Volumes {
-        Volumes { helper, questions: [0; VOLUMES] }
+        Volumes {
+            helper,
+            questions: [0; VOLUMES],
+            silent: [false; VOLUMES],
+            detours: [None; VOLUMES],
+            begun: false,
+        }
     }
 }
 
 impl Pid1 {
     /// Lets the helper set up the volumes, once all other drivers are loaded.
     pub(super) fn find_volumes(&mut self) {
-        if let Some(volumes) = &self.volumes {
+        if let Some(volumes) = &mut self.volumes {
+            let (plan, secrets) = (&self.plan, self.plan.duties.secrets.clone());
+            let setup = ToVolume::Setup(plan.volumes.clone(), secrets, plan.heartbeat.clone());
             // If this fails, no copy can be used, and the node logs that.
-            let _ = volumes.helper.send(&ToVolume::Setup(self.plan.volumes.clone()));
+            volumes.begun = volumes.helper.send(&setup).is_ok();
         }
+    }
+
+    /// Sends a request to the helper. False if it takes none at present.
+    fn tell_volumes(&self, request: &ToVolume) -> bool {
+        self.volumes.as_ref().is_some_and(|it| it.begun && it.helper.send(request).is_ok())
+    }
+
+    /// Passes on the keys of a new cluster file.
+    pub(super) fn renew_secrets(&self) {
+        self.tell_volumes(&ToVolume::Secrets(self.plan.duties.secrets.clone()));
+    }
+
+    /// Routes each replication over the LAN while heartbeats do not pass its crossover both ways.
+    /// Its addresses stay the same, so its connection may even survive. Called regularly.
+    pub(super) fn watch_partners(&mut self, status: &Status) {
+        let Some(volumes) = &mut self.volumes else { return };
+        let mut news = Vec::new();
+        for (at, setup) in self.plan.volumes.iter().enumerate() {
+            let Some(VolumeSetup { name, store: StoreSetup::Mirrored(mirror) }) = setup else {
+                continue;
+            };
+            let paths = &status.nodes[mirror.node.index()].paths;
+            volumes.silent[at] = paths.iter().all(|path| path.state == PathState::Down);
+            let Some((crossover, lan)) = &mirror.fallback else { continue };
+            let up = || paths.iter().filter(|path| path.state == PathState::Up);
+            let (detour, way) = match up().any(|path| path.name == crossover.as_str()) {
+                true => (None, "the crossover again"),
+                false if up().any(|path| path.name.starts_with("lan")) => (Some(*lan), "the LAN"),
+                false => continue,
+            };
+            let route = ToNet::Detour(mirror.peer.ip(), detour);
+            if volumes.detours[at] != detour && self.net.send(&route).is_ok() {
+                volumes.detours[at] = detour;
+                news.push(format!("volume {name}: mirrored over {way}"));
+            }
+        }
+        news.iter().for_each(|text| self.note(Level::Info, text));
+    }
+
+    /// Passes on an operator's order.
+    pub(super) fn volume_order(&mut self, token: Token, operator: &str, order: &VolumeOrder) {
+        let (name, action) = (order.volume.as_str(), order.action);
+        let mut all = (0..).zip(&self.plan.volumes);
+        let found = all.find(|(_, setup)| setup.as_ref().is_some_and(|setup| setup.name == name));
+        let silent = |id| self.volumes.as_ref().is_some_and(|it| it.silent[usize::from(id)]);
+        let why = match found {
+            None => "this node has no such volume",
+            Some((id, _)) if action == VolumeAction::Vouch && !silent(id) => {
+                "that is for a mirrored volume whose other node is switched off"
+            }
+            Some((id, _)) if self.tell_volumes(&ToVolume::Obey(token, VolumeId(id), action)) => {
+                let action = format!("{action:?}").to_lowercase();
+                return self
+                    .note(Level::Info, &format!("operator {operator}: volume {name} {action}"));
+            }
+            Some(_) => "this node has not set up its volumes yet",
+        };
+        self.answer_done(token, Err(why.to_owned()));
     }
 
     /// Passes on the node's answer to the newest question that it knows.
@@ -44,7 +121,7 @@ impl Pid1 {
             return;
         };
         let heard = volumes.helper.receive(&mut self.buffer[..]);
-        let Some((message, _)) = self.message("volume", heard) else {
+        let Some((message, attached)) = self.message("volume", heard) else {
             return;
         };
         match message {
@@ -56,9 +133,11 @@ impl Pid1 {
                     self.give(Input::Copy(id, status));
                 }
             }
-            FromVolume::Resync(id, progress) => self.give(Input::Resync(id, progress)),
+            FromVolume::Facts(id, facts) => self.give(Input::Volume(id, facts)),
             FromVolume::Done(token, result) => self.give(Input::Done(token, result)),
-            FromVolume::Trouble(text) => self.note(Level::Alert, &text),
+            FromVolume::Obeyed(token, result) => self.answer_done(token, result),
+            FromVolume::Line(line) => attached.into_iter().for_each(|it| self.line_ready(line, it)),
+            FromVolume::Log(level, text) => self.note(level, &text),
         }
     }
 }

@@ -86,6 +86,11 @@ impl Disk {
     }
 }
 
+/// Fails while a file system on a block device is in use, in any mount namespace.
+pub fn unused(device: &Path) -> Result<()> {
+    crate::open(device, OFlags::RDONLY | OFlags::EXCL).map(drop)
+}
+
 fn offset(number: u32) -> u64 {
     u64::from(number) * PAGE as u64
 }

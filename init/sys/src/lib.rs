@@ -29,6 +29,7 @@ pub mod packet;
 pub mod poll;
 pub mod process;
 pub mod ready;
+pub mod reservation;
 pub mod reserved_port;
 pub mod root;
 mod sandbox;

@@ -61,7 +61,20 @@ pub struct Child {
     /// A descriptor for it. It never refers to a later process with the same id.
     pub pidfd: OwnedFd,
     /// Only for a child with its own root: dropping this kills all other processes there.
-    _first: Option<First>,
+    first: Option<First>,
+}
+
+impl Child {
+    /// Kills it and waits for its end, for a parent that does not use [`reap_any`].
+    pub fn end(self) {
+        let first = self.first.as_ref().map(|first| &first.0);
+        for process in [&self.pidfd].into_iter().chain(first) {
+            // These fail only if the process is gone.
+            let _ = signal(process, Send::Kill);
+            let id = rustix::process::WaitId::PidFd(process.as_fd());
+            let _ = rustix::process::waitid(id, rustix::process::WaitIdOptions::EXITED);
+        }
+    }
 }
 
 /// The first process of a PID namespace. When it ends, the kernel kills all others, and reports its
@@ -177,7 +190,7 @@ impl Spawn<'_> {
             let _ = reap(child.pid);
             return Err(Error::from_raw_os_error(i32::from_ne_bytes(code)));
         }
-        child._first = first;
+        child.first = first;
         Ok(child)
     }
 
@@ -298,7 +311,7 @@ fn clone_with(cgroup: Option<BorrowedFd<'_>>, namespaces: libc::c_int) -> Result
         pid if pid > 0 => {
             // SAFETY: the kernel just gave us this descriptor; nobody else owns it.
             let pidfd = unsafe { OwnedFd::from_raw_fd(pidfd) };
-            Ok(Some(Child { pid, pidfd, _first: None }))
+            Ok(Some(Child { pid, pidfd, first: None }))
         }
         _ => Err(Error::last_os_error()),
     }

@@ -73,6 +73,16 @@ function group(g, status) {
   return card(g.name, kind, line, rows);
 }
 
+function volume(v, status) {
+  const progress = (what, p) => [what + ": " + p.done + " %" + (p.left_ms === null ? "" : ", " + span(p.left_ms) + " left"), "warn"];
+  const copy = { "in-sync": v.kind === "shared" ? "reachable" : "in sync", alone: "the only current copy", unsure: "may be old" };
+  const line = v.diverged ? "diverged" : copy[v.copy] || "not usable";
+  const rows = [[v.kind + ", " + Math.ceil(v.size / 2 ** 20) + " MiB" + (v.mounted ? ", in use" : ""), "quiet"]];
+  if (v.resync) rows.push(progress("resync", v.resync));
+  if (v.comparison) rows.push(progress("comparison", v.comparison));
+  return card(v.name + " on " + status.node, v.copy === "in-sync" ? "good" : "warn", line, rows);
+}
+
 function machine(n, status) {
   const role = n.role + (n.standby ? ", on standby by order" : "") + (n.quarantined ? ", in quarantine" : "")
     + (n.health === "yellow" || n.health === "red" ? ", health " + n.health : "");
@@ -97,7 +107,7 @@ function show(status) {
   $("health").textContent = status.health + (status.maintenance ? ", maintenance" : "");
   $("health").className = status.health === "healthy" ? "good" : "warn";
   fill("concerns", status.concerns.map((c) => el("li", c)));
-  fill("groups", status.groups.map((g) => group(g, status)));
+  fill("groups", [...status.groups.map((g) => group(g, status)), ...status.volumes.map((v) => volume(v, status))]);
   fill("nodes", status.nodes.map((n) => machine(n, status)));
   fill("notes", status.notes.map((n) => el("li", n)));
   $("watchdog").textContent = status.watchdog

@@ -165,6 +165,7 @@ pub(super) fn router(app: Arc<App>) -> Router {
         .route(api::ACTIVE_UPDATE, get(update))
         .route("/v1/takeover-anyway", post(takeover_anyway))
         .route(api::IMAGE_START, post(start_image))
+        .route(api::VOLUME, post(volume))
         .route(api::ENROL, post(enrol));
     for name in Order::NAMES {
         router = router.route(&format!("/v1/{name}"), post(order));
@@ -271,14 +272,26 @@ async fn order(
 ) -> Answer<api::Done> {
     let body = body.map_err(|rejection| unread(&rejection, limits::BODY))?;
     let name = path.path().trim_start_matches("/v1/");
-    let order = Order::read(name, &body).map_err(|error| {
-        Failure::new(
-            StatusCode::BAD_REQUEST,
-            format!("the body is not the JSON that this wants: {error}"),
-            "see the table of endpoints in the documentation of the admin API",
-        )
-    })?;
-    app.obey(order, operator).await
+    app.obey(Order::read(name, &body).map_err(|error| misshapen(&error))?, operator).await
+}
+
+fn misshapen(error: &serde_json::Error) -> Failure {
+    Failure::new(
+        StatusCode::BAD_REQUEST,
+        format!("the body is not the JSON that this wants: {error}"),
+        "see the table of endpoints in the documentation of the admin API",
+    )
+}
+
+async fn volume(
+    State(app): Shared,
+    Operator(operator): Operator,
+    body: Result<Bytes, BytesRejection>,
+) -> Answer<()> {
+    let body = body.map_err(|rejection| unread(&rejection, limits::BODY))?;
+    let order = serde_json::from_slice(&body).map_err(|error| misshapen(&error))?;
+    let result = app.node.have_done(|token| ToNode::Volume { token, operator, order }, None);
+    done(result.await?, "`kodo volume NAME` shows it on every node")
 }
 
 /// Ignores the body.
@@ -347,7 +360,7 @@ async fn not_found() -> Failure {
         StatusCode::NOT_FOUND,
         "there is nothing here",
         "the API is under /v1: status, log, standby, move, maintenance, manage, takeover-anyway, \
-         cleanup, reload, drill, halt, file, file/diff, file/adopt, image, image/start, enrol",
+         cleanup, reload, drill, halt, file, file/diff, file/adopt, image, image/start, enrol, volume",
     )
 }
 

@@ -221,6 +221,7 @@ fn machine(node: &Node) -> Vec<Row> {
         serial: _,
         fences: _,
         state_partition,
+        heartbeat_partition,
         serial_number,
     } = node;
     let capacity = match *capacity {
@@ -233,6 +234,7 @@ fn machine(node: &Node) -> Vec<Row> {
         ("voter", images, voter.to_string()),
         ("capacity", Takes::Nothing, capacity),
         ("state_partition", images, or_none(state_partition)),
+        ("heartbeat_partition", images, or_none(heartbeat_partition)),
         ("serial_number", images, or_none(serial_number)),
     ]
 }

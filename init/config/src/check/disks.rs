@@ -1,6 +1,11 @@
-//! State partitions: warns if only some nodes have one.
+//! The partitions of nodes: for operators' orders, and for heartbeats.
 
-use super::nodes::Nodes;
+use core::time::Duration;
+
+use kodo_engine::limits;
+
+use super::nodes::{Node, Nodes};
+use crate::cluster::{End, Path, PathKind};
 use crate::diagnostic::Sink;
 
 /// Reports the nodes that restore nothing after all nodes lost power.
@@ -9,7 +14,7 @@ pub(crate) fn judge(sink: &mut Sink<'_>, nodes: &Nodes) {
         return;
     };
     let without = nodes.list.iter().filter(|node| node.state_partition.is_none());
-    let without: Vec<&str> = without.map(super::nodes::Node::title).collect();
+    let without: Vec<&str> = without.map(Node::title).collect();
     if !without.is_empty() {
         sink.warning(
             first,
@@ -21,4 +26,32 @@ pub(crate) fn judge(sink: &mut Sink<'_>, nodes: &Nodes) {
         )
         .help("give every node a `state_partition`, or none");
     }
+}
+
+/// The heartbeat path between the nodes that name a `heartbeat_partition`.
+pub(crate) fn path(sink: &mut Sink<'_>, nodes: &[Node], keepalive: Duration) -> Option<Path> {
+    let first = nodes.iter().find_map(|node| node.heartbeat_partition.as_ref())?;
+    let name = &first.get_ref().0;
+    let mut ends = Vec::new();
+    for (node, table) in nodes.iter().enumerate() {
+        let Some(own) = &table.heartbeat_partition else { continue };
+        ends.push(End { node, port: table.serial.len() });
+        if own.get_ref().0 != *name {
+            sink.error(own, "the nodes name different partitions for heartbeats")
+                .see(first, "the first one")
+                .because("they write to one partition, on a disk that all of them reach")
+                .help(format!("write \"{name}\" here too"));
+        }
+        if let Some(state) = table.state_partition.as_ref().filter(|it| it.get_ref().0 == *name) {
+            sink.error(own, format!("the partition {name} is taken"))
+                .see(state, "it is named here")
+                .help("make a partition of 1 MB for heartbeats, on a shared disk");
+        }
+    }
+    if ends.len() < 2 {
+        sink.error(first, "no other node has a `heartbeat_partition`")
+            .help("write the same line in every node that reaches the disk");
+    }
+    let (kind, budget) = (PathKind::Disk, limits::FRAME);
+    Some(Path { name: "disk".to_owned(), kind, index: 0, ends, keepalive, budget, public: false })
 }

@@ -54,7 +54,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
     let admin = file.admin.map(|(table, tokens)| policy::admin(sink, table, tokens, load));
 
     let nodes = nodes::read(sink, file.nodes, load, readable);
-    let written = (file.services, file.vips, file.volumes);
+    let written = (file.services, file.vips, file.volumes, file.synced);
     let resources = kind::read(sink, written, &nodes, admin.as_ref(), load, readable);
     let (mut groups, promotes) = groups::read(sink, file.groups, &nodes, &resources, readable);
     let mut promotes = role::read(sink, promotes, &nodes, &resources, &mut groups);

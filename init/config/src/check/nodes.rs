@@ -45,6 +45,7 @@ pub(crate) struct Node {
     /// As written; no limit by default.
     pub(crate) capacity: Option<Spanned<u16>>,
     pub(crate) state_partition: Option<Spanned<PartitionName>>,
+    pub(crate) heartbeat_partition: Option<Spanned<PartitionName>>,
     pub(crate) serial_number: Option<Spanned<SerialNumber>>,
     pub(crate) nics: Vec<Nic>,
     pub(crate) serial: Vec<Serial>,
@@ -109,6 +110,7 @@ impl Node {
             voter: self.voter.is_some(),
             capacity: self.capacity.map_or(u16::MAX, Spanned::into_inner),
             state_partition: self.state_partition.map(|name| name.into_inner().0),
+            heartbeat_partition: self.heartbeat_partition.map(|name| name.into_inner().0),
             serial_number: self.serial_number.map(|number| number.into_inner().0),
             nics: self.nics.into_iter().map(plain).collect::<Option<_>>()?,
             serial: self
@@ -218,17 +220,18 @@ fn somebody_runs(sink: &mut Sink<'_>, list: &[Node]) -> bool {
 
 fn one(sink: &mut Sink<'_>, table: NodeEntry, load: Loader<'_>, complete: &mut bool) -> Node {
     *complete &= table.table.is_some();
-    let (name, votes, voter, capacity, state_partition, serial_number) = match table.table {
+    let (name, votes, voter, capacity, partitions, serial_number) = match table.table {
         Some(raw) => (
             take(sink, raw.name),
             raw.votes,
             raw.voter,
             raw.capacity,
-            raw.state_partition.and_then(|name| take(sink, name)),
+            [raw.state_partition, raw.heartbeat_partition].map(|name| take(sink, name?)),
             raw.serial_number.and_then(|number| take(sink, number)),
         ),
-        None => (None, None, None, None, None, None),
+        None => Default::default(),
     };
+    let [state_partition, heartbeat_partition] = partitions;
     *complete &= name.is_some();
     let voter = voter.filter(|voter| *voter.get_ref()).map(|voter| voter.span());
     let votes = votes.unwrap_or_else(|| Spanned::new(table.span.clone(), 1));
@@ -250,7 +253,8 @@ fn one(sink: &mut Sink<'_>, table: NodeEntry, load: Loader<'_>, complete: &mut b
             .help("remove `capacity` here, or `voter` if the node runs groups");
     }
     too_many(sink, "ports on one node", &table.nics, node::PORTS);
-    too_many(sink, "serial lines on one node", &table.serial, node::LINES);
+    let lines = node::LINES - usize::from(heartbeat_partition.is_some());
+    too_many(sink, "serial lines on one node", &table.serial, lines);
     let read = Node {
         span: table.span,
         name: name.map(string),
@@ -258,6 +262,7 @@ fn one(sink: &mut Sink<'_>, table: NodeEntry, load: Loader<'_>, complete: &mut b
         voter,
         capacity,
         state_partition,
+        heartbeat_partition,
         serial_number,
         nics: table.nics.into_iter().filter_map(|nic| port(sink, nic, complete)).collect(),
         serial: table.serial.into_iter().filter_map(|entry| line(sink, entry, complete)).collect(),

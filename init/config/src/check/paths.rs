@@ -5,7 +5,7 @@ use core::ops::Range;
 use kodo_engine::{limits, operator};
 
 use super::nodes::{Node, Nodes};
-use super::{lines, timing};
+use super::{disks, lines, timing};
 use crate::cluster::{End, Path, PathKind, Role};
 use crate::diagnostic::Sink;
 use crate::words::and;
@@ -40,6 +40,7 @@ pub(crate) fn derive(
         }
     }
     paths.extend(lines::derive(sink, list, timing, groups, &mut whole));
+    paths.extend(disks::path(sink, list, timing.value.keepalive));
     if !whole {
         return None;
     }
@@ -211,7 +212,7 @@ mod tests {
     #[test]
     fn heartbeats_can_tell_all_paths_of_a_pair_apart() {
         let mut tags = Vec::new();
-        for name in ["crossover", "lan", "serial"]
+        for name in ["crossover", "lan", "serial", "disk"]
             .into_iter()
             .flat_map(|word| (0..limits::PATHS).map(move |n| numbered(word, n)))
         {

@@ -79,11 +79,16 @@ impl Resources {
 }
 
 /// The tables of all kinds.
-pub(crate) type Tables = (Vec<ServiceEntry>, Vec<Entry<vip::Table>>, Vec<Entry<volume::Table>>);
+pub(crate) type Tables = (
+    Vec<ServiceEntry>,
+    Vec<Entry<vip::Table>>,
+    Vec<Entry<volume::Table>>,
+    Vec<Entry<volume::sync::Table>>,
+);
 
 pub(crate) fn read(
     sink: &mut Sink<'_>,
-    (services, vips, volumes): Tables,
+    (services, vips, volumes, synced): Tables,
     nodes: &Nodes,
     admin: Option<&AdminChecked>,
     load: Loader<'_>,
@@ -91,7 +96,7 @@ pub(crate) fn read(
 ) -> Resources {
     let mut all = Resources { complete: readable, ..Resources::default() };
     // Services must leave the volumes' ports free.
-    volume::read(sink, volumes, nodes, &mut all);
+    volume::read(sink, (volumes, synced), nodes, &mut all);
     service::read(sink, services, admin, load, &mut all);
     vip::read(sink, vips, nodes, &mut all);
     all

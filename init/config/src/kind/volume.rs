@@ -1,10 +1,11 @@
-//! `[[volume]]`: a partition on each of two nodes, mirrored between them, with a file system for the
-//! services of its group.
+//! `[[volume]]`: a file system for the services of its group, on a partition that two nodes mirror,
+//! or on a shared disk. A `[[sync]]` is a volume in memory.
 //!
 //! `group` checks that group and its nodes; `replication` tells how the copies reach each other.
 
 mod group;
 pub(crate) mod replication;
+pub(crate) mod sync;
 
 use core::ops::Range;
 use core::time::Duration;
@@ -19,8 +20,9 @@ use toml::Spanned;
 pub(crate) use self::group::{in_group, judge};
 use super::Resources;
 use super::service::place::Place;
+use super::service::size;
 use super::service::words::below;
-use crate::changes::{Named, Row, Takes, each, word as written};
+use crate::changes::{Named, Row, Takes, each, or_none};
 use crate::check::nodes::Nodes;
 use crate::check::{Unique, take, too_many};
 use crate::cluster::{Cluster, Member};
@@ -56,31 +58,67 @@ pub(crate) struct Table {
     file_system: Option<Text<FileSystem>>,
     mount: Text<Place>,
     compare: Option<Text<Compare>>,
+    shared: Option<Spanned<bool>>,
 }
 
-/// A mirrored volume.
-#[derive(Clone, Debug, Serialize)]
+/// A volume or synced directory.
+#[derive(Clone, Debug)]
 pub struct Volume {
     /// Its name.
     pub name: String,
-    /// The name of its partition, the same on both nodes.
-    pub partition: String,
-    /// Its file system.
-    pub file_system: FileSystem,
     /// The directory where the services of its group see it.
     pub mount: String,
-    /// The days between two comparisons of the copies; `None` for never.
-    pub compare: Option<u32>,
+    /// Where its data is.
+    pub store: Store,
+}
+
+/// Where the data of a volume is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub enum Store {
+    /// On each of two nodes. The copies are compared every so many days, if ever.
+    Mirrored(Partition, Option<u32>),
+    /// On a disk that all nodes of its group reach.
+    Shared(Partition),
+    /// In the memory of each node of its group, up to so many bytes.
+    Synced(u64),
+}
+
+/// The partition of a volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Partition {
+    /// Its name, the same on all nodes.
+    pub name: String,
+    /// Its file system.
+    pub file_system: FileSystem,
+}
+
+/// For hashes. That of a mirrored volume is released; no partition has an empty name.
+impl Serialize for Volume {
+    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let Self { name, mount, store } = self;
+        match store {
+            Store::Mirrored(partition, compare) => (name, partition, mount, compare).serialize(to),
+            _ => (name, "", store, mount).serialize(to),
+        }
+    }
 }
 
 /// The file system of a volume.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileSystem {
     /// ext4
     #[default]
     Ext4,
     /// XFS
     Xfs,
+}
+
+impl FileSystem {
+    /// Its name in the cluster file and in the kernel.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.word()
+    }
 }
 
 impl Choice for FileSystem {
@@ -119,13 +157,16 @@ impl Parse for Compare {
 
 pub(crate) fn read(
     sink: &mut Sink<'_>,
-    tables: Vec<Entry<Table>>,
+    (tables, synced): (Vec<Entry<Table>>, Vec<Entry<sync::Table>>),
     nodes: &Nodes,
     all: &mut Resources,
 ) {
-    too_many(sink, "volumes", &tables, VOLUMES);
+    let places = tables.iter().map(|table| &table.span).chain(synced.iter().map(|it| &it.span));
+    let what = if synced.is_empty() { "volumes" } else { "volumes and synced directories" };
+    too_many(sink, what, &places.cloned().collect::<Vec<_>>(), VOLUMES);
     let mut partitions = Unique::new();
-    for name in nodes.list.iter().filter_map(|node| node.state_partition.as_ref()) {
+    let own = nodes.list.iter().flat_map(|node| [&node.state_partition, &node.heartbeat_partition]);
+    for name in own.flatten() {
         partitions.insert(name.get_ref().0.clone(), name.span());
     }
     for Entry { value: table, .. } in tables {
@@ -136,6 +177,12 @@ pub(crate) fn read(
             None => Some(FileSystem::default()),
         };
         let mount = take(sink, table.mount);
+        let shared = table.shared.filter(|shared| *shared.get_ref());
+        if let Some((shared, compare)) = shared.as_ref().zip(table.compare.as_ref()) {
+            sink.error(compare, "there are no copies to compare")
+                .see(shared, "the volume is on one disk")
+                .help("remove `compare`");
+        }
         let compare = match table.compare {
             Some(text) => take(sink, text).map(Spanned::into_inner),
             None => Some(Compare::Days(COMPARE)),
@@ -153,24 +200,33 @@ pub(crate) fn read(
             all.complete = false;
             continue;
         };
-        all.enter(sink, &name, Member::Volume(all.volumes.len()));
-        all.volume_mounts.push(mount.span());
-        all.volumes.push(Volume {
-            name: name.into_inner().0,
-            partition: partition.into_inner().0,
-            file_system,
-            mount: mount.into_inner().0,
-            compare: match compare {
-                Compare::Never => None,
-                Compare::Days(days) => Some(days),
-            },
-        });
+        let partition = Partition { name: partition.into_inner().0, file_system };
+        let store = match compare {
+            _ if shared.is_some() => Store::Shared(partition),
+            Compare::Never => Store::Mirrored(partition, None),
+            Compare::Days(days) => Store::Mirrored(partition, Some(days)),
+        };
+        enter(sink, all, name, mount, store);
     }
+    sync::read(sink, synced, all);
+}
+
+fn enter(
+    sink: &mut Sink<'_>,
+    all: &mut Resources,
+    name: Spanned<Name>,
+    mount: Spanned<Place>,
+    store: Store,
+) {
+    all.enter(sink, &name, Member::Volume(all.volumes.len()));
+    all.volume_mounts.push(mount.span());
+    all.volumes.push(Volume { name: name.into_inner().0, mount: mount.into_inner().0, store });
 }
 
 /// Refuses a port of a service or the API that a volume needs.
 pub(crate) fn port_free(sink: &mut Sink<'_>, all: &Resources, port: u16, place: &Range<usize>) {
-    if let Some(at) = (0..all.volumes.len()).find(|at| replication::port(*at) == port) {
+    let mut copied = (0..all.volumes.len()).filter(|at| !all.volumes[*at].is_shared());
+    if let Some(at) = copied.find(|at| replication::port(*at) == port) {
         sink.error(place, format!("port {port} is taken"))
             .see(all.name(Member::Volume(at)), "this volume is mirrored over it")
             .because("services and the API listen on every address of their node")
@@ -230,8 +286,13 @@ impl Named for InFile<'_> {
     }
 
     fn summary(&self) -> String {
-        let Volume { partition, file_system, mount, .. } = self.volume;
-        format!("{} on the partition {partition}, at {mount}", written(*file_system))
+        let mount = &self.volume.mount;
+        match self.volume.partition() {
+            Some(it) => {
+                format!("{} on the partition {}, at {mount}", it.file_system.name(), it.name)
+            }
+            None => format!("a synced directory at {mount}"),
+        }
     }
 
     /// A node has the volumes with which it was started.
@@ -240,14 +301,22 @@ impl Named for InFile<'_> {
     }
 
     fn rows(&self, _: Option<&Self>) -> Vec<Row> {
-        let Volume { name: _, partition, file_system, mount, compare } = self.volume;
+        let Volume { name: _, mount, store } = self.volume;
+        let partition = self.volume.partition();
+        let (compare, size) = match store {
+            Store::Mirrored(_, compare) => (*compare, None),
+            Store::Shared(_) => (None, None),
+            Store::Synced(bytes) => (None, Some(size::show(*bytes))),
+        };
         // A node sets its copies up when it starts, and images have the directories for them.
         let images = Takes::Images;
         let nodes = self.file.copies(self.position).map(|node| &self.file.nodes[node].name);
         let port = replication::port(self.position);
         vec![
-            ("partition", images, partition.clone()),
-            ("file_system", images, written(*file_system)),
+            ("partition", images, or_none(&partition.map(|it| &it.name))),
+            ("file_system", images, or_none(&partition.map(|it| it.file_system.name()))),
+            ("shared", images, self.volume.is_shared().to_string()),
+            ("size", images, or_none(&size)),
             ("mount", images, mount.clone()),
             ("compare", images, compare.map_or("never".to_owned(), |days| days.to_string())),
             ("nodes", images, each(nodes)),
@@ -257,14 +326,41 @@ impl Named for InFile<'_> {
 }
 
 impl Volume {
+    /// Its partition, unless it is in memory.
+    #[must_use]
+    pub fn partition(&self) -> Option<&Partition> {
+        match &self.store {
+            Store::Mirrored(partition, _) | Store::Shared(partition) => Some(partition),
+            Store::Synced(_) => None,
+        }
+    }
+
+    /// Whether each of two nodes has a copy on disk.
+    #[must_use]
+    pub fn is_mirrored(&self) -> bool {
+        matches!(self.store, Store::Mirrored(..))
+    }
+
+    /// Whether it is on a shared disk.
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        matches!(self.store, Store::Shared(_))
+    }
+
     /// The resource for the engine. If the hash changes, the volume was redefined and must be
     /// mounted anew.
     pub(crate) fn resource(&self, position: usize) -> engine::Resource {
-        let Self { name, partition, file_system, mount, compare: _ } = self;
+        let (mount, port) = (&self.mount, replication::port(position));
+        let (exclusivity, spec_hash) = match &self.store {
+            Store::Mirrored(partition, _) => {
+                (engine::Exclusivity::Mirrored, spec_hash(&(partition, mount, port)))
+            }
+            store => (engine::Exclusivity::Seized, spec_hash(&(store, mount, port))),
+        };
         engine::Resource {
-            name: word(name),
-            exclusivity: engine::Exclusivity::Mirrored,
-            spec_hash: spec_hash(&(partition, file_system, mount, replication::port(position))),
+            name: word(&self.name),
+            exclusivity,
+            spec_hash,
             start_timeout: START,
             stop_timeout: STOP,
         }

@@ -1,112 +1,221 @@
-//! The volume helper: this node's copies of mirrored volumes.
+//! The volume helper: the data of groups, and heartbeats over a shared disk.
 //!
-//! The kernel's DRBD mirrors each volume with the other node. This helper sets it up, mounts the
-//! volume on the node that the engine chooses, and reports the state of the copy here. The engine
-//! decides who may write: see "Mirrored data" in `docs/protocol.md`.
-//!
-//! Everything here may hang for as long as a disk does. So each volume has threads of its own:
-//!
-//! - [`Volume::serve`] sets it up, mounts and unmounts it, one order after the other.
-//! - [`Volume::watch`] follows the kernel's events and reports the state of the copy.
-//! - [`question`] takes the kernel's questions, which wait for the engine's answer.
+//! It sets each volume up, mounts it on the node that the engine chooses, and reports its state
+//! here. Everything may hang for as long as a disk does. So each volume has a thread of its own,
+//! which carries out its [`Order`]s one after the other. Each kind has a module: [`mirror`],
+//! [`shared`] and [`synced`].
 
-mod copy;
 mod disk;
-mod drbd;
 mod file_system;
-mod question;
-mod replica;
-mod status;
+mod heartbeat;
+mod mirror;
+mod partition;
+mod shared;
+mod synced;
 mod tools;
 
-use std::os::fd::AsFd as _;
-use std::sync::Arc;
+use std::os::fd::{AsFd as _, BorrowedFd};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
 
-use kodo_node::io::{Action, VolumeId};
+use kodo_api::VolumeAction;
+use kodo_engine::surface::{Level, Reason};
+use kodo_node::io::{ActError, Action, CopyState, CopyStatus, Token, VolumeFacts, VolumeId};
 use kodo_sys::Result;
 use kodo_sys::seqpacket::Channel;
 
-use self::copy::{Order, Volume};
-pub(crate) use self::question::{KERNEL, ask};
+use self::mirror::Mirror;
+pub(crate) use self::mirror::question::{KERNEL, ask};
+pub(crate) use self::synced::child as sync_child;
 use super::Link;
-use super::storage::{Change, Next, Storage};
-use crate::wire::{self, FileSystem, FromVolume, MESSAGE, ToVolume};
+use super::storage::{Next, Storage};
+use crate::wire::{self, FromVolume, MESSAGE, StoreSetup, ToVolume, VolumeSetup};
 
 /// Volumes are mounted below this directory. It is a mount point, which services leave behind with
 /// everything below it.
 pub(crate) const MOUNTED: &str = "/run/volume";
+/// The error for PID 1. The log has the reason.
+const FAILED: ActError = ActError::Errno(5);
+
+/// An order for the thread of a volume.
+#[derive(Clone, Copy, Debug)]
+enum Order {
+    /// Partitions came or went.
+    Look,
+    Mount(Token, Reason),
+    Unmount(Token),
+    Operator(Token, VolumeAction),
+}
+
+/// The thread of a volume.
+struct Worker {
+    orders: Sender<Order>,
+    mirror: Option<Arc<Mirror>>,
+    /// The newest order was to mount, not to unmount.
+    wanted: Arc<AtomicBool>,
+}
 
 pub(crate) fn run() -> Result<()> {
     let mut pid1 = Link::inherit("kodo-volume")?;
-    let Some((ToVolume::Setup(setups), _)) = pid1.receive()? else {
+    let Some((ToVolume::Setup(setups, secrets, heartbeat), _)) = pid1.receive()? else {
         return Ok(());
     };
     let mut storage = Storage::new(&pid1)?;
-    let has = |kind| setups.iter().flatten().any(|setup| setup.file_system == kind);
-    // A module that needs a checksum does not name the module that computes it.
-    storage.require(&["crc32c_generic", "drbd"]);
-    storage.require(if has(FileSystem::Ext4) { &["ext4"] } else { &[] });
-    storage.require(if has(FileSystem::Xfs) { &["xfs"] } else { &[] });
-    let voice = Arc::new(Voice(Channel::from_fd(pid1.as_fd().try_clone_to_owned()?)));
-    for trouble in &storage.troubles {
-        voice.alert(trouble);
-    }
+    let channel = Channel::from_fd(pid1.as_fd().try_clone_to_owned()?);
+    let node = Arc::new(Node { channel, secrets: Mutex::new(secrets) });
     std::fs::create_dir_all(tools::LOCKS)?;
     file_system::prepare()?;
-    let numbered = setups.into_iter().zip(0..);
-    let volumes: Vec<Option<Arc<Volume>>> = numbered
-        .map(|(setup, number)| Some(Volume::begin(VolumeId(number), setup?, &voice)))
-        .collect();
-    question::listen(volumes.clone())?;
+    if let Some(setup) = heartbeat {
+        let node = Arc::clone(&node);
+        thread::spawn(move || heartbeat::run(&setup, &node));
+    }
+    let numbered = setups.into_iter().zip((0..).map(VolumeId));
+    let workers: Vec<Option<Worker>> =
+        numbered.map(|(setup, id)| Some(Worker::start(id, setup?, &node, &mut storage))).collect();
+    for trouble in storage.troubles.drain(..) {
+        node.say(&FromVolume::Log(Level::Alert, trouble));
+    }
+    mirror::question::listen(
+        workers.iter().flatten().filter_map(|it| it.mirror.clone()).collect(),
+    )?;
+    let worker = |id: VolumeId| workers.get(usize::from(id.0))?.as_ref();
+    let order = |id, order| worker(id).is_some_and(|worker| worker.order(order));
     while let Some(next) = storage.next(&mut pid1)? {
-        let volume = |id: VolumeId| volumes.get(usize::from(id.0))?.as_deref();
-        match next {
-            Next::Asked(ToVolume::Act(token, Action::Mount(id, _)), _) => match volume(id) {
-                Some(volume) => volume.order(Order::Mount(token)),
-                None => voice.done(token, Err(kodo_node::io::ActError::Absent)),
-            },
-            Next::Asked(ToVolume::Act(token, Action::Unmount(id)), _) => match volume(id) {
-                Some(volume) => volume.order(Order::Unmount(token)),
-                // Without a copy here nothing is mounted.
-                None => voice.done(token, Ok(())),
-            },
-            Next::Asked(ToVolume::Act(token, _), _) => {
-                voice.done(token, Err(kodo_node::io::ActError::Absent));
+        let Next::Asked(request, _) = next else {
+            for worker in workers.iter().flatten() {
+                worker.order(Order::Look);
             }
-            Next::Asked(ToVolume::GoAlone(id, question), _) => {
-                if let Some(volume) = volume(id) {
-                    volume.go_alone(question);
+            continue;
+        };
+        match request {
+            ToVolume::Act(token, Action::Mount(id, why)) if order(id, Order::Mount(token, why)) => {
+            }
+            ToVolume::Act(token, Action::Unmount(id)) => {
+                // A volume that is never used here is not mounted.
+                if !order(id, Order::Unmount(token)) {
+                    node.say(&FromVolume::Done(token, Ok(())));
                 }
             }
-            Next::Asked(ToVolume::Setup(_), _) | Next::Changed(Change::Gone(_)) => {}
-            Next::Changed(Change::Came) => {
-                volumes.iter().flatten().for_each(|volume| volume.order(Order::Look));
+            ToVolume::Act(token, _) => node.say(&FromVolume::Done(token, Err(ActError::Absent))),
+            ToVolume::Obey(token, id, action) => {
+                order(id, Order::Operator(token, action));
+            }
+            ToVolume::GoAlone(id, question) => {
+                if let Some(mirror) = worker(id).and_then(|worker| worker.mirror.as_ref()) {
+                    mirror.go_alone(question);
+                }
+            }
+            ToVolume::Secrets(secrets) | ToVolume::Setup(_, secrets, _) => {
+                *node.secrets() = secrets;
             }
         }
     }
     Ok(())
 }
 
-/// The way of all threads to PID 1.
-struct Voice(Channel);
+impl Worker {
+    fn start(id: VolumeId, setup: VolumeSetup, node: &Arc<Node>, storage: &mut Storage) -> Worker {
+        let (orders, received) = channel();
+        let volume = Volume { id, name: setup.name, node: Arc::clone(node) };
+        // A module that needs a checksum does not name the module that computes it.
+        let checksum = "crc32c_generic";
+        let (mut mirror, wanted) = (None, Arc::<AtomicBool>::default());
+        match setup.store {
+            StoreSetup::Mirrored(setup) => {
+                storage.require(&[checksum, "drbd", setup.partition.file_system.name()]);
+                let own = Arc::clone(mirror.insert(Mirror::new(volume, setup)));
+                thread::spawn(move || own.serve(&received))
+            }
+            StoreSetup::Shared(setup) => {
+                storage.require(&[checksum, setup.partition.file_system.name()]);
+                let wanted = Arc::clone(&wanted);
+                thread::spawn(move || shared::serve(&volume, &setup, &received, &wanted))
+            }
+            StoreSetup::Synced(setup) => {
+                thread::spawn(move || synced::serve(&volume, &setup, &received))
+            }
+        };
+        Worker { orders, mirror, wanted }
+    }
 
-impl Voice {
-    fn say(&self, message: &FromVolume) {
-        let mut buffer = [0; MESSAGE];
-        if let Ok(bytes) = wire::encode(message, &mut buffer) {
-            // If PID 1 is gone, so is this node.
-            let _ = self.0.send_waiting(bytes, None);
+    /// Passes an order on. It is carried out after those before it.
+    fn order(&self, order: Order) -> bool {
+        if let Order::Mount(..) | Order::Unmount(_) = order {
+            self.wanted.store(matches!(order, Order::Mount(..)), Ordering::Relaxed);
         }
-    }
-
-    fn done(&self, token: kodo_node::io::Token, result: Outcome) {
-        self.say(&FromVolume::Done(token, result));
-    }
-
-    fn alert(&self, text: &str) {
-        self.say(&FromVolume::Trouble(text.to_owned()));
+        if let (Order::Unmount(_), Some(mirror)) = (order, &self.mirror) {
+            mirror.interrupt();
+        }
+        self.orders.send(order).is_ok()
     }
 }
 
-/// The result of an action, for PID 1.
-type Outcome = std::result::Result<(), kodo_node::io::ActError>;
+/// What all threads share.
+struct Node {
+    /// The way to PID 1.
+    channel: Channel,
+    secrets: Mutex<Vec<String>>,
+}
+
+impl Node {
+    fn secrets(&self) -> MutexGuard<'_, Vec<String>> {
+        self.secrets.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn say(&self, message: &FromVolume) {
+        self.say_with(message, None);
+    }
+
+    fn say_with(&self, message: &FromVolume, attached: Option<BorrowedFd<'_>>) {
+        let mut buffer = [0; MESSAGE];
+        if let Ok(bytes) = wire::encode(message, &mut buffer) {
+            // If PID 1 is gone, so is this node.
+            let _ = self.channel.send_waiting(bytes, attached);
+        }
+    }
+}
+
+/// The result of a step. The error is for operators.
+type Outcome<T = ()> = std::result::Result<T, String>;
+
+/// A volume of any kind, for reports to PID 1.
+struct Volume {
+    id: VolumeId,
+    name: String,
+    node: Arc<Node>,
+}
+
+impl Volume {
+    fn log(&self, level: Level, text: &str) {
+        self.node.say(&FromVolume::Log(level, format!("volume {}: {text}", self.name)));
+    }
+
+    fn alert(&self, text: &str) {
+        self.log(Level::Alert, text);
+    }
+
+    /// Answers an order to mount or unmount.
+    fn done(&self, token: Token, result: Outcome) {
+        let result = result.inspect_err(|why| self.alert(why));
+        self.node.say(&FromVolume::Done(token, result.map_err(|_| FAILED)));
+    }
+
+    /// Answers an operator. Returns whether the order has begun.
+    fn obeyed(&self, token: Token, result: Outcome) -> bool {
+        let begun = result.is_ok();
+        self.node.say(&FromVolume::Obeyed(token, result));
+        begun
+    }
+
+    fn facts(&self, facts: VolumeFacts) {
+        self.node.say(&FromVolume::Facts(self.id, facts));
+    }
+
+    /// Reports whether a volume without a partner can be used here.
+    fn usable(&self, yes: bool) {
+        let state = if yes { CopyState::Alone } else { CopyState::Unusable };
+        self.node.say(&FromVolume::Copy(self.id, CopyStatus { state, asks: false }, 0));
+    }
+}

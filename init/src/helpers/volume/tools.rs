@@ -3,8 +3,9 @@
 //! They come from Debian's packages with the libraries that they need, in a directory of their own.
 //! So the loader there is started, and told where the libraries are.
 
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::Duration;
 
 /// Where the image has them.
 const TOOLS: &str = "/lib/volume";
@@ -35,19 +36,32 @@ pub(super) struct Ended {
     pub(super) last: String,
 }
 
-/// Runs a program to its end, which may take as long as the disk hangs.
-pub(super) fn end(program: &str, arguments: &[&str]) -> Result<Ended, String> {
+/// Runs a program to its end, or kills it after this time. Either takes as long as the disk hangs.
+pub(super) fn end(
+    program: &str,
+    arguments: &[&str],
+    input: &str,
+    patience: Duration,
+) -> Result<Ended, String> {
     let name = program.rsplit('/').next().unwrap_or(program);
     let run = || {
         let (mut reader, writer) = std::io::pipe()?;
         let mut command = command(program, arguments);
-        command.stdout(writer.try_clone()?).stderr(writer);
+        let (given, mut giver) = std::io::pipe()?;
+        giver.write_all(input.as_bytes())?;
+        drop(giver);
+        command.stdin(given).stdout(writer.try_clone()?).stderr(writer);
         let mut child = command.spawn()?;
         // It holds the writing ends of the pipe, which would otherwise never close.
         drop(command);
-        let mut text = Vec::new();
-        reader.by_ref().take(OUTPUT).read_to_end(&mut text)?;
-        std::io::copy(&mut reader, &mut std::io::sink())?;
+        let (ended, output) = std::sync::mpsc::channel();
+        std::thread::spawn(move || {
+            let mut text = Vec::new();
+            let read = reader.by_ref().take(OUTPUT).read_to_end(&mut text);
+            ended.send(read.and(std::io::copy(&mut reader, &mut std::io::sink())).map(|_| text))
+        });
+        let text =
+            output.recv_timeout(patience).unwrap_or_else(|_| child.kill().map(|()| Vec::new()))?;
         let text = String::from_utf8_lossy(&text);
         let last = text.lines().map(str::trim).rfind(|line| !line.is_empty());
         let last = last.unwrap_or_default().to_owned();
@@ -58,8 +72,13 @@ pub(super) fn end(program: &str, arguments: &[&str]) -> Result<Ended, String> {
 
 /// Runs a program that must succeed. The error is what it wrote.
 pub(super) fn run(program: &str, arguments: &[&str]) -> Result<(), String> {
+    feed(program, arguments, "")
+}
+
+/// Like [`run`], with a line of input.
+pub(super) fn feed(program: &str, arguments: &[&str], input: &str) -> Result<(), String> {
     let name = program.rsplit('/').next().unwrap_or(program);
-    let Ended { status, last } = end(program, arguments)?;
+    let Ended { status, last } = end(program, arguments, input, Duration::MAX)?;
     match status {
         Some(0) => Ok(()),
         Some(status) => Err(format!("{name} exited with status {status}: {last}")),

@@ -25,7 +25,7 @@ pub enum Recipe {
 }
 
 /// The built-in recipes: names and texts.
-pub const READY: [(&str, &str); 9] = [
+pub const READY: [(&str, &str); 10] = [
     ("apache", include_str!("../../../../../image/recipes/apache/recipe.toml")),
     ("haproxy", include_str!("../../../../../image/recipes/haproxy/recipe.toml")),
     ("lsb", include_str!("../../../../../image/recipes/lsb/recipe.toml")),
@@ -34,6 +34,10 @@ pub const READY: [(&str, &str); 9] = [
     ("ocf-dummy", include_str!("../../../../../image/recipes/ocf-dummy/recipe.toml")),
     ("ocf-stateful", include_str!("../../../../../image/recipes/ocf-stateful/recipe.toml")),
     ("postgresql", include_str!("../../../../../image/recipes/postgresql/recipe.toml")),
+    (
+        "postgresql-volume",
+        include_str!("../../../../../image/recipes/postgresql-volume/recipe.toml"),
+    ),
     ("resource-d", include_str!("../../../../../image/recipes/resource-d/recipe.toml")),
 ];
 

@@ -103,7 +103,8 @@ fn in_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize, service: u
             .see(title, "this service needs it")
             .help("write a directory for the data alone, such as \"/data\"");
     }
-    if root.user.is_none() && !matches!(root.origin.get_ref(), Origin::Oci(_)) {
+    let lasts = resources.volumes[volume].partition().is_some();
+    if lasts && root.user.is_none() && !matches!(root.origin.get_ref(), Origin::Oci(_)) {
         sink.warning(title, format!("`{name}` can lose the right to read its data"))
             .see(place, "its data is here")
             .because("files keep the number of the user who wrote them. Without `user`, that number depends on the services that the file has")
@@ -120,20 +121,28 @@ pub(crate) fn judge(
     resources: &Resources,
     clocks: Clocks<'_>,
 ) {
-    if let Some((name, _)) = resources.names.iter().find(|(_, it)| it.volume().is_some()) {
-        one_writer(sink, general, name);
+    if let Some(at) = resources.volumes.iter().position(|it| it.partition().is_some()) {
+        let name = resources.name(Member::Volume(at));
+        one_writer(sink, general, name, resources.volumes[at].is_shared());
     }
     for (at, group) in groups.list.iter().enumerate() {
-        let volume = group.members.iter().find(|member| member.volume().is_some());
-        let Some(volume) = volume.map(|volume| resources.name(*volume)) else {
+        let Some(position) = group.members.iter().find_map(|member| member.volume()) else {
             continue;
         };
-        frozen(sink, volume, group.guarded, clocks);
-        if !nodes.complete {
+        let (volume, kind) =
+            (resources.name(Member::Volume(position)), &resources.volumes[position]);
+        if kind.is_mirrored() {
+            frozen(sink, volume, group.guarded, clocks);
+        }
+        if !nodes.complete || kind.is_shared() {
             continue;
         }
         let copies = (0..nodes.list.len()).filter(|node| group.may_run(*node));
         let copies: Vec<&Node> = copies.map(|node| &nodes.list[node]).collect();
+        if !kind.is_mirrored() {
+            reachable(sink, volume, &copies);
+            continue;
+        }
         if let [one, other] = copies[..] {
             linked(sink, volume, one, other);
             continue;
@@ -160,7 +169,7 @@ pub(crate) fn judge(
 }
 
 /// Refuses a policy by which both nodes can own the volume. `volume` is the first one of the file.
-fn one_writer(sink: &mut Sink<'_>, general: &General, volume: &Spanned<String>) {
+fn one_writer(sink: &mut Sink<'_>, general: &General, volume: &Spanned<String>, shared: bool) {
     let Some(policy) = &general.split_brain else {
         return;
     };
@@ -169,9 +178,20 @@ fn one_writer(sink: &mut Sink<'_>, general: &General, volume: &Spanned<String>) 
         SplitBrain::Ping => "in a split both nodes serve, if both reach the ping group",
         SplitBrain::Quorum | SplitBrain::Witness | SplitBrain::Fence => return,
     };
-    sink.error(volume, format!("both copies of `{}` could be written at once", volume.get_ref()))
+    let name = volume.get_ref();
+    let (message, harm) = match shared {
+        true => (
+            format!("two nodes could take `{name}` from each other"),
+            "a node that loses the disk resets itself, and then takes the disk back",
+        ),
+        false => (
+            format!("both copies of `{name}` could be written at once"),
+            "afterwards each copy has writes that the other one lacks, and one of the two must be thrown away",
+        ),
+    };
+    sink.error(volume, message)
         .see(policy, both)
-        .because("afterwards each copy has writes that the other one lacks, and one of the two must be thrown away")
+        .because(harm)
         .help(
             "write `split_brain = \"witness\"` with a `[witness]` on a third machine, or \"quorum\" with a third \
              node, if only a small one with `voter = true`, or \"fence\" with a `[[node.fence]]` in each node",
@@ -201,15 +221,29 @@ fn frozen(sink: &mut Sink<'_>, volume: &Spanned<String>, guarded: bool, clocks: 
     }
 }
 
+/// The addresses of two nodes in a common network, on ports of this role.
+fn link(nodes: [&Node; 2], role: Role) -> Option<Link> {
+    let [one, other] = nodes.map(|node| {
+        let addresses = node.ports(role).flat_map(|nic| &nic.addresses);
+        addresses.map(Spanned::get_ref)
+    });
+    Link::between(one, other)
+}
+
+/// Checks that all nodes of a synced directory reach each other.
+fn reachable(sink: &mut Sink<'_>, directory: &Spanned<String>, nodes: &[&Node]) {
+    let mut pairs = (0..nodes.len()).flat_map(|b| (0..b).map(move |a| [nodes[a], nodes[b]]));
+    let apart =
+        |pair: &[&Node; 2]| link(*pair, Role::Lan).or(link(*pair, Role::Crossover)).is_none();
+    if let Some([one, other]) = pairs.find(apart).map(|pair| pair.map(Node::title)) {
+        sink.error(directory, format!("{one} and {other} cannot sync `{}`", directory.get_ref()))
+            .help("give their lan or crossover ports an `address` in one network");
+    }
+}
+
 /// Checks that two nodes can mirror a volume, and how.
 fn linked(sink: &mut Sink<'_>, volume: &Spanned<String>, one: &Node, other: &Node) {
-    let link = |role| {
-        let [one, other] = [one, other].map(|node| {
-            let addresses = node.ports(role).flat_map(|nic| &nic.addresses);
-            addresses.map(Spanned::get_ref)
-        });
-        Link::between(one, other)
-    };
+    let link = |role| link([one, other], role);
     let cable = [one, other].map(|node| node.ports(Role::Crossover).next());
     let name = volume.get_ref();
     match (link(Role::Crossover), link(Role::Lan), cable) {

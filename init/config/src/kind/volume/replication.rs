@@ -17,6 +17,8 @@ const SECRET: usize = 16;
 /// The way from a node to the other copy of a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replication {
+    /// The position of the other node.
+    pub node: usize,
     /// The TCP port on both nodes.
     pub port: u16,
     /// Over the crossover, if both nodes have addresses in one network there.
@@ -66,25 +68,24 @@ impl Replication {
 
 impl Cluster {
     /// The positions of the nodes that have a copy of a volume: those that may run its group.
-    pub(crate) fn copies(&self, volume: usize) -> impl Iterator<Item = usize> {
+    pub fn copies(&self, volume: usize) -> impl Iterator<Item = usize> {
         let mut groups = self.groups.iter();
         let group = groups.find(|group| group.members.contains(&Member::Volume(volume)));
         let nodes = 0..self.nodes.len();
         nodes.filter(move |node| group.is_some_and(|group| group.may_run(*node)))
     }
 
-    /// How the node at a position reaches the other copy of a volume; `None` if it has no copy
-    /// itself.
-    #[must_use]
-    pub fn replication(&self, volume: usize, node: usize) -> Option<Replication> {
-        let peer = self.copies(volume).find(|copy| *copy != node)?;
-        let own = self.copies(volume).find(|copy| *copy == node)?;
-        let [own, peer] = [own, peer].map(|at| &self.nodes[at]);
-        let link = |role| Link::between(addresses(own, role), addresses(peer, role));
-        Some(Replication {
-            port: port(volume),
-            crossover: link(Role::Crossover),
-            lan: link(Role::Lan),
+    /// How the node at a position reaches each other copy of a volume.
+    pub fn replications(&self, volume: usize, own: usize) -> impl Iterator<Item = Replication> {
+        self.copies(volume).filter(move |node| *node != own).map(move |node| {
+            let [own, peer] = [own, node].map(|at| &self.nodes[at]);
+            let link = |role| Link::between(addresses(own, role), addresses(peer, role));
+            Replication {
+                node,
+                port: port(volume),
+                crossover: link(Role::Crossover),
+                lan: link(Role::Lan),
+            }
         })
     }
 }

@@ -7,14 +7,30 @@ use std::path::{Path, PathBuf};
 
 use kodo_node::io::VolumeId;
 
-use super::tools::{METADATA, SETUP, run};
-use crate::wire::VolumeSetup;
+use crate::helpers::volume::tools::{METADATA, SETUP, run};
+use crate::wire::MirrorSetup;
 
 /// Bytes per second up to which a resync may go beside the writes of services, and the most when
 /// there are none.
 const RESYNC: [&str; 2] = ["--c-min-rate=20M", "--c-max-rate=4G"];
 /// Bytes of a resync that are on their way at a time.
 const FILL: &str = "--c-fill-target=1M";
+/// Tenths of a second after which a disk that does not answer has failed. A late read may still
+/// write to memory, but only a primary reads for services, and its node resets itself then.
+const HANGS: &str = "--disk-timeout=200";
+
+const CONNECTION: [&str; 7] = [
+    "--protocol=C",
+    // Seconds and tenths: after this time without an answer the other copy is lost.
+    "--ping-int=1",
+    "--ping-timeout=5",
+    // So it is when its disk takes three times six seconds for a write.
+    "--ko-count=3",
+    // Seconds between two attempts to connect.
+    "--connect-int=2",
+    "--cram-hmac-alg=sha256",
+    "--verify-alg=crc32c",
+];
 
 /// An address in the words of the tools.
 fn end(address: SocketAddr) -> String {
@@ -58,7 +74,7 @@ impl Drbd {
         // With this fencing the kernel freezes the writes of a copy that lost the other one, and
         // asks before it goes on.
         let fencing = "--fencing=resource-and-stonith";
-        let options = [fencing, "--on-io-error=detach", FILL, RESYNC[0], RESYNC[1]];
+        let options = [fencing, "--on-io-error=detach", HANGS, FILL, RESYNC[0], RESYNC[1]];
         let arguments = [&["attach", &self.minor, disk, disk, "internal"], &options[..]].concat();
         run(SETUP, &arguments)
     }
@@ -69,32 +85,24 @@ impl Drbd {
         run(METADATA, &[&disk[..], action].concat())
     }
 
-    /// Connects to the other copy, now and whenever it can be reached again. Each attempt after a
-    /// refusal uses the next secret.
-    pub(super) fn connect(&self, setup: &VolumeSetup, refused: usize) -> Result<(), String> {
+    /// Connects to the other copy, now and whenever it can be reached again. If the copies have
+    /// diverged, this one loses if it `discards`.
+    pub(super) fn connect(
+        &self,
+        setup: &MirrorSetup,
+        secret: &str,
+        discards: bool,
+    ) -> Result<(), String> {
         let [own, peer] = [setup.own, setup.peer].map(end);
-        let secret = setup.secrets.iter().cycle().nth(refused % setup.secrets.len().max(1));
-        let secret = format!("--shared-secret={}", secret.map_or("", String::as_str));
-        run(
-            SETUP,
-            &[
-                "connect",
-                &self.name,
-                &own,
-                &peer,
-                "--protocol=C",
-                // Seconds and tenths: after this time without an answer the other copy is lost.
-                "--ping-int=1",
-                "--ping-timeout=5",
-                "--cram-hmac-alg=sha256",
-                &secret,
-                "--verify-alg=crc32c",
-            ],
-        )
+        let secret = format!("--shared-secret={secret}");
+        let mut arguments = vec!["connect", &self.name, &own, &peer, &secret];
+        arguments.extend(CONNECTION);
+        arguments.extend(discards.then_some("--discard-my-data"));
+        run(SETUP, &arguments)
     }
 
     /// Ends the connection to a primary. Without force the copy here would become outdated.
-    pub(super) fn disconnect(&self, setup: &VolumeSetup) -> Result<(), String> {
+    pub(super) fn disconnect(&self, setup: &MirrorSetup) -> Result<(), String> {
         let [own, peer] = [setup.own, setup.peer].map(end);
         run(SETUP, &["disconnect", &own, &peer, "--force"])
     }
@@ -115,8 +123,23 @@ impl Drbd {
         run(SETUP, &["secondary", &self.minor])
     }
 
+    /// Marks the other copy as outdated, whatever is known of it.
+    pub(super) fn force(&self) -> Result<(), String> {
+        run(SETUP, &["primary", &self.minor, "--force"]).and_then(|()| self.demote())
+    }
+
+    /// Copies all of the other copy over this one.
+    pub(super) fn invalidate(&self) -> Result<(), String> {
+        run(SETUP, &["invalidate", &self.minor])
+    }
+
+    /// Moves the metadata to the end of a partition that has grown. The volume grows when both have.
+    pub(super) fn resize(&self) -> Result<(), String> {
+        run(SETUP, &["resize", &self.minor])
+    }
+
     /// Compares the two copies. The kernel reports the differences.
     pub(super) fn compare(&self) -> Result<(), String> {
-        run(SETUP, &["verify", &self.minor])
+        run(SETUP, &["verify", &self.minor, "--start=0"])
     }
 }

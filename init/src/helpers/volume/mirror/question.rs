@@ -2,7 +2,7 @@
 //!
 //! When a copy has lost the other one, the kernel runs this program with the command `fence-peer`,
 //! and reads the answer from its exit status. The program passes the question to the helper and
-//! waits. It is also run to tell that the copies have diverged or differ.
+//! waits. It is also run to tell that the copies have diverged.
 //!
 //! The two exit codes are the only safe ones. Others let a copy go on that may be old.
 
@@ -13,8 +13,7 @@ use std::sync::Arc;
 
 use kodo_sys::Result;
 
-use super::copy::Volume;
-use super::drbd::Drbd;
+use super::Mirror;
 
 /// The path by which the kernel starts this program. It is what the module's parameter
 /// `usermode_helper` says.
@@ -59,7 +58,7 @@ impl Question {
 }
 
 /// Takes the kernel's questions from now on.
-pub(super) fn listen(volumes: Vec<Option<Arc<Volume>>>) -> Result<()> {
+pub(in crate::helpers::volume) fn listen(mirrors: Vec<Arc<Mirror>>) -> Result<()> {
     // Only root may write to a new socket, and so connect.
     let listener = UnixListener::bind(SOCKET)?;
     std::thread::spawn(move || {
@@ -71,12 +70,11 @@ pub(super) fn listen(volumes: Vec<Option<Arc<Volume>>>) -> Result<()> {
             else {
                 continue;
             };
-            let is = |volume: &&Arc<Volume>| {
-                let Drbd { name, .. } = &volume.drbd;
-                object == name || object == format!("minor-{}", volume.id.0)
+            let is = |it: &&Arc<Mirror>| {
+                object == it.drbd.name || object == format!("minor-{}", it.volume.id.0)
             };
-            if let Some(volume) = volumes.iter().flatten().find(is) {
-                volume.hear(command, Question(stream));
+            if let Some(mirror) = mirrors.iter().find(is) {
+                mirror.hear(command, Question(stream));
             }
         }
     });

@@ -31,6 +31,9 @@ pub(super) struct Status {
     pub(super) connected: bool,
     pub(super) peer_is_primary: bool,
     pub(super) resync: Option<Resync>,
+    pub(super) comparison: Option<Resync>,
+    /// Bytes that are known to differ from the other copy.
+    pub(super) differing: u64,
 }
 
 /// The state of the device with this number.
@@ -51,11 +54,19 @@ fn parse(text: &str, minor: u8) -> Status {
         let rest = own.iter().find_map(|line| Some(line.split_once(word)?.1))?;
         rest.split_ascii_whitespace().next()
     };
-    let done = after("sync'ed:").and_then(|done| done.split(['.', '%']).next()?.parse().ok());
+    let progress = |word| {
+        let done = after(word)?.split(['.', '%']).next()?.parse().ok()?;
+        Some(Resync { done, left: after("finish:").and_then(time) })
+    };
     Status {
         connected: CONNECTED.contains(&state),
         peer_is_primary: roles.ends_with("/Primary"),
-        resync: done.map(|done| Resync { done, left: after("finish:").and_then(time) }),
+        resync: progress("sync'ed:"),
+        comparison: progress("verified:"),
+        differing: after("oos:")
+            .and_then(|it| it.parse().ok())
+            .unwrap_or(0u64)
+            .saturating_mul(1024),
     }
 }
 
@@ -86,9 +97,13 @@ mod tests {
         let left = Some(Duration::from_secs(68));
         let resync = Some(Resync { done: 31, left });
         let connected = Status { connected: true, ..Status::default() };
-        assert_eq!(parse(TEXT, 0), Status { resync, peer_is_primary: true, ..connected });
+        assert_eq!(
+            parse(TEXT, 0),
+            Status { resync, peer_is_primary: true, differing: 45_000 << 10, ..connected }
+        );
         assert_eq!(parse(TEXT, 1), Status::default());
-        assert_eq!(parse(TEXT, 2), connected);
+        let comparison = Some(Resync { done: 31, left: None });
+        assert_eq!(parse(TEXT, 2), Status { comparison, ..connected });
         assert_eq!(parse(TEXT, 3), Status::default());
     }
 }

@@ -76,6 +76,10 @@ impl Replica {
         ["Inconsistent", "Outdated"].contains(&self.peer_disk.as_str())
     }
 
+    pub(super) fn is_diskless(&self) -> bool {
+        ["Failed", "Diskless"].contains(&self.disk.as_str())
+    }
+
     pub(super) fn is_primary(&self) -> bool {
         self.role == "Primary"
     }

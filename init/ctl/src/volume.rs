@@ -1,0 +1,132 @@
+//! `kodo volume`: shows a volume as each node has it, and sends an action to the nodes that it
+//! concerns. The nodes decide whether it is safe.
+
+use std::io::{self, IsTerminal as _};
+
+use kodo_api::{Bytes, CopyState, VOLUME, Volume, VolumeAction, VolumeKind};
+
+use crate::client::Client;
+use crate::exit::Error;
+use crate::show::table;
+use crate::terminal::{agrees, print};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Asked {
+    /// The volume's name in the cluster file.
+    volume: String,
+    /// Without it, nothing is changed.
+    action: Option<VolumeAction>,
+    /// The node whose copy is discarded, or vouched for.
+    #[arg(required_if_eq_any = [("action", "discard"), ("action", "vouch")])]
+    node: Option<String>,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// The volume on one node.
+struct Found {
+    client: Client,
+    node: String,
+    volume: Volume,
+}
+
+pub(crate) fn run<'a>(
+    asked: &Asked,
+    nodes: impl Iterator<Item = (Client, &'a String)>,
+) -> Result<(), Error> {
+    let name = &asked.volume;
+    let mut found = find(name, nodes)?;
+    print(&table(found.iter().map(|one| row(&one.node, &one.volume))))?;
+    let Some(action) = asked.action else { return Ok(()) };
+    if let Some(node) = &asked.node {
+        found.retain(|one| one.node == *node);
+        if found.is_empty() {
+            return Err(Error::Usage(format!("{node} is none of the nodes above")));
+        }
+    }
+    // A file system can grow only when both partitions have.
+    found.sort_by_key(|one| one.volume.mounted);
+    let last = &found[found.len() - 1..];
+    let node = &last[0].node;
+    let (concerned, said) = match action {
+        VolumeAction::Compare => (last, "the copies are being compared"),
+        VolumeAction::Grow if last[0].volume.kind != VolumeKind::Mirrored => (last, "it grows"),
+        VolumeAction::Grow if found.len() < 2 => {
+            return Err(Error::Usage("both copies must grow: --node ADDR,ADDR".to_owned()));
+        }
+        VolumeAction::Grow => (&found[..], "it grows"),
+        VolumeAction::Discard => {
+            asked.confirm(&format!("All that only {node} has of {name} will be lost. Go on?"))?;
+            (last, "the other copy replaces it")
+        }
+        VolumeAction::Vouch => {
+            asked.confirm(&format!(
+                "Writes that {node} has missed will be lost. The other node must not start again \
+                 while {node} is off.\nIs the power of the other node off?"
+            ))?;
+            (last, "this copy counts from now on")
+        }
+    };
+    let body = serde_json::json!({ "volume": name, "action": action }).to_string();
+    concerned.iter().try_for_each(|one| one.client.post::<()>(VOLUME, body.as_bytes()))?;
+    print(&format!("{said}: `kodo volume {name}` shows the result\n"))
+}
+
+impl Asked {
+    fn confirm(&self, question: &str) -> Result<(), Error> {
+        match self.yes || (io::stdin().is_terminal() && agrees(question)) {
+            true => Ok(()),
+            false => Err(Error::Usage("nothing was done; --yes confirms it".to_owned())),
+        }
+    }
+}
+
+/// The volume on all nodes that answer and have it: at least one.
+fn find<'a>(
+    name: &str,
+    nodes: impl Iterator<Item = (Client, &'a String)>,
+) -> Result<Vec<Found>, Error> {
+    let mut found = Vec::new();
+    let mut error = Error::Usage(format!("no node has a volume {name}: see `kodo status`"));
+    for (client, address) in nodes {
+        match client.status() {
+            Ok(status) => {
+                let volume = status.volumes.into_iter().find(|volume| volume.name == name);
+                found.extend(volume.map(|volume| Found { client, node: status.node, volume }));
+            }
+            Err(failure) => {
+                print(&format!("  {address} could not be asked\n"))?;
+                error = failure.into();
+            }
+        }
+    }
+    if found.is_empty() { Err(error) } else { Ok(found) }
+}
+
+/// A volume on one node, as a row of a table.
+pub(crate) fn row(title: &str, volume: &Volume) -> Vec<String> {
+    let copy = match volume.copy {
+        _ if volume.diverged => "DIVERGED",
+        CopyState::InSync if volume.kind == VolumeKind::Shared => "shared",
+        CopyState::InSync => "in sync",
+        CopyState::Alone => "THE ONLY CURRENT COPY",
+        CopyState::Unsure => "MAY BE OLD",
+        CopyState::Unusable => "NOT USABLE",
+        CopyState::Unknown => "UNKNOWN",
+    };
+    let use_here = match (volume.mounted, volume.frozen) {
+        (true, true) => "WRITES STAND STILL",
+        (true, false) => "in use",
+        (false, _) => "",
+    };
+    let detail = match (volume.resync, volume.comparison) {
+        (Some(progress), _) => format!("RESYNC {progress}"),
+        (_, Some(progress)) => format!("comparison {progress}"),
+        _ if volume.diverged || volume.copy == CopyState::Alone => volume.generation(),
+        _ if volume.differing > 0 => format!("{} DIFFER", Bytes(volume.differing)),
+        _ => String::new(),
+    };
+    let size = Bytes(volume.size).to_string();
+    vec![title.to_owned(), copy.to_owned(), use_here.to_owned(), size, detail]
+}

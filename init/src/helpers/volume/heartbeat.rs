@@ -1,0 +1,104 @@
+//! Heartbeats over a partition of a shared disk.
+//!
+//! Each node writes its newest heartbeat to the page of its position, and reads the pages of the
+//! others. A page is [`MAGIC`], the frame as on a serial line, and zeros. So to PID 1 the disk is one
+//! more line: it checks every frame, and never waits for the disk.
+
+use std::convert::Infallible;
+use std::io::{Error, ErrorKind, Read as _, Write as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use kodo_engine::surface::Level;
+use kodo_sys::disk::{Disk, PAGE, Page};
+use kodo_sys::{Result, clock};
+
+use super::Node;
+use super::partition::{self, APPEARS};
+use crate::wire::{FromVolume, HeartbeatSetup};
+
+const MAGIC: &[u8] = b"kodo heartbeat\0";
+/// Pages that must be empty or have heartbeats: file systems have their marks there.
+const PAGES: u32 = 64;
+/// The others' pages are read so often in each keepalive.
+const READS: u32 = 4;
+/// Time until a disk that is missing or has failed is tried again.
+const AGAIN: Duration = Duration::from_secs(1);
+
+pub(super) fn run(setup: &HeartbeatSetup, node: &Node) {
+    let (patience, mut alerted) = (clock::boottime() + APPEARS, String::new());
+    loop {
+        let Err(why) = open(&setup.partition).and_then(|disk| carry(&disk, setup, node));
+        let text = format!("no heartbeats over the disk: {why}");
+        if text != alerted && clock::boottime() >= patience {
+            node.say(&FromVolume::Log(Level::Alert, text.clone()));
+            alerted = text;
+        }
+        clock::sleep(AGAIN);
+    }
+}
+
+fn open(name: &str) -> Result<Disk> {
+    let found = partition::named(name).and_then(|it| it.ok_or_else(|| partition::absent(name)));
+    let disk = Disk::open(&found.map_err(Error::other)?.path())?;
+    for number in 0..PAGES {
+        let Page(page) = disk.read(number)?;
+        if page != [0; PAGE] && !page.starts_with(MAGIC) {
+            return Err(Error::other(format!(
+                "{name} contains other data; erase it, or name another partition"
+            )));
+        }
+    }
+    Ok(disk)
+}
+
+/// Carries heartbeats until the disk fails. PID 1 then sees its line hang up.
+fn carry(disk: &Disk, setup: &HeartbeatSetup, node: &Node) -> Result<Infallible> {
+    // Heartbeats that are there already are old.
+    let pages = setup.others.iter().map(|other| Ok((other, disk.read(other.0.into())?)));
+    let mut known = pages.collect::<Result<Vec<_>>>()?;
+    let (mut line, theirs) = UnixStream::pair()?;
+    theirs.set_nonblocking(true)?;
+    node.say_with(&FromVolume::Line(setup.line), Some(theirs.as_fd()));
+    line.set_read_timeout(Some(setup.keepalive / READS))?;
+    let (mut unsent, mut buffer) = (Vec::new(), vec![0; 16 * PAGE]);
+    loop {
+        match line.read(&mut buffer) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            length => unsent.extend_from_slice(&buffer[..length?]),
+        }
+        if let Some(frame) = newest(&mut unsent) {
+            disk.write(setup.own.0.into(), &Page::of(&[MAGIC, &frame].concat()))?;
+        }
+        for (other, before) in &mut known {
+            let page = disk.read(other.0.into())?;
+            if page.0 != before.0 {
+                let frame = page.0[MAGIC.len()..].split(|byte| *byte == 0).next();
+                line.write_all(&[&[0], frame.unwrap_or_default(), &[0]].concat())?;
+                *before = page;
+            }
+        }
+    }
+}
+
+/// Takes all complete frames from the bytes of a line, and returns the last one.
+fn newest(bytes: &mut Vec<u8>) -> Option<Vec<u8>> {
+    let end = bytes.iter().rposition(|byte| *byte == 0)?;
+    let complete: Vec<u8> = bytes.drain(..=end).collect();
+    complete.rsplit(|byte| *byte == 0).find(|frame| !frame.is_empty()).map(<[u8]>::to_vec)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_disk_gets_only_the_newest_whole_frame() {
+        let mut bytes = b"\0one\0\0two\0\0th".to_vec();
+        assert_eq!(newest(&mut bytes).unwrap(), b"two");
+        assert_eq!(newest(&mut bytes), None);
+        bytes.extend(b"ree\0");
+        assert_eq!(newest(&mut bytes).unwrap(), b"three");
+    }
+}
