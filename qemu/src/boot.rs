@@ -125,6 +125,9 @@ pub struct BootNode {
     /// The name of the state partition that the node expects on one of its disks.
     #[serde(default)]
     pub state_partition: Option<String>,
+    /// The name of the partition for heartbeats, on a disk that the machines share.
+    #[serde(default)]
+    pub heartbeat_partition: Option<String>,
     /// The names of the partitions with the node's copies of volumes.
     #[serde(default)]
     pub volumes: Vec<String>,

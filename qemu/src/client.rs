@@ -31,7 +31,10 @@ impl<'a> Client<'a> {
 
     /// The URL of the service, for a browser.
     pub(crate) fn url(&self) -> Option<String> {
-        self.port.map(|port| format!("http://127.0.0.1:{port}/"))
+        self.port.map(|port| match self.core.options.probe.http {
+            true => format!("http://127.0.0.1:{port}/"),
+            false => format!("127.0.0.1:{port}"),
+        })
     }
 
     /// The node that answers now; `None` if none does.

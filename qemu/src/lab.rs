@@ -73,6 +73,9 @@ impl Lab {
         options.accel = Some(accel.map_err(Error::Command)?);
         let place = Place::make(options.dir.as_deref())?;
         options.qemu_args.splice(0..0, thermometer::plug(place.dir())?);
+        if let Some(name) = boot.nodes.values().find_map(|node| node.heartbeat_partition.as_ref()) {
+            options.qemu_args.extend(disk::shared(&place.dir().join("heartbeats.disk"), name)?);
+        }
         let clock = Clock::start();
         let journal = Arc::new(Journal::default());
         let fabric = Fabric::new(clock, options.seed, boot.vips.iter().map(|vip| vip.addr));
@@ -80,7 +83,7 @@ impl Lab {
         let mut installer =
             Installer { boot: &boot, options: &options, place: &place, world: &mut world };
         let (ends, lan) = installer.machines()?;
-        let ports = lan.map(|lan| installer.hosts(lan)).transpose()?;
+        let ports = lan.map(|lan| installer.hosts(lan, &ends)).transpose()?;
         // Carriers of the lab's own hosts cause no events.
         world.fabric.carrier_changes();
         let (mut machines, mut inboxes) = (Vec::new(), Vec::new());

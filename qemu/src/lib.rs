@@ -41,6 +41,7 @@ pub use error::{Error, Result};
 pub use journal::{Entry, Event};
 pub use lab::{Lab, Mark, Parting, WitnessProgram};
 pub use machine::accel::Accel;
+pub use machine::disk::make as make_disk;
 pub use machine::{NicModel, Power, Watchdog};
 pub use options::Options;
 pub use wire::fabric::Direction;

@@ -119,7 +119,7 @@ impl Installer<'_> {
     }
 
     /// Adds the lab's own hosts to the LAN, and opens the loopback ports.
-    pub(crate) fn hosts(&mut self, lan: SwitchId) -> Result<LoopbackPorts> {
+    pub(crate) fn hosts(&mut self, lan: SwitchId, ends: &[MachineEnds]) -> Result<LoopbackPorts> {
         let options = self.options;
         let plan = lan::plan(self.boot, &options.gateway);
         self.host("gateway", lan::mac(1), &plan.gateway, lan)?;
@@ -130,7 +130,9 @@ impl Installer<'_> {
         self.world.observer = Some((observer, census));
         let services = vips.zip(&options.service_ports);
         let services: Vec<SocketAddr> = services.map(|(vip, port)| (vip, *port).into()).collect();
-        let prober = |at: &SocketAddr| Prober::new(*at, options.probe.clone());
+        let macs = ends.iter().flat_map(|it| it.nics.iter().map(|nic| (nic.mac, it.node.clone())));
+        let prober =
+            |at: &SocketAddr| Prober::new(*at, options.probe.clone(), macs.clone().collect());
         self.world.client = Some(client);
         self.world.probers = services.iter().map(prober).collect();
         let service = services.first().map(|to| self.forward(options.port, *to));

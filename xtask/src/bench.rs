@@ -50,6 +50,12 @@ enum What {
         #[arg(long, default_value_t = 300)]
         quiet: u64,
     },
+    /// Cost of a mirrored volume: writes, takeover, resync, and the stall when the standby dies
+    Volumes {
+        /// Repetitions of each measurement
+        #[arg(long, default_value_t = 3)]
+        times: usize,
+    },
     /// False alarms of healthy pairs by timing profile, on an idle and on a busy host
     Quiet {
         /// Pairs of each profile, side by side
@@ -78,15 +84,18 @@ enum What {
 pub(crate) fn run(args: &Args, workshop: &Workshop) -> Result {
     let machines = [Need::StaticLinker, Need::Qemu, Need::KernelTools];
     let needs = match args.what {
-        What::Takeover { .. } | What::Modes { .. } | What::Peers { .. } | What::Quiet { .. } => {
-            &machines[..2]
-        }
+        What::Takeover { .. }
+        | What::Modes { .. }
+        | What::Peers { .. }
+        | What::Quiet { .. }
+        | What::Volumes { .. } => &machines[..2],
         What::Kernels { .. } => &machines[..],
         What::Gate { .. } | What::Placement { .. } | What::Engine => &[],
     };
     if !needs.is_empty() {
         workshop.host.require(needs)?;
         prepare(workshop)?;
+        kodo_tests_lab::command();
     }
     let mut steps = Steps::new();
     let tell = |what: &str| steps.note(what);
@@ -102,6 +111,7 @@ pub(crate) fn run(args: &Args, workshop: &Workshop) -> Result {
             show("peers", &bench::peers(times, quiet, tell)?)
         }
         What::Quiet { pairs, minutes } => show("quiet", &bench::quiet(pairs, minutes, tell)),
+        What::Volumes { times } => show("volumes", &bench::volumes(times, tell)),
         What::Gate { rounds } => show("gate", &bench::gate(rounds, tell)?),
         What::Placement { times } => show("placement", &bench::placement(times, tell)),
         What::Engine => engine(),

@@ -94,6 +94,8 @@ impl Binary {
             .args(words)
             .current_dir(&self.directory)
             .env("CARGO_MANIFEST_DIR", &self.directory)
+            // Cargo has built it for its own tests, beside the directory of the test programs.
+            .env(kodo_tests_lab::COMMAND, self.program.with_file_name("../kodo"))
             .stdout(Stdio::piped())
             .spawn()?;
         let mut tests = 0;

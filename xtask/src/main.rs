@@ -16,7 +16,7 @@ use std::process::ExitCode;
 
 use kodo_image::kernel;
 use kodo_image::program::Programs;
-use kodo_workshop::{Host, Steps, Workshop, image, lab};
+use kodo_workshop::{Host, Workshop, image, lab};
 
 use kodo_workshop::Result;
 
@@ -78,7 +78,6 @@ fn workspace() -> PathBuf {
 /// Builds the example's image and the `kodo` command. Later builds of variants then find fresh
 /// package lists and an unpacked kernel, and no compiler runs beside machines.
 fn prepare(workshop: &Workshop) -> Result {
-    workshop.programs.command(&mut Steps::new())?;
     let example = workspace().join("image/examples/web.toml");
     let out = workspace().join("target/lab/example");
     image::build(&example, &out, kernel::Source::Apt, None, workshop).map(drop)

@@ -103,7 +103,7 @@ pub(crate) fn run(args: &Args, workshop: &Workshop) -> Result {
         needs.extend([Need::Grub, Need::Openssl, Need::Sbsign]);
     }
     if parts.iter().any(|part| part.needs == Needs::Hours) {
-        needs.push(Need::Ip);
+        needs.extend([Need::Ip, Need::Iscsi, Need::Psql]);
     }
     workshop.host.require(&needs)?;
     let programs = OnceCell::new();

@@ -199,6 +199,7 @@ impl Session {
             Switch::Resume => lab.resume(node),
             Switch::Stall => lab.stall(node),
             Switch::Unstall => lab.unstall(node),
+            Switch::FailDisk => lab.disk_fails(node),
             Switch::HangDisk => lab.disk_hangs(node),
             Switch::UnhangDisk => lab.disk_recovers(node),
         }

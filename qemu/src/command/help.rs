@@ -16,6 +16,7 @@ pub(crate) const COMMANDS: &[(&str, &str)] = &[
     ("resume NODE", "let a paused machine go on"),
     ("stall NODE", "stop a machine while time goes on for it; `unstall NODE` lets it go on"),
     ("unstall NODE", "let a stalled machine go on"),
+    ("faildisk NODE", "a machine's disk answers with errors, until `power off NODE`"),
     ("hangdisk NODE", "a machine's disk stops answering; `unhangdisk NODE` lets it go on"),
     ("unhangdisk NODE", "let a hanging disk answer again"),
     (

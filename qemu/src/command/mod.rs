@@ -37,6 +37,7 @@ pub(crate) enum Switch {
     Resume,
     Stall,
     Unstall,
+    FailDisk,
     HangDisk,
     UnhangDisk,
 }
@@ -167,6 +168,7 @@ impl<'a> Words<'a> {
             "resume" => return machine(self, Switch::Resume),
             "stall" => return machine(self, Switch::Stall),
             "unstall" => return machine(self, Switch::Unstall),
+            "faildisk" => return machine(self, Switch::FailDisk),
             "hangdisk" => return machine(self, Switch::HangDisk),
             "unhangdisk" => return machine(self, Switch::UnhangDisk),
             "heat" => {

@@ -63,14 +63,7 @@ impl Forward {
             }
             let _ = local.set_nodelay(true);
             if let Some(handle) = client.connect(self.target, ROOM, TIMEOUT) {
-                self.conns.push(Conn {
-                    local: Arc::new(local),
-                    handle,
-                    local_done: false,
-                    remote_done: false,
-                    over: false,
-                    wants: (false, false),
-                });
+                self.conns.push(Conn::new(local, handle));
             }
         }
     }
@@ -79,21 +72,26 @@ impl Forward {
     pub(crate) fn poll(&mut self, now: LabTime, client: &mut Host) {
         let target = self.target.ip();
         self.conns.retain_mut(|conn| {
-            if conn.over {
-                client.remove(conn.handle);
-                return false;
-            }
             if client.socket(conn.handle).state() == State::SynSent {
                 client.resolve(now, target, false);
             }
-            conn.carry(client);
-            true
+            conn.carry(client)
         });
     }
 }
 
 impl Conn {
-    fn carry(&mut self, client: &mut Host) {
+    pub(super) fn new(local: TcpStream, handle: SocketHandle) -> Self {
+        let (local, wants) = (Arc::new(local), (false, false));
+        Self { local, handle, local_done: false, remote_done: false, over: false, wants }
+    }
+
+    /// Copies data both ways; false once the connection is gone.
+    pub(super) fn carry(&mut self, client: &mut Host) -> bool {
+        if self.over {
+            client.remove(self.handle);
+            return false;
+        }
         let socket = client.socket(self.handle);
         if !self.inward(socket) || !self.outward(socket) {
             socket.abort();
@@ -105,6 +103,7 @@ impl Conn {
             self.over = true;
         }
         self.wants = (!self.local_done && socket.can_send(), socket.can_recv());
+        true
     }
 
     /// Copies from the loopback side to the LAN; false if the loopback connection failed.

@@ -194,11 +194,11 @@ impl Host {
     }
 
     /// Serves a port, one connection at a time.
-    #[cfg(test)]
     pub(crate) fn listen(&mut self, port: u16) -> SocketHandle {
         let buffer = || tcp::SocketBuffer::new(vec![0; 16_384]);
         let mut socket = tcp::Socket::new(buffer(), buffer());
-        socket.listen(port).unwrap();
+        // This fails only for port 0, to which nobody can connect.
+        let _ = socket.listen(port);
         self.sockets.add(socket)
     }
 

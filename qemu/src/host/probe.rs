@@ -15,6 +15,7 @@ use smoltcp::socket::tcp::State;
 use super::Host;
 use crate::journal::Event;
 use crate::time::LabTime;
+use crate::wire::mac::Mac;
 
 /// The response header with the node's name.
 const NODE_HEADER: &str = "x-kodo-node";
@@ -84,6 +85,15 @@ pub struct ProbeOptions {
     pub grace: Duration,
     /// The path in the requests.
     pub path: String,
+    /// Whether the service speaks HTTP. Otherwise an accepted connection is its answer.
+    pub http: bool,
+}
+
+impl ProbeOptions {
+    /// Only opens connections, and few: a database starts a process for each.
+    pub fn connect_only(&mut self) {
+        (self.http, self.every, self.grace) = (false, Duration::from_millis(250), self.timeout);
+    }
 }
 
 impl Default for ProbeOptions {
@@ -93,6 +103,7 @@ impl Default for ProbeOptions {
             timeout: Duration::from_secs(1),
             grace: Duration::from_millis(300),
             path: "/".to_owned(),
+            http: true,
         }
     }
 }
@@ -109,6 +120,8 @@ pub(crate) struct Prober {
     target: SocketAddr,
     options: ProbeOptions,
     request: Vec<u8>,
+    /// The nodes by their hardware addresses, for answers that name none.
+    nodes: Vec<(Mac, Arc<str>)>,
     held: bool,
     next: LabTime,
     flights: Vec<Flight>,
@@ -121,7 +134,11 @@ pub(crate) struct Prober {
 }
 
 impl Prober {
-    pub(crate) fn new(target: SocketAddr, options: ProbeOptions) -> Self {
+    pub(crate) fn new(
+        target: SocketAddr,
+        options: ProbeOptions,
+        nodes: Vec<(Mac, Arc<str>)>,
+    ) -> Self {
         let request = format!(
             "GET {} HTTP/1.1\r\nHost: {}\r\nUser-Agent: kodo-lab\r\nConnection: close\r\n\r\n",
             options.path,
@@ -131,6 +148,7 @@ impl Prober {
             target,
             options,
             request: request.into_bytes(),
+            nodes,
             held: false,
             next: LabTime::ZERO,
             flights: Vec::new(),
@@ -240,6 +258,14 @@ impl Prober {
     fn advance(&mut self, now: LabTime, at: usize, client: &mut Host) -> Option<Outcome> {
         let flight = &mut self.flights[at];
         let socket = client.socket(flight.handle);
+        if !self.options.http && socket.may_send() {
+            let mac = client.known.get(&self.target.ip());
+            let node = self.nodes.iter().find(|(own, _)| Some(own) == mac);
+            return Some(Outcome::Answered {
+                node: node.map(|(_, name)| name.clone()),
+                status: 200,
+            });
+        }
         if !flight.asked && socket.may_send() {
             // The socket's buffer is larger than the request.
             flight.asked = socket.send_slice(&self.request).is_ok();

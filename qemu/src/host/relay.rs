@@ -1,16 +1,17 @@
-//! Forwards datagrams from a host on the LAN to a program on the machine that runs the lab.
+//! Forwards datagrams and connections from a host on the LAN to a program on the lab's machine.
 //!
-//! Owns one UDP port of the host, and one local socket for each sender, so that the program's
+//! Owns one port of the host, and one local socket for each sender, so that the program's
 //! answers reach the right sender. Never blocks. Datagrams are lost when a buffer is full.
 
 use std::io::Result as IoResult;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::sync::Arc;
 
 use smoltcp::iface::SocketHandle;
 use smoltcp::wire::IpEndpoint;
 
 use super::Host;
+use super::forward::Conn;
 
 /// Number of senders with a socket. A new one replaces the one that was silent longest.
 const SENDERS: usize = 64;
@@ -20,7 +21,11 @@ pub(super) const DATAGRAM: usize = 1500;
 /// The forwarding of one port to one program.
 pub(crate) struct Relay {
     handle: SocketHandle,
+    port: u16,
     to: SocketAddr,
+    /// The socket that takes the next connection.
+    listening: SocketHandle,
+    pub(crate) conns: Vec<Conn>,
     /// Sorted by the last datagram, newest last.
     pub(crate) lanes: Vec<Lane>,
 }
@@ -34,11 +39,21 @@ pub(crate) struct Lane {
 impl Relay {
     /// Opens a port of `host` and forwards it to the program at `to`. `None` if the port is in use.
     pub(crate) fn open(host: &mut Host, port: u16, to: SocketAddr) -> Option<Self> {
-        Some(Self { handle: host.bind(port)?, to, lanes: Vec::new() })
+        let (handle, listening) = (host.bind(port)?, host.listen(port));
+        Some(Self { handle, port, to, listening, conns: Vec::new(), lanes: Vec::new() })
     }
 
-    /// Forwards all waiting datagrams, both ways.
+    /// Forwards everything that waits, both ways.
     pub(crate) fn poll(&mut self, host: &mut Host) {
+        if !host.socket(self.listening).is_listening() {
+            let handle = std::mem::replace(&mut self.listening, host.listen(self.port));
+            // Loopback answers at once.
+            match TcpStream::connect(self.to).and_then(|it| it.set_nonblocking(true).map(|()| it)) {
+                Ok(local) => self.conns.push(Conn::new(local, handle)),
+                Err(_) => host.remove(handle),
+            }
+        }
+        self.conns.retain_mut(|conn| conn.carry(host));
         while let Some((from, data)) = host.datagram(self.handle) {
             // The datagram is lost if no socket can be made, or if the program is not running.
             if let Ok(lane) = self.lane(from) {

@@ -99,7 +99,7 @@ impl Lan {
         let servers = servers.collect();
         let options =
             ProbeOptions { timeout: 200 * MS, grace: 100 * MS, ..ProbeOptions::default() };
-        let prober = Prober::new((vip, 80).into(), options);
+        let prober = Prober::new((vip, 80).into(), options, Vec::new());
         Self { vip, fabric, client, servers, prober, now: LabTime::ZERO, events: Vec::new() }
     }
 

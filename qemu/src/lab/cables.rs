@@ -11,7 +11,7 @@ use crate::wire::flow::Faults;
 use crate::wire::mac::Mac;
 use crate::wiring::Installer;
 
-/// The number for the relay's MAC address; the lab's own hosts have the lower ones.
+/// The number for the first relay's MAC address; the lab's own hosts have the lower ones.
 const RELAY: u8 = 4;
 
 impl Lab {
@@ -71,10 +71,15 @@ impl Lab {
         self.join_lan(name, mac, addresses).map(drop)
     }
 
-    /// Adds a host that forwards datagrams at its port `port` to a program on this machine, and the
-    /// answers back. Its cable is `lan-NAME`.
-    pub(super) fn add_relay(&self, name: &str, at: Cidr, port: u16, to: SocketAddr) -> Result<()> {
-        let host = self.join_lan(name, lan::mac(RELAY), &[at])?;
+    /// Adds a host that forwards datagrams and connections at this address to a program on this
+    /// machine. Its cable is `lan-NAME`.
+    pub fn add_relay(&self, name: &str, at: SocketAddr, to: SocketAddr) -> Result<()> {
+        let (address, port) = (at.ip(), at.port());
+        let home = lan::at_home(&self.boot, address).ok_or_else(|| {
+            Error::Command(format!("the {name}'s address {address} is not on the nodes' first LAN"))
+        })?;
+        let before = self.core.pump.with(|world| u8::try_from(world.relays.len()));
+        let host = self.join_lan(name, lan::mac(RELAY + before.unwrap_or(0)), &[home])?;
         let made = self.core.pump.with(|world| world.add_relay(host, port, to));
         debug_assert!(made, "a new host has no port in use");
         Ok(())

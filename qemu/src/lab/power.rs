@@ -86,6 +86,17 @@ impl Lab {
         self.throttle(node, 0)
     }
 
+    /// Makes every request to a machine's disk fail, until the machine is switched off.
+    pub fn disk_fails(&self, node: &str) -> Result<()> {
+        self.note(format!("the disk of {node} fails"));
+        self.monitor(node, &format!("drive_del {DISK}"))
+    }
+
+    /// The file that is a machine's disk, if it has one.
+    pub fn disk(&self, node: &str) -> Option<&std::path::Path> {
+        self.machine_of(node).ok()?.ends.disk.as_deref()
+    }
+
     /// Sets a machine's temperature in degrees Celsius. The machine reports that it is hot at 95.
     /// At 100 its system may switch it off.
     pub fn heat(&self, node: &str, celsius: u8) -> Result<()> {
@@ -105,7 +116,8 @@ impl Lab {
         machine.command(command, Value::Null).map(drop)
     }
 
-    fn monitor(&self, node: &str, line: &str) -> Result<()> {
+    /// Types a line at the monitor of a machine's QEMU.
+    pub fn monitor(&self, node: &str, line: &str) -> Result<()> {
         let arguments = json!({ "command-line": line });
         self.qmp(node, "human-monitor-command", arguments).map(drop)
     }

@@ -13,7 +13,6 @@ use super::Lab;
 use crate::core::Core;
 use crate::error::{Context as _, Error, Result, thread};
 use crate::journal::Event;
-use crate::lan;
 
 /// The witness's name in the journal, and the name of its host. So its cable is `lan-witness`.
 const NAME: &str = "witness";
@@ -48,18 +47,13 @@ impl Lab {
         if attendant.as_ref().is_some_and(|one| one.child.is_some()) {
             return Err(Error::Command("the witness runs already".to_owned()));
         }
-        let home = lan::at_home(&self.boot, place.address).ok_or_else(|| {
-            let address = place.address;
-            let why = format!("the witness's address {address} is not on the nodes' first LAN");
-            Error::Command(why)
-        })?;
         self.note("the witness starts");
         let listen = known.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
         let (child, at) = launch(program, listen, &self.core)?;
         let child = Some(child);
         *attendant = Some(Attendant { at, child });
         match known {
-            None => self.add_relay(NAME, home, place.port, at),
+            None => self.add_relay(NAME, (place.address, place.port).into(), at),
             Some(_) => Ok(()),
         }
     }

@@ -14,14 +14,14 @@ const SECTOR: u64 = 512;
 /// Partitions begin at whole mebibytes, as `sgdisk` aligns them.
 const MEBIBYTE: u64 = 1024 * 1024 / SECTOR;
 /// Mebibytes of a volume. The file takes only what was written.
-const VOLUME: u64 = 64;
+const VOLUME: u64 = 512;
 /// The type "Linux filesystem data", the default of `sgdisk`. The kernel ignores it.
 const KIND: [u8; 16] = [
     0xaf, 0x3d, 0xc6, 0x0f, 0x83, 0x84, 0x72, 0x47, 0x8e, 0x79, 0x3d, 0x69, 0xd8, 0x47, 0x7d, 0xe4,
 ];
 
-/// Creates a disk with partitions of these names.
-pub(crate) fn make(path: &Path, state: Option<&str>, volumes: &[String]) -> Result<()> {
+/// Creates a disk with partitions of these names: a small one, and large ones.
+pub fn make(path: &Path, state: Option<&str>, volumes: &[String]) -> Result<()> {
     let what = format!("cannot make the disk {}", path.display());
     let mut options = File::options();
     let options = options.read(true).write(true).create(true).truncate(true);
@@ -50,6 +50,14 @@ pub(crate) fn make(path: &Path, state: Option<&str>, volumes: &[String]) -> Resu
     table.write_into(&mut file).map_err(fail)?;
     // A kernel looks for a GPT only if there is a protective MBR.
     GPT::write_protective_mbr_into(&mut file, SECTOR).map_err(fail)
+}
+
+/// Creates a disk with one small partition. Returns the arguments that give it to all machines.
+pub(crate) fn shared(path: &Path, partition: &str) -> Result<[String; 4]> {
+    make(path, Some(partition), &[])?;
+    let drive =
+        format!("if=none,id=shared,format=raw,cache=unsafe,file={}", super::argv::escape(path));
+    Ok(["-drive", &drive, "-device", "virtio-blk-pci,drive=shared,share-rw=on"].map(str::to_owned))
 }
 
 #[cfg(test)]

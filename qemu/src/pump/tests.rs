@@ -130,7 +130,7 @@ fn bench() -> Bench {
     let mut installer =
         Installer { boot: &boot, options: &options, place: &place, world: &mut world };
     let (machines, lan) = installer.machines().unwrap();
-    let ports = installer.hosts(lan.unwrap()).unwrap();
+    let ports = installer.hosts(lan.unwrap(), &[]).unwrap();
     for machine in &machines {
         for plug in machine.plugs() {
             world.fabric.set_powered(plug, true);

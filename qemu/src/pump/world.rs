@@ -56,7 +56,7 @@ pub(crate) struct World {
     pub(crate) probers: Vec<Prober>,
     pub(crate) forwards: Vec<Forward>,
     /// Each with the index of its host.
-    relays: Vec<(usize, Relay)>,
+    pub(crate) relays: Vec<(usize, Relay)>,
 }
 
 impl World {
@@ -197,15 +197,16 @@ impl World {
         for (id, forward) in self.forwards.iter().enumerate() {
             let listener = Arc::clone(&forward.listener);
             add(listener, PollFlags::IN, Token::Forward(id));
-            for conn in &forward.conns {
-                let (read, write) = conn.wants;
-                let mut flags = PollFlags::empty();
-                flags.set(PollFlags::IN, read);
-                flags.set(PollFlags::OUT, write);
-                if !flags.is_empty() {
-                    let local = Arc::clone(&conn.local);
-                    add(local, flags, Token::Carried);
-                }
+        }
+        let relayed = self.relays.iter().flat_map(|(_, relay)| &relay.conns);
+        for conn in self.forwards.iter().flat_map(|forward| &forward.conns).chain(relayed) {
+            let (read, write) = conn.wants;
+            let mut flags = PollFlags::empty();
+            flags.set(PollFlags::IN, read);
+            flags.set(PollFlags::OUT, write);
+            if !flags.is_empty() {
+                let local = Arc::clone(&conn.local);
+                add(local, flags, Token::Carried);
             }
         }
         all

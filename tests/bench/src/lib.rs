@@ -12,6 +12,7 @@ mod peers;
 mod placement;
 mod quiet;
 mod takeover;
+mod volumes;
 
 pub use gate::run as gate;
 pub use kernels::run as kernels;
@@ -20,6 +21,7 @@ pub use peers::run as peers;
 pub use placement::run as placement;
 pub use quiet::run as quiet;
 pub use takeover::{Plan, run as takeover};
+pub use volumes::run as volumes;
 
 use serde::Serialize;
 use std::fmt::Display;

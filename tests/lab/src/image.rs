@@ -46,6 +46,9 @@ pub const PROMOTABLE: Cluster = Cluster::of("promotable.toml", None);
 /// PostgreSQL on two nodes, and a third that only votes.
 pub const POSTGRESQL: Cluster = Cluster::of("postgresql.toml", Some("node3")).serving(&[5432]);
 
+/// PostgreSQL on a mirrored volume.
+pub const DATABASE: Cluster = Cluster::of("database.toml", None).serving(&[5432]);
+
 /// A pair with a witness.
 pub const WITNESS: Cluster = Cluster::of("witness.toml", None);
 
@@ -131,7 +134,7 @@ pub(crate) fn workspace() -> &'static Path {
         .expect("tests/lab lies two levels below the root")
 }
 
-fn programs() -> Programs {
+pub(crate) fn programs() -> Programs {
     Programs::Checkout(workspace().to_owned())
 }
 
@@ -205,7 +208,12 @@ fn disk_of(programs: fn() -> Programs, cluster: Cluster, name: &'static str) -> 
 }
 
 /// Builds an image of this cluster file in a directory of this name. Returns its `boot.json`.
-fn make(programs: Programs, name: &str, text: &str, change: impl FnOnce(&mut Request)) -> PathBuf {
+pub(crate) fn make(
+    programs: Programs,
+    name: &str,
+    text: &str,
+    change: impl FnOnce(&mut Request),
+) -> PathBuf {
     let out = workspace().join("target/lab").join(name);
     std::fs::create_dir_all(&out).expect("a directory for the image");
     let file = out.join("cluster.toml");
@@ -229,13 +237,16 @@ pub(crate) fn cluster_file(cluster: Cluster) -> PathBuf {
     boot_json(cluster).with_file_name("cluster.toml")
 }
 
-/// The real `kodo` command, built on first use.
+/// The variable that names a `kodo` command which is built already.
+pub const COMMAND: &str = "KODO_COMMAND";
+
+/// The real `kodo` command. Without [`COMMAND`] it is built on first use.
 pub fn command() -> PathBuf {
     static BUILT: LazyLock<PathBuf> = LazyLock::new(|| {
         let program = programs().command(&mut Silent);
         program.unwrap_or_else(|error| panic!("{error}"))
     });
-    BUILT.clone()
+    std::env::var_os(COMMAND).map_or_else(|| BUILT.clone(), PathBuf::from)
 }
 
 /// The cluster's witness: the real program, with the cluster's own file.

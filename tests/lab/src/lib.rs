@@ -10,17 +10,20 @@
 //! scenario that panics prints its timeline and keeps its captures (see [`kodo_qemu::Lab`]).
 
 pub mod brought;
+pub mod controllers;
 mod http;
 mod image;
 mod operator;
+pub mod records;
 mod released;
+pub mod scripted;
 mod simulated;
 mod story;
 
 pub use http::{exchange, get};
 pub use image::{
-    Cluster, FROM_CIB, FROM_HEARTBEAT, MUTUAL, N_PLUS_ONE, PAIR, POSTGRESQL, PROMOTABLE, THREE,
-    VOTER, Variant, WITNESS, boot_json, broken_disk, certificate, command, disk,
+    COMMAND, Cluster, DATABASE, FROM_CIB, FROM_HEARTBEAT, MUTUAL, N_PLUS_ONE, PAIR, POSTGRESQL,
+    PROMOTABLE, THREE, VOTER, Variant, WITNESS, boot_json, broken_disk, certificate, command, disk,
 };
 pub use operator::{Desk, Told};
 pub use released::released;

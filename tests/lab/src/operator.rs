@@ -58,12 +58,18 @@ impl Desk {
 
     /// Runs `kodo WORDS FILE` for all nodes of the scenario.
     pub fn kodo(story: &Story, words: &[&str], file: &Path) -> Told {
-        let nodes = story.nodes().into_iter();
-        let places = nodes.map(|node| story.admin(&node).address().to_string());
+        story.kodo(&[words, &[&*file.to_string_lossy()]].concat())
+    }
+}
+
+impl Story {
+    /// Runs `kodo WORDS` for all nodes of the scenario.
+    pub fn kodo(&self, words: &[&str]) -> Told {
+        let nodes = self.nodes().into_iter();
+        let places = nodes.map(|node| self.admin(&node).address().to_string());
         let places: Vec<String> = places.collect();
         let done = Command::new(command())
             .args(words)
-            .arg(file)
             .env("KODO_NODE", places.join(","))
             .env("KODO_TOKEN", TOKEN)
             .output()
@@ -73,7 +79,7 @@ impl Desk {
         let told = Told { code: done.status.code().unwrap_or(-1), text: text.concat() };
         let ended = format!("kodo {}: exit {}", words.join(" "), told.code);
         println!("{ended}\n{}", told.text);
-        story.lab.note(ended);
+        self.lab.note(ended);
         told
     }
 }

@@ -34,6 +34,10 @@ pub enum Need {
     Umoci,
     /// The simulator of a management controller, for tests of power fencing.
     IpmiSim,
+    /// The emulator's driver for iSCSI, for tests of shared disks.
+    Iscsi,
+    /// The client of PostgreSQL.
+    Psql,
     /// `cargo fmt`.
     Rustfmt,
     /// `cargo clippy`.
@@ -55,6 +59,8 @@ impl Need {
             Self::Sbsign => "sbsign, which signs for Secure Boot",
             Self::Umoci => "umoci, which builds a test's container image",
             Self::IpmiSim => "ipmi_sim, which simulates a management controller",
+            Self::Iscsi => "the driver with which the emulator reaches disks by iSCSI",
+            Self::Psql => "psql, which writes to a test's database",
             Self::Rustfmt => "cargo fmt",
             Self::Clippy => "cargo clippy",
         }
@@ -81,6 +87,8 @@ impl Need {
             Self::Sbsign => in_path("sbsign").is_some(),
             Self::Umoci => in_path("umoci").is_some(),
             Self::IpmiSim => in_path("ipmi_sim").is_some(),
+            Self::Iscsi => Path::new("/usr/lib/x86_64-linux-gnu/qemu/block-iscsi.so").exists(),
+            Self::Psql => in_path("psql").is_some(),
             Self::Rustfmt => cargo_knows("fmt"),
             Self::Clippy => cargo_knows("clippy"),
         }
@@ -102,6 +110,8 @@ impl Need {
             Self::Sbsign => Remedy::Packages("sbsigntool"),
             Self::Umoci => Remedy::Packages("umoci"),
             Self::IpmiSim => Remedy::Packages("openipmi"),
+            Self::Iscsi => Remedy::Packages("qemu-block-extra"),
+            Self::Psql => Remedy::Packages("postgresql-client"),
             Self::Rustfmt => Remedy::Line("rustup component add rustfmt"),
             Self::Clippy => Remedy::Line("rustup component add clippy"),
         }

@@ -3,11 +3,11 @@
 
 use crate::kernel_choice::KernelChoice;
 use crate::{Need, Result, Steps, Workshop, image};
+use kodo_config::cluster::{Cluster, Member, ProbeKind, Service};
 use kodo_image::EXAMPLE;
 use kodo_image::program::Programs;
 use kodo_qemu::front::{self, FrontOptions, control};
 use kodo_qemu::{Accel, Lab, NicModel, Options, Script, WitnessProgram};
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 /// The operator's token in the example cluster file, which is public.
@@ -38,9 +38,9 @@ pub struct Args {
     /// The lab's home, for image, captures, consoles and timeline; .lab by default
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Memory of each machine in MB
-    #[arg(long, value_name = "MB", default_value_t = 128)]
-    memory: u32,
+    /// Memory of each machine in MB [default: 128, or more for a large image]
+    #[arg(long, value_name = "MB")]
+    memory: Option<u32>,
     /// Model of the network cards: virtio, e1000 or e1000e
     #[arg(long, value_name = "MODEL", default_value = "virtio")]
     nic: NicModel,
@@ -112,27 +112,31 @@ fn start(args: &Args, workshop: &Workshop, home: &Path, log: &Path) -> Result<La
         }
         _ => workshop.host.require(&[Need::Qemu])?,
     }
-    let (boot, cluster) = match &args.boot {
-        Some(boot) => (boot.clone(), None),
+    let (boot, cluster, least) = match &args.boot {
+        Some(boot) => (boot.clone(), None, 0),
         None => {
             let cluster = cluster(args, home)?;
             let source = args.kernel.source(&workshop.host)?;
             let built = image::build(&cluster, &home.join("image"), source, None, workshop)?;
-            (built.boot, Some(cluster))
+            (built.boot, Some(cluster), built.memory)
         }
     };
-    let options = Options {
+    // A third more, for the services and for the unpacked form in which the lab boots the image.
+    let enough = u32::try_from((least + least / 3) >> 20)?.max(Options::default().memory_mb);
+    let mut options = Options {
         dir: Some(log.to_owned()),
         port: args.port,
         seed: args.seed,
-        memory_mb: args.memory,
+        memory_mb: args.memory.unwrap_or(enough),
         machine: args.machine.clone(),
         accel: args.accel,
         nic_model: args.nic,
-        gateway: cluster.as_deref().map(ping_group).unwrap_or_default(),
         token: Some(token(args)),
         ..Options::default()
     };
+    if let Some(cluster) = &cluster {
+        fit(&mut options, cluster);
+    }
     let lab = Lab::start(&boot, options)?;
     if lab.boot().witness.is_some() {
         let missing = "the nodes ask a witness that is not there: it needs --cluster FILE to run";
@@ -170,13 +174,33 @@ fn cluster(args: &Args, home: &Path) -> Result<PathBuf> {
     Ok(example)
 }
 
-/// The addresses that the nodes ping, because the lab's gateway must answer for them. The build has
-/// already refused a file that cannot be read.
-fn ping_group(path: &Path) -> Vec<IpAddr> {
+/// Fits the lab's gateway and client to a cluster file. The build has already refused one that
+/// cannot be read.
+fn fit(options: &mut Options, path: &Path) {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     let beside = kodo_config::secrets::beside(path);
-    let cluster = kodo_config::Cluster::parse(&path.display().to_string(), &text, &beside);
-    cluster.map(|cluster| cluster.ping).unwrap_or_default()
+    let Ok(cluster) = Cluster::parse(&path.display().to_string(), &text, &beside) else { return };
+    if let Some(service) = served(&cluster).filter(|service| service.port != 80) {
+        options.service_ports = vec![service.port];
+        if !matches!(service.probe.kind, ProbeKind::Http { secure: false, .. }) {
+            options.probe.connect_only();
+        }
+    }
+    for volume in cluster.volumes.iter().filter(|volume| volume.is_shared()) {
+        eprintln!("the lab has no disk with reservations: {} will not start", volume.name);
+    }
+    options.gateway = cluster.ping;
+}
+
+/// The service behind the first VIP: the one on port 80, or the last one of its group.
+fn served(cluster: &Cluster) -> Option<&Service> {
+    let group = cluster.groups.iter().find(|group| group.members.contains(&Member::Vip(0)))?;
+    let promoted = group.promotes.iter().flat_map(|clone| &cluster.groups[*clone].members);
+    let services = promoted.chain(&group.members).filter_map(|member| match member {
+        Member::Service(at) => Some(&cluster.services[*at]),
+        _ => None,
+    });
+    services.max_by_key(|service| service.port == 80)
 }
 
 fn token(args: &Args) -> String {

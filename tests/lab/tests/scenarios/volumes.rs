@@ -1,100 +1,170 @@
 //! A service whose records are on a mirrored volume, on the kernel's DRBD.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::os::unix::fs::FileExt as _;
 
-use kodo_tests_lab::{GROUP, Story, Variant, WITNESS, get};
+use kodo_tests_lab::records::{MEMORY_MB, SOON, ask, cluster, write};
+use kodo_tests_lab::{GROUP, Story, Variant};
+use serde_json::json;
 
-/// Time for a takeover with a check of the file system, under emulation.
-const SOON: Duration = Duration::from_secs(60);
-/// Time for an answer of the service.
-const ANSWER: Duration = Duration::from_secs(10);
-/// Enough for an image with the programs for volumes.
-const MEMORY_MB: u32 = 256;
-
-/// The example's service keeps records on a volume of its group.
-const RECORDS: Variant = &[
-    (
-        "kind = \"builtin\"",
-        concat!("program = \"", env!("CARGO_BIN_EXE_records"), "\"\nuser = \"1000\""),
-    ),
-    (
-        "[[vip]]\n",
-        "[[volume]]\nname = \"data\"\npartition = \"data\"\nmount = \"/data\"\n\n[[vip]]\n",
-    ),
-    ("members = [", "members = [\"data\", "),
-    ("mac = \"52:54:00:00:01:02\"", "mac = \"52:54:00:00:01:02\"\naddress = [\"10.9.8.1/24\"]"),
-    ("mac = \"52:54:00:00:02:02\"", "mac = \"52:54:00:00:02:02\"\naddress = [\"10.9.8.2/24\"]"),
-];
-
-/// The port of this host that leads to a node's own service.
-fn port(story: &Story, node: &str) -> u16 {
-    story.lab.own_port(node).expect("a node on the LAN")
+/// A healthy pair, the node that serves, and the other one.
+fn pair(changes: Variant) -> (Story, String, String) {
+    let story = Story::sized(cluster(changes), MEMORY_MB).up();
+    let (active, other) = story.roles(SOON);
+    (story, active, other)
 }
 
-/// Writes these records until one is not acknowledged. Returns the acknowledged ones.
-fn write(port: u16, numbers: std::ops::Range<u32>) -> BTreeSet<u32> {
-    let acknowledged = |number: &u32| {
-        get(port, &format!("/add/{number}"), ANSWER).ends_with(&format!("\r\n\r\n{number}\n"))
-    };
-    numbers.take_while(acknowledged).collect()
+/// Runs `kodo volume data WORDS`, which must end with this code and say this.
+fn volume(story: &Story, words: &[&str], code: i32, says: &str) {
+    let told = story.kodo(&[&["volume", "data"], words].concat());
+    assert!(told.code == code && told.text.contains(says), "{told:?}");
 }
 
-/// The records that a node serves.
-fn read(story: &Story, node: &str) -> BTreeSet<u32> {
-    let answer = get(port(story, node), "/all", ANSWER);
-    let (_, text) = answer.split_once("\r\n\r\n").expect("an answer");
-    text.lines().map(|line| line.parse().expect("a number")).collect()
+/// Fails if a node takes the group over by the time that it would have.
+fn holds_back(story: &Story, node: &str) {
+    let since = story.now();
+    story.nobody_serves(SOON);
+    story.watch(std::time::Duration::from_secs(10));
+    story.volume(node, "not mounted", |it| it["mounted"] == false);
+    assert_eq!(story.takeovers(since), [""; 0], "an old copy serves");
 }
 
 /// The active node loses its power while a client writes. The other one serves every record that
 /// was acknowledged. The first one comes back and gets what was written since. Then it takes over.
 #[test]
 fn acknowledged_records_survive() {
-    let story = Story::sized(WITNESS.with(RECORDS), MEMORY_MB).up();
-    let (active, heir) = story.roles(SOON);
-    let first = port(&story, &active);
-    let mut kept = write(first, 0..20);
-    assert_eq!(kept.len(), 20, "all are acknowledged");
+    let (story, active, heir) = pair(&[]);
+    let first = story.port(&active);
+    let mut kept = story.writes(&active, 0..20);
     kept.extend(std::thread::scope(|scope| {
         let writer = scope.spawn(|| write(first, 20..u32::MAX));
-        let outage = story.power_loss(&active, &heir, SOON);
-        println!("volumes: outage by power loss {outage:?}");
+        story.power_loss(&active, &heir, SOON);
         writer.join().expect("the client")
     }));
-    let found = read(&story, &heir);
-    assert!(found.is_superset(&kept), "lost: {:?}", kept.difference(&found));
-
-    let alone = write(port(&story, &heir), 1_000_000..1_000_020);
-    assert_eq!(alone.len(), 20, "the heir writes alone");
-    kept.extend(alone);
+    kept.extend(story.writes(&heir, 1_000_000..1_000_020));
     story.power_back(&active);
-    let outage = story.power_loss(&heir, &active, SOON);
-    println!("volumes: outage after the resync {outage:?}");
-    let found = read(&story, &active);
+    story.power_loss(&heir, &active, SOON);
+    let found = story.records(&active);
     assert!(found.is_superset(&kept), "lost: {:?}", kept.difference(&found));
     story.end();
 }
 
-/// The cable of the replication is cut. Writes stand still until the other node has given its right
-/// to take over back, and then go on. After the cut both copies are the same again, and the group
-/// moves to the other node.
+/// The active node goes on alone and dies. The other one has old data, and serves only when an
+/// operator vouches for it. When the first one is back, the operator chooses between the two.
 #[test]
 #[ignore = "long"]
-fn replication_is_cut() {
-    let story = Story::sized(WITNESS.with(RECORDS), MEMORY_MB).up();
-    let (active, other) = story.roles(SOON);
-    let cut = story.now();
-    story.cut(&["crossover"]);
-    let mut kept = write(port(&story, &active), 0..20);
-    assert_eq!(kept.len(), 20, "the active node writes alone");
-    story.says(&active, "goes on with the copy here alone", cut, SOON);
-    story.heal(&["crossover"]);
+fn an_old_copy_serves_only_by_order() {
+    let (story, active, other) = pair(&[]);
+    let mut kept = story.writes(&active, 0..5);
+    volume(&story, &["vouch", &other, "--yes"], 1, "switched off");
+    story.isolate(&other);
+    story.writes(&active, 5..10);
+    story.lab.power_off(&active).expect("power");
+    story.lab.heal_all();
+    holds_back(&story, &other);
+    story.lab.reset(&other).expect("a reset");
+    story.volume(&other, "unsure after its boot", |it| it["copy"] == "unsure");
+    holds_back(&story, &other);
+
+    story.agree();
+    volume(&story, &["vouch", &other], 64, "--yes");
+    volume(&story, &["vouch", &other, "--yes"], 0, "MAY BE OLD");
+    story.served_by(&other, SOON);
+    kept.extend(story.writes(&other, 10..15));
+    story.lab.power_on(&active).expect("power");
+    story.volume(&active, "barred", |it| it["diverged"] == true && it["copy"] == "unusable");
+    story.volume(&other, "diverged", |it| it["diverged"] == true && it["differing"] != 0);
+    volume(&story, &["discard", &other, "--yes"], 1, "in use");
+    volume(&story, &["discard", &active, "--yes"], 0, "DIVERGED");
     story.settled();
-    kept.extend(write(port(&story, &active), 20..40));
-    let outage = story.moves(GROUP, &active, &other, SOON);
-    println!("volumes: outage by a planned move {outage:?}");
-    assert_eq!(read(&story, &other), kept);
+    story.moves(GROUP, &other, &active, SOON);
+    assert_eq!(story.records(&active), kept);
+    story.end();
+}
+
+/// The only current copy dies while it is sent to the other node. That one has nothing to serve.
+#[test]
+#[ignore = "long"]
+fn the_primary_dies_during_a_resync() {
+    let (story, active, other) = pair(&[]);
+    story.lab.power_off(&other).expect("power");
+    let kept = story.writes(&active, 0..5);
+    ask(story.port(&active), "/fill", SOON).expect("much to copy");
+    story.lab.power_on(&other).expect("power");
+    story.volume(&other, "a resync", |it| it["resync"].is_object());
+    story.lab.power_off(&active).expect("power");
+    holds_back(&story, &other);
+    volume(&story, &["vouch", &other, "--yes"], 1, "complete");
+    story.agree();
+    story.lab.power_on(&active).expect("power");
+    story.settled();
+    story.power_loss(&active, &other, SOON);
+    assert_eq!(story.records(&other), kept);
+    story.end();
+}
+
+/// The standby's disk fails. The other disk notes that, so it serves again after a crash.
+#[test]
+#[ignore = "long"]
+fn the_standby_loses_its_disk() {
+    let (story, active, other) = pair(&[]);
+    story.lab.disk_fails(&other).expect("a disk");
+    let kept = story.writes(&active, 0..5);
+    story.volume(&active, "alone", |it| it["copy"] == "alone");
+    story.agree();
+    story.lab.reset(&active).expect("a reset");
+    story.nobody_serves(SOON);
+    story.served_by(&active, SOON);
+    assert_eq!(story.records(&active), kept);
+    story.end();
+}
+
+/// A sector of the standby's disk changes unnoticed. A comparison finds it, an operator mends it.
+#[test]
+#[ignore = "long"]
+fn a_comparison_finds_a_bad_sector() {
+    const AT: u64 = 400 << 20;
+    let (story, active, other) = pair(&[]);
+    let path = story.lab.disk(&other).expect("a disk");
+    let disk = std::fs::File::options().read(true).write(true).open(path).expect("its file");
+    disk.write_all_at(b"rot", AT).expect("written");
+    volume(&story, &["compare"], 0, "being compared");
+    story.says(&active, "the copies differ in 4 KiB", story.began(), SOON);
+    assert!(story.kodo(&["status"]).text.contains("discard NODE"));
+    let before = story.now();
+    volume(&story, &["discard", &other, "--yes"], 0, "4 KiB DIFFER");
+    story.says(&active, "both copies are in sync", before, 2 * SOON);
+    let mut found = [1; 3];
+    disk.read_exact_at(&mut found, AT).expect("read");
+    assert_eq!(found, [0; 3]);
     story.settled();
     story.end();
+}
+
+/// Both disks become larger, and the volume grows while it is in use. Nothing is copied after an
+/// orderly restart.
+#[test]
+#[ignore = "long"]
+fn a_volume_grows() {
+    for changes in [&[][..], &[("mount =", "file_system = \"xfs\"\nmount =")]] {
+        let (story, active, other) = pair(changes);
+        let kept = story.writes(&active, 0..5);
+        for node in story.nodes() {
+            let size = json!({ "device": "disk", "size": 578 << 20 });
+            story.lab.qmp(&node, "block_resize", size).expect("a larger disk");
+        }
+        volume(&story, &["grow"], 0, "it grows");
+        story.says(&active, "its file system has 57", story.began(), SOON);
+        story.settled();
+        story.agree();
+        [&other, &active].iter().for_each(|node| assert_eq!(story.kodo(&["drain", node]).code, 0));
+        let before = story.now();
+        story.admin(&active).halt("reboot").expect("agreed");
+        story.resets(&active, before, SOON);
+        story.volume(&active, "in sync", |it| it["copy"] == "in-sync");
+        assert!(!story.said(&other, "resync", before));
+        story.admin(&active).standby(&active, false).expect("agreed");
+        story.served_by(&active, SOON);
+        assert_eq!(story.records(&active), kept);
+        story.end();
+    }
 }

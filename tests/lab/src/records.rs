@@ -1,0 +1,82 @@
+//! A pair whose service keeps numbered records in `/data` (`bin/records.rs`), and its client.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::process::Command;
+use std::sync::Once;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::image::workspace;
+use crate::{Cluster, DATABASE, Story, Variant, get, named};
+
+/// Enough for an image with the programs for volumes.
+pub const MEMORY_MB: u32 = 256;
+/// Time for a takeover or a resync, under emulation.
+pub const SOON: Duration = Duration::from_secs(90);
+/// The volume in the cluster file.
+pub const VOLUME: &str = "[[volume]]\nname = \"data\"\npartition = \"data\"";
+
+const SERVICE: Variant = &[
+    (
+        "recipe = \"postgresql-volume\"\nport = 5432",
+        "program = \"../records\"\nuser = \"1000\"\nprobe = { kind = \"tcp\" }",
+    ),
+    ("\"postgresql\"", "\"web\""),
+    ("\"database\"", "\"www\""),
+];
+
+/// The example with a volume, with this service and these changes.
+pub fn cluster(changes: Variant) -> Cluster {
+    // Cargo builds it for this crate's tests only, and not for benchmarks.
+    static COMPILED: Once = Once::new();
+    COMPILED.call_once(|| {
+        let words =
+            "--edition=2024 -O -Cstrip=symbols --out-dir=target/lab tests/lab/src/bin/records.rs";
+        let compiled =
+            Command::new("rustc").args(words.split(' ')).current_dir(workspace()).status();
+        assert!(compiled.expect("rustc runs").success());
+    });
+    DATABASE.serving(&[80]).with([SERVICE, changes].concat().leak())
+}
+
+/// The text of an answer of the service behind a port of this host.
+pub fn ask(port: u16, path: &str, within: Duration) -> Option<String> {
+    get(port, path, within).split_once("\r\n\r\n").map(|(_, text)| text.to_owned())
+}
+
+/// Writes these records until one is not acknowledged. Returns the acknowledged ones.
+pub fn write(port: u16, numbers: Range<u32>) -> BTreeSet<u32> {
+    let patience = Duration::from_secs(10);
+    numbers
+        .take_while(|n| ask(port, &format!("/add/{n}"), patience) == Some(format!("{n}\n")))
+        .collect()
+}
+
+impl Story {
+    /// The port of this host that leads to a node's own service.
+    pub fn port(&self, node: &str) -> u16 {
+        self.lab.own_port(node).expect("a node on the LAN")
+    }
+
+    /// Writes records to a node, which must acknowledge all of them.
+    pub fn writes(&self, node: &str, numbers: Range<u32>) -> BTreeSet<u32> {
+        let kept = write(self.port(node), numbers.clone());
+        assert_eq!(kept.len(), numbers.len(), "{node} acknowledges all records");
+        kept
+    }
+
+    /// The records that a node serves.
+    pub fn records(&self, node: &str) -> BTreeSet<u32> {
+        let text = ask(self.port(node), "/all", SOON).expect("an answer");
+        text.lines().map(|line| line.parse().expect("a number")).collect()
+    }
+
+    /// Waits until `look` accepts the volume in a node's status.
+    pub fn volume(&self, node: &str, what: &str, look: impl Fn(&Value) -> bool) {
+        self.status(node, what, SOON, |status| {
+            look(named(&status["volumes"], "data")?).then_some(())
+        });
+    }
+}

@@ -1,0 +1,135 @@
+//! PostgreSQL on a mirrored volume, while a client writes. No fault loses an acknowledged record.
+//! The disks are judged from outside, by their files.
+
+use kodo_tests_lab::{DATABASE, Story};
+
+use crate::psql::{self, Client, SLOW};
+
+/// A fault, for the node that serves and the other one. It ends with its repair.
+type Fault = fn(&Story, &mut Client, &str, &str);
+
+fn suffers(faults: &[Fault]) {
+    let (story, mut client) = psql::start(DATABASE);
+    for fault in faults {
+        story.settled();
+        client.has_lost_nothing(&story, "healthy");
+        let (active, other) = story.roles(SLOW);
+        fault(&story, &mut client, &active, &other);
+    }
+    story.settled();
+    client.has_lost_nothing(&story, "healthy");
+    story.agree();
+    let (active, other) = story.roles(SLOW);
+    for node in [&other, &active] {
+        assert_eq!(story.kodo(&["drain", node]).code, 0);
+        assert!(!story.said(node, "each copy has writes", story.began()));
+    }
+    assert!(data(&story, &active) == data(&story, &other), "the disks differ");
+    story.end();
+}
+
+/// The volume on a node's disk, without DRBD's metadata at its end.
+fn data(story: &Story, node: &str) -> Vec<u8> {
+    let mut disk = std::fs::read(story.lab.disk(node).expect("a disk")).expect("its file");
+    disk.truncate(disk.len() - (1 << 20) - (64 << 10));
+    disk
+}
+
+fn drill(story: &Story, client: &mut Client, [active, other]: [&str; 2], kind: &str) {
+    let before = story.now();
+    story.simulate(&format!("--fail {active} --join {active}"));
+    story.drill(active, kind);
+    story.served_by(other, SLOW);
+    client.has_lost_nothing(story, kind);
+    story.resets(active, before, SLOW);
+}
+
+#[test]
+#[ignore = "long"]
+fn machines_fail() {
+    suffers(&[
+        |story, client, active, other| {
+            story.power_loss(active, other, SLOW);
+            client.has_lost_nothing(story, "power loss");
+            story.power_back(active);
+        },
+        |story, client, active, other| drill(story, client, [active, other], "kernel-panic"),
+        |story, client, active, other| drill(story, client, [active, other], "pid1-stuck"),
+        |story, client, active, other| {
+            story.agree();
+            [active, other].iter().for_each(|node| story.lab.power_off(node).expect("power"));
+            story.lab.power_on_all().expect("power");
+            client.has_lost_nothing(story, "power cut of both");
+        },
+    ]);
+}
+
+#[test]
+#[ignore = "long"]
+fn cables_are_cut() {
+    suffers(&[
+        |story, client, active, other| {
+            let before = story.now();
+            story.cut(&["crossover"]);
+            story.says(active, "mirrored over the LAN", before, SLOW);
+            client.has_lost_nothing(story, "crossover cut");
+            for node in [active, other] {
+                story.volume(node, "in sync over the LAN", |it| it["copy"] == "in-sync");
+            }
+            story.power_loss(active, other, SLOW);
+            client.has_lost_nothing(story, "power loss without a crossover");
+            story.heal(&["crossover"]);
+            story.power_back(active);
+            story.says(other, "mirrored over the crossover again", before, SLOW);
+        },
+        |story, client, active, other| {
+            story.isolate(active);
+            client.has_lost_nothing(story, "all paths cut");
+            writes_alone(story, client, active, other);
+        },
+        |story, client, active, other| {
+            story.agree();
+            story.cut(&["crossover", &format!("lan-{active}")]);
+            story.served_by(other, SLOW);
+            client.has_lost_nothing(story, "all cables of the primary cut");
+            writes_alone(story, client, other, active);
+        },
+    ]);
+}
+
+/// Fails unless only the first node's disk changes while records are written. Then heals the split.
+fn writes_alone(story: &Story, client: &mut Client, writer: &str, other: &str) {
+    let before = [writer, other].map(|node| data(story, node));
+    client.has_lost_nothing(story, "alone");
+    assert!(data(story, writer) != before[0] && data(story, other) == before[1]);
+    story.lab.heal_all();
+}
+
+#[test]
+#[ignore = "long"]
+fn disks_fail() {
+    fn moves_on(story: &Story, client: &mut Client, [active, other]: [&str; 2], what: &str) {
+        story.served_by(other, SLOW);
+        client.has_lost_nothing(story, what);
+        // That gives the machine its disk back.
+        story.lab.power_off(active).expect("power");
+        story.power_back(active);
+    }
+    suffers(&[
+        |story, client, active, other| {
+            story.simulate(&format!("--fail {active}"));
+            story.lab.disk_fails(active).expect("a disk");
+            moves_on(story, client, [active, other], "the primary's disk fails");
+        },
+        |story, client, active, other| {
+            story.simulate(&format!("--fail {active}"));
+            story.lab.disk_hangs(active).expect("a disk");
+            moves_on(story, client, [active, other], "the primary's disk hangs");
+        },
+        |story, client, active, other| {
+            story.lab.disk_hangs(other).expect("a disk");
+            story.volume(active, "alone", |it| it["copy"] == "alone");
+            moves_on(story, client, [other, active], "the standby's disk hangs");
+        },
+    ]);
+}

@@ -1,0 +1,67 @@
+//! Two machines with a mirrored volume and no third one. Each can switch the other off: node1 by
+//! IPMI, node2 by Redfish.
+
+use kodo_tests_lab::controllers::with_controllers;
+use kodo_tests_lab::records::{MEMORY_MB, SOON, cluster};
+use kodo_tests_lab::{Story, Variant};
+
+const FENCED: Variant = &[
+    ("split_brain = \"witness\"", "split_brain = \"fence\""),
+    ("[witness]\naddress = \"192.168.0.5\"\n", "# "),
+    (
+        "name = \"node1\"\n",
+        "name = \"node1\"\n[[node.fence]]\nkind = \"ipmi\"\naddress = \"192.168.0.8\"\n@USER@",
+    ),
+    (
+        "name = \"node2\"\n",
+        "name = \"node2\"\n[[node.fence]]\nkind = \"redfish\"\naddress = \"192.168.0.9\"\n@USER@",
+    ),
+    ("@USER@", "user = \"kodo\"\npassword = \"lab-password\"\n"),
+];
+
+/// The process of a machine. It has another one after it was switched off and on.
+fn process(story: &Story, node: &str) -> impl PartialEq + std::fmt::Debug + use<> {
+    story.lab.machine(node).expect("a node").pid
+}
+
+#[test]
+#[ignore = "long"]
+fn a_pair_decides_by_its_controllers() {
+    let story = Story::sized(cluster(FENCED), MEMORY_MB);
+    with_controllers(&story.lab, || {
+        story.lab.power_on_all().expect("power");
+        story.settled();
+        let mut kept = std::collections::BTreeSet::new();
+        for first in [0, 10] {
+            // Both would switch the other one off. The holder is first.
+            let (active, other) = story.roles(SOON);
+            let before = [&active, &other].map(|node| process(&story, node));
+            story.isolate(&active);
+            kept.extend(story.writes(&active, first..first + 5));
+            assert_ne!(process(&story, &other), before[1], "it wrote beside a live node");
+            story.lab.heal_all();
+            story.settled();
+            assert_eq!(process(&story, &active), before[0], "the holder was switched off");
+
+            // A machine that is off already counts as switched off, and is switched on.
+            let outage = story.power_loss(&active, &other, SOON);
+            println!("fencing: {active} lost its power, outage {outage:?}");
+            assert_eq!(story.records(&other), kept);
+            story.settled();
+        }
+
+        // A controller that died with its machine proves nothing.
+        let (active, other) = story.roles(SOON);
+        let before = story.now();
+        story.cut(&["lan-ipmi", "lan-redfish"]);
+        story.lab.power_off(&active).expect("power");
+        story.says(&other, "is not known to be off", before, SOON);
+        assert_eq!(story.takeovers(before), [""; 0]);
+        story.agree();
+        let survivor = story.admin(&other).address().to_string();
+        assert_eq!(story.kodo(&["takeover-anyway", "--yes", "--node", &survivor]).code, 0);
+        story.served_by(&other, SOON);
+        assert_eq!(story.records(&other), kept);
+    });
+    story.end();
+}
