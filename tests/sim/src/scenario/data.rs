@@ -288,7 +288,8 @@ pub(super) const VOLUME_AMID_FAULTS: Scenario = Scenario {
             draft.fault(at, lasts, fault);
             if draft.rng.chance(200) {
                 let (when, to) = (draft.rng.time(ms(0), lasts), draft.rng.index(2));
-                draft.ask(at + when, who, Wish::Move(to));
+                let order = draft.rng.pick(&[Wish::Move(to), Wish::Move(to), Wish::Reboot]);
+                draft.ask(at + when, who, order);
             }
             at += draft.rng.time(ms(0), secs(7));
         }
