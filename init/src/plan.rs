@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use kodo_admin::probe::{Ask, ProbeConfig, Target};
+use kodo_admin::probe::{ProbeConfig, Target};
 use kodo_config::cluster::{
     self, Agent, Cluster, NicId, Node, ProbeKind, Replication, Root, Service, ServiceKind,
 };
@@ -399,23 +399,9 @@ fn fences(cluster: &Cluster, node: &Node) -> Vec<FencedNode> {
     fenced.collect()
 }
 
-/// How the probe child checks a service.
+/// How a service is checked.
 fn target(service: &Service) -> Target {
-    Target {
-        port: service.port,
-        ask: match &service.probe.kind {
-            // A program or an agent is asked by the service helper. They are in this list for their
-            // timeouts: PID 1 waits for the probe child as long as the longest.
-            ProbeKind::Tcp | ProbeKind::Exec(_) | ProbeKind::Agent => Ask::Tcp,
-            ProbeKind::Http { secure, path, status, body } => Ask::Http {
-                secure: *secure,
-                path: path.clone(),
-                status: *status,
-                body: body.clone(),
-            },
-        },
-        timeout: service.probe.timeout,
-    }
+    Target { port: service.port, kind: service.probe.kind.clone(), timeout: service.probe.timeout }
 }
 
 #[cfg(test)]

@@ -17,7 +17,10 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("kodo-tls", &[]),
     ("kodo-sync", &[]),
     ("kodo-fence", &["kodo-config", "kodo-tls"]),
-    ("kodo-admin", &["kodo-engine", "kodo-node", "kodo-api", "kodo-sys", "kodo-tls"]),
+    (
+        "kodo-admin",
+        &["kodo-engine", "kodo-node", "kodo-config", "kodo-api", "kodo-sys", "kodo-tls"],
+    ),
     ("kodo-file-server", &[]),
     (
         "kodo-init",

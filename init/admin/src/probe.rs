@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use kodo_config::cluster::ProbeKind;
 use kodo_node::io::{ProbeError, ServiceId};
 use kodo_node::limits::SERVICES;
 use serde::{Deserialize, Serialize};
@@ -58,27 +59,9 @@ pub struct Target {
     /// TCP port on 127.0.0.1.
     pub port: u16,
     /// Kind of probe.
-    pub ask: Ask,
+    pub kind: ProbeKind,
     /// Time from connecting to the last byte that is read.
     pub timeout: Duration,
-}
-
-/// Kind of probe.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Ask {
-    /// The service must accept a connection.
-    Tcp,
-    /// The service must return a page.
-    Http {
-        /// Over TLS.
-        secure: bool,
-        /// Path and query, beginning with `/`, without control characters or spaces.
-        path: String,
-        /// The only accepted status; by default all below 400 are accepted.
-        status: Option<u16>,
-        /// Text that the page must contain.
-        body: Option<String>,
-    },
 }
 
 /// Why the child cannot go on.
@@ -186,9 +169,11 @@ async fn exchange(
     let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, target.port))
         .await
         .map_err(|_| ProbeError::Refused)?;
-    match &target.ask {
-        Ask::Tcp => Ok(0),
-        Ask::Http { secure, path, status, body } => {
+    match &target.kind {
+        // PID 1 sends these to the svc helper, which can run programs.
+        ProbeKind::Exec(_) | ProbeKind::Agent => Err(ProbeError::Refused),
+        ProbeKind::Tcp => Ok(0),
+        ProbeKind::Http { secure, path, status, body } => {
             let (status, body) = (*status, body.as_deref());
             if !secure {
                 return page(stream, path, status, body).await;

@@ -11,8 +11,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use common::pair;
-use kodo_admin::probe::{self, Ask, ProbeConfig, Target};
+use kodo_admin::probe::{self, ProbeConfig, Target};
 use kodo_admin::relay::{self, DATAGRAM, FromProbe, ProbeRequest, ProbeResult, ToProbe};
+use kodo_config::cluster::ProbeKind;
 use kodo_node::io::{ProbeError, ServiceId, Token};
 
 /// A service on loopback that handles every connection with this function.
@@ -45,8 +46,8 @@ fn answers(answer: &'static [u8]) -> u16 {
     })
 }
 
-fn page(status: Option<u16>, body: Option<&str>) -> Ask {
-    Ask::Http {
+fn page(status: Option<u16>, body: Option<&str>) -> ProbeKind {
+    ProbeKind::Http {
         secure: false,
         path: "/health?deep=1".to_owned(),
         status,
@@ -63,12 +64,12 @@ impl Pid1 {
         Pid1::asking(&plain, timeout_ms)
     }
 
-    fn asking(services: &[(u16, Ask)], timeout_ms: u64) -> Pid1 {
+    fn asking(services: &[(u16, ProbeKind)], timeout_ms: u64) -> Pid1 {
         let (child, pid1) = pair();
-        let target = |(port, ask): &(u16, Ask)| {
+        let target = |(port, kind): &(u16, ProbeKind)| {
             Some(Target {
                 port: *port,
-                ask: ask.clone(),
+                kind: kind.clone(),
                 timeout: Duration::from_millis(timeout_ms),
             })
         };
@@ -214,7 +215,7 @@ fn a_text_may_come_late_and_in_parts_but_not_for_ever() {
 fn a_connection_is_enough_over_tcp() {
     let mute = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let port = mute.local_addr().unwrap().port();
-    let pid1 = Pid1::asking(&[(port, Ask::Tcp), (port, page(None, None))], 200);
+    let pid1 = Pid1::asking(&[(port, ProbeKind::Tcp), (port, page(None, None))], 200);
     assert_eq!(pid1.verdict(0), Ok(0));
     assert_eq!(pid1.verdict(1), Err(ProbeError::Timeout));
     drop(mute);

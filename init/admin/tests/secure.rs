@@ -12,8 +12,9 @@ use std::thread;
 use std::time::{Duration, SystemTime};
 
 use common::pair;
-use kodo_admin::probe::{self, Ask, ProbeConfig, Target};
+use kodo_admin::probe::{self, ProbeConfig, Target};
 use kodo_admin::relay::{self, DATAGRAM, FromProbe, ProbeRequest, ToProbe};
+use kodo_config::cluster::ProbeKind;
 use kodo_node::io::{ProbeError, ServiceId, Token};
 use rcgen::{CertificateParams, KeyPair};
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
@@ -84,7 +85,7 @@ impl Pid1 {
         let target = |port: &u16| {
             Some(Target {
                 port: *port,
-                ask: Ask::Http {
+                kind: ProbeKind::Http {
                     secure: true,
                     path: "/".to_owned(),
                     status: None,

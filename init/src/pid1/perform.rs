@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use kodo_admin::probe::Target;
 use kodo_admin::relay;
+use kodo_config::cluster::ProbeKind;
 use kodo_node::io::{ActError, Action, Drill, Halt, Input, Output, Reply, ServiceId, Token};
 use kodo_sys::machine;
 use kodo_sys::seqpacket::Channel;
@@ -113,8 +115,8 @@ impl Pid1 {
 
     /// Whether the svc helper checks this service, by its agent or a program beside it.
     fn svc_asks(&self, service: ServiceId) -> bool {
-        let setup = self.plan.duties.service(service);
-        setup.is_some_and(|setup| setup.agent || !setup.probe.is_empty())
+        let target = self.plan.duties.probe.services.get(usize::from(service.0));
+        matches!(target, Some(Some(Target { kind: ProbeKind::Exec(_) | ProbeKind::Agent, .. })))
     }
 
     /// Sends an action to its helper.

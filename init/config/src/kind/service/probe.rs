@@ -63,7 +63,7 @@ pub struct Probe {
 }
 
 /// A kind of health check.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProbeKind {
     /// Opens a connection to the service's port.
     Tcp,
