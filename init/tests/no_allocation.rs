@@ -1,5 +1,5 @@
 //! The decision path allocates nothing: two nodes live through boot, service, an
-//! operator's wishes that go to disk, noise, the death of one and its return, and not one call of
+//! operator's orderes that go to disk, noise, the death of one and its return, and not one call of
 //! `handle`, `poll` or `poll_deadline` asks for memory.
 
 mod pair;

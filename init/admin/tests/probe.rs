@@ -228,7 +228,7 @@ fn services_change_while_it_runs() {
     assert_eq!(pid1.verdict(0), Err(ProbeError::Status(500)));
     let well = Target {
         port: answers(b"HTTP/1.1 204 No Content\r\n\r\n"),
-        ask: page(None, None),
+        kind: page(None, None),
         timeout: Duration::from_secs(5),
     };
     pid1.tell(&ToProbe::Setup(ProbeConfig { services: vec![None, Some(well)] }));

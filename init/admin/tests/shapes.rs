@@ -237,7 +237,7 @@ fn every_fault_is_a_concern_and_says_where() {
             let why = "coretemp Package id 0 has 97 C, its limit is 95 C (crit 100 C)";
             s.illness = why.try_into().unwrap();
         }),
-        ("node2's state partition does not answer: it keeps no wishes through a power loss", |s| {
+        ("node2's state partition does not answer: it keeps no orders through a power loss", |s| {
             s.nodes[1].disk = DiskStatus::Failing;
         }),
         ("www is stopping on node1", |s| {

@@ -216,7 +216,7 @@ fn judge_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
     }
     if node.disk == Disk::Failing {
         concerns.push(format!(
-            "{name}'s state partition does not answer: it keeps no wishes through a power loss"
+            "{name}'s state partition does not answer: it keeps no orders through a power loss"
         ));
     }
     if node.standby {

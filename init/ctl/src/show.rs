@@ -214,8 +214,8 @@ fn node_row(status: &Status, node: &Node) -> Vec<String> {
     }
     match node.disk {
         Disk::None | Disk::Unknown => {}
-        Disk::Kept => remarks.push("wishes kept on disk"),
-        Disk::Writing => remarks.push("wishes on their way to disk"),
+        Disk::Kept => remarks.push("orders kept on disk"),
+        Disk::Writing => remarks.push("orders on their way to disk"),
         Disk::Failing => remarks.push("STATE PARTITION FAILS"),
     }
     if !node.same_file {
@@ -566,7 +566,7 @@ GROUPS
   two    NOWHERE                                       NO INSTANCE of dns is ready
 
 NODES
-  node1   active    answers you        wishes kept on disk
+  node1   active    answers you        orders kept on disk
   node2   standby   heard 120 ms ago   IN QUARANTINE, HEALTH RED, STATE PARTITION FAILS
 ";
         let shown = status(&read);

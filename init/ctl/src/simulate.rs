@@ -14,7 +14,7 @@ use kodo_config::words::and;
 use kodo_engine::config::Config;
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
 
-use crate::foresee::{self, Event, Future, action, judged};
+use crate::simulation::{self, Event, Future, action, judged};
 
 /// Arguments of `kodo simulate`.
 #[derive(Clone, Debug)]
@@ -115,7 +115,7 @@ pub(crate) fn tell(
 ) -> Result<String, String> {
     let start = &asked.start;
     let mut file = cluster.clone();
-    let mut future = begin(foresee::config(cluster)?, status, start)?;
+    let mut future = begin(simulation::config(cluster)?, status, start)?;
     let mut text = match status {
         Some(status) => format!("now, as {} says\n", status.node),
         None => String::from("at first\n"),
@@ -141,7 +141,7 @@ pub(crate) fn tell(
         for (n, one) in actions.iter().enumerate() {
             lines.push(action(future.config(), *one));
             // for a clone that starts on several nodes, only once
-            let more = |next: &foresee::Action| next.starts() == one.starts();
+            let more = |next: &simulation::Action| next.starts() == one.starts();
             let last = !actions.get(n + 1).is_some_and(more);
             let started = one.starts().filter(|_| last);
             let because = started.and_then(|group| future.because(group));
@@ -154,7 +154,7 @@ pub(crate) fn tell(
             let _ = writeln!(text, "  {line}");
         }
         let down = actions.iter().filter_map(|one| match one {
-            foresee::Action::Down(group) | foresee::Action::Keep(group, _) => {
+            simulation::Action::Down(group) | simulation::Action::Keep(group, _) => {
                 Some(future.config().groups[group.index()].name.to_string())
             }
             _ => None,
@@ -171,9 +171,9 @@ fn begin(config: Config, status: Option<&Status>, start: &Start) -> Result<Futur
     if let Some(status) = status {
         return Future::running(config, status);
     }
-    let down = start.down.iter().map(|name| foresee::node(&config, name));
+    let down = start.down.iter().map(|name| simulation::node(&config, name));
     let down: NodeSet = down.collect::<Result<Vec<_>, _>>()?.into_iter().collect();
-    let runs = start.runs.iter().map(|pair| foresee::pair(&config, pair));
+    let runs = start.runs.iter().map(|pair| simulation::pair(&config, pair));
     let runs: Vec<_> = runs.collect::<Result<_, _>>()?;
     let mut future = Future::new(config, down);
     future.settle();
@@ -196,7 +196,7 @@ fn place(future: &Future, group: GroupId) -> String {
 fn reasons(text: &mut String, future: &Future, groups: &[String]) -> Result<(), String> {
     for name in groups {
         let _ = writeln!(text, "  why {name}:");
-        for (node, verdict) in future.why(foresee::group(future.config(), name)?) {
+        for (node, verdict) in future.why(simulation::group(future.config(), name)?) {
             let _ = writeln!(text, "    {}", judged(future.config(), node, verdict));
         }
     }
@@ -246,7 +246,7 @@ mod tests {
              \nfail node1\n  start www on node2 (failover)\n    because node1: not a member\n\
              \njoin node1\n  nothing is done\n\
              \nwait\n  nothing is done\n\
-             \nmove www=node1\n  stop www on node2\n  start www on node1 (operator's wish)\n    \
+             \nmove www=node1\n  stop www on node2\n  start www on node1 (operator's order)\n    \
              because worth 1 there; node2: open, worth 0\n\
              \nfail node2\n  nothing is done\n"
         );
@@ -283,7 +283,7 @@ mod tests {
         };
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../image/examples/web.toml");
         let cluster = load(Path::new(file), Style::Plain).unwrap().0;
-        let config = foresee::config(&cluster).unwrap();
+        let config = simulation::config(&cluster).unwrap();
         let mut status = serde_json::json!({
             "schema": 1, "cluster": "web", "node": "node2", "uptime_ms": 1, "role": "active",
             "file": format!("{:016x}", config.file_hash), "health": "degraded", "concerns": [],
@@ -305,7 +305,7 @@ mod tests {
         assert_eq!(
             told,
             "now, as node2 says\n  www on node2\n\
-             \nonline node1\n  stop www on node2\n  start www on node1 (operator's wish)\n    \
+             \nonline node1\n  stop www on node2\n  start www on node1 (operator's order)\n    \
              because worth 1 there; node2: open, worth 0\n"
         );
         let banned = running(|status| {

@@ -200,7 +200,7 @@ impl<W: Write> Text<'_, W> {
                     Cause::Start => " (first start)",
                     Cause::Failover => " (failover)",
                     Cause::Failback => " (failback to a preferred node)",
-                    Cause::Move => " (an operator's wish)",
+                    Cause::Move => " (an operator's order)",
                     Cause::Health => " (its node does not reach the clients)",
                     Cause::Displaced => " (it makes room, or follows another group)",
                 })?;
@@ -373,7 +373,7 @@ impl<W: Write> Text<'_, W> {
             Event::Commanded { command } => self.command(command),
             Event::Restored { wishes, serial } => write!(
                 self.out,
-                "state partition: {wishes} operator wishes of before are known again (table {serial})"
+                "state partition: {wishes} earlier orders of operators are known again (table {serial})"
             ),
             Event::ImageFile => self.put(
                 "state partition: another cluster file was adopted before this boot, the one of \
@@ -381,7 +381,7 @@ impl<W: Write> Text<'_, W> {
             ),
             Event::Disk { trouble } => self.disk(trouble),
             Event::DiskWorks => {
-                self.put("state partition: works again, and keeps what operators wish")
+                self.put("state partition: works again, and keeps operators' orders")
             }
             Event::Left => self.put("left in order"),
             Event::Watchdog { granted } => {
@@ -522,7 +522,7 @@ impl<W: Write> Text<'_, W> {
                 self.put("holds something that is not kodo's and is left alone; clear it with `wipefs` or name another")?;
             }
             DiskTrouble::Unreadable => {
-                return self.put("what is on it does not open (damaged, another cluster, an earlier key): wishes of before are lost, it is written anew");
+                return self.put("what is on it does not open (damaged, another cluster, an earlier key): earlier orders are lost, it is written anew");
             }
             DiskTrouble::Overdue(waited) => {
                 self.put("a write is not confirmed for ")?;
@@ -537,7 +537,7 @@ impl<W: Write> Text<'_, W> {
             }
             DiskTrouble::Gone => self.put("it went away; look at the disk")?,
         }
-        self.put(". Until it works, this node keeps no wishes through a power loss")
+        self.put(". Until it works, this node keeps no orders through a power loss")
     }
 
     /// `; last 120 ms ago`

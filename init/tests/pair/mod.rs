@@ -100,7 +100,7 @@ fn name(input: &Input<'_>) -> &'static str {
     match input {
         Input::Packet(..) => "a packet",
         Input::Serial(..) => "serial bytes",
-        Input::Operator(..) => "an operator's wish",
+        Input::Operator(..) => "an operator's order",
         Input::Timer => "a timer",
         _ => "another input",
     }

@@ -115,8 +115,10 @@ fn tell(sink: &mut Sink<'_>, cluster: &Cluster, clash: &[Rule], homeless: &[usiz
     let heavy = |rule: &Rule| matches!(rule.what, What::Capacity(_) | What::Weight(_));
     let help = match clash.iter().any(heavy) {
         true => "add a node, raise a `capacity` or lower a `weight`, or let a group run elsewhere",
-        false if rest.is_empty() => "remove it, or write a number if it is only a wish",
-        false => "change one of them; a \"must\" or \"never\" that is only a wish is a number",
+        false if rest.is_empty() => "remove it, or write a number if it is only a preference",
+        false => {
+            "change one of them; a \"must\" or \"never\" that is only a preference is a number"
+        }
     };
     let item =
         sink.error(first.place.clone(), message).label(first.text.as_str()).because(why).help(help);

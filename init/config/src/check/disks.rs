@@ -18,11 +18,11 @@ pub(crate) fn judge(sink: &mut Sink<'_>, nodes: &Nodes) {
     if !without.is_empty() {
         sink.warning(
             first,
-            format!("{} keeps no operator wishes on disk", without.join(" and ")),
+            format!("{} keeps no orders of operators on disk", without.join(" and ")),
         )
         .because(
-            "after a loss of power of all nodes, what operators wished is known again only once a node with a \
-             state partition is back; wishes made before that lose against what it brings",
+            "after a loss of power of all nodes, operators' orders are known again only once a node with a \
+             state partition is back; orders given before that lose against what it brings",
         )
         .help("give every node a `state_partition`, or none");
     }

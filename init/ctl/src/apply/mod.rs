@@ -30,8 +30,8 @@ use self::served::Served;
 use crate::cli::Apply;
 use crate::client::{Authority, Failure, NOBODY_ANSWERS};
 use crate::exit::Error;
-use crate::foresee::{self, Future, action};
 use crate::offline::loaded;
+use crate::simulation::{self, Future, action};
 use crate::terminal::{agrees, say};
 
 /// Pause between two status requests.
@@ -266,7 +266,7 @@ fn moves(cluster: &Cluster, nodes: &Nodes) -> String {
 }
 
 fn foretold(cluster: &Cluster, status: &Status) -> Result<Vec<String>, String> {
-    let mut future = Future::under(foresee::config(cluster)?, status)?;
+    let mut future = Future::under(simulation::config(cluster)?, status)?;
     let actions = future.settle();
     let told = actions.iter().map(|one| action(future.config(), *one));
     Ok(told.collect())

@@ -5,8 +5,8 @@
 //! restart is safe because of the hold-off. A question without the signature of a known cluster
 //! gets no answer.
 
-mod desk;
-mod roll;
+mod clusters;
+mod server;
 
 use std::convert::Infallible;
 use std::io::{self, Write as _};
@@ -18,7 +18,7 @@ use kodo_api::Level;
 use kodo_engine::limits;
 use kodo_sys::{clock, confine, machine};
 
-use self::desk::{Desk, Line};
+use self::server::{Line, Server};
 use crate::cli::Witness;
 use crate::exit::REFUSED;
 
@@ -38,7 +38,7 @@ pub(crate) fn run(options: &Witness) -> u8 {
 }
 
 fn serve(options: &Witness) -> Result<Infallible, String> {
-    let clusters = roll::read(&options.cluster)?;
+    let clusters = clusters::read(&options.cluster)?;
     let socket = UdpSocket::bind(options.listen)
         .map_err(|error| format!("cannot listen on {}: {error}", options.listen))?;
     let place = socket.local_addr().map_err(|error| error.to_string())?;
@@ -52,7 +52,7 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
     };
     let start = clock::boottime();
     let mut life = || machine::unique().map_err(|error| format!("no random number: {error}"));
-    let mut desk = Desk::new(clusters, options.hold_off, start, &mut life)?;
+    let mut server = Server::new(clusters, options.hold_off, start, &mut life)?;
     let log = |line: &Line| say(clock::boottime().saturating_sub(start), line);
     log(&Line {
         level: Level::Info,
@@ -68,7 +68,7 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
     loop {
         match socket.recv_from(&mut buffer) {
             Ok((len, from)) => {
-                let answer = desk.hear(clock::boottime(), from, &buffer[..len]);
+                let answer = server.hear(clock::boottime(), from, &buffer[..len]);
                 if let Some(answer) = answer {
                     // If the answer is lost, the node asks again.
                     let _ = socket.send_to(&answer, from);
@@ -80,9 +80,9 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
         let now = clock::boottime();
         if now.saturating_sub(looked) >= LOOK {
             looked = now;
-            desk.look(now);
+            server.look(now);
         }
-        desk.lines().for_each(|line| log(&line));
+        server.lines().for_each(|line| log(&line));
     }
 }
 

@@ -78,7 +78,7 @@ fn wishes_outlive_a_loss_of_all_power_and_new_ones_win_against_them() {
     for n in [A, B] {
         let engine = world.engine(n);
         assert!(engine.standby(NODE1) && engine.maintenance());
-        assert_eq!(world.said(n, "operator wishes of before are known again").len(), 1);
+        assert_eq!(world.said(n, "earlier orders of operators are known again").len(), 1);
     }
     // An order of this incarnation, made under a small epoch.
     commands(&mut world, B, &[Command::Standby(NODE1, false), Command::Maintenance(false)]);

@@ -139,7 +139,7 @@ mod tests {
     impl Files {
         fn new(test: &str, files: &[(&str, &str)]) -> Files {
             let directory =
-                std::env::temp_dir().join(format!("kodo-roll-{test}-{}", std::process::id()));
+                std::env::temp_dir().join(format!("kodo-clusters-{test}-{}", std::process::id()));
             fs::create_dir_all(&directory).unwrap();
             for (name, text) in files {
                 fs::write(directory.join(name), text).unwrap();

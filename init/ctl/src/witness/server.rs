@@ -17,7 +17,7 @@ use kodo_engine::witness::codec::cluster_of;
 use kodo_engine::witness::{Answer, Codec, Granter, Question, WitnessFrame, Word};
 use kodo_engine::{NodeId, NodeSet, Now};
 
-use super::roll::Served;
+use super::clusters::Served;
 use crate::show::counted;
 
 /// Time between two log lines about the same continuing problem, such as rejects and refusals.
@@ -32,7 +32,7 @@ pub(super) struct Line {
 }
 
 /// State of the witness.
-pub(super) struct Desk {
+pub(super) struct Server {
     clusters: Vec<Client>,
     /// Clusters by the id in their questions. Several may have the same name.
     by_id: HashMap<u32, Vec<usize>>,
@@ -99,7 +99,7 @@ impl Rejects {
     }
 }
 
-impl Desk {
+impl Server {
     /// Creates the server at the start of the program. `life` returns a new random id for each
     /// cluster, which identifies this run of the witness.
     pub(super) fn new(
@@ -107,7 +107,7 @@ impl Desk {
         hold_off: Duration,
         now: Now,
         life: &mut dyn FnMut() -> Result<u64, String>,
-    ) -> Result<Desk, String> {
+    ) -> Result<Server, String> {
         let mut by_id: HashMap<u32, Vec<usize>> = HashMap::new();
         let mut clusters = Vec::new();
         for (n, cluster) in served.into_iter().enumerate() {
@@ -122,7 +122,7 @@ impl Desk {
                 told: Vec::new(),
             });
         }
-        Ok(Desk {
+        Ok(Server {
             clusters,
             by_id,
             hold_off,

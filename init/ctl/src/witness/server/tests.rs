@@ -21,7 +21,7 @@ fn from(host: u8) -> SocketAddr {
 
 /// A server for two clusters, and nodes that reach it without delay.
 struct Room {
-    desk: Desk,
+    server: Server,
     now: Now,
     lives: u64,
 }
@@ -29,7 +29,7 @@ struct Room {
 impl Room {
     fn new() -> Room {
         let mut room = Room {
-            desk: Desk::new(Vec::new(), HOLD_OFF, Now::ZERO, &mut || Ok(0)).unwrap(),
+            server: Server::new(Vec::new(), HOLD_OFF, Now::ZERO, &mut || Ok(0)).unwrap(),
             now: Now::ZERO,
             lives: 0,
         };
@@ -51,12 +51,12 @@ impl Room {
             self.lives += 1;
             Ok(self.lives)
         };
-        self.desk = Desk::new(clusters, HOLD_OFF, self.now, &mut next).unwrap();
+        self.server = Server::new(clusters, HOLD_OFF, self.now, &mut next).unwrap();
     }
 
     fn pass(&mut self, millis: u64) {
         self.now += Duration::from_millis(millis);
-        self.desk.look(self.now);
+        self.server.look(self.now);
     }
 
     /// One question and its answer. True when the node gets the grant.
@@ -64,12 +64,12 @@ impl Room {
         let side = if wants { NodeSet::only(node.me()) } else { NodeSet::EMPTY };
         let question = node.ask(self.now, side);
         let host = from(18 + node.me().0);
-        let answer = self.desk.hear(self.now, host, &question).expect("ours");
+        let answer = self.server.hear(self.now, host, &question).expect("ours");
         node.hear(self.now, &answer).unwrap().granted.is_some()
     }
 
     fn read(&mut self) -> Vec<String> {
-        let lines = self.desk.lines();
+        let lines = self.server.lines();
         lines.map(|line| format!("{} {}", line.level.word(), line.text)).collect()
     }
 }
@@ -168,7 +168,7 @@ fn clusters_do_not_touch_each_other_and_either_key_is_answered_in_kind() {
         room.ask(asker, false);
         assert!(room.ask(asker, true));
     }
-    assert_eq!(room.desk.rejects.total(), 0);
+    assert_eq!(room.server.rejects.total(), 0);
 }
 
 #[test]
@@ -176,17 +176,17 @@ fn what_is_not_authentic_is_counted_and_told_now_and_then() {
     let mut room = Room::open();
     let mut one = node("web", 1, 0, 7);
     let question = one.ask(room.now, NodeSet::EMPTY);
-    assert!(room.desk.hear(room.now, from(18), &question).is_some());
+    assert!(room.server.hear(room.now, from(18), &question).is_some());
     room.ask(&mut one, false);
     let again = one.ask(room.now, NodeSet::EMPTY);
-    assert!(room.desk.hear(room.now, from(18), &again).is_some());
+    assert!(room.server.hear(room.now, from(18), &again).is_some());
     room.read();
     let mut forger = node("web", 9, 0, 7);
     let forged = forger.ask(room.now, NodeSet::only(NodeId(0)));
     let mut stranger = node("elsewhere", 1, 0, 7);
     let foreign = stranger.ask(room.now, NodeSet::only(NodeId(0)));
     for bytes in [&forged[..], &forged, &foreign, &again, b"junk", b""] {
-        assert_eq!(room.desk.hear(room.now, from(99), bytes), None);
+        assert_eq!(room.server.hear(room.now, from(99), bytes), None);
     }
     assert_eq!(
         room.read(),
@@ -204,7 +204,7 @@ fn what_is_not_authentic_is_counted_and_told_now_and_then() {
     );
     room.pass(60_000);
     assert_eq!(room.read().len(), 1, "only that node1 is silent");
-    assert_eq!(room.desk.clusters[0].told, []);
+    assert_eq!(room.server.clusters[0].told, []);
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn restarts_moves_silence_and_deaf_nodes_are_told() {
     room.ask(&mut again, false);
     assert_eq!(room.read(), ["info web: node1 has restarted"]);
     let question = again.ask(room.now, NodeSet::EMPTY);
-    room.desk.hear(room.now, from(77), &question);
+    room.server.hear(room.now, from(77), &question);
     assert_eq!(
         room.read(),
         ["warn web: node1 asks from 192.168.0.77:5581 now, before from 192.168.0.18:5581"]
@@ -235,7 +235,7 @@ fn restarts_moves_silence_and_deaf_nodes_are_told() {
     let mut deaf = node("web", 1, 1, 9);
     for _ in 0..21 {
         let question = deaf.ask(room.now, NodeSet::only(NodeId(1)));
-        assert!(room.desk.hear(room.now, from(19), &question).is_some());
+        assert!(room.server.hear(room.now, from(19), &question).is_some());
         room.pass(500);
     }
     assert_eq!(

@@ -135,7 +135,7 @@ fn cause(cause: Cause) -> &'static str {
         Cause::Start => "first start",
         Cause::Failover => "failover",
         Cause::Failback => "failback",
-        Cause::Move => "operator's wish",
+        Cause::Move => "operator's order",
         Cause::Health => "clients out of reach",
         Cause::Displaced => "makes room, or follows",
     }
