@@ -22,7 +22,7 @@ pub(crate) struct Reading {
     pub(crate) asked: Now,
 }
 
-/// The newest reading of each node's clock, and of the witness's.
+/// The reading that bounds each node's clock best, and the witness's.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pauses {
     nodes: [Option<Reading>; limits::NODES],
@@ -34,10 +34,11 @@ impl Pauses {
     /// shows that this node's clock has run since the last one.
     pub(crate) fn has_run(&mut self, now: Now, node: Option<NodeId>, new: Reading) -> bool {
         let known = node.map_or(&mut self.witness, |node| &mut self.nodes[node.index()]);
-        known.replace(new).is_some_and(|old| {
-            let longest = timing::surely_over(now.saturating_sub(old.asked)) + ROUNDING;
-            old.boot == new.boot && new.clock.saturating_sub(old.clock) <= longest
-        })
+        let at_most = |it: &Reading| it.clock + timing::surely_over(now.saturating_sub(it.asked));
+        let old = known.filter(|old| old.boot == new.boot && new.clock <= at_most(old) + ROUNDING);
+        // Answers that waited during a pause arrive together, each only a little later than the last.
+        *known = old.filter(|old| at_most(old) < at_most(&new)).or(Some(new));
+        old.is_some()
     }
 }
 
@@ -55,7 +56,9 @@ mod tests {
         assert!(!has_run(1, [0, 5000, 1]), "there is nothing to compare with");
         assert!(has_run(1, [100, 5400, 401]));
         assert!(has_run(1, [500, 5500, 900]));
-        assert!(!has_run(1, [1000, 6020, 1001]), "20 ms are missing");
+        assert!(!has_run(1, [1000, 6040, 1001]), "40 ms are missing");
         assert!(!has_run(2, [1100, 50, 1101]), "it is another clock");
+        assert!(has_run(2, [1100, 130, 1200]));
+        assert!(!has_run(2, [1100, 210, 1200]), "small steps add up");
     }
 }

@@ -3,7 +3,7 @@
 use kodo_tests_sim::{Fleet, run, scenario};
 
 /// Scenarios that take long and would show nothing more.
-const LONG: [&str; 3] = ["lossy", "asymmetric", "big"];
+const LONG: [&str; 4] = ["lossy", "sound-hour", "asymmetric", "big"];
 
 fn hash(jobs: usize) -> u64 {
     let all: Vec<_> = scenario::all()

@@ -47,6 +47,8 @@ pub(crate) struct Copies {
     right: Option<Now>,
     /// This node's clock may have stood still until then, so no right counts from an earlier time.
     awake: Now,
+    /// The partner may have gone on alone meanwhile: it has not said since then that it is in sync.
+    doubted: bool,
     /// When this node lent the partner a right that may not be over yet, and with which heartbeat.
     lent: Option<Now>,
     lent_by: u64,
@@ -68,6 +70,7 @@ impl Copies {
             own: CopyStatus::default(),
             right: None,
             awake: Now::ZERO,
+            doubted: false,
             lent: Some(now),
             lent_by: 0,
             taken: false,
@@ -85,6 +88,7 @@ impl Engine {
         let group = self.group_of(resource).filter(|id| self.data(*id) == Some(resource));
         if let Some(group) = group {
             let before = core::mem::replace(&mut self.groups[group.index()].copies.own, copy);
+            self.groups[group.index()].copies.doubted &= copy.state != CopyState::Alone;
             let in_use = match self.resources[resource.index()] {
                 Member::Idle => false,
                 Member::Running => true,
@@ -196,6 +200,7 @@ impl Engine {
             if self.data(id).is_some() && self.partner(id) != node {
                 let copies = &mut self.groups[id.index()].copies;
                 (copies.right, copies.awake) = (None, now);
+                copies.doubted = copies.own.state != CopyState::Alone;
             }
         }
     }
@@ -220,9 +225,10 @@ impl Engine {
                 && said & SYNCED != 0
                 && echo.bond == Bond::Confirmed
                 && !self.groups[id.index()].claim.may_act();
-            let sent = sent.filter(|sent| lends && *sent >= self.groups[id.index()].copies.awake);
-            let until = sent.map(|sent| sent + self.right_lasts(id));
+            let sent = sent.filter(|sent| *sent >= self.groups[id.index()].copies.awake);
+            let until = sent.filter(|_| lends).map(|sent| sent + self.right_lasts(id));
             let copies = &mut self.groups[id.index()].copies;
+            copies.doubted &= sent.is_none() || said & SYNCED == 0;
             // It heard a later heartbeat than the last one that lent a right, and accepts no older
             // one.
             if said & RIGHT == 0 && echo.heard > copies.lent_by {
@@ -258,6 +264,7 @@ impl Engine {
         match group.copies.own.state {
             CopyState::Unusable => true,
             CopyState::Alone => false,
+            _ if group.copies.doubted => true,
             CopyState::Synced => !self.has_right(id) && !in_sync(),
             CopyState::Unsure => !self.has_right(id),
         }
@@ -286,7 +293,7 @@ impl Engine {
     }
 
     /// Answers a copy that asks whether it may write alone. If this node has lost its lease
-    /// meanwhile, the frozen copy cannot be unmounted, so the node resets itself.
+    /// meanwhile or was paused, the frozen copy cannot be unmounted, so the node resets itself.
     pub(super) fn answer_copy(&mut self, now: Now, id: GroupId) {
         let Some(resource) = self.data(id) else { return };
         let over = timing::surely_over(self.right_lasts(id));
@@ -305,7 +312,7 @@ impl Engine {
         {
             return self.schedule.set(Timer::Run, again);
         }
-        if !group.claim.may_act() || !leased {
+        if !group.claim.may_act() || !leased || copies.doubted {
             if self.resources[resource.index()] == Member::Running {
                 self.outbox.reset(Fatal::StopFailed, Some(resource));
             }

@@ -164,16 +164,17 @@ pub(super) const VOLUME_CUT_OFF: Scenario = Scenario {
     judge: promises_suffice,
 };
 
-/// The standby is paused with its right to promote. The primary goes on alone and dies. When the
-/// standby wakes, its own clock says that the right still lasts.
+/// One node is paused. The other one goes on alone and dies. When the first one wakes, its own clock
+/// says that its right or its lease still lasts.
 pub(super) const VOLUME_PAUSED: Scenario = Scenario {
     name: "volume-paused",
     make: |draft| {
         mirrored(draft);
         let at = draft.moment();
-        draft.fault(at, secs(8), Fault::Pause(1));
+        let who = draft.rng.index(2);
+        draft.fault(at, secs(8), Fault::Pause(who));
         draft.fault(at, secs(8), cut());
-        draft.fault(at + secs(7), secs(8), Fault::PowerCut(0));
+        draft.fault(at + secs(7), secs(8), Fault::PowerCut(1 - who));
     },
     judge: promises_suffice,
 };
