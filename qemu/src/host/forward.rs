@@ -63,6 +63,8 @@ impl Forward {
             }
             let _ = local.set_nodelay(true);
             if let Some(handle) = client.connect(self.target, ROOM, TIMEOUT) {
+                // A peer that lives may take longer for its answer.
+                client.socket(handle).set_keep_alive(Some((TIMEOUT / 2).into()));
                 self.conns.push(Conn::new(local, handle));
             }
         }

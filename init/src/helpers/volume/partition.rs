@@ -81,6 +81,9 @@ impl Partition {
 
     /// Tells the kernel the size that the disk's table has for it.
     pub(super) fn reread(&self) -> Outcome {
+        // A partition that is not open would be made anew, without its name.
+        let _open =
+            fs::File::open(self.path()).map_err(|error| format!("it cannot be opened: {error}"))?;
         run(
             "usr/bin/partx",
             &["--update", "--nr", &self.rescan()?, &self.whole().to_string_lossy()],

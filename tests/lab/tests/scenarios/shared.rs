@@ -59,9 +59,11 @@ fn a_preempted_node_cannot_write() {
         assert!(ask("res_pr_type").contains("Write Exclusive Access, Registrants Only"));
         assert_eq!(ask("res_pr_registered_i_pts").matches("Key:").count(), 1);
     };
-    if story.serving(SOON) != "node1" {
-        story.moves(GROUP, "node2", "node1", SOON);
+    if story.serving(SOON) == "node1" {
+        story.moves(GROUP, "node1", "node2", SOON);
     }
+    reserved("vda", "node2");
+    story.moves(GROUP, "node2", "node1", SOON);
     reserved("vda", "node1");
     reserved("vdb", "node2");
 

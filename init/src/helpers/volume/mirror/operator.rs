@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kodo_api::VolumeAction;
-use kodo_node::io::{CopyState, Token};
+use kodo_node::io::{CopyState, Token, VolumeFacts};
 use kodo_sys::clock;
 
 use super::{Mirror, status};
@@ -31,7 +31,8 @@ impl Mirror {
             VolumeAction::Vouch
                 if (copy == CopyState::Unsure || diverged) && !in_use && !link.connected =>
             {
-                self.state().facts.diverged = false;
+                self.state().facts =
+                    VolumeFacts { apart_since: Some(clock::boottime()), ..VolumeFacts::default() };
                 self.state().declines = true;
                 let forced = self.drbd.force();
                 self.state().declines = false;
