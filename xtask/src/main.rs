@@ -75,7 +75,7 @@ fn workspace() -> PathBuf {
     own.parent().unwrap_or(own).to_owned()
 }
 
-/// Builds the example's image and the `kodo` command. Later builds of variants then find fresh
+/// Builds the example's image. Later builds of variants then find fresh
 /// package lists and an unpacked kernel, and no compiler runs beside machines.
 fn prepare(workshop: &Workshop) -> Result {
     let example = workspace().join("image/examples/web.toml");

@@ -124,7 +124,9 @@ pub(crate) fn row(title: &str, volume: &Volume) -> Vec<String> {
         (Some(progress), _) => format!("RESYNC {progress}"),
         (_, Some(progress)) => format!("comparison {progress}"),
         _ if volume.diverged || volume.copy == CopyState::Alone => volume.generation(),
-        _ if volume.differing > 0 => format!("{} DIFFER", Bytes(volume.differing)),
+        _ if volume.differing > 0 && volume.copy == CopyState::InSync => {
+            format!("{} DIFFER", Bytes(volume.differing))
+        }
         _ => String::new(),
     };
     let size = Bytes(volume.size).to_string();

@@ -16,6 +16,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use kodo_engine::surface::Reason;
 use kodo_node::io::{CopyState, CopyStatus, VolumeFacts};
 use kodo_sys::clock;
 
@@ -107,7 +108,7 @@ impl Mirror {
                     }
                 }
                 Ok(Order::Look) => {}
-                Ok(Order::Mount(token, _)) => match self.mount() {
+                Ok(Order::Mount(token, why)) => match self.mount(why) {
                     // It was interrupted, which is no alert.
                     Err(_) if self.state().declines => {
                         self.volume.node.say(&FromVolume::Done(token, Err(FAILED)));
@@ -188,9 +189,10 @@ impl Mirror {
         self.drbd.connect(&self.setup, secrets.get(turn).ok_or("there is no key")?, discards)
     }
 
-    fn mount(&self) -> Outcome {
+    fn mount(&self, reason: Reason) -> Outcome {
         self.state().went_alone = false;
-        self.free_from_peer();
+        // After a failover that news rarely comes.
+        self.free_from_peer(if reason == Reason::Failover { PAUSE } else { HANDED_OVER });
         self.drbd.promote().or_else(|why| {
             // The kernel may look at the other copy just before the answer takes effect.
             if self.state().went_alone { self.drbd.promote() } else { Err(why) }
@@ -200,8 +202,8 @@ impl Mirror {
 
     /// Ends the connection to a primary. This node takes over, so the other one hangs: without the
     /// connection its kernel freezes the writes there.
-    fn free_from_peer(&self) {
-        let end = clock::boottime() + HANDED_OVER;
+    fn free_from_peer(&self, patience: Duration) {
+        let end = clock::boottime() + patience;
         while status::read(self.volume.id.0).peer_is_primary {
             if clock::boottime() >= end {
                 if let Err(why) = self.drbd.disconnect(&self.setup) {
