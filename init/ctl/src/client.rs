@@ -87,6 +87,8 @@ impl Client {
             .timeout_connect(Some(CONNECT))
             .timeout_global(Some(WHOLE))
             .http_status_as_error(false)
+            // A node closes idle connections, and an order that meets that moment is not repeated.
+            .max_idle_connections(0)
             // The management LAN is not behind a proxy, and a proxy must not see tokens.
             .proxy(None)
             .max_redirects(0)
