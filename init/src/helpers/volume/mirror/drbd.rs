@@ -14,12 +14,12 @@ use crate::wire::MirrorSetup;
 /// there are none.
 const RESYNC: [&str; 2] = ["--c-min-rate=20M", "--c-max-rate=4G"];
 /// Bytes of a resync that are on their way at a time.
-const FILL: &str = "--c-fill-target=1M";
+const FILL: &str = "--c-fill-target=4M";
 /// Tenths of a second after which a disk that does not answer has failed. A late read may still
 /// write to memory, but only a primary reads for services, and its node resets itself then.
 const HANGS: &str = "--disk-timeout=200";
 
-const CONNECTION: [&str; 7] = [
+const CONNECTION: [&str; 8] = [
     "--protocol=C",
     // Seconds and tenths: after this time without an answer the other copy is lost.
     "--ping-int=1",
@@ -28,6 +28,8 @@ const CONNECTION: [&str; 7] = [
     "--ko-count=3",
     // Seconds between two attempts to connect.
     "--connect-int=2",
+    // Pages for received data. A resync asks for at most half of them, ten times a second.
+    "--max-buffers=8000",
     "--cram-hmac-alg=sha256",
     "--verify-alg=crc32c",
 ];
