@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | [`vip`] | a virtual IP address | checks that it is free, binds and announces it; removes it |
 //! | [`service`] | a program | starts, probes and restarts it; terminates and kills it |
-//! | [`volume`] | a mirrored disk | makes this node's copy the primary and mounts it; the reverse |
+//! | [`volume`] | a disk or synced directory | makes this node its only writer and mounts it; the reverse |
 //! | `role` | the promoted instance of a service | runs the hooks that promote and demote it |
 //!
 //! The engine decides where a resource runs. This crate has no I/O, clock, random source or

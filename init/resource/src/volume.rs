@@ -1,4 +1,4 @@
-//! The state machine of one mirrored volume on this node.
+//! The state machine of one volume on this node, of any kind.
 //!
 //! Owns the order of the steps. The helper does each of them: it makes this node's copy the primary
 //! and mounts it, or unmounts it and makes it a secondary. A step that failed or was overdue may

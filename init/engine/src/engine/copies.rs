@@ -82,7 +82,7 @@ impl Copies {
 }
 
 impl Engine {
-    /// Takes the state of the copy here of a mirrored resource. Other resources are ignored.
+    /// Takes the state of the copy here of a mirrored or seized resource. Others are ignored.
     pub fn handle_copy(&mut self, now: Now, resource: ResourceId, copy: CopyStatus) {
         self.enter(now);
         let group = self.group_of(resource).filter(|id| self.data(*id) == Some(resource));
