@@ -81,15 +81,14 @@ impl Electorate<'_> {
 
     /// The votes of `set`.
     pub(crate) fn weight(&self, set: NodeSet) -> u32 {
-        let all = self.votes.iter().zip((0..).map(NodeId));
-        all.filter(|(_, node)| set.contains(*node) && !self.written_off.contains(*node))
-            .map(|(votes, _)| u32::from(*votes))
-            .sum()
+        let counted = set.minus(self.written_off).iter();
+        counted.filter_map(|node| self.votes.get(node.index())).map(|votes| u32::from(*votes)).sum()
     }
 
     /// All votes that count.
     pub(crate) fn total(&self) -> u32 {
-        self.weight(NodeSet::first(self.votes.len()))
+        let all: u32 = self.votes.iter().map(|votes| u32::from(*votes)).sum();
+        all - Electorate { written_off: NodeSet::EMPTY, ..*self }.weight(self.written_off)
     }
 }
 

@@ -116,12 +116,13 @@ impl NodeSet {
 
     /// The nodes, lowest id first.
     pub fn iter(self) -> impl Iterator<Item = NodeId> {
-        (0..limits::NODES).map(NodeId::from_index).filter(move |node| self.contains(*node))
+        let mut left = self;
+        core::iter::from_fn(move || left.lowest().inspect(|node| left = left.without(*node)))
     }
 
     /// The lowest id in the set.
     pub fn lowest(self) -> Option<NodeId> {
-        self.iter().next()
+        (!self.is_empty()).then(|| NodeId::from_index(self.0.trailing_zeros() as usize))
     }
 }
 

@@ -177,9 +177,10 @@ impl Engine {
     /// Whether heartbeats were lost within the damping window: a member was silent for longer than
     /// a heartbeat takes, or did not answer at once as it should.
     fn loses_beats(&mut self, now: Now) -> bool {
+        let answered = self.is_answered();
         let due = |node: NodeId| {
             let incarnation = self.alive(node)?;
-            match self.is_answered() {
+            match answered {
                 true => self.renews_until(node),
                 false => Some(incarnation.fresh_at + self.interval(node) * 3 / 2),
             }
@@ -187,7 +188,7 @@ impl Engine {
         if let Some(due) = self.fellows().iter().filter_map(due).min() {
             if now > due {
                 self.lost_beats(now);
-            } else if self.is_answered() {
+            } else if answered {
                 self.schedule.set(Timer::Extra, due);
             }
         }

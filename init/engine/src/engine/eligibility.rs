@@ -155,18 +155,20 @@ impl Engine {
 
     /// By node: the nodes that hear it and that it hears, as far as reported.
     fn neighbours(&self) -> Mesh {
-        let mut rows = [NodeSet::EMPTY; limits::NODES];
-        rows[self.config.me.index()] = self.mesh();
-        for node in self.others() {
-            if let Some(incarnation) = self.alive(node) {
-                rows[node.index()] = incarnation.reported.mesh;
+        let all = NodeSet::first(self.config.nodes.len());
+        let mut mesh = [all; limits::NODES];
+        for node in all.iter() {
+            let hears = match node == self.config.me {
+                true => self.mesh(),
+                false => self.reported(node).map_or(NodeSet::EMPTY, |reported| reported.mesh),
+            };
+            mesh[node.index()] = mesh[node.index()].both(hears);
+            // Gaps are rare, so this is shorter than a walk over all pairs.
+            for unheard in all.minus(hears).iter() {
+                mesh[unheard.index()] = mesh[unheard.index()].without(node);
             }
         }
-        let heard_by = |node: NodeId| {
-            let hears = |by: &NodeId| rows[by.index()].contains(node);
-            rows[node.index()].iter().filter(hears).collect()
-        };
-        core::array::from_fn(|n| heard_by(NodeId::from_index(n)))
+        mesh
     }
 
     /// The nodes that should be in the view: well, hearing each other, and answering.

@@ -139,7 +139,7 @@ impl Engine {
     }
 
     /// The newest send time for which a deciding set, this node included, granted that heartbeat or
-    /// a newer one.
+    /// a newer one. `None` if it would not extend the lease.
     fn agreed_on(&self) -> Option<Now> {
         let (cluster, mut with) = (self.electorate(), NodeSet::only(self.config.me));
         self.renewals().into_iter().find_map(|(sent, node)| {
@@ -148,11 +148,13 @@ impl Engine {
         })
     }
 
-    /// The heartbeats that fellow members granted, by send time, the newest first.
+    /// The heartbeats that fellow members granted and that would extend the lease, by send time,
+    /// the newest first.
     fn renewals(&self) -> Vec<(Now, NodeId), { limits::NODES }> {
         let renewed = |node: NodeId| Some((self.incarnation(node)?.renewed?, node));
+        let extends = |(sent, _): &(Now, _)| *sent + self.config.timing.lease > self.lease.until;
         let mut all: Vec<_, { limits::NODES }> =
-            self.fellows().iter().filter_map(renewed).collect();
+            self.fellows().iter().filter_map(renewed).filter(extends).collect();
         all.sort_unstable_by(|a, b| b.cmp(a));
         all
     }

@@ -13,15 +13,26 @@ use crate::placement::{self, Nodes, Placed, Reasons, Scene, State, Step};
 use crate::schedule::Timer;
 use crate::surface::{Cause, Event, Phase, Role};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
+use crate::unhashed::Unhashed;
+use heapless::Vec;
+
+/// The state of each group of the file.
+type States = Vec<State, { limits::GROUPS }>;
 
 /// Where the coordinator wants each group, under the present view.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Plan {
     pub(super) version: u32,
     pub(super) lines: [Option<Assigned>; limits::GROUPS],
+    /// The input for which placement last confirmed these lines. Most heartbeats do not change it.
+    confirmed: Unhashed<Option<(Nodes, States)>>,
 }
 
 impl Plan {
+    pub(super) fn new(version: u32, lines: [Option<Assigned>; limits::GROUPS]) -> Plan {
+        Plan { version, lines, confirmed: Unhashed(None) }
+    }
+
     /// The nodes that should run a group.
     pub(super) fn nodes(&self, group: GroupId) -> NodeSet {
         self.lines[group.index()].map_or(NodeSet::EMPTY, |line| line.nodes)
@@ -63,6 +74,9 @@ impl Engine {
         let nodes = self.survey(now, members, wake);
         let states = self.states(now, members, wake);
         self.schedule = timers;
+        if self.plan.confirmed.as_ref().is_some_and(|old| old.0 == nodes && old.1 == states) {
+            return;
+        }
         let scene = self.scene(nodes, &states);
         let placed = placement::place(&scene);
         let mut lines = self.plan.lines;
@@ -80,21 +94,14 @@ impl Engine {
         }
         if lines != self.plan.lines {
             self.follow_plan(now, self.plan.version + 1, lines);
+        } else {
+            *self.plan.confirmed = Some((nodes, states));
         }
     }
 
     /// The state of all groups, as input for placement.
-    pub(super) fn states(
-        &self,
-        now: Now,
-        members: NodeSet,
-        wake: &mut impl FnMut(Now),
-    ) -> [State; limits::GROUPS] {
-        let mut states = [State::default(); limits::GROUPS];
-        for (n, state) in states.iter_mut().take(self.config.groups.len()).enumerate() {
-            *state = self.state(now, GroupId::from_index(n), members, wake);
-        }
-        states
+    pub(super) fn states(&self, now: Now, members: NodeSet, wake: &mut impl FnMut(Now)) -> States {
+        self.config.group_ids().map(|group| self.state(now, group, members, wake)).collect()
     }
 
     /// The complete input for placement.
@@ -104,7 +111,7 @@ impl Engine {
             colocations: &self.config.colocations,
             capacity: &self.config.capacity,
             nodes,
-            states: &states[..self.config.groups.len()],
+            states,
         }
     }
 
@@ -154,7 +161,7 @@ impl Engine {
                 self.groups[n].left = wish.epoch;
             }
         }
-        self.plan = Plan { version, lines };
+        self.plan = Plan::new(version, lines);
         self.changed();
     }
 

@@ -415,8 +415,7 @@ impl Engine {
             self.plan = Plan::default();
             return;
         }
-        self.plan.version += 1;
-        self.plan.lines = [None; limits::GROUPS];
+        self.plan = Plan::new(self.plan.version + 1, [None; limits::GROUPS]);
         for (n, group) in self.config.groups.iter().enumerate() {
             let line = from[n].and_then(|from| lines[from.index()]);
             let may = |line: &Assigned| line.nodes.iter().all(|node| group.may_run(node));
