@@ -1,9 +1,10 @@
 //! `cargo xtask bench`: runs the benchmarks, and prints each as a table and saves it as JSON.
 
 use crate::{Result, prepare, target, workspace};
+use clap::builder::PossibleValuesParser;
 use kodo_image::progress::Progress;
 use kodo_program::cargo;
-use kodo_tests_bench::{self as bench, Plan, Report};
+use kodo_tests_bench::{self as bench, Plan, Report, Watch};
 use kodo_workshop::{Need, Steps, Workshop};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -56,14 +57,20 @@ enum What {
         #[arg(long, default_value_t = 3)]
         times: usize,
     },
-    /// False alarms of healthy pairs by timing profile, on an idle and on a busy host
+    /// The fastest timing profile without a false alarm, on a busy and on an idle host
     Quiet {
+        /// The fastest profile to try
+        #[arg(long, default_value = "prompt-halved", value_parser = PossibleValuesParser::new(Watch::profiles()))]
+        from: String,
         /// Pairs of each profile, side by side
         #[arg(long, default_value_t = 1)]
         pairs: usize,
-        /// Minutes on an idle host, and as many under load
+        /// Minutes of each watch
         #[arg(long, default_value_t = 60)]
         minutes: u64,
+        /// Processors of the host to keep busy; one watch for each number
+        #[arg(long, value_delimiter = ',', default_value = "1,0")]
+        load: Vec<usize>,
     },
     /// Cost of the kernel's gate per packet, compared with no gate; needs root
     Gate {
@@ -110,7 +117,9 @@ pub(crate) fn run(args: &Args, workshop: &Workshop) -> Result {
             let quiet = Duration::from_secs(quiet);
             show("peers", &bench::peers(times, quiet, tell)?)
         }
-        What::Quiet { pairs, minutes } => show("quiet", &bench::quiet(pairs, minutes, tell)),
+        What::Quiet { ref from, pairs, minutes, ref load } => {
+            show("quiet", &bench::quiet(Watch { from, pairs, minutes, loads: load }, tell))
+        }
         What::Volumes { times } => show("volumes", &bench::volumes(times, tell)),
         What::Gate { rounds } => show("gate", &bench::gate(rounds, tell)?),
         What::Placement { times } => show("placement", &bench::placement(times, tell)),

@@ -7,6 +7,7 @@
 mod figures;
 mod gate;
 mod kernels;
+mod load;
 mod modes;
 mod peers;
 mod placement;
@@ -19,7 +20,7 @@ pub use kernels::run as kernels;
 pub use modes::run as modes;
 pub use peers::run as peers;
 pub use placement::run as placement;
-pub use quiet::run as quiet;
+pub use quiet::{Watch, run as quiet};
 pub use takeover::{Plan, run as takeover};
 pub use volumes::run as volumes;
 

@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use crate::Report;
 use crate::figures::{Outages, millis};
+use crate::load::under_load;
 
 const SOON: Duration = Duration::from_secs(60);
 const MEMORY_MB: u32 = 192;
@@ -21,15 +22,19 @@ const STEADY: Duration = Duration::from_secs(2);
 const ASKS: Duration = Duration::from_millis(25);
 /// keepalived's `advert_int` in seconds. kodo's settings below use the same interval.
 const ADVERT: &str = "0.1";
-/// Makes both pairs do the same work. keepalived does not probe the page, and has no serial line,
-/// which costs an emulated processor as much as everything else.
-const KODO: Variant = &[
-    ("fall = 2 ", "fall = 30 "),
+/// Removes the serial line, which costs an emulated processor as much as everything else.
+pub(crate) const NO_SERIAL: Variant = &[
     (
         "[[node.serial]]\ndevice = \"ttyS1\"                # a null-modem cable; ttyS0 is the console\nbaud = 115200                   # a slow line gets a longer keepalive of its own\n",
         "",
     ),
     ("[[node.serial]]\ndevice = \"ttyS1\"\nbaud = 115200\n", ""),
+];
+/// Makes both pairs do the same work. keepalived does not probe the page, and has no serial line.
+const KODO: Variant = &[
+    ("fall = 2 ", "fall = 30 "),
+    NO_SERIAL[0],
+    NO_SERIAL[1],
     ("kind = \"builtin\"", "recipe = \"nginx\"\nmode = \"everywhere\""),
     ("profile = \"lab\"", "profile = \"prompt\""),
     ("migration_threshold = 3", "migration_threshold = 200"),
@@ -134,7 +139,7 @@ fn measure(
     tell(&format!("{name}: {} s of peace", quiet.as_secs()));
     let idle = watch(lab, quiet);
     tell(&format!("{name}: {} s of load", quiet.as_secs()));
-    let loaded = under_load(|| watch(lab, quiet));
+    let loaded = under_load(1, || watch(lab, quiet));
     let mut takeovers = FAULTS.map(|_| Vec::new());
     for n in 1..=times {
         for ((fault, what, _), takeovers) in FAULTS.iter().zip(&mut takeovers) {
@@ -202,21 +207,6 @@ fn watch(lab: &Lab, quiet: Duration) -> usize {
     lab.wait_for("the end of the watch", 2 * quiet + SOON, over).expect("time goes on");
     let tenures = lab.wire().tenures(lab.boot().vips[0].addr);
     tenures.iter().filter(|tenure| tenure.from > from).count()
-}
-
-/// Runs `work` beside a thread that occupies a processor.
-pub(crate) fn under_load<T>(work: impl FnOnce() -> T) -> T {
-    let rest = std::sync::atomic::AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            while !rest.load(std::sync::atomic::Ordering::Relaxed) {
-                std::hint::spin_loop();
-            }
-        });
-        let done = work();
-        rest.store(true, std::sync::atomic::Ordering::Relaxed);
-        done
-    })
 }
 
 /// The pair with keepalived and nginx.

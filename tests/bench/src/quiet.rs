@@ -1,123 +1,145 @@
-//! Counts false alarms of healthy pairs, to find out how short timeouts can be. Pairs of each
-//! timing profile run side by side, first on an idle host and then on a busy one.
+//! Watches healthy pairs for false alarms, to find out how short timeouts can be. One timing profile
+//! runs at a time, the fastest first: side by side they would fill a small host.
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use kodo_qemu::{Level, Mark, Options};
+use kodo_qemu::{Event, Level, Mark, Options};
 use kodo_tests_lab::{PAIR, Story, Variant};
 use serde::Serialize;
 
 use crate::Report;
-use crate::peers::under_load;
-use crate::takeover::alarms;
+use crate::load::under_load;
+use crate::peers::NO_SERIAL;
 
 const SOON: Duration = Duration::from_secs(120);
 const MEMORY_MB: u32 = 128;
 /// The client only shows which node serves.
-const ASKS: Duration = Duration::from_millis(100);
+const ASKS: Duration = Duration::from_millis(500);
+/// Interval at which the logs are read.
+const LOOK: Duration = Duration::from_secs(10);
 
 /// The name of each profile, and its settings in the cluster file.
 const PROFILES: &[(&str, Variant)] = &[
     (
-        "prompt at 50 ms, deadtime 115",
+        "prompt-halved",
         &[
-            ("profile = \"lab\"", "profile = \"prompt\""),
+            (LAB, "profile = \"prompt\""),
             ("# [timing]\n", "[timing]\nkeepalive = \"50ms\"\ndeadtime = \"115ms\"\n"),
+            NO_SERIAL[0],
+            NO_SERIAL[1],
         ],
     ),
-    ("fast", &[("profile = \"lab\"", "profile = \"fast\"")]),
-    ("prompt", &[("profile = \"lab\"", "profile = \"prompt\"")]),
-    ("default", &[("profile = \"lab\"", "profile = \"default\"")]),
+    ("fast", &[(LAB, "profile = \"fast\""), NO_SERIAL[0], NO_SERIAL[1]]),
+    ("prompt", &[(LAB, "profile = \"prompt\""), NO_SERIAL[0], NO_SERIAL[1]]),
+    ("default", &[(LAB, "profile = \"default\""), NO_SERIAL[0], NO_SERIAL[1]]),
 ];
+const LAB: &str = "profile = \"lab\"";
 
-/// Alarms and moves without a fault.
-#[derive(Clone, Copy, Debug, Default, Serialize)]
-struct Alarms {
-    /// Nodes that were declared dead, and leases that ended.
-    alerts: usize,
-    /// Times that the VIP changed its owner.
-    moves: usize,
+/// The extent of the measurement.
+#[derive(Clone, Copy, Debug)]
+pub struct Watch<'a> {
+    /// The fastest profile to try.
+    pub from: &'a str,
+    /// Pairs side by side.
+    pub pairs: usize,
+    /// The length of each watch.
+    pub minutes: u64,
+    /// One watch beside each of these numbers of busy processors.
+    pub loads: &'a [usize],
 }
 
-/// The figures of one profile.
-#[derive(Clone, Debug, Serialize)]
+impl Watch<'_> {
+    /// The names of the profiles, the fastest first.
+    pub fn profiles() -> impl Iterator<Item = &'static str> {
+        PROFILES.iter().map(|(name, _)| *name)
+    }
+}
+
+/// One profile during one watch.
+#[derive(Debug, Serialize)]
 struct Line {
     profile: &'static str,
-    idle: Alarms,
-    loaded: Alarms,
+    /// Processors of the host that the bench kept busy.
+    load: usize,
+    /// The first alert or move, and the seconds after which it was seen.
+    alarm: Option<(u64, String)>,
 }
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Debug, Serialize)]
 struct QuietReport {
-    pairs: usize,
     minutes: u64,
     lines: Vec<Line>,
 }
 
-/// Watches so many pairs of each profile for so long, on an idle host and then on a busy one.
-pub fn run(pairs: usize, minutes: u64, mut tell: impl FnMut(&str)) -> impl Report {
-    let hardware = |own: &mut Options| {
-        own.memory_mb = MEMORY_MB;
-        own.probe.every = ASKS;
-    };
-    let all: Vec<Vec<Story>> = PROFILES
-        .iter()
-        .map(|(name, words)| {
-            tell(&format!("{name}: boot"));
-            let pair = |_| {
-                let story = Story::dark_on(PAIR.with(words), hardware);
-                story.lab.power_on_all().expect("power");
-                story.serving(SOON);
-                story.settled();
-                story
-            };
-            (0..pairs).map(pair).collect()
-        })
-        .collect();
-    let quiet = Duration::from_secs(60 * minutes);
-    tell(&format!("{minutes} min of peace"));
-    let idle = watch(&all, quiet);
-    tell(&format!("{minutes} min of load"));
-    let loaded = under_load(|| watch(&all, quiet));
-    all.into_iter().flatten().for_each(Story::measured);
-    let lines = PROFILES.iter().zip(idle.into_iter().zip(loaded));
-    QuietReport {
-        pairs,
-        minutes,
-        lines: lines.map(|((profile, _), (idle, loaded))| Line { profile, idle, loaded }).collect(),
+/// Tries one profile after the other, until one raises no alarm in any watch.
+pub fn run(plan: Watch<'_>, mut tell: impl FnMut(&str)) -> impl Report {
+    let Watch { from, pairs, minutes, loads } = plan;
+    let mut lines = Vec::new();
+    for &(profile, words) in PROFILES.iter().skip_while(|(name, _)| *name != from) {
+        tell(&format!("{profile}: boot"));
+        let stories: Vec<Story> = (0..pairs.max(1)).map(|_| boot(words)).collect();
+        let quiet = loads.iter().all(|&load| {
+            tell(&format!("{profile}: {minutes} min beside {load} busy processor(s)"));
+            let alarm = under_load(load, || watch(&stories, 60 * minutes));
+            if let Some((seconds, text)) = &alarm {
+                tell(&format!("{profile}, after {seconds} s: {text}"));
+            }
+            let quiet = alarm.is_none();
+            lines.push(Line { profile, load, alarm });
+            quiet
+        });
+        stories.into_iter().for_each(Story::measured);
+        if quiet {
+            break;
+        }
     }
+    QuietReport { minutes, lines }
 }
 
-/// The alarms of each profile during the same time.
-fn watch(all: &[Vec<Story>], quiet: Duration) -> Vec<Alarms> {
-    let marks: Vec<Mark> = all.iter().flatten().map(Story::now).collect();
-    all[0][0].watch(quiet);
-    let mut marks = marks.into_iter();
-    let alarms = |story: &Story| {
-        let since = marks.next().expect("one for each pair");
-        Alarms { alerts: alarms(story, since, Level::Alert), moves: story.takeovers(since).len() }
-    };
-    let each: Vec<Alarms> = all.iter().flatten().map(alarms).collect();
-    let sum = |some: &[Alarms]| Alarms {
-        alerts: some.iter().map(|one| one.alerts).sum(),
-        moves: some.iter().map(|one| one.moves).sum(),
-    };
-    each.chunks(all[0].len()).map(sum).collect()
+/// Waits for the first alarm of any pair, for so many seconds at most.
+fn watch(stories: &[Story], seconds: u64) -> Option<(u64, String)> {
+    let marks: Vec<Mark> = stories.iter().map(Story::now).collect();
+    let start = Instant::now();
+    while start.elapsed().as_secs() < seconds {
+        stories[0].watch(LOOK);
+        let first = stories.iter().zip(&marks).find_map(|(story, since)| alarm(story, *since));
+        if let Some(text) = first {
+            return Some((start.elapsed().as_secs(), text));
+        }
+    }
+    None
+}
+
+fn boot(words: Variant) -> Story {
+    let story = Story::dark_on(PAIR.with(words), |own: &mut Options| {
+        own.memory_mb = MEMORY_MB;
+        own.probe.every = ASKS;
+    });
+    story.lab.power_on_all().expect("power");
+    story.serving(SOON);
+    story.settled();
+    story
+}
+
+/// The first alert since a mark: a node that was declared dead, or a lease that ended. Else a move.
+fn alarm(story: &Story, since: Mark) -> Option<String> {
+    let entries = story.lab.journal().from(since.events);
+    let mut events = entries.iter().map(|entry| &entry.event);
+    let alert = events.find(|event| matches!(event, Event::Log { level: Level::Alert, .. }));
+    let moved = || story.takeovers(since).first().map(|_| "the VIP moved".to_owned());
+    alert.map(Event::to_string).or_else(moved)
 }
 
 impl fmt::Display for QuietReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            f,
-            "alerts and moves without a fault, {} pair(s) for {} min each",
-            self.pairs, self.minutes
-        )?;
-        writeln!(f, "{:<32}{:>14}{:>14}", "profile", "in peace", "under load")?;
-        for line in &self.lines {
-            let both = |alarms: Alarms| format!("{} / {}", alarms.alerts, alarms.moves);
-            let (idle, loaded) = (both(line.idle), both(line.loaded));
-            writeln!(f, "{:<32}{idle:>14}{loaded:>14}", line.profile)?;
+        writeln!(f, "{:<16}{:<18}first false alarm", "profile", "busy processors")?;
+        for Line { profile, load, alarm } in &self.lines {
+            write!(f, "{profile:<16}{load:<18}")?;
+            match alarm {
+                Some((seconds, text)) => writeln!(f, "after {seconds} s: {text}")?,
+                None => writeln!(f, "none in {} min", self.minutes)?,
+            }
         }
         Ok(())
     }

@@ -114,7 +114,7 @@ fn profile(
 }
 
 /// The number of log lines of this level or a higher one, on any node since a mark.
-pub(crate) fn alarms(story: &Story, since: Mark, bad: Level) -> usize {
+fn alarms(story: &Story, since: Mark, bad: Level) -> usize {
     let entries = story.lab.journal().from(since.events);
     let alarm = |event: &Event| matches!(event, Event::Log { level, .. } if *level >= bad);
     entries.iter().filter(|entry| alarm(&entry.event)).count()

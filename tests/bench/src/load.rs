@@ -1,0 +1,26 @@
+//! Load on the host, against which the machines must keep their times.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Runs `work` beside threads that occupy so many processors.
+pub(crate) fn under_load<T>(processors: usize, work: impl FnOnce() -> T) -> T {
+    /// Ends the threads after a panic of `work` too.
+    struct Rest<'a>(&'a AtomicBool);
+    impl Drop for Rest<'_> {
+        fn drop(&mut self) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+    let rest = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let _rest = Rest(&rest);
+        for _ in 0..processors {
+            scope.spawn(|| {
+                while !rest.load(Ordering::Relaxed) {
+                    std::hint::spin_loop();
+                }
+            });
+        }
+        work()
+    })
+}
