@@ -92,7 +92,9 @@ impl Vip {
             (Vip::Down | Vip::Removing(_) | Vip::Kept | Vip::Aside | Vip::Leaving, Cue::Free) => {
                 (*self, Step::Report(Outcome::Cleared))
             }
-            (Vip::Up, Cue::Contested) => (Vip::Removing(Outcome::Obstructed), Step::Remove),
+            (Vip::Adding, Cue::Taken) | (Vip::Up, Cue::Contested) => {
+                (Vip::Removing(Outcome::Obstructed), Step::Remove)
+            }
             (Vip::Probing, Cue::Taken) => (Vip::Probing, Step::Report(Outcome::Obstructed)),
             (Vip::Adding, Cue::Added(true)) | (Vip::Aside, Cue::Start) => (Vip::Up, Step::Announce),
             // An overdue or failed bind may still take effect, so it is undone first.
@@ -167,6 +169,13 @@ mod tests {
                 Some(Step::Add)
             ]
         );
+    }
+
+    #[test]
+    fn it_is_not_announced_if_a_stranger_answers_while_it_is_bound() {
+        let steps =
+            play(&[Cue::Start, Cue::Free, Cue::Taken, Cue::Added(true), Cue::Removed(true)]);
+        assert_eq!(steps[2..], [Some(Step::Remove), None, Some(Step::Probe)]);
     }
 
     #[test]

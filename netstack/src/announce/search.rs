@@ -100,11 +100,15 @@ impl Search {
         }
     }
 
-    /// Starts a search, or repeats the result of one that is still valid.
+    /// Starts a search, or repeats the result of one that is still valid and asks once more.
     pub(super) fn begin(&mut self, now: Now, jitter: &mut Jitter) {
         match (self.stranger(), self.state) {
             (Some(mac), _) => self.verdict = Some(Verdict::Taken(mac)),
-            (None, _) if now < self.free_until => self.verdict = Some(Verdict::Free),
+            (None, _) if now < self.free_until => {
+                self.verdict = Some(Verdict::Free);
+                // A machine that came since answers while the address is being bound.
+                self.question = true;
+            }
             (None, State::Asking { .. }) => self.awaited = true,
             (None, _) => {
                 self.awaited = true;

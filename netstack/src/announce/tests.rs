@@ -148,10 +148,10 @@ fn a_search_from_warntime_makes_takeover_immediate_until_it_lapses() {
     story.run(10_000);
     story.probe();
     assert_eq!(story.told.last(), Some(&(10_000, Verdict::Free)));
-    assert_eq!(story.said.len(), 3, "not asked again");
+    assert_eq!(story.said.len(), 4, "one question, and no wait for its answer");
     story.run(12_000);
     story.probe();
-    assert_eq!(story.said.len(), 4, "lapsed: asked again");
+    assert_eq!(story.said.len(), 5, "lapsed: asked again");
     story.run(13_000);
     assert_eq!(story.told.len(), 3);
 }
@@ -166,7 +166,7 @@ fn where_it_may_come_to_the_verdict_is_ready() {
             assert_eq!(story.told.last(), Some(&(at, Verdict::Free)), "{address}");
         }
         assert_eq!(story.told.len(), 4, "nobody is told unasked");
-        let searches = story.said.len() / 3;
+        let searches = (story.said.len() - story.told.len()) / 3;
         assert!((5..=7).contains(&searches), "{searches} in a minute");
     }
 }
@@ -204,9 +204,9 @@ fn an_address_that_was_here_can_come_back_at_once() {
     story.vip.withdraw(story.at());
     story.probe();
     assert_eq!(story.told, [(30_000, Verdict::Free)]);
-    assert_eq!(story.count(Said::Free), asked);
+    assert_eq!(story.count(Said::Free), asked + 1);
     story.run(41_000);
-    assert!(story.count(Said::Free) > asked, "the search goes on");
+    assert!(story.count(Said::Free) > asked + 1, "the search goes on");
 }
 
 #[test]
