@@ -53,13 +53,16 @@ impl Engine {
     }
 
     /// Takes the result of a request to switch a node off: whether it is off for certain.
+    ///
+    /// It also counts if the node came back while the request was under way, since it was hit all
+    /// the same. A second request could hit its next boot, and so on for ever. Its next heartbeat
+    /// ends the proof.
     pub fn handle_fenced(&mut self, now: Now, node: NodeId, off: bool) {
         self.enter(now);
-        let asked = self.outsiders().contains(node) && self.alive(node).is_none();
-        if asked {
+        if off || self.alive(node).is_none() {
             self.outbox.log(Event::Fenced { peer: node, off });
         }
-        if asked && off {
+        if off {
             self.grants.prove_gone(now, node, Gone::Fenced);
             self.end_lending(node);
             self.changed();
