@@ -9,11 +9,12 @@ use crate::claims::Hold;
 use crate::codec::{Beat, Standing};
 use crate::group::Member;
 use crate::limits;
+use crate::membership::Authority;
 use crate::operator;
 use crate::peer::{Arrival, Audition, Reported, Standpoint};
 use crate::sends;
 use crate::surface::{Event, Gone, Reject};
-use crate::types::{BootId, GroupId, NodeId, Now, PathId};
+use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId};
 
 impl Engine {
     /// Takes a heartbeat's bytes that arrived on `path`. Returns the sender once it has proved
@@ -95,8 +96,10 @@ impl Engine {
             seq: beat.core.seq,
             fresh: self.is_fresh(now, beat),
             // The sender is outside this node's view, or has a lease in a view while this node has
-            // none.
-            removed: !self.is_member(sender) || (beat.core.leased && !self.holds_lease(now)),
+            // none, or could have one.
+            removed: !self.is_member(sender)
+                || (beat.core.leased && !self.holds_lease(now))
+                || (self.alive(sender).is_none() && self.newcomers_decide(now)),
             patience: 2 * self.config.timing.deadtime,
             settle: limits::MISSED * self.interval(sender),
             // Where votes decide, the larger part removes the dead incarnation by itself.
@@ -139,6 +142,21 @@ impl Engine {
                 Err(Reject::Twin)
             }
         }
+    }
+
+    /// Whether the machines that wait to join, the successors of dead nodes included, could decide
+    /// without this node. A machine that was paused while they restarted takes them for second
+    /// machines. It cannot remove the dead ones without them, so it would refuse them for ever.
+    fn newcomers_decide(&self, now: Now) -> bool {
+        let waits = |node: &NodeId| {
+            let peer = &self.detection.peers[node.index()];
+            match self.alive(*node) {
+                Some(accepted) => !accepted.joined,
+                None => peer.knocks(now, self.config.timing.deadtime),
+            }
+        };
+        let newcomers: NodeSet = self.others().filter(waits).collect();
+        newcomers.len() > 1 && self.electorate().authority(newcomers) == Authority::Own
     }
 
     /// Takes over the content of a fresh heartbeat, and handles its immediate consequences.
