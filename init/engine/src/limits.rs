@@ -56,6 +56,9 @@ pub const MISSED: u32 = 3;
 pub const PING_SILENCE: u32 = 4;
 /// Deadtimes between two moves of one group for reachability alone.
 pub const DAMPING: u32 = 10;
+/// No group fails back to a node that lost its clients within as many deadtimes, or within this
+/// time: a loose cable flaps no faster because deadtime is short.
+pub const STEADY: Now = Now::from_secs(5);
 /// How long readings must be bad before they are reported. A burst does not count.
 pub const ILL_AFTER: Now = Now::from_secs(10);
 /// How long readings must be good before the node is trusted again. So a node whose readings flap

@@ -207,6 +207,8 @@ impl Engine {
             }
             paths[n] = match self.sense(now, peer, PathId::from_index(n)) {
                 _ if !self.detection.carriers[n].up => Sight::NoCarrier,
+                // A short deadtime ends before a path counts as down.
+                PathState::Up if self.alive(peer).is_none() => Sight::Silent,
                 PathState::Up => Sight::Up,
                 PathState::OneWay => Sight::OneWay,
                 PathState::Down => Sight::Silent,

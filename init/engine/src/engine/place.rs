@@ -184,6 +184,7 @@ impl Engine {
         let timing = self.config.timing;
         let mut survey = Nodes { members, frozen: self.is_frozen(), ..Nodes::default() };
         let quarantined = self.quarantined(members);
+        let steady = limits::STEADY.max(limits::DAMPING * timing.deadtime);
         for node in members.iter() {
             let me = node == self.config.me;
             let leaves = if me {
@@ -199,7 +200,7 @@ impl Engine {
             };
             let lost_at = clients.lost_since.map(|since| since + patience);
             let found_at = clients.found_since.map(|since| since + timing.warntime);
-            let steady_at = clients.wavered.map(|at| at + limits::DAMPING * timing.deadtime);
+            let steady_at = clients.wavered.map(|at| at + steady);
             [lost_at, found_at, steady_at].into_iter().flatten().for_each(&mut *wake);
             let marks = [
                 (&mut survey.leaving, leaves),
