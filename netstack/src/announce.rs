@@ -255,7 +255,7 @@ impl Vip {
                 // then use the other machine. With a source address, only this node gets the
                 // answer.
                 match own {
-                    Some(own) if self.bound() || self.stranger().is_some() => {
+                    Some(own) if self.bound() || !self.search.is_probing() => {
                         packet::ask(mac, own.into(), self.address)
                     }
                     None if self.bound() => None,

@@ -91,6 +91,11 @@ impl Search {
         self.state == State::Unknown && !self.standing
     }
 
+    /// Whether a search is under way, and no conflict is known.
+    pub(super) fn is_probing(&self) -> bool {
+        matches!(self.state, State::Asking { stranger: None, .. })
+    }
+
     /// The machine outside the cluster that has the address, as far as known.
     pub(super) fn stranger(&self) -> Option<Mac> {
         match self.state {

@@ -172,6 +172,16 @@ fn where_it_may_come_to_the_verdict_is_ready() {
 }
 
 #[test]
+fn a_takeover_asks_once_more_and_only_this_node_gets_the_answer() {
+    for (address, question) in FAMILIES.into_iter().zip([Said::Free, Said::Where]) {
+        let mut story = Story::with(address, 1, true);
+        story.run(2_000);
+        story.probe();
+        assert_eq!(story.said[3..], [(2_000, question)]);
+    }
+}
+
+#[test]
 fn a_stranger_is_told_unasked_and_spoils_the_verdict() {
     let mut story = Story::with(FAMILIES[0], 1, true);
     story.run(2_000);

@@ -199,30 +199,27 @@ fn duplicate_address() {
     story.end();
 }
 
-/// A machine outside the cluster appears during a takeover: too late to be known before, but
-/// detected at once.
+/// A machine outside the cluster appears during a takeover, after the standby's last search.
 #[test]
 #[ignore = "long"]
 fn a_stranger_amid_a_takeover() {
     let story = Story::begin(&[]);
     let vip = story.lab.boot().vips[0];
-    let mac = kodo_qemu::Lab::stranger_mac(1);
-    let stranger = story.lab.add_host("squatter", mac, &[vip]);
-    stranger.expect("a stranger");
-    story.cut(&["lan-squatter"]);
-    story.settled();
     let (holder, next) = story.roles(SOON);
     let before = story.now();
-    story.heal(&["lan-squatter"]);
     story.lab.power_off(&holder).expect("power");
+    story.says(&next, "late, silent", before, SOON);
+    let stranger = story.lab.add_host("squatter", kodo_qemu::Lab::stranger_mac(1), &[vip]);
+    stranger.expect("a stranger");
     let unbound = "is not bound here until that machine is gone";
     story.says(&next, unbound, before, SOON);
+    story.says(&next, "www: stopped", before, SOON);
     let mut beside = story.lab.wire().tenures(story.vip());
     beside.retain(|own| *own.node == *next && own.from > before.at);
-    let both: Duration = beside.iter().map(|own| own.until - own.from).sum();
-    println!("beside the stranger for {both:?}");
-    assert!(both < Duration::from_secs(1), "{both:?}");
-    story.cut(&["lan-squatter"]);
+    assert_eq!(beside, [], "it answered beside the stranger");
+    let gone = story.now();
+    story.lab.cut("lan-squatter").expect("a cable");
     story.served_by(&next, SOON);
+    println!("served {:?} after the stranger left", story.now().at - gone.at);
     story.measured();
 }
