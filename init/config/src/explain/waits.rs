@@ -86,15 +86,17 @@ fn moved(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
         ),
     );
     let lan = match cluster.ping.is_empty() {
-        true => "The lost carrier is seen at once; the groups stop there and start anew. A LAN that fails behind the \
+        true => "The carrier must stay away for so long; then the groups stop there and start anew. A LAN that fails behind the \
                  switch is not noticed: the file has no `ping` targets.".to_owned(),
         false => format!(
-            "The lost carrier is seen at once; the groups stop there and start anew. When the LAN fails behind the switch \
+            "The carrier must stay away for so long; then the groups stop there and start anew. When the LAN fails behind the switch \
              the carrier stays, and the missing answers of the ping group are the evidence: up to {} more.",
             Show(kodo_engine::limits::PING_SILENCE * bounds.deadtime + cluster.timing.warntime)
         ),
     };
-    page.case("The active node's LAN cable is pulled, another path is up", "stop + S", &lan);
+    let patience = kodo_engine::limits::CUT_OFF.min(cluster.timing.warntime);
+    let wait = format!("{} + stop + S", ms(patience));
+    page.case("The active node's LAN cable is pulled, another path is up", &wait, &lan);
 }
 
 /// The node that takes over, as text.
@@ -161,13 +163,22 @@ fn silent(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
 
 /// Explains the failure of a service.
 fn crash(page: &mut Page, cluster: &Cluster, service: &Service) {
-    let member = |group: &&crate::cluster::Group| {
-        group
-            .members
-            .iter()
-            .any(|member| matches!(member, Member::Service(at) if cluster.services[*at].name == service.name))
+    let is_it = |member: &Member| {
+        member.service().is_some_and(|at| cluster.services[at].name == service.name)
     };
-    let threshold = match cluster.groups.iter().find(member) {
+    let own = cluster.groups.iter().position(|group| group.members.iter().any(is_it));
+    let promoted = own.is_some() && cluster.groups.iter().any(|group| group.promotes == own);
+    let own = own.map(|at| &cluster.groups[at]);
+    let several =
+        |clone: &Group| clone.clones > Some(1) && clone.prefer.len() + clone.locations.len() > 1;
+    let has_standby = promoted && own.is_some_and(several);
+    let threshold = match own {
+        _ if has_standby => {
+            format!(
+                " Meanwhile its clients go to the instance on {}, if that is well.",
+                other(cluster)
+            )
+        }
         Some(group) => format!(
             " After {} failures the group {}; {} without one clears the count.",
             group.migration_threshold,
@@ -181,7 +192,10 @@ fn crash(page: &mut Page, cluster: &Cluster, service: &Service) {
     };
     page.case(
         &format!("Service {} crashes", service.name),
-        &format!("{} + its start", Show(service.backoff_min)),
+        &match has_standby {
+            true => "stop + S".to_owned(),
+            false => format!("{} + its start", Show(service.backoff_min)),
+        },
         &format!(
             "Seen at once, restarted in place after backoff_min; repeated crashes wait longer, up to {}.{threshold}",
             Show(service.backoff_max)
@@ -192,7 +206,10 @@ fn crash(page: &mut Page, cluster: &Cluster, service: &Service) {
     let noticed = probe.interval.max(probe.timeout) * fall + probe.timeout;
     page.case(
         &format!("Service {} hangs", service.name),
-        &format!("up to {} + its start", Show(noticed + service.backoff_min)),
+        &match has_standby {
+            true => format!("up to {} + stop + S", Show(noticed)),
+            false => format!("up to {} + its start", Show(noticed + service.backoff_min)),
+        },
         &format!(
             "{fall} unanswered probes in a row: one every {}, each given up after {}. Then it is killed and restarted.",
             Show(probe.interval),
@@ -332,7 +349,7 @@ fn decided(page: &mut Page, cluster: &Cluster, bounds: &Bounds, words: &Words) {
 pub(super) fn fast(page: &mut Page) {
     page.paragraph("");
     page.paragraph(
-        "Profile \"fast\" leaves little room for a busy machine. Prove it on yours, `cargo xtask bench takeover` \
+        "Profile \"fast\" leaves little room for a busy machine. Prove it on yours, `cargo xtask bench quiet --from fast` \
          counts false alarms, before you trust it.",
     );
 }
