@@ -84,7 +84,7 @@ enum What {
         #[arg(long, default_value_t = 1_000)]
         times: usize,
     },
-    /// Cost of a heartbeat for the engine, the network and a serial line, by number of nodes
+    /// Cost of a heartbeat for the engine, a whole node, the network and a serial line, by number of nodes
     Engine,
 }
 

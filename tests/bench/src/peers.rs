@@ -1,15 +1,18 @@
 //! Compares kodo with a common alternative, keepalived and nginx. Both pairs have the same kernel,
 //! machines, cables, client and faults, and are measured in turn in one run.
 
+mod chain;
 mod image;
 
 use std::fmt;
+use std::process::Command;
 use std::time::Duration;
 
 use kodo_qemu::{Lab, Mark, Options};
-use kodo_tests_lab::{GROUP, PAIR, Story, Variant};
+use kodo_tests_lab::{GROUP, PAIR, Story, Variant, boot_json, command};
 use serde::Serialize;
 
+use self::chain::Takeover;
 use crate::Report;
 use crate::figures::{Outages, millis};
 use crate::load::under_load;
@@ -59,14 +62,6 @@ const FAULTS: [(Fault, &str, f64); 4] = [
     (Fault::PlannedMove, "nothing: planned move", 0.3),
 ];
 
-#[derive(Clone, Debug, Serialize)]
-struct Takeover {
-    outage_ms: u64,
-    failed_requests: usize,
-    /// The events from the fault to the first answer, with their times in milliseconds.
-    chain: Vec<(u64, String)>,
-}
-
 /// The figures of one pair.
 #[derive(Debug, Serialize)]
 struct Side {
@@ -84,6 +79,8 @@ struct PeersReport {
     times: usize,
     quiet_seconds: u64,
     sides: [Side; 2],
+    /// By fault: the wait according to `kodo explain timing`.
+    predicted: Vec<String>,
 }
 
 /// Measures each fault `times` times on both pairs. Also watches each pair without faults for
@@ -98,6 +95,7 @@ pub fn run(
         options.probe.every = ASKS;
         options
     };
+    let predicted = predictions()?;
     tell("keepalived: image");
     let boot = image::boot(ADVERT)?;
     let peer = Peer { lab: Lab::with(boot, options())? };
@@ -107,7 +105,26 @@ pub fn run(
     let story = Story::dark_on(PAIR.with(KODO), |own| *own = options());
     let kodo = measure("kodo", &story, times, quiet, &mut tell);
     story.measured();
-    Ok(PeersReport { times, quiet_seconds: quiet.as_secs(), sides: [keepalived, kodo] })
+    Ok(PeersReport { times, quiet_seconds: quiet.as_secs(), sides: [keepalived, kodo], predicted })
+}
+
+/// Asks the real command how long clients wait after each fault.
+fn predictions() -> Result<Vec<String>, Box<dyn std::error::Error>> {
+    let file = boot_json(PAIR.with(KODO)).with_file_name("cluster.toml");
+    let page = Command::new(command()).args(["explain", "timing"]).arg(file).output()?.stdout;
+    let page = String::from_utf8(page)?;
+    let wait = |&(fault, ..): &(Fault, _, _)| {
+        let case = match fault {
+            Fault::PowerLoss => "Power loss",
+            Fault::LanCut => "LAN cable is pulled",
+            Fault::ServerKilled => "Service web crashes",
+            Fault::PlannedMove => "kodo move",
+        };
+        let row = page.lines().skip_while(|line| !line.contains(case)).nth(1);
+        let wait = row.and_then(|row| row.trim().split("  ").next());
+        Ok(wait.ok_or(format!("kodo explain timing lacks the case \"{case}\""))?.to_owned())
+    };
+    FAULTS.iter().map(wait).collect()
 }
 
 /// The operations that differ between the two pairs.
@@ -161,16 +178,11 @@ fn one(pair: &dyn Pair, fault: Fault) -> Takeover {
         Fault::LanCut => lab.cut(&cable).expect("a cable"),
         Fault::ServerKilled | Fault::PlannedMove => before = pair.break_inside(fault, &active),
     }
-    answered_by(lab, |node| node != active);
-    let client = lab.client();
-    let after = lab.now();
-    let chain = lab.timeline().since(before.at);
-    let chain = chain.entries().iter().filter(|entry| entry.at <= after);
-    let takeover = Takeover {
-        outage_ms: millis(client.longest_gap(before.at)),
-        failed_requests: client.failures(before.at).len(),
-        chain: chain.map(|entry| (millis(entry.at - before.at), entry.event.to_string())).collect(),
-    };
+    let taker = answered_by(lab, |node| node != active);
+    let outage = lab.client().longest_gap(before.at);
+    // Log lines come late, and so does the end of a request that gets no answer.
+    steady(lab);
+    let takeover = Takeover::read(lab, before, &taker, outage);
     match fault {
         Fault::PowerLoss => lab.power_on(&active).expect("power"),
         Fault::LanCut => lab.heal(&cable).expect("a cable"),
@@ -287,19 +299,17 @@ impl Pair for Story {
 }
 
 impl Side {
-    fn outages(&self, fault: usize) -> Outages {
+    /// One figure of all takeovers after a fault.
+    fn all(&self, fault: usize, of: fn(&Takeover) -> u64) -> Outages {
         let mut outages = Outages::default();
         for takeover in &self.takeovers[fault] {
-            outages.push(Duration::from_millis(takeover.outage_ms));
+            outages.push(Duration::from_millis(of(takeover)));
         }
         outages
     }
 
     fn failed(&self, fault: usize) -> usize {
-        let takeovers = self.takeovers[fault].iter();
-        let mut failed: Vec<usize> = takeovers.map(|one| one.failed_requests).collect();
-        failed.sort_unstable();
-        failed.get(failed.len() / 2).copied().unwrap_or_default()
+        self.takeovers[fault].iter().map(|one| one.failed_requests).sum()
     }
 }
 
@@ -308,7 +318,7 @@ impl fmt::Display for PeersReport {
         let [peer, kodo] = &self.sides;
         writeln!(
             f,
-            "client-visible outage, median (worst) of {} in ms, and failed requests; a heartbeat every 100 ms on both",
+            "client-visible outage, median (worst) of {} in ms, and all failed requests; a heartbeat every 100 ms on both",
             self.times
         )?;
         writeln!(
@@ -317,7 +327,7 @@ impl fmt::Display for PeersReport {
             "what fails", peer.name, "failed", kodo.name, "failed", "ratio", "aim"
         )?;
         for (n, (_, what, aim)) in FAULTS.iter().enumerate() {
-            let (theirs, ours) = (peer.outages(n), kodo.outages(n));
+            let (theirs, ours) = (peer.all(n, |it| it.outage_ms), kodo.all(n, |it| it.outage_ms));
             let ratio = ours.share(&theirs);
             writeln!(
                 f,
@@ -328,6 +338,23 @@ impl fmt::Display for PeersReport {
                 kodo.failed(n),
             )?;
         }
+        writeln!(
+            f,
+            "\n{:<26}{:>12}{:>12}{:>14}  kodo explain timing",
+            "where kodo's time goes", "to start", "start (S)", "first answer"
+        )?;
+        for (n, (_, what, _)) in FAULTS.iter().enumerate() {
+            let part = |of: fn(&Takeover) -> u64| kodo.all(n, of).to_string();
+            writeln!(
+                f,
+                "{what:<26}{:>12}{:>12}{:>14}  {}",
+                part(|it| it.announced_ms.saturating_sub(it.start_ms)),
+                part(|it| it.start_ms),
+                part(|it| it.answered_ms.saturating_sub(it.announced_ms)),
+                self.predicted[n]
+            )?;
+        }
+        writeln!(f, "the client asks every {} ms, so no outage is shorter\n", millis(ASKS))?;
         for side in &self.sides {
             let [idle, loaded] = side.false_alarms;
             writeln!(

@@ -8,6 +8,8 @@ use std::time::Duration;
 use kodo_netstack::{ethernet, serial};
 use serde::Serialize;
 
+use crate::live::Live;
+
 /// Bytes around an Ethernet frame: preamble, check sequence and gap.
 const AROUND: usize = 8 + 4 + 12;
 /// Bits per second of a gigabit network.
@@ -96,6 +98,7 @@ fn line_time(bytes: usize) -> Duration {
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Report {
     pub(crate) rows: Vec<Row>,
+    pub(crate) live: Vec<Live>,
     /// Duration of the whole run.
     pub(crate) took: Duration,
 }
@@ -179,6 +182,14 @@ impl fmt::Display for Report {
                 serial.every.as_millis(),
                 serial.share * 100.0
             )?;
+        }
+        writeln!(f, "\nThe busiest whole node, with the kernel's work for one path")?;
+        for Live { nodes, keepalive, share } in &self.live {
+            write!(f, "{nodes:>5} {:>6} ms ", keepalive.as_millis())?;
+            match share {
+                Some(share) => writeln!(f, "{share:>6.2} % of a processor")?,
+                None => writeln!(f, "no steady view: this host is too small or too busy")?,
+            }
         }
         write!(f, "measured in {:.1} s", self.took.as_secs_f64())
     }

@@ -7,6 +7,7 @@
 //! optimisation of the shipped programs. Run it with `cargo xtask bench engine`.
 
 mod figures;
+mod live;
 mod plot;
 mod world;
 
@@ -32,9 +33,17 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let file = std::env::args_os().nth(1).map(PathBuf::from);
     let file = file.ok_or("say into which file the figures go")?;
     let start = Instant::now();
-    let rows =
-        KEEPALIVES.iter().flat_map(|keepalive| NODES.map(|nodes| measure(nodes, *keepalive)));
-    let report = Report { rows: rows.collect(), took: start.elapsed() };
+    let sizes = KEEPALIVES.iter().flat_map(|keepalive| NODES.map(|nodes| (nodes, *keepalive)));
+    let rows = sizes.clone().map(|(nodes, keepalive)| measure(nodes, keepalive)).collect();
+    let live = sizes.map(|(nodes, keepalive)| {
+        eprintln!("{nodes} whole nodes at {keepalive:?}");
+        live::measure(nodes, keepalive)
+    });
+    let live = live.collect::<Result<_, _>>().unwrap_or_else(|error| {
+        eprintln!("no figures of whole nodes: {error}; they need root");
+        Vec::new()
+    });
+    let report = Report { rows, live, took: start.elapsed() };
     println!("{report}\n\n{}", plot::plot(&report.rows));
     std::fs::write(&file, serde_json::to_vec_pretty(&report)?)?;
     println!("the same in {}", file.display());

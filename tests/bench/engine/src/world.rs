@@ -73,9 +73,7 @@ pub(crate) struct World {
 impl World {
     /// Starts all nodes at once.
     pub(crate) fn new(nodes: usize, keepalive: Duration) -> World {
-        let text = file(nodes, keepalive);
-        let cluster = Cluster::parse("bench.toml", &text, &|_, _| Err("no other files".into()))
-            .unwrap_or_else(|errors| panic!("{errors:#?}\n{text}"));
+        let cluster = cluster(nodes, keepalive);
         let mut intervals = Vec::new();
         let nodes = (0..nodes).map(|n| {
             let config = cluster.node(&format!("node{}", n + 1)).expect("in the file");
@@ -253,9 +251,9 @@ impl World {
     }
 }
 
-/// A cluster file with so many nodes, two Ethernet paths, and a serial line between the first two
+/// A cluster with so many nodes, two Ethernet paths, and a serial line between the first two
 /// nodes.
-fn file(nodes: usize, keepalive: Duration) -> String {
+pub(crate) fn cluster(nodes: usize, keepalive: Duration) -> Cluster {
     let mut text = String::new();
     let ms = keepalive.as_millis();
     let policy = if nodes > 2 { "quorum" } else { "accept" };
@@ -291,5 +289,6 @@ fn file(nodes: usize, keepalive: Duration) -> String {
          [[group]]\nname = \"www\"\nmembers = [\"web\", \"vip\"]\nprefer = [{}]",
         prefer.join(", ")
     );
-    text
+    Cluster::parse("bench.toml", &text, &|_, _| Err("no other files".into()))
+        .unwrap_or_else(|errors| panic!("{errors:#?}\n{text}"))
 }
