@@ -4,6 +4,8 @@
 use crate::binaries::{Binary, Show};
 use crate::{Result, binaries, prepare, workspace};
 use clap::builder::PossibleValuesParser;
+use kodo_image::program::Programs;
+use kodo_image::progress::Silent;
 use kodo_program::cargo;
 use kodo_workshop::{Need, Workshop};
 use std::cell::OnceCell;
@@ -107,11 +109,17 @@ pub(crate) fn run(args: &Args, workshop: &Workshop) -> Result {
     }
     workshop.host.require(&needs)?;
     let programs = OnceCell::new();
+    let needs_image = parts.iter().any(|part| matches!(part.work, Work::Image));
+    let meanwhile = || {
+        if needs_image {
+            std::thread::spawn(compile_ahead);
+        }
+    };
     let mut done = Vec::new();
     for part in parts {
         println!("== {}", part.name);
         let start = Instant::now();
-        let passed = part.run(workshop, &programs).unwrap_or_else(|error| {
+        let passed = part.run(workshop, &programs, meanwhile).unwrap_or_else(|error| {
             println!("{error}");
             false
         });
@@ -129,10 +137,23 @@ pub(crate) fn run(args: &Args, workshop: &Workshop) -> Result {
     }
 }
 
+/// Compiles the node's program at a low priority. The part `image` waits for cargo's lock, and
+/// reports errors.
+fn compile_ahead() {
+    // On Linux this concerns only the thread and its children.
+    let _ = kodo_sys::schedule::yield_to_others();
+    let _ = Programs::Checkout(workspace()).node(&mut Silent);
+}
+
 impl Part {
     /// Runs the part. Returns whether it passed. The first part that needs the test programs builds
-    /// them.
-    fn run(&self, workshop: &Workshop, programs: &OnceCell<Vec<Binary>>) -> Result<bool> {
+    /// them. Calls `meanwhile` when a processor becomes free: most unit tests wait.
+    fn run(
+        &self,
+        workshop: &Workshop,
+        programs: &OnceCell<Vec<Binary>>,
+        meanwhile: impl FnOnce(),
+    ) -> Result<bool> {
         let all = || -> Result<&Vec<Binary>> {
             match programs.get() {
                 Some(built) => Ok(built),
@@ -153,7 +174,9 @@ impl Part {
             }
             Work::Units => {
                 let mut passed = true;
-                for binary in all()? {
+                let all = all()?;
+                meanwhile();
+                for binary in all {
                     if ![SIMULATION, MODEL, LAB].contains(&binary.name.as_str()) {
                         passed &= binary.run(&[], Show::Program)?;
                     }
