@@ -114,3 +114,17 @@ fn the_examples_pass_with_exactly_their_remarks() {
     let halves = ("note", "in a split, the part with more than half of the 4 votes serves");
     example("nplus1.toml", &[key, token, halves, drills]);
 }
+
+#[test]
+fn the_example_for_real_servers_has_no_warning() {
+    let text = include_str!("../../../image/examples/servers.toml");
+    let digits = "0f1e2d3c4b5a69788796a5b4c3d2e1f0123456789abcdef0fedcba9876543210";
+    let secrets = |_, path: &str| match path {
+        "cluster.key" => Ok(digits.to_owned()),
+        _ => Ok(format!("operator {digits}")),
+    };
+    let cluster = Cluster::parse("servers.toml", text, &secrets)
+        .unwrap_or_else(|items| panic!("{}", render(&items, text, Style::Plain)));
+    let said: Vec<_> = cluster.notes.iter().map(|note| note.message.as_str()).collect();
+    assert_eq!(said, ["in a split, the side that reaches the ping group serves"]);
+}

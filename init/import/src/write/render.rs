@@ -36,6 +36,12 @@ pub(super) fn render(draft: &Draft, lan: &Lan<'_>) -> String {
          # REPLACE: this is no key. `kodo keygen cluster.key`, then key_file = \"cluster.key\"\n\
          key = \"{NO_KEY}\"\n",
     );
+    // Its release time is too short to kill a promoted instance.
+    if draft.timing.is_some() && draft.groups.iter().all(|group| group.promotes.is_none()) {
+        out.push_str(
+            "profile = \"prompt\"   # without the old times below, a takeover after 215ms\n",
+        );
+    }
     let mut ping: Vec<IpAddr> = pings().collect();
     let mut mark = "";
     if draft.nodes.len() == 2 {
