@@ -357,9 +357,10 @@ impl fmt::Display for PeersReport {
         writeln!(f, "the client asks every {} ms, so no outage is shorter\n", millis(ASKS))?;
         for side in &self.sides {
             let [idle, loaded] = side.false_alarms;
+            let both = side.takeovers.iter().flatten().filter(|it| it.two_owners).count();
             writeln!(
                 f,
-                "{}: first page {} ms after power-on; takeovers without a fault: {idle} in {} idle seconds, {loaded} in as many loaded ones",
+                "{}: first page {} ms after power-on; takeovers without a fault: {idle} in {} idle seconds, {loaded} in as many loaded ones; with two owners: {both}",
                 side.name, side.boot, self.quiet_seconds
             )?;
         }
