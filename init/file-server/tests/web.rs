@@ -9,6 +9,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use kodo_file_server::web::role::{Role, tell};
@@ -84,6 +85,9 @@ impl Service {
     }
 
     fn start(directory: Option<&Path>, roles: Option<OwnedFd>) -> Service {
+        // A process that another test starts just now would inherit the listener until its exec.
+        static STARTS: Mutex<()> = Mutex::new(());
+        let alone = STARTS.lock().unwrap();
         let port = {
             let free = TcpListener::bind(("127.0.0.1", 0)).unwrap();
             free.local_addr().unwrap().port()
@@ -97,6 +101,7 @@ impl Service {
             command.env(ROLES, "").stdin(Stdio::from(roles));
         }
         let service = Service { process: command.spawn().unwrap(), port };
+        drop(alone);
         eventually("the service listens", || TcpStream::connect(("127.0.0.1", port)).ok());
         service
     }
