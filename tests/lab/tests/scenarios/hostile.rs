@@ -213,7 +213,8 @@ fn a_stranger_amid_a_takeover() {
     stranger.expect("a stranger");
     let unbound = "is not bound here until that machine is gone";
     story.says(&next, unbound, before, SOON);
-    story.says(&next, "www: stopped", before, SOON);
+    // Long enough for a second search.
+    story.watch(Duration::from_secs(5));
     let mut beside = story.lab.wire().tenures(story.vip());
     beside.retain(|own| *own.node == *next && own.from > before.at);
     assert_eq!(beside, [], "it answered beside the stranger");
