@@ -236,6 +236,10 @@ impl Engine {
         self.judge(now);
         self.urgent(now);
         self.plan_wake_up(now);
+        // The timer for the last feeding may be just behind this input.
+        if self.is_last_feeding_due(now) {
+            self.schedule.deadline = now;
+        }
     }
 
     /// Runs all stages in order, until none changes anything.

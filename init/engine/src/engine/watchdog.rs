@@ -37,13 +37,15 @@ impl Engine {
 
     /// Feeds the watchdog, if that is still allowed.
     pub(super) fn feed_watchdog(&mut self, now: Now, ticked: bool) {
-        let feeds = match self.last_feeding() {
-            Some(last) => (ticked || now + self.punctuality() >= last) && now <= last,
-            None => ticked,
-        };
-        if feeds {
+        let allowed = self.last_feeding().is_none_or(|last| now <= last);
+        if (ticked && allowed) || self.is_last_feeding_due(now) {
             self.outbox.push(Queued::FeedWatchdog);
         }
+    }
+
+    /// Whether the time for the last feeding has come, and is not over yet.
+    pub(super) fn is_last_feeding_due(&self, now: Now) -> bool {
+        self.last_feeding().is_some_and(|last| now + self.punctuality() >= last && now <= last)
     }
 
     /// When the watchdog may be fed for the last time while a guarded group is released.
