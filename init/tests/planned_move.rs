@@ -41,3 +41,19 @@ fn the_old_node_answers_until_the_new_one_does() {
     assert_eq!(node, 0);
     assert!(ended >= *opened + LAST_REQUESTS, "requests under way have their time");
 }
+
+/// The VIP is still bound on the first node when it returns there, so it is announced at once.
+#[test]
+fn no_announcement_meets_a_closed_gate() {
+    let mut world = World::new();
+    world.boot(0);
+    world.boot(1);
+    world.run(Duration::from_secs(30));
+    world.command(0, Command::Move(GroupId(0), NodeId(1), false));
+    world.run(LAST_REQUESTS / 2);
+    assert_eq!(world.role(1), Role::Active);
+    world.command(0, Command::Move(GroupId(0), NodeId(0), false));
+    world.run(Duration::from_secs(10));
+    world.claims.dedup();
+    assert_eq!(world.claims, [(0, true), (1, true), (0, true)]);
+}

@@ -32,7 +32,7 @@ pub enum Effect {
     /// way).
     Announce(ResourceId),
     /// The resource may send and receive until then, on this node's boot clock. The kernel's gate
-    /// then closes by itself. This always comes before the request to stop the resource.
+    /// then closes by itself. This comes before the request to start or to stop the resource.
     Gate(ResourceId, Now),
     /// Switch a node off. Pass the result to [`crate::Engine::handle_fenced`].
     Fence(NodeId),

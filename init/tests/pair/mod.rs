@@ -85,6 +85,8 @@ pub(crate) struct World {
     /// What each node's gate was told, and when each node's service was asked to end.
     pub(crate) gates: Vec<(Duration, usize, Passage)>,
     pub(crate) ends: Vec<(Duration, usize)>,
+    /// For each ARP frame in the name of the VIP: its node, and whether that node's gate was open.
+    pub(crate) claims: Vec<(usize, bool)>,
 }
 
 /// Runs `f`, which must not allocate.
@@ -120,6 +122,7 @@ impl World {
             writes: 0,
             gates: Vec::new(),
             ends: Vec::new(),
+            claims: Vec::new(),
         }
     }
 
@@ -163,7 +166,13 @@ impl World {
         let soon = self.now + Duration::from_millis(1);
         let mut send = |to, message| self.on_the_way.push_back((soon, to, message));
         match output {
-            Output::Packet(port, frame) => send(1 - n, Message::Packet(port, frame.to_vec())),
+            Output::Packet(port, frame) => {
+                send(1 - n, Message::Packet(port, frame.to_vec()));
+                if frame[12..14] == [0x08, 0x06] && frame[28..32] == [192, 168, 0, 33] {
+                    let gate = self.gates.iter().rfind(|(_, node, _)| *node == n);
+                    self.claims.push((n, gate.is_some_and(|(.., gate)| gate.until > self.now)));
+                }
+            }
             Output::Serial(_, bytes) => send(1 - n, Message::Serial(bytes.to_vec())),
             Output::Act(token, action) => {
                 send(n, Message::Done(token));

@@ -105,15 +105,26 @@ impl Engine {
 
     /// Sets the deadlines of the gates that should be open, and closes the others.
     pub(super) fn move_gates(&mut self, now: Now) {
-        let until = self.lease_end().unwrap_or(self.gates.earned);
-        let leased = self.holds_lease(now) && !self.outbox.resetting;
+        let until = self.gates_end(now);
         for resource in self.config.resource_ids() {
-            match self.resources[resource.index()] {
-                Member::Idle | Member::Stopping { .. } => self.close_gate(now, resource),
+            match (self.resources[resource.index()], until) {
+                (Member::Idle | Member::Stopping { .. }, _) => self.close_gate(now, resource),
                 // The gate closes by itself when the lease ends, and the run stage stops the group.
-                _ if !leased => {}
-                _ => self.set_gate(resource, until),
+                (_, None) => {}
+                (_, Some(until)) => self.set_gate(resource, until),
             }
+        }
+    }
+
+    /// Until when gates may be open. `None` without a lease.
+    fn gates_end(&self, now: Now) -> Option<Now> {
+        let leased = self.holds_lease(now) && !self.outbox.resetting;
+        leased.then(|| self.lease_end().unwrap_or(self.gates.earned))
+    }
+
+    pub(super) fn open_gate(&mut self, now: Now, resource: ResourceId) {
+        if let Some(until) = self.gates_end(now) {
+            self.set_gate(resource, until);
         }
     }
 

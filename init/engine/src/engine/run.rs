@@ -355,6 +355,8 @@ impl Engine {
                 Member::Idle => {
                     let by = now + self.config.resources[resource.index()].start_timeout;
                     self.resources[resource.index()] = Member::Starting { by };
+                    // The resource may send as soon as it is told to start.
+                    self.open_gate(now, resource);
                     self.outbox.push(Queued::Start(resource, self.groups[id.index()].reason));
                     return;
                 }
