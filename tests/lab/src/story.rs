@@ -334,7 +334,7 @@ impl Story {
         self.moves(GROUP, from, to, BOOT);
         self.says(from, &format!("{GROUP}: stopped"), before, BOOT);
         self.settled();
-        self.is_owner(to);
+        self.is_owner(to, before);
         self.lab.hold_questions(true);
         let idle = |lab: &Lab| lab.client().is_idle().then_some(());
         let idle = self.lab.wait_for("the last answer", BOOT, idle);
@@ -346,13 +346,12 @@ impl Story {
     }
 
     /// Waits until a node has answered for the VIP long enough to distinguish its tenure from the
-    /// ones before and after.
-    fn is_owner(&self, node: &str) {
+    /// ones before and after. Until it announces the VIP, its frames extend its previous tenure.
+    fn is_owner(&self, node: &str, since: Mark) {
         let long = HANDOVER + ON_ITS_WAY;
         let owner = |lab: &Lab| {
             let tenures = lab.wire().tenures(self.vip());
-            let own = tenures.iter().filter(|tenure| *tenure.node == *node);
-            let last = own.max_by_key(|tenure| tenure.until)?;
+            let last = tenures.iter().rfind(|it| *it.node == *node && it.from >= since.at)?;
             (last.until.saturating_sub(last.from) >= long).then_some(())
         };
         self.waits("a tenure on the wire", END, owner);
