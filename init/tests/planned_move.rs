@@ -46,11 +46,12 @@ fn the_old_node_answers_until_the_new_one_does() {
 #[test]
 fn no_announcement_meets_a_closed_gate() {
     let mut world = World::new();
+    world.file = world.file.replace("port = 80", "port = 80\nmode = \"everywhere\"");
     world.boot(0);
     world.boot(1);
     world.run(Duration::from_secs(30));
     world.command(0, Command::Move(GroupId(0), NodeId(1), false));
-    world.run(LAST_REQUESTS / 2);
+    world.run(Duration::from_secs(5));
     assert_eq!(world.role(1), Role::Active);
     world.command(0, Command::Move(GroupId(0), NodeId(0), false));
     world.run(Duration::from_secs(10));

@@ -72,6 +72,8 @@ enum Message {
 
 /// Two nodes and what lies between them.
 pub(crate) struct World {
+    /// The cluster file that nodes boot with.
+    pub(crate) file: String,
     pub(crate) nodes: [Option<Box<Node>>; 2],
     boots: u64,
     pub(crate) now: Duration,
@@ -111,6 +113,7 @@ fn name(input: &Input<'_>) -> &'static str {
 impl World {
     pub(crate) fn new() -> World {
         World {
+            file: CLUSTER.to_owned(),
             nodes: [None, None],
             boots: 0,
             now: Duration::from_secs(3),
@@ -128,7 +131,7 @@ impl World {
 
     pub(crate) fn boot(&mut self, n: usize) {
         let load = |_, _: &str| Err("there is none".to_owned());
-        let cluster = Cluster::parse("test", CLUSTER, &load).expect("a good file");
+        let cluster = Cluster::parse("test", &self.file, &load).expect("a good file");
         let config = cluster.node(["node1", "node2"][n]).expect("one of its nodes");
         self.boots += 1;
         self.nodes[n] = Some(Box::new(Node::new(config, self.boots, self.boots, self.now)));
