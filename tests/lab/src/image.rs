@@ -4,6 +4,7 @@
 //! Owns the directories of the builds. Each variant is built once per test run.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{LazyLock, Mutex, PoisonError};
@@ -20,7 +21,7 @@ use kodo_qemu::WitnessProgram;
 pub type Variant = &'static [(&'static str, &'static str)];
 
 /// A cluster of `image/examples`, or a variant of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Cluster {
     file: &'static str,
     pub(crate) voter: Option<&'static str>,
@@ -170,7 +171,8 @@ fn import(words: &[&str]) -> String {
 pub fn boot_json(cluster: Cluster) -> PathBuf {
     static BUILT: LazyLock<Mutex<BTreeMap<Cluster, PathBuf>>> = LazyLock::new(Mutex::default);
     let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
-    let name = built.len().to_string();
+    // Named after the cluster, so that another process puts no other image in its place.
+    let name = format!("{:016x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(cluster));
     let make = || {
         make(programs(), &name, &text(cluster), |request| {
             if cluster.tuned {
