@@ -36,8 +36,7 @@ pub(super) fn render(draft: &Draft, lan: &Lan<'_>) -> String {
          # REPLACE: this is no key. `kodo keygen cluster.key`, then key_file = \"cluster.key\"\n\
          key = \"{NO_KEY}\"\n",
     );
-    // Its release time is too short to kill a promoted instance.
-    if draft.timing.is_some() && draft.groups.iter().all(|group| group.promotes.is_none()) {
+    if draft.timing.is_some() {
         out.push_str(
             "profile = \"prompt\"   # without the old times below, a takeover after 215ms\n",
         );
@@ -65,6 +64,9 @@ pub(super) fn render(draft: &Draft, lan: &Lan<'_>) -> String {
     if let Some(old) = &draft.timing {
         let _ = writeln!(out, "\n[timing]   # {}", old.source);
         lines(&mut out, &timing::keys(old));
+        if draft.groups.iter().any(|group| group.promotes.is_some()) {
+            out.push_str("release = \"50ms\"   # to kill a promoted instance\n");
+        }
     }
     for (index, node) in draft.nodes.iter().enumerate() {
         machine(&mut out, draft, lan, (index, node), gateway, &mut taken);

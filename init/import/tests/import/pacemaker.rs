@@ -225,6 +225,7 @@ fn rules_about_the_promoted_instance_are_those_of_the_group_that_promotes() {
     // Without fencing, the group need not wait for a lost node.
     let alone = r#"<nvpair id="f" name="stonith-enabled" value="false"/>"#;
     lacks(&made(&roles(alone, "")), &["guarded = "]);
+    has(&made(&roles(alone, "")), &["profile = \"prompt\"", "release = \"50ms\""]);
     let idle = roles("", "")
         .replace("master-max", "target-role")
         .replace("value=\"1\"/>\n", "value=\"Slave\"/>\n");

@@ -92,3 +92,14 @@ fn damaged_files_give_a_result_or_a_reason() {
         }
     }
 }
+
+#[test]
+fn without_the_old_times_an_import_has_those_of_its_profile() {
+    for case in ours() {
+        let text = made(&sources(&case), &Known::default()).expect("a cluster file").0.text;
+        let tables: Vec<_> = text.split("\n\n").filter(|it| !it.starts_with("[timing]")).collect();
+        let no_files = |_, _: &str| Err(String::new());
+        let cluster = kodo_config::Cluster::parse("", &tables.join("\n\n"), &no_files);
+        assert_eq!(cluster.expect("a sound file").timing.deadtime.as_millis(), 215, "{text}");
+    }
+}
