@@ -18,7 +18,6 @@ use crate::program::Programs;
 use crate::progress::Progress;
 use crate::report::Line;
 use crate::{firmware, root, sbom, volumes};
-use kodo_config::Diagnostic;
 use kodo_config::start::{BOOT, DIRECTORY};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -54,17 +53,10 @@ pub struct Request {
 }
 
 impl Request {
-    /// The usual request: everything from the cluster file, and the kernel from the package client.
-    /// Also returns the file's warnings and notes.
-    pub fn of_cluster(
-        programs: Programs,
-        cluster_file: &Path,
-        out: &Path,
-    ) -> Result<(Self, Vec<Diagnostic>)> {
-        let (plan, remarks) = plan::load(cluster_file)?;
-        let request =
-            Self { programs, kernel: kernel::Source::Apt, disk: None, out: out.to_owned(), plan };
-        Ok((request, remarks))
+    /// A request for a plan's image, with Debian's kernel and without `kodo.img`.
+    #[must_use]
+    pub fn new(programs: Programs, plan: Plan, out: &Path) -> Self {
+        Self { programs, kernel: kernel::Source::Apt, disk: None, out: out.to_owned(), plan }
     }
 }
 

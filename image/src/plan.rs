@@ -129,6 +129,11 @@ impl std::fmt::Debug for File {
 pub fn load(cluster_file: &Path) -> Result<(Plan, Vec<Diagnostic>)> {
     let text = String::from_utf8(read(cluster_file)?)
         .map_err(|error| Error::file("read", cluster_file, &error).next("save it as UTF-8"))?;
+    load_text(cluster_file, text)
+}
+
+/// Like [`load`], with this text in place of the cluster file's own.
+pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnostic>)> {
     let name = cluster_file.display().to_string();
     let secrets = RefCell::new(Vec::new());
     let beside = kodo_config::secrets::beside(cluster_file);

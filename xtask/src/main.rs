@@ -80,7 +80,7 @@ fn workspace() -> PathBuf {
 fn prepare(workshop: &Workshop) -> Result {
     let example = workspace().join("image/examples/web.toml");
     let out = workspace().join("target/lab/example");
-    image::build(&example, &out, kernel::Source::Apt, None, workshop).map(drop)
+    image::build(&example, None, &out, kernel::Source::Apt, None, workshop).map(drop)
 }
 
 /// The directory of build results.

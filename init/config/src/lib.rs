@@ -16,6 +16,7 @@ pub mod diagnostic;
 #[cfg(feature = "report")]
 pub mod explain;
 pub mod files;
+pub mod lab;
 #[cfg(feature = "report")]
 pub mod report;
 #[cfg(feature = "seccomp")]

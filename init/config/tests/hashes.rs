@@ -17,7 +17,11 @@ fn an_unchanged_file_keeps_its_hash() {
     let mut found = String::new();
     for line in PINNED.lines() {
         let (_, path) = line.split_once(' ').unwrap();
-        let text = fs::read_to_string(root.join(path)).unwrap();
+        let mut text = fs::read_to_string(root.join(path)).unwrap();
+        // The examples are pinned as users copied them from a release, with the profile `lab`.
+        if path.starts_with("image/examples") {
+            text = kodo_config::lab::slowed(&text).unwrap();
+        }
         let cluster = Cluster::parse(path, &text, &|_, _| Err("there is none".into()));
         let cluster = cluster.unwrap_or_else(|items| panic!("{path}: {}", items[0]));
         writeln!(found, "{:016x} {path}", cluster.file_hash()).unwrap();

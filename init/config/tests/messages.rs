@@ -91,6 +91,7 @@ fn example(name: &str, expected: &[(&str, &str)]) {
     let said: Vec<_> =
         said.iter().map(|(severity, message)| (severity.as_str(), *message)).collect();
     assert_eq!(said, expected, "{name}");
+    assert_eq!(cluster.timing.profile.word(), "prompt", "{name}");
 }
 
 #[test]
@@ -111,6 +112,7 @@ fn the_examples_pass_with_exactly_their_remarks() {
     example("voter.toml", &[key, token, quorum, drills]);
     example("mutual.toml", &[key, token, ping, drills]);
     example("witness.toml", &[key, key, token, witness, drills]);
+    example("database.toml", &[key, key, token, witness, drills]);
     let halves = ("note", "in a split, the part with more than half of the 4 votes serves");
     example("nplus1.toml", &[key, token, halves, drills]);
 }
@@ -127,4 +129,13 @@ fn the_example_for_real_servers_has_no_warning() {
         .unwrap_or_else(|items| panic!("{}", render(&items, text, Style::Plain)));
     let said: Vec<_> = cluster.notes.iter().map(|note| note.message.as_str()).collect();
     assert_eq!(said, ["in a split, the side that reaches the ping group serves"]);
+}
+
+#[test]
+fn a_release_too_short_for_a_kill_is_warned_of() {
+    let text = include_str!("../../../image/examples/postgresql.toml");
+    let text = text.replace("\nrelease =", "\n# release =");
+    let notes = Cluster::parse("postgresql.toml", &text, &no_secrets).unwrap().notes;
+    let warning = "profile \"prompt\" leaves 5ms to kill a promoted instance";
+    assert!(notes.iter().any(|note| note.message == warning), "{notes:#?}");
 }

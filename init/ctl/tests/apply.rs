@@ -300,15 +300,15 @@ fn a_node_that_does_not_answer_stops_it_unless_it_is_left_out() {
 #[test]
 fn to_look_changes_nothing() {
     let [one, two] = pair();
-    let text = example().replace("profile = \"lab\"", "profile = \"default\"");
+    let text = example().replace("profile = \"prompt\"", "profile = \"lab\"");
     let file = written("look.toml", &text);
     let (code, text) = kodo(&[&one, &two], &["diff"], &file);
     assert_eq!(code, 1);
-    assert!(text.contains("timing: keepalive: 250ms -> 100ms (needs new images)"), "{text}");
+    assert!(text.contains("timing: keepalive: 100ms -> 250ms (needs new images)"), "{text}");
     let old = written("old.toml", &example());
     let (code, text) = kodo(&[], &["diff", old.to_str().unwrap()], &file);
     assert_eq!(code, 1);
-    assert!(text.starts_with("timing: keepalive: 250ms -> 100ms"), "{text}");
+    assert!(text.starts_with("timing: keepalive: 100ms -> 250ms"), "{text}");
     let (code, text) = kodo(&[], &["diff", old.to_str().unwrap()], &old);
     assert_eq!((code, text.as_str()), (0, "The two files mean the same.\n"));
     for node in [one, two] {

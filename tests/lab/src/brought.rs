@@ -12,14 +12,13 @@ use kodo_image::progress::Silent;
 use kodo_image::{plan, root};
 use rcgen::{CertificateParams, KeyPair};
 
-use crate::image::workspace;
+use crate::image::{PAIR, text, workspace};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Writes the example pair's cluster file with this service to a directory.
 pub fn pair_with(dir: &Path, service: &str) -> PathBuf {
-    let example = workspace().join("image/examples/web.toml");
-    let text = std::fs::read_to_string(example).expect("the example");
+    let text = text(PAIR);
     let word = "kind = \"builtin\"                # the web server in the image\n";
     assert!(text.contains(word), "the example does not say `{word}`");
     let file = dir.join("cluster.toml");

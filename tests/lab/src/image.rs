@@ -14,7 +14,7 @@ use kodo_image::disk::{Disk, Keys};
 use kodo_image::kernel::Source;
 use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
-use kodo_image::{Request, build};
+use kodo_image::{Request, build, plan};
 use kodo_qemu::WitnessProgram;
 
 /// Replacements in a cluster file, as `(old, new)` pairs.
@@ -139,11 +139,12 @@ pub(crate) fn programs() -> Programs {
     Programs::Checkout(workspace().to_owned())
 }
 
-/// The text of the cluster file.
+/// The text of the cluster file. An example has the profile `lab`, as in `kodo lab`.
 pub(crate) fn text(cluster: Cluster) -> String {
     let mut text = if cluster.imported.is_empty() {
         let example = workspace().join("image/examples").join(cluster.file);
-        std::fs::read_to_string(example).expect("the example cluster file")
+        let text = std::fs::read_to_string(example).expect("the example cluster file");
+        kodo_config::lab::slowed(&text).expect("an example has the profile `prompt`")
     } else {
         import(cluster.imported)
     };
@@ -221,7 +222,7 @@ pub(crate) fn make(
     let file = out.join("cluster.toml");
     std::fs::write(&file, text).expect("its cluster file");
     let done = || -> kodo_image::Result<PathBuf> {
-        let (mut request, _) = Request::of_cluster(programs, &file, &out)?;
+        let mut request = Request::new(programs, plan::load(&file)?.0, &out);
         change(&mut request);
         Ok(build(&request, &Cache::user()?, &mut Silent)?.boot)
     };

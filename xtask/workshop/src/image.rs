@@ -8,7 +8,7 @@ use kodo_image::cache::Cache;
 use kodo_image::disk::{Disk, Keys};
 use kodo_image::program::Programs;
 use kodo_image::progress::Progress;
-use kodo_image::{Built, Request, apt, artefact, kernel, report};
+use kodo_image::{Built, Request, apt, artefact, kernel, plan, report};
 use std::path::{Path, PathBuf};
 
 /// Build the boot image of a cluster
@@ -60,7 +60,7 @@ pub fn run(args: &Args, workshop: &Workshop) -> Result {
             scratch.path()
         }
     };
-    let built = build(&args.cluster, out, source, disk, workshop)?;
+    let built = build(&args.cluster, None, out, source, disk, workshop)?;
     print!("{}", report::table(&built.report));
     if args.out.is_some() {
         println!("boot any node from {}", built.boot.display());
@@ -91,9 +91,11 @@ fn disk(args: &Args, host: &Host) -> Result<Option<Disk>> {
     Ok(Some(Disk { keys }))
 }
 
-/// Builds an image, with progress on standard error. Other commands use this too.
+/// Builds an image, with progress on standard error. Other commands use this too. A `text` takes the
+/// place of the cluster file's own.
 pub fn build(
     cluster: &Path,
+    text: Option<String>,
     out: &Path,
     source: kernel::Source,
     disk: Option<Disk>,
@@ -103,7 +105,11 @@ pub fn build(
         workshop.host.require(&[Need::StaticLinker])?;
     }
     let mut steps = Steps::new();
-    let (mut request, notes) = Request::of_cluster(workshop.programs.clone(), cluster, out)?;
+    let (plan, notes) = match text {
+        Some(text) => plan::load_text(cluster, text)?,
+        None => plan::load(cluster)?,
+    };
+    let mut request = Request::new(workshop.programs.clone(), plan, out);
     request.kernel = source;
     request.disk = disk;
     let (warnings, notes): (Vec<_>, Vec<_>) =

@@ -32,6 +32,9 @@ pub struct Args {
     /// An existing boot.json, instead of a new build
     #[arg(long, value_name = "FILE")]
     boot: Option<PathBuf>,
+    /// Keep the times of profile "prompt"; otherwise it runs with those of "lab"
+    #[arg(long, conflicts_with = "boot")]
+    real_times: bool,
     /// Loopback port that leads to the first VIP; 0 for any free port
     #[arg(long, default_value_t = 8080)]
     port: u16,
@@ -117,7 +120,13 @@ fn start(args: &Args, workshop: &Workshop, home: &Path, log: &Path) -> Result<La
         None => {
             let cluster = cluster(args, home)?;
             let source = args.kernel.source(&workshop.host)?;
-            let built = image::build(&cluster, &home.join("image"), source, None, workshop)?;
+            let text = slowed(&cluster).filter(|_| !args.real_times);
+            if text.is_some() {
+                eprintln!(
+                    "  note: profile \"prompt\" runs as \"lab\" here, with a takeover after 2s; --real-times keeps it"
+                );
+            }
+            let built = image::build(&cluster, text, &home.join("image"), source, None, workshop)?;
             (built.boot, Some(cluster), built.memory)
         }
     };
@@ -174,12 +183,24 @@ fn cluster(args: &Args, home: &Path) -> Result<PathBuf> {
     Ok(example)
 }
 
+/// The cluster file with the lab's times, if they are more patient than its own. With `prompt`,
+/// machines that share a few processors take each other for dead.
+fn slowed(path: &Path) -> Option<String> {
+    let own = std::fs::read_to_string(path).ok()?;
+    let slowed = kodo_config::lab::slowed(&own)?;
+    let deadtime = |text| Some(parse(path, text)?.timing.deadtime);
+    (deadtime(&slowed)? > deadtime(&own)?).then_some(slowed)
+}
+
+fn parse(path: &Path, text: &str) -> Option<Cluster> {
+    Cluster::parse(&path.display().to_string(), text, &kodo_config::secrets::beside(path)).ok()
+}
+
 /// Fits the lab's gateway and client to a cluster file. The build has already refused one that
 /// cannot be read.
 fn fit(options: &mut Options, path: &Path) {
     let text = std::fs::read_to_string(path).unwrap_or_default();
-    let beside = kodo_config::secrets::beside(path);
-    let Ok(cluster) = Cluster::parse(&path.display().to_string(), &text, &beside) else { return };
+    let Some(cluster) = parse(path, &text) else { return };
     if let Some(service) = served(&cluster).filter(|service| service.port != 80) {
         options.service_ports = vec![service.port];
         if !matches!(service.probe.kind, ProbeKind::Http { secure: false, .. }) {
@@ -216,5 +237,22 @@ fn quoted(word: &String) -> String {
     match word.contains([' ', '#']) && !word.contains('"') {
         true => format!("\"{word}\""),
         false => word.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Path, parse, slowed};
+
+    #[test]
+    fn the_lab_slows_an_example_and_never_quickens_a_file() {
+        let deadtime = |file| {
+            let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file);
+            let text = slowed(&path).unwrap_or_else(|| std::fs::read_to_string(&path).unwrap());
+            parse(&path, &text).unwrap().timing.deadtime.as_millis()
+        };
+        assert_eq!(deadtime("image/examples/web.toml"), 2_000);
+        assert_eq!(deadtime("image/examples/postgresql.toml"), 2_000);
+        assert_eq!(deadtime("init/import/samples/made-heartbeat-pair/cluster.toml"), 6_000);
     }
 }
