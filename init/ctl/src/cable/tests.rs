@@ -142,11 +142,11 @@ fn a_nodes_heartbeats_are_known_and_counted() {
     let (trial, now) = node(usize::MAX);
     let without = judged(&trial, now, None);
     assert_eq!(without.verdict, Verdict::SoundFromNode);
-    assert!(without.text().contains("node 1 of its cluster file, a heartbeat every 250 ms"));
+    assert!(without.text().contains("node 1 of its cluster file, a heartbeat every 100 ms"));
     let mut cluster = example();
     let with = judged(&trial, now, Some(&cluster));
     assert_eq!(with.verdict, Verdict::SoundFromNode);
-    assert!(with.text().contains("node1, a heartbeat every 250 ms, signed with the"));
+    assert!(with.text().contains("node1, a heartbeat every 100 ms, signed with the"));
     cluster.keys[0].0[0] ^= 1;
     assert_eq!(judged(&trial, now, Some(&cluster)).verdict, Verdict::OtherCluster);
     let (trial, now) = node(7);
