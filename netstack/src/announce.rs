@@ -113,7 +113,7 @@ impl Vip {
         self.search.stranger()
     }
 
-    /// Starts a search, or repeats the result of one that is still valid.
+    /// Starts a search, or confirms the result of one that is still valid.
     pub(crate) fn probe(&mut self, now: Now, jitter: &mut Jitter) {
         if !self.bound() {
             self.search.begin(now, jitter);

@@ -234,8 +234,8 @@ impl Stack {
     }
 
     /// Searches for a machine outside the cluster that has a VIP. The result follows as an
-    /// [`Event`], within [`limits::PROBE_TIME`], or at once if a search ended less than
-    /// [`limits::VERDICT_VALID`] ago. Has no effect on an announced VIP.
+    /// [`Event`], within [`limits::PROBE_TIME`], or [`limits::LAST_QUESTION`] if a search ended
+    /// less than [`limits::VERDICT_VALID`] ago. Has no effect on an announced VIP.
     pub fn probe(&mut self, now: Now, vip: VipIndex) {
         self.vips[usize::from(vip.0)].1.probe(now, &mut self.jitter);
     }

@@ -10,7 +10,8 @@
 //! ```
 //!
 //! If the address may come to this node, the search is repeated as long as the link is up, so that
-//! a takeover finds a valid result. These results are reported only if there is a conflict.
+//! a takeover finds a valid result. These results are reported only if there is a conflict. The
+//! takeover asks one last question, for a machine that came since.
 //!
 //! After a conflict the search is repeated until the other machine is gone, even if the address is
 //! no longer needed here. Both results are reported, so the node can undo what it did after the
@@ -58,6 +59,8 @@ pub(super) struct Search {
     awaited: bool,
     /// The result "free" is valid until this time.
     free_until: Now,
+    /// When a valid result is repeated, unless the last question is answered before.
+    repeat: Option<Now>,
 }
 
 impl Search {
@@ -70,6 +73,7 @@ impl Search {
             standing,
             awaited: false,
             free_until: Now::ZERO,
+            repeat: None,
         }
     }
 
@@ -83,12 +87,12 @@ impl Search {
     }
 
     pub(super) fn due(&self) -> Option<Now> {
-        self.due
+        self.due.into_iter().chain(self.repeat).min()
     }
 
     /// Whether nothing is searched for or known.
     pub(super) fn idle(&self) -> bool {
-        self.state == State::Unknown && !self.standing
+        self.state == State::Unknown && !self.standing && self.repeat.is_none()
     }
 
     /// Whether a search is under way, and no conflict is known.
@@ -105,13 +109,12 @@ impl Search {
         }
     }
 
-    /// Starts a search, or repeats the result of one that is still valid and asks once more.
+    /// Starts a search, or asks one last question if the result of an earlier one is still valid.
     pub(super) fn begin(&mut self, now: Now, jitter: &mut Jitter) {
         match (self.stranger(), self.state) {
             (Some(mac), _) => self.verdict = Some(Verdict::Taken(mac)),
             (None, _) if now < self.free_until => {
-                self.verdict = Some(Verdict::Free);
-                // A machine that came since answers while the address is being bound.
+                self.repeat = Some(now.saturating_add(limits::LAST_QUESTION));
                 self.question = true;
             }
             (None, State::Asking { .. }) => self.awaited = true,
@@ -129,7 +132,7 @@ impl Search {
 
     /// A machine outside the cluster has the address, or wants it.
     pub(super) fn heard(&mut self, now: Now, mac: Mac, jitter: &mut Jitter) {
-        self.free_until = Now::ZERO;
+        (self.free_until, self.repeat) = (Now::ZERO, None);
         if let State::Taken(_) = self.state {
             self.state = State::Taken(mac);
             return;
@@ -155,7 +158,7 @@ impl Search {
         if !self.standing {
             return self.rest();
         }
-        self.awaited = false;
+        (self.awaited, self.repeat) = (false, None);
         if bound && self.stranger().is_none() {
             self.free(now);
         }
@@ -175,8 +178,9 @@ impl Search {
     /// The link came up, or is another one. Earlier results are dropped.
     pub(super) fn link_up(&mut self, now: Now, jitter: &mut Jitter) {
         self.free_until = Now::ZERO;
+        self.awaited |= self.repeat.take().is_some();
         match self.state {
-            State::Unknown | State::Free if !self.standing => {
+            State::Unknown | State::Free if !self.standing && !self.awaited => {
                 (self.state, self.due) = (State::Unknown, None);
             }
             _ => self.ask_all(now, self.stranger(), jitter),
@@ -185,6 +189,9 @@ impl Search {
 
     /// Sends the next question, or ends or repeats the search.
     pub(super) fn timer(&mut self, now: Now, jitter: &mut Jitter) {
+        if self.repeat.take_if(|at| *at <= now).is_some() {
+            self.verdict = Some(Verdict::Free);
+        }
         if self.due.is_none_or(|due| due > now) {
             return;
         }

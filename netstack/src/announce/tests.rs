@@ -147,9 +147,9 @@ fn a_search_from_warntime_makes_takeover_immediate_until_it_lapses() {
     story.probe();
     story.run(10_000);
     story.probe();
-    assert_eq!(story.told.last(), Some(&(10_000, Verdict::Free)));
-    assert_eq!(story.said.len(), 4, "one question, and no wait for its answer");
     story.run(12_000);
+    assert_eq!(story.told.last(), Some(&(10_001, Verdict::Free)));
+    assert_eq!(story.said.len(), 4, "one last question");
     story.probe();
     assert_eq!(story.said.len(), 5, "lapsed: asked again");
     story.run(13_000);
@@ -163,7 +163,8 @@ fn where_it_may_come_to_the_verdict_is_ready() {
         for at in [100, 5_000, 10_050, 60_000] {
             story.run(at);
             story.probe();
-            assert_eq!(story.told.last(), Some(&(at, Verdict::Free)), "{address}");
+            story.run(at + 1);
+            assert_eq!(story.told.last(), Some(&(at + 1, Verdict::Free)), "{address}");
         }
         assert_eq!(story.told.len(), 4, "nobody is told unasked");
         let searches = (story.said.len() - story.told.len()) / 3;
@@ -178,6 +179,32 @@ fn a_takeover_asks_once_more_and_only_this_node_gets_the_answer() {
         story.run(2_000);
         story.probe();
         assert_eq!(story.said[3..], [(2_000, question)]);
+    }
+}
+
+#[test]
+fn a_stranger_that_answers_the_last_question_prevents_the_takeover() {
+    for address in FAMILIES {
+        let mut story = Story::with(address, 1, true);
+        story.run(2_000);
+        story.probe();
+        story.claimed(Claimant::Stranger(STRANGER));
+        story.run(3_000);
+        assert_eq!(story.told, [(2_000, Verdict::Taken(STRANGER))]);
+    }
+}
+
+#[test]
+fn a_link_that_changes_during_the_last_question_is_searched_anew() {
+    for standing in [false, true] {
+        let mut story = Story::with(FAMILIES[0], 1, standing);
+        story.probe();
+        story.run(2_000);
+        story.probe();
+        story.link(false);
+        story.link(true);
+        story.run(3_000);
+        assert_eq!(story.told, [(90, Verdict::Free), (2_090, Verdict::Free)]);
     }
 }
 
@@ -213,7 +240,8 @@ fn an_address_that_was_here_can_come_back_at_once() {
     let asked = story.count(Said::Free);
     story.vip.withdraw(story.at());
     story.probe();
-    assert_eq!(story.told, [(30_000, Verdict::Free)]);
+    story.run(30_001);
+    assert_eq!(story.told, [(30_001, Verdict::Free)]);
     assert_eq!(story.count(Said::Free), asked + 1);
     story.run(41_000);
     assert!(story.count(Said::Free) > asked + 1, "the search goes on");
