@@ -79,7 +79,8 @@ impl Vip {
             }
             (Vip::Up, Cue::Start) => (Vip::Up, Step::Report(Outcome::Started)),
             (Vip::Up, Cue::HandOver) => (Vip::Aside, Step::Yield),
-            (Vip::Aside, Cue::Over) => (Vip::Leaving, Step::Remove),
+            // A start would announce it without a search, beside the other machine.
+            (Vip::Aside, Cue::Over | Cue::Taken) => (Vip::Leaving, Step::Remove),
             (Vip::Leaving, Cue::Start) => {
                 *self = Vip::Removing(Outcome::Obstructed);
                 return None;
@@ -217,6 +218,13 @@ mod tests {
         let late = [Cue::Over, Cue::Start, Cue::Removed(true), Cue::Free];
         let late = play(&[&up[..], &late].concat());
         assert_eq!(late[5..], [None, Some(Step::Probe), Some(Step::Add)]);
+    }
+
+    #[test]
+    fn one_that_was_handed_over_does_not_return_beside_a_stranger() {
+        let aside = [Cue::Start, Cue::Free, Cue::Added(true), Cue::HandOver];
+        let steps = play(&[&aside[..], &[Cue::Taken, Cue::Removed(true), Cue::Start]].concat());
+        assert_eq!(steps[4..], [Some(Step::Remove), None, Some(Step::Probe)]);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use kodo_qemu::{Direction, Entry, EtherType, Event, Mark};
-use kodo_tests_lab::{Story, TWIN};
+use kodo_tests_lab::{GROUP, Story, TWIN};
 use serde_json::Value;
 
 const SOON: Duration = Duration::from_secs(15);
@@ -170,8 +170,7 @@ fn duplicate_address() {
     let story = Story::dark(&[]);
     let vip = story.lab.boot().vips[0];
     let mac = kodo_qemu::Lab::stranger_mac(1);
-    let stranger = story.lab.add_host("squatter", mac, &[vip]);
-    stranger.expect("a stranger");
+    add_stranger(&story);
     let before = story.now();
     story.lab.power_on_all().expect("power");
     let node = story.nodes()[0].clone();
@@ -199,28 +198,58 @@ fn duplicate_address() {
     story.end();
 }
 
+/// The log line of a node that knows of a machine outside the cluster with the VIP.
+const UNBOUND: &str = "is not bound here until that machine is gone";
+
+fn add_stranger(story: &Story) {
+    let vip = story.lab.boot().vips[0];
+    let stranger = story.lab.add_host("squatter", kodo_qemu::Lab::stranger_mac(1), &[vip]);
+    stranger.expect("a stranger");
+}
+
+/// Fails if a node that should take over has answered for the VIP since a mark, or does not serve
+/// once the stranger has left.
+fn outwaits_the_stranger(story: Story, node: &str, since: Mark) {
+    // Long enough for a second search.
+    story.watch(Duration::from_secs(5));
+    let mut beside = story.lab.wire().tenures(story.vip());
+    beside.retain(|own| *own.node == *node && own.until > since.at);
+    assert_eq!(beside, [], "it answered beside the stranger");
+    let gone = story.now();
+    story.cut(&["lan-squatter"]);
+    story.served_by(node, SOON);
+    println!("served {:?} after the stranger left", story.now().at - gone.at);
+    story.measured();
+}
+
 /// A machine outside the cluster appears during a takeover, after the standby's last search.
 #[test]
 #[ignore = "long"]
 fn a_stranger_amid_a_takeover() {
     let story = Story::begin(&[]);
-    let vip = story.lab.boot().vips[0];
     let (holder, next) = story.roles(SOON);
     let before = story.now();
     story.lab.power_off(&holder).expect("power");
     story.says(&next, "late, silent", before, SOON);
-    let stranger = story.lab.add_host("squatter", kodo_qemu::Lab::stranger_mac(1), &[vip]);
-    stranger.expect("a stranger");
-    let unbound = "is not bound here until that machine is gone";
-    story.says(&next, unbound, before, SOON);
-    // Long enough for a second search.
-    story.watch(Duration::from_secs(5));
-    let mut beside = story.lab.wire().tenures(story.vip());
-    beside.retain(|own| *own.node == *next && own.from > before.at);
-    assert_eq!(beside, [], "it answered beside the stranger");
-    let gone = story.now();
-    story.lab.cut("lan-squatter").expect("a cable");
-    story.served_by(&next, SOON);
-    println!("served {:?} after the stranger left", story.now().at - gone.at);
-    story.measured();
+    add_stranger(&story);
+    story.says(&next, UNBOUND, before, SOON);
+    outwaits_the_stranger(story, &next, before);
+}
+
+/// A machine outside the cluster appears while a node stands by. That node has handed the VIP over,
+/// and still has it bound for old connections.
+#[test]
+#[ignore = "long"]
+fn a_stranger_while_a_node_stands_by() {
+    let story =
+        Story::begin(&[("kind = \"builtin\"", "kind = \"builtin\"\nmode = \"everywhere\"")]);
+    let (standby, holder) = story.roles(SOON);
+    story.moves(GROUP, &standby, &holder, SOON);
+    let before = story.now();
+    add_stranger(&story);
+    story.says(&standby, UNBOUND, before, SOON);
+    let known = story.now();
+    story.lab.power_off(&holder).expect("power");
+    story.says(&standby, "is dead", known, SOON);
+    outwaits_the_stranger(story, &standby, known);
 }
