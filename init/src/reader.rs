@@ -34,8 +34,6 @@ const _: () = assert!(
 /// Reads one update, answers PID 1, and ends.
 pub(crate) fn run() -> Outcome {
     let mut link = Link::inherit("kodo-reader")?;
-    // The check must not slow down services, so it runs at low priority.
-    kodo_sys::schedule::yield_to_others()?;
     answer(&mut link)
 }
 

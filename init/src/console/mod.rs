@@ -3,8 +3,7 @@
 //! It writes the log to the console (descriptor 1, usually a serial line), and the status panel to
 //! the first virtual terminal (descriptor 0, if there is a display). Both may be slow or block for
 //! any time, because PID 1 drops the lines that this process does not accept in time. The console
-//! takes no input. This process has low priority: a takeover logs much, and clients need the new
-//! holder's processor.
+//! takes no input.
 
 mod panel;
 
@@ -23,7 +22,6 @@ const SHOWN: usize = 8;
 
 pub(crate) fn run() -> Result<()> {
     let mut pid1 = Link::inherit("kodo-console")?;
-    kodo_sys::schedule::yield_to_others()?;
     let console = std::fs::File::from(kodo_sys::process::inherited(1)?);
     let kernel_log = std::fs::File::from(kodo_sys::process::inherited(2)?);
     let screen =

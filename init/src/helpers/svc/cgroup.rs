@@ -73,7 +73,8 @@ impl Tree {
         if let Some(bound) = bound {
             limit(&self.services(), "memory.max", bound)?;
         }
-        // On a busy processor, services get the smaller share.
+        // On a busy processor, services get the smaller share: else the log would lag by seconds.
+        // `nice` has no effect between cgroups.
         limit(&self.children(), "cpu.weight", 400)?;
         missing.map_or(Ok(()), Err)
     }
