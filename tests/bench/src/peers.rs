@@ -3,18 +3,19 @@
 
 mod chain;
 mod image;
+mod report;
 
-use std::fmt;
 use std::process::Command;
 use std::time::Duration;
 
-use kodo_qemu::{Lab, Mark, Options};
+use kodo_qemu::{EtherType, Lab, Mark, Options};
 use kodo_tests_lab::{GROUP, PAIR, Story, Variant, boot_json, command};
 use serde::Serialize;
 
 use self::chain::Takeover;
+use self::report::{PeersReport, Side};
 use crate::Report;
-use crate::figures::{Outages, millis};
+use crate::figures::millis;
 use crate::load::under_load;
 
 const SOON: Duration = Duration::from_secs(60);
@@ -23,8 +24,8 @@ const STEADY: Duration = Duration::from_secs(2);
 /// Interval between the client's connections. Twice as many saturate an emulated processor, and
 /// then the results show only that.
 const ASKS: Duration = Duration::from_millis(25);
-/// keepalived's `advert_int` in seconds. kodo's settings below use the same interval.
-const ADVERT: &str = "0.1";
+/// keepalived's `advert_int`, and the `keepalive` of kodo's settings below.
+const BEAT: Duration = Duration::from_millis(100);
 /// Removes the serial line, which costs an emulated processor as much as everything else.
 pub(crate) const NO_SERIAL: Variant = &[
     (
@@ -62,27 +63,6 @@ const FAULTS: [(Fault, &str, f64); 4] = [
     (Fault::PlannedMove, "nothing: planned move", 0.3),
 ];
 
-/// The figures of one pair.
-#[derive(Debug, Serialize)]
-struct Side {
-    name: &'static str,
-    /// From power-on to the first page, in milliseconds.
-    boot: u64,
-    /// Takeovers without a fault: on an idle host, then on a loaded host for the same time.
-    false_alarms: [usize; 2],
-    /// Takeovers by fault.
-    takeovers: [Vec<Takeover>; FAULTS.len()],
-}
-
-#[derive(Debug, Serialize)]
-struct PeersReport {
-    times: usize,
-    quiet_seconds: u64,
-    sides: [Side; 2],
-    /// By fault: the wait according to `kodo explain timing`.
-    predicted: Vec<String>,
-}
-
 /// Measures each fault `times` times on both pairs. Also watches each pair without faults for
 /// `quiet`, and for as long again beside a process that occupies one processor of the host.
 pub fn run(
@@ -97,7 +77,7 @@ pub fn run(
     };
     let predicted = predictions()?;
     tell("keepalived: image");
-    let boot = image::boot(ADVERT)?;
+    let boot = image::boot(BEAT)?;
     let peer = Peer { lab: Lab::with(boot, options())? };
     let keepalived = measure("keepalived", &peer, times, quiet, &mut tell);
     drop(peer);
@@ -157,21 +137,35 @@ fn measure(
     let idle = watch(lab, quiet);
     tell(&format!("{name}: {} s of load", quiet.as_secs()));
     let loaded = under_load(1, || watch(lab, quiet));
-    let mut takeovers = FAULTS.map(|_| Vec::new());
-    for n in 1..=times {
-        for ((fault, what, _), takeovers) in FAULTS.iter().zip(&mut takeovers) {
-            tell(&format!("{name}: {what}, {n} of {times}"));
-            takeovers.push(one(pair, *fault));
-        }
-    }
+    let takeovers = FAULTS.map(|(fault, what, _)| {
+        tell(&format!("{name}: {what}, a rehearsal"));
+        // The emulator translates code when it first runs, which takes longer than a takeover.
+        there_and_back(pair, fault, Duration::ZERO);
+        let repetition = |n: usize| {
+            tell(&format!("{name}: {what}, {} of {times}", n + 1));
+            // An outage depends on the age of the last heartbeat. Chance would spread few badly.
+            there_and_back(pair, fault, BEAT.mul_f64((n as f64 + 0.5) / times as f64))
+        };
+        (0..times).map(repetition).collect()
+    });
     Side { name, boot, false_alarms: [idle, loaded], takeovers }
 }
 
-/// Causes one fault, measures the takeover, and repairs the node.
-fn one(pair: &dyn Pair, fault: Fault) -> Takeover {
+/// Measures one takeover, and brings the VIP back. So the same node takes over every time, and it
+/// never has the VIP still bound from a planned move.
+fn there_and_back(pair: &dyn Pair, fault: Fault, age: Duration) -> Takeover {
+    let takeover = one(pair, fault, age);
+    one(pair, Fault::ServerKilled, Duration::ZERO);
+    takeover
+}
+
+/// Causes one fault when the active node's heartbeat has this age, measures the takeover, and
+/// repairs the node.
+fn one(pair: &dyn Pair, fault: Fault, age: Duration) -> Takeover {
     let lab = pair.lab();
     let active = answered_by(lab, |_| true);
     let cable = format!("lan-{active}");
+    await_age(lab, &active, &cable, age);
     let mut before = lab.mark();
     match fault {
         Fault::PowerLoss => lab.power_off(&active).expect("power"),
@@ -179,7 +173,8 @@ fn one(pair: &dyn Pair, fault: Fault) -> Takeover {
         Fault::ServerKilled | Fault::PlannedMove => before = pair.break_inside(fault, &active),
     }
     let taker = answered_by(lab, |node| node != active);
-    let outage = lab.client().longest_gap(before.at);
+    // From the last answer before the fault on.
+    let outage = lab.client().longest_gap(before.at - ASKS);
     // Log lines come late, and so does the end of a request that gets no answer.
     steady(lab);
     let takeover = Takeover::read(lab, before, &taker, outage);
@@ -193,6 +188,25 @@ fn one(pair: &dyn Pair, fault: Fault) -> Takeover {
     takeover
 }
 
+/// Returns when the last heartbeat of a node has this age. Both pairs send theirs to a group.
+fn await_age(lab: &Lab, node: &str, cable: &str, age: Duration) {
+    let is_heartbeat = |frame: &[u8]| {
+        let to_group = frame[0] & 1 == 1;
+        to_group && matches!(EtherType::of(frame), Some(EtherType::KODO | EtherType::IPV4))
+    };
+    let since = lab.now();
+    let sent = |lab: &Lab| {
+        let mut frames = lab.wire().frames(cable, since).into_iter();
+        frames.find(|frame| *frame.from == *node && is_heartbeat(&frame.data))
+    };
+    let beat = lab.wait_for("a heartbeat", SOON, sent).unwrap_or_else(|error| panic!("{error}"));
+    let mut due = beat.at + age;
+    while due < lab.now() {
+        due += BEAT;
+    }
+    std::thread::sleep(due.saturating_sub(lab.now()));
+}
+
 /// Waits for a page from a node that `is_it` accepts.
 fn answered_by(lab: &Lab, is_it: impl Fn(&str) -> bool) -> String {
     let answering = |lab: &Lab| lab.client().answering().filter(|node| is_it(node));
@@ -200,12 +214,13 @@ fn answered_by(lab: &Lab, is_it: impl Fn(&str) -> bool) -> String {
     node.unwrap_or_else(|error| panic!("{error}")).to_string()
 }
 
-/// Waits until the VIP has had the same owner for a while. keepalived sometimes moves it when a
-/// cable is put back.
+/// Waits until the VIP has had the same owner for a while from now on. keepalived sometimes moves it
+/// when a cable is put back, and a node is busy after its repair.
 fn steady(lab: &Lab) {
+    let begun = lab.now();
     let settled = |lab: &Lab| {
         let tenures = lab.wire().tenures(lab.boot().vips[0].addr);
-        let last = tenures.iter().map(|tenure| tenure.from).max()?;
+        let last = tenures.iter().map(|tenure| tenure.from).max()?.max(begun);
         (lab.now() >= last + STEADY && lab.client().answering().is_some()).then_some(())
     };
     let done = lab.wait_for("one owner of the VIP", SOON, settled);
@@ -226,8 +241,8 @@ struct Peer {
     lab: Lab,
 }
 
-/// keepalived's log line on a node that is ready to take over.
-const STANDS_BY: &str = "Entering BACKUP STATE";
+/// The console lines of a node that is ready to take over.
+const STANDS_BY: [&str; 2] = ["Entering BACKUP STATE", "nginx answers"];
 
 impl Peer {
     fn types(&self, node: &str, order: &str) {
@@ -236,8 +251,10 @@ impl Peer {
     }
 
     fn stands_by(&self, node: &str, since: Mark) {
-        let line = self.lab.wait_line(node, STANDS_BY, since, SOON);
-        line.unwrap_or_else(|error| panic!("{error}"));
+        for text in STANDS_BY {
+            let line = self.lab.wait_line(node, text, since, SOON);
+            line.unwrap_or_else(|error| panic!("{error}"));
+        }
     }
 }
 
@@ -257,7 +274,7 @@ impl Pair for Peer {
     }
 
     fn repair(&self, node: &str, fault: Fault, since: Mark) {
-        if matches!(fault, Fault::ServerKilled | Fault::PlannedMove) {
+        if fault != Fault::PowerLoss {
             self.types(node, "start\n");
         }
         self.stands_by(node, since);
@@ -295,75 +312,5 @@ impl Pair for Story {
 
     fn ready(&self, _: Mark) {
         self.settled();
-    }
-}
-
-impl Side {
-    /// One figure of all takeovers after a fault.
-    fn all(&self, fault: usize, of: fn(&Takeover) -> u64) -> Outages {
-        let mut outages = Outages::default();
-        for takeover in &self.takeovers[fault] {
-            outages.push(Duration::from_millis(of(takeover)));
-        }
-        outages
-    }
-
-    fn failed(&self, fault: usize) -> usize {
-        self.takeovers[fault].iter().map(|one| one.failed_requests).sum()
-    }
-}
-
-impl fmt::Display for PeersReport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [peer, kodo] = &self.sides;
-        writeln!(
-            f,
-            "client-visible outage, median (worst) of {} in ms, and all failed requests; a heartbeat every 100 ms on both",
-            self.times
-        )?;
-        writeln!(
-            f,
-            "{:<26}{:>18}{:>8}{:>18}{:>8}{:>8}{:>8}",
-            "what fails", peer.name, "failed", kodo.name, "failed", "ratio", "aim"
-        )?;
-        for (n, (_, what, aim)) in FAULTS.iter().enumerate() {
-            let (theirs, ours) = (peer.all(n, |it| it.outage_ms), kodo.all(n, |it| it.outage_ms));
-            let ratio = ours.share(&theirs);
-            writeln!(
-                f,
-                "{what:<26}{:>18}{:>8}{:>18}{:>8}{ratio:>8.2}{aim:>8.2}",
-                theirs.to_string(),
-                peer.failed(n),
-                ours.to_string(),
-                kodo.failed(n),
-            )?;
-        }
-        writeln!(
-            f,
-            "\n{:<26}{:>12}{:>12}{:>14}  kodo explain timing",
-            "where kodo's time goes", "to start", "start (S)", "first answer"
-        )?;
-        for (n, (_, what, _)) in FAULTS.iter().enumerate() {
-            let part = |of: fn(&Takeover) -> u64| kodo.all(n, of).to_string();
-            writeln!(
-                f,
-                "{what:<26}{:>12}{:>12}{:>14}  {}",
-                part(|it| it.announced_ms.saturating_sub(it.start_ms)),
-                part(|it| it.start_ms),
-                part(|it| it.answered_ms.saturating_sub(it.announced_ms)),
-                self.predicted[n]
-            )?;
-        }
-        writeln!(f, "the client asks every {} ms, so no outage is shorter\n", millis(ASKS))?;
-        for side in &self.sides {
-            let [idle, loaded] = side.false_alarms;
-            let both = side.takeovers.iter().flatten().filter(|it| it.two_owners).count();
-            writeln!(
-                f,
-                "{}: first page {} ms after power-on; takeovers without a fault: {idle} in {} idle seconds, {loaded} in as many loaded ones; with two owners: {both}",
-                side.name, side.boot, self.quiet_seconds
-            )?;
-        }
-        Ok(())
     }
 }

@@ -15,7 +15,7 @@ pub(super) struct Takeover {
     pub(super) failed_requests: usize,
     /// Whether both nodes answered for the VIP at once.
     pub(super) two_owners: bool,
-    /// From the fault, or the last answer after it, to the taker's first frame for the VIP.
+    /// From the last answer of the old node to the taker's first frame for the VIP.
     pub(super) announced_ms: u64,
     /// The end of that time, in which the taker started the group, by its own clock. Zero for
     /// keepalived, which does not tell.
@@ -48,8 +48,7 @@ impl Takeover {
             _ => None,
         });
         let (answered, silent) = answer.expect("the taker's page");
-        // An order takes effect later than it is given.
-        let begin = fault.at.max(answered.saturating_sub(silent));
+        let begin = answered.saturating_sub(silent);
         let event = |entry: &Entry| (millis(entry.at - fault.at), entry.event.to_string());
         Takeover {
             outage_ms: millis(outage),

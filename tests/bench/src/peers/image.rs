@@ -1,6 +1,8 @@
 //! The image of the pair with keepalived and nginx: Debian's packages added to the example's own
 //! image, so that kernel, modules and machines are the same.
 
+use std::time::Duration;
+
 use kodo_image::archive::Tree;
 use kodo_image::cache::Cache;
 use kodo_image::progress::Silent;
@@ -12,9 +14,9 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const INIT: &str = "peer-init";
 
-/// Builds the image and returns its machines. keepalived sends an advertisement every `advert`
-/// seconds.
-pub(super) fn boot(advert: &str) -> Result<Boot> {
+/// Builds the image and returns its machines. keepalived sends an advertisement every `advert`.
+pub(super) fn boot(advert: Duration) -> Result<Boot> {
+    let advert = advert.as_secs_f64();
     let mut boot = Boot::read(&boot_json(PAIR))?;
     let packages = ["keepalived", "nginx", "busybox-static"].map(str::to_owned);
     let keep = Patterns::new(&["/usr/sbin/nginx", "/usr/bin/busybox"].map(str::to_owned))?;

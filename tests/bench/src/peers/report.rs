@@ -1,0 +1,152 @@
+//! The figures of both pairs, and their tables.
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::chain::Takeover;
+use super::{ASKS, BEAT, FAULTS};
+use crate::figures::{Outages, millis, share};
+
+/// The figures of one pair.
+#[derive(Debug, Serialize)]
+pub(super) struct Side {
+    pub(super) name: &'static str,
+    /// From power-on to the first page, in milliseconds.
+    pub(super) boot: u64,
+    /// Takeovers without a fault: on an idle host, then on a loaded host for the same time.
+    pub(super) false_alarms: [usize; 2],
+    /// Takeovers by fault.
+    pub(super) takeovers: [Vec<Takeover>; FAULTS.len()],
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct PeersReport {
+    pub(super) times: usize,
+    pub(super) quiet_seconds: u64,
+    /// keepalived, then kodo.
+    pub(super) sides: [Side; 2],
+    /// By fault: the wait according to `kodo explain timing`.
+    pub(super) predicted: Vec<String>,
+}
+
+impl Side {
+    /// One figure of all takeovers after a fault.
+    fn all(&self, fault: usize, of: fn(&Takeover) -> u64) -> Outages {
+        let mut outages = Outages::default();
+        for takeover in &self.takeovers[fault] {
+            outages.push(Duration::from_millis(of(takeover)));
+        }
+        outages
+    }
+
+    fn outages(&self, fault: usize) -> Outages {
+        self.all(fault, |it| it.outage_ms)
+    }
+
+    fn failed(&self, fault: usize) -> usize {
+        self.takeovers[fault].iter().map(|one| one.failed_requests).sum()
+    }
+}
+
+/// The median outage on machines that need no time for their work, in milliseconds: the middle of
+/// a predicted wait such as `115ms .. 215ms + S`, and the interval of the client.
+fn floor(predicted: &str) -> u64 {
+    let time = |word: &str| word.strip_suffix("ms")?.parse::<u64>().ok();
+    let ends: Vec<u64> = predicted.split(' ').filter_map(time).collect();
+    ends.iter().sum::<u64>() / ends.len().max(1) as u64 + millis(ASKS)
+}
+
+impl PeersReport {
+    fn ratios(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [peer, kodo] = &self.sides;
+        writeln!(
+            f,
+            "client-visible outage, median (worst) of {} in ms, and all failed requests; a heartbeat every {} ms on both",
+            self.times,
+            millis(BEAT)
+        )?;
+        writeln!(
+            f,
+            "{:<26}{:>18}{:>8}{:>18}{:>8}{:>8}{:>8}",
+            "what fails", peer.name, "failed", kodo.name, "failed", "ratio", "aim"
+        )?;
+        for (n, (_, what, aim)) in FAULTS.iter().enumerate() {
+            let (theirs, ours) = (peer.outages(n), kodo.outages(n));
+            let ratio = ours.share(&theirs);
+            writeln!(
+                f,
+                "{what:<26}{:>18}{:>8}{:>18}{:>8}{ratio:>8.2}{aim:>8.2}",
+                theirs.to_string(),
+                peer.failed(n),
+                ours.to_string(),
+                kodo.failed(n),
+            )?;
+        }
+        Ok(())
+    }
+
+    fn parts(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [peer, kodo] = &self.sides;
+        writeln!(
+            f,
+            "{:<26}{:>11}{:>11}{:>14}{:>7}{:>11}{:>6}  kodo explain timing",
+            "where kodo's time goes",
+            "to start",
+            "start (S)",
+            "first answer",
+            "floor",
+            "its ratio",
+            "left"
+        )?;
+        for (n, ((_, what, _), predicted)) in FAULTS.iter().zip(&self.predicted).enumerate() {
+            let part = |of: fn(&Takeover) -> u64| kodo.all(n, of).to_string();
+            let floor = floor(predicted);
+            writeln!(
+                f,
+                "{what:<26}{:>11}{:>11}{:>14}{floor:>7}{:>11.2}{:>6}  {predicted}",
+                part(|it| it.announced_ms.saturating_sub(it.start_ms)),
+                part(|it| it.start_ms),
+                part(|it| it.answered_ms.saturating_sub(it.announced_ms)),
+                share(floor, peer.outages(n).median()),
+                kodo.outages(n).median().saturating_sub(floor),
+            )?;
+        }
+        writeln!(
+            f,
+            "floor: the middle of the predicted wait, and the {} ms between two requests; left: the work of the machines",
+            millis(ASKS)
+        )
+    }
+}
+
+impl fmt::Display for PeersReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.ratios(f)?;
+        writeln!(f)?;
+        self.parts(f)?;
+        writeln!(f)?;
+        for side in &self.sides {
+            let [idle, loaded] = side.false_alarms;
+            let both = side.takeovers.iter().flatten().filter(|it| it.two_owners).count();
+            writeln!(
+                f,
+                "{}: first page {} ms after power-on; takeovers without a fault: {idle} in {} idle seconds, {loaded} in as many loaded ones; with two owners: {both}",
+                side.name, side.boot, self.quiet_seconds
+            )?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_floor_is_the_middle_of_the_wait_and_one_request() {
+        let predicted = ["115ms .. 215ms + S", "20ms + stop + S", "stop + S", "none"];
+        assert_eq!(predicted.map(floor), [190, 45, 25, 25]);
+    }
+}
