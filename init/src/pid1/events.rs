@@ -62,8 +62,9 @@ impl Pid1 {
             FromNet::Gate => self.gate_ready(descriptor),
             FromNet::NoGate(why) => self.no_gate(&why),
             FromNet::Done(token, result) => {
+                let bound = result.is_ok() && self.binding == Some(token);
                 self.give(Input::Done(token, result));
-                if result.is_ok() {
+                if bound {
                     self.first_address();
                 }
             }

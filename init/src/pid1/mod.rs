@@ -113,6 +113,8 @@ pub(crate) struct Pid1 {
     panel_due: Duration,
     /// Whether the first VIP is still to be bound, which the log reports.
     booting: bool,
+    /// The newest request to bind a VIP. The net helper answers removals in the same way.
+    binding: Option<Token>,
     buffer: Box<[u8; MESSAGE]>,
 }
 
@@ -167,6 +169,7 @@ impl Pid1 {
             watchdog: None,
             panel_due: Duration::ZERO,
             booting: true,
+            binding: None,
             buffer: Box::new([0; MESSAGE]),
         };
         pid1.start_children();

@@ -120,10 +120,11 @@ impl Pid1 {
     }
 
     /// Sends an action to its helper.
-    fn act(&self, token: Token, action: Action) -> Result<(), ActError> {
+    fn act(&mut self, token: Token, action: Action) -> Result<(), ActError> {
         let sent = match action {
             Action::AddAddress(port, address) => {
                 let nic = self.ports.nic(port).ok_or(ActError::Absent)?;
+                self.binding = Some(token);
                 self.net.send(&ToNet::AddAddress(token, nic, address))
             }
             Action::DelAddress(port, address) => {

@@ -175,11 +175,14 @@ fn duplicate_address() {
     story.lab.power_on_all().expect("power");
     let node = story.nodes()[0].clone();
     story.says(&node, "answers for it", before, BOOT);
+    story.says(&node, &format!("{GROUP}: stopped"), before, SOON);
+    assert!(!story.said(&node, FIRST_BOUND, before), "it was only removed");
     let answers = story.lab.wire().vip_answers(vip.addr);
     assert!(answers.iter().all(|seen| seen.mac == mac), "not bound");
     story.cut(&["lan-squatter"]);
     // The cluster is still cold, so there is no state from which to simulate.
     let (first, second) = story.roles(BOOT);
+    story.says(&first, FIRST_BOUND, before, SOON);
     let stolen = |node: &str, wanted: bool| {
         story.status(node, "what it says of the VIP", BOOT, |status| {
             let concerns = status["concerns"].as_array()?;
@@ -200,6 +203,9 @@ fn duplicate_address() {
 
 /// The log line of a node that knows of a machine outside the cluster with the VIP.
 const UNBOUND: &str = "is not bound here until that machine is gone";
+
+/// The log line that ends the boot of a node that serves.
+const FIRST_BOUND: &str = "first VIP bound";
 
 fn add_stranger(story: &Story) {
     let vip = story.lab.boot().vips[0];
