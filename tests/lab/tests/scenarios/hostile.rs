@@ -175,14 +175,20 @@ fn duplicate_address() {
     story.lab.power_on_all().expect("power");
     let node = story.nodes()[0].clone();
     story.says(&node, "answers for it", before, BOOT);
-    story.says(&node, &format!("{GROUP}: stopped"), before, SOON);
-    assert!(!story.said(&node, FIRST_BOUND, before), "it was only removed");
+    story.sees("a start that is given up", before, BOOT, |event| {
+        let line = story.nodes().iter().find_map(|node| event.console_line(node))?;
+        line.contains(&format!("{GROUP}: stopped")).then_some(())
+    });
     let answers = story.lab.wire().vip_answers(vip.addr);
     assert!(answers.iter().all(|seen| seen.mac == mac), "not bound");
     story.cut(&["lan-squatter"]);
     // The cluster is still cold, so there is no state from which to simulate.
     let (first, second) = story.roles(BOOT);
     story.says(&first, FIRST_BOUND, before, SOON);
+    let log = story.lab.console(&first, before);
+    let last = |text: &str| log.iter().rposition(|(_, line)| line.contains(text));
+    let early = last(FIRST_BOUND) < last(&format!("{GROUP}: starting"));
+    assert!(!early && !story.said(&second, FIRST_BOUND, before), "a removal counted as binding");
     let stolen = |node: &str, wanted: bool| {
         story.status(node, "what it says of the VIP", BOOT, |status| {
             let concerns = status["concerns"].as_array()?;
