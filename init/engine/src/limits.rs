@@ -54,6 +54,9 @@ pub const MISSED: u32 = 3;
 /// off from its clients. At 30 % loss each way half of all pings go unanswered, and an hour of that
 /// must not look like a dead LAN.
 pub const PING_SILENCE: u32 = 4;
+/// Once heartbeats have been getting lost for this long, extra ones go on until none was lost for
+/// as long. They hide most losses, so a few calm seconds say nothing about the network.
+pub const LASTING_LOSS: Now = Now::from_secs(60);
 /// Deadtimes between two moves of one group for reachability alone.
 pub const DAMPING: u32 = 10;
 /// No group fails back to a node that lost its clients within as many deadtimes, or within this

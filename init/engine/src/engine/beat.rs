@@ -18,6 +18,7 @@ use crate::sends::Sends;
 use crate::surface::{Frame, Role};
 use crate::timing;
 use crate::types::{GroupId, NodeId, Now, PathId};
+use core::ops::Range;
 
 /// When heartbeats were sent and are due.
 #[derive(Clone, Debug, Hash)]
@@ -35,8 +36,8 @@ pub(super) struct Beats {
     nudged: bool,
     /// When to ask the witness.
     question: Option<Now>,
-    /// Until when heartbeats count as getting lost.
-    lossy_until: Now,
+    /// The latest time in which heartbeats count as getting lost.
+    lossy: Option<Range<Now>>,
     /// The time at which the extra heartbeats sent so far conform to the long-term rate (the
     /// generic cell rate algorithm, ITU-T I.371 annex A).
     paid: Now,
@@ -56,7 +57,7 @@ impl Beats {
             answers: false,
             nudged: false,
             question: None,
-            lossy_until: Now::ZERO,
+            lossy: None,
             paid: Now::ZERO,
             seq: 0,
             at: now,
@@ -174,8 +175,8 @@ impl Engine {
         path.budget < limits::FRAME || path.keepalive > self.config.timing.keepalive
     }
 
-    /// Whether heartbeats were lost within the damping window: a member was silent for longer than
-    /// a heartbeat takes, or did not answer at once as it should.
+    /// Whether heartbeats were lost lately: a member was silent for longer than a heartbeat takes,
+    /// or did not answer at once as it should.
     fn loses_beats(&mut self, now: Now) -> bool {
         let answered = self.is_answered();
         let due = |node: NodeId| {
@@ -192,12 +193,20 @@ impl Engine {
                 self.schedule.set(Timer::Extra, due);
             }
         }
-        now < self.beats.lossy_until
+        self.beats.lossy.as_ref().is_some_and(|lossy| now < lossy.end)
     }
 
-    /// A heartbeat from or to this node did not arrive.
+    /// A heartbeat from or to this node did not arrive. That counts for the damping window, or
+    /// for [`limits::LASTING_LOSS`] where it keeps happening. A lease that needs answers is chosen
+    /// for quick takeovers, which extra heartbeats delay, so there it never counts longer.
     pub(super) fn lost_beats(&mut self, now: Now) {
-        self.beats.lossy_until = now + limits::DAMPING * self.config.timing.deadtime;
+        let earlier = self.beats.lossy.take().filter(|it| now < it.end + limits::LASTING_LOSS);
+        let since = earlier.map_or(now, |it| it.start);
+        let mut counts = limits::DAMPING * self.config.timing.deadtime;
+        if now >= since + limits::LASTING_LOSS && !self.wants_answers() {
+            counts = counts.max(limits::LASTING_LOSS);
+        }
+        self.beats.lossy = Some(since..now + counts);
     }
 
     /// Whether a lease is too short to wait for the members' own next heartbeats.

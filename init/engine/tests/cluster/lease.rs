@@ -264,6 +264,32 @@ fn a_short_lease_forgives_a_lost_heartbeat_whatever_the_phases() {
 }
 
 #[test]
+fn extra_heartbeats_outlast_a_calm_only_where_loss_keeps_coming_back() {
+    // Heartbeats of the holder in ten seconds: half a minute after the last loss, and 40 s later.
+    let sent = |edit: fn(&mut Config), losses: u32, apart: u64| {
+        let mut world = World::running(edit);
+        for _ in 0..losses {
+            world.run(ms(apart));
+            let until = world.now + ms(100);
+            world.set_wire(move |p| match p.from == B && p.now < until {
+                true => vec![],
+                false => vec![ms(1)],
+            });
+        }
+        [(); 2].map(|()| {
+            world.run(ms(30_000));
+            world.tape.clear();
+            world.run(ms(10_000));
+            world.tape.iter().filter(|frame| frame.from == A && frame.path == CROSSOVER).count()
+        })
+    };
+    assert_eq!(sent(|_| {}, 5, 20_000), [200, 100], "loss for 80 s");
+    assert_eq!(sent(|_| {}, 3, 20_000), [100, 100], "loss for 40 s");
+    assert_eq!(sent(|_| {}, 2, 70_000), [100, 100], "two losses that are far apart");
+    assert_eq!(sent(prompt, 5, 20_000), [100, 100], "a short lease");
+}
+
+#[test]
 fn answers_are_not_answered_for_ever() {
     let sent = |edit: fn(&mut Config)| {
         let mut world = World::running(edit);
