@@ -83,8 +83,8 @@ pub const REGISTERS: usize = 2 * NODES + 3 * GROUPS + 2;
 /// Bytes of the table of all registers on disk. [`crate::table`] asserts that a full table fits,
 /// and `kodo-node` that it fits a slot, which is written as one.
 pub const STATE: usize = 2304;
-/// Uptime after which an unread state partition is an alert. Slow firmware on a storage controller
-/// takes ten seconds.
+/// An unread state partition is an alert this long after the kernel's boot. Slow firmware on a
+/// storage controller takes ten seconds.
 pub const STATE_UNREAD: Now = Now::from_secs(20);
 /// How long a write may stay unconfirmed before it is an alert. A disk that spins up, or a
 /// controller that resets, takes a few seconds, and every order waits for it.

@@ -24,9 +24,8 @@ pub(super) struct Witness {
 }
 
 /// What was logged about the witness.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Told {
-    began: Now,
     answers: Option<bool>,
     /// The newest logged answer.
     reported: Option<(Word, Option<Holder>, Now)>,
@@ -35,11 +34,11 @@ struct Told {
 
 impl Witness {
     /// The witness of this file, if it has one. A grant lasts for the largest W of the file.
-    pub(super) fn new(config: &Config, boot: BootId, wait: Now, now: Now) -> Option<Witness> {
+    pub(super) fn new(config: &Config, boot: BootId, wait: Now) -> Option<Witness> {
         let key = config.witness_key.as_ref()?;
         Some(Witness {
             client: Client::new(config.cluster_id, key, config.me, boot, wait),
-            told: Unhashed(Told { began: now, answers: None, reported: None, rejected: None }),
+            told: Unhashed::default(),
         })
     }
 
@@ -83,7 +82,7 @@ impl Engine {
         let (answers, silent) = match client.reach(now) {
             Reach::Since(_) => (true, None),
             Reach::LostSince(at) => (false, Some(now - at)),
-            Reach::Never if now - witness.told.began <= client.patience() => return,
+            Reach::Never if now - self.began <= client.patience() => return,
             Reach::Never => (false, None),
         };
         if witness.told.answers.replace(answers) != Some(answers) {

@@ -148,7 +148,7 @@ impl Engine {
     pub(super) fn is_connecting(&self, now: Now, id: GroupId) -> bool {
         let group = &self.groups[id.index()];
         let never = group.claim.tenure == 0 && group.newest_other(self.config.me).is_none();
-        self.data(id).is_some() && never && now < 2 * self.config.timing.linkwait
+        self.data(id).is_some() && never && now < self.began + 2 * self.config.timing.linkwait
     }
 
     fn has_right(&self, id: GroupId) -> bool {

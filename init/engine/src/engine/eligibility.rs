@@ -25,8 +25,12 @@ impl Engine {
         self.role() == Role::Observer
             && !self.detection.twin.unresolved()
             && (self.others_declared_dead()
-                || now >= self.config.timing.linkwait.max(hold_back)
+                || now >= self.linkwait_ends().max(hold_back)
                 || (now >= hold_back && self.reaches_clients(now) && !self.partition.is_unread()))
+    }
+
+    fn linkwait_ends(&self) -> Now {
+        self.began + self.config.timing.linkwait
     }
 
     /// The largest W of all files heard of.
@@ -63,13 +67,13 @@ impl Engine {
         if self.role() != Role::Observer {
             return;
         }
-        for at in [self.held_back(), self.config.timing.linkwait] {
+        for at in [self.held_back(), self.linkwait_ends()] {
             self.schedule.set(Timer::Agree, at);
         }
         let Links { every, served, steady } = self.links();
         match self.views.lonely.until {
             None => {
-                let linkwait = served.map(|at| at.max(self.config.timing.linkwait));
+                let linkwait = served.map(|at| at.max(self.linkwait_ends()));
                 let begin = every.into_iter().chain(linkwait).min();
                 if let Some(at) = begin {
                     self.schedule.set(Timer::Agree, at);

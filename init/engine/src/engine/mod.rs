@@ -83,6 +83,9 @@ const ROUNDS: usize = 5;
 pub struct Engine {
     config: Config,
     boot: BootId,
+    /// The uptime at which this engine began. Waits for hardware count from here, because ports and
+    /// disks are not sought while the kernel boots.
+    began: Now,
     codec: Unhashed<Codec>,
     schedule: Schedule,
     outbox: Outbox,
@@ -115,6 +118,7 @@ impl Engine {
         let grants = Grants::new(&config);
         Engine {
             boot,
+            began: now,
             codec: Unhashed(Codec::new(&config)),
             schedule: Schedule::new(now),
             outbox: Outbox::default(),
@@ -122,7 +126,7 @@ impl Engine {
             beats: Beats::new(now),
             detection: Detection::new(),
             views: Views::new(&config, seed ^ boot.0, now),
-            witness: Witness::new(&config, boot, grants.longest, now),
+            witness: Witness::new(&config, boot, grants.longest),
             grants,
             lease: Lease::default(),
             gates: Gates::new(now),

@@ -236,10 +236,10 @@ impl Engine {
             | (Standing::Fails { .. }, Some(_))
             | (Standing::Fails { read: false }, None) => {}
             (Standing::Unread, _) => {
-                if now >= limits::STATE_UNREAD {
-                    self.disk_fails(DiskTrouble::Unread(now), false);
+                if now >= self.began + limits::STATE_UNREAD {
+                    self.disk_fails(DiskTrouble::Unread(now - self.began), false);
                 }
-                self.schedule.set(Timer::Keep, limits::STATE_UNREAD);
+                self.schedule.set(Timer::Keep, self.began + limits::STATE_UNREAD);
             }
             (_, Some(Writing { since, .. })) => {
                 if now >= since + limits::STATE_OVERDUE {

@@ -413,3 +413,22 @@ fn a_file_that_the_image_does_not_carry_is_an_alert_after_a_loss_of_power() {
         assert_eq!(world.said(n, "given up"), [""; 0], "nobody waits for it");
     }
 }
+
+#[test]
+fn a_slow_kernel_does_not_use_up_the_wait_for_the_partition() {
+    let mut world = running();
+    commands(&mut world, A, &[Command::Maintenance(true)]);
+    world.until("both disks hold the order", ms(2000), kept);
+    for n in [A, B] {
+        world.power_off(n);
+    }
+    world.run(ms(3000));
+    for n in [A, B] {
+        world.machines[n].disk.late = ms(700);
+        world.power_on_up_since(n, 2 * limits::STATE_UNREAD);
+    }
+    world.until("both are members", ms(6000), |w| w.members() == [true; 2]);
+    world.run(ms(2000));
+    assert!(world.owners().is_empty(), "in maintenance nothing starts");
+    assert_eq!([A, B].map(|n| troubles(&world, n)), [[], []]);
+}

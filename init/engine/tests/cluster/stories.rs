@@ -400,14 +400,30 @@ fn a_changed_plan_waits_until_all_follow_it() {
 
 #[test]
 fn lonely_boot() {
+    for kernel in [ms(0), ms(30_000)] {
+        let mut world = World::new(|_| {});
+        world.power_on_up_since(B, kernel);
+        let took = world.until("node2 serves", ms(8000), |w| w.serves(B));
+        // The crossover has no carrier: linkwait 1 s, then initdead 2 s.
+        assert!(took >= ms(3000) && took < ms(3200), "{took:?} after a kernel of {kernel:?}");
+        assert!(!world.said(B, "deciding alone: never heard").is_empty());
+        world.power_on(A);
+        world.until("failback", ms(3000), |w| w.serves(A));
+        world.one_owner();
+    }
+}
+
+#[test]
+fn a_slow_kernel_does_not_use_up_the_wait_for_the_lan() {
     let mut world = World::new(|_| {});
-    world.power_on(B);
-    let took = world.until("node2 serves", ms(8000), |w| w.serves(B));
-    // The crossover has no carrier: linkwait 1 s, then initdead 2 s.
-    assert!(took >= ms(3000) && took < ms(3200), "{took:?}");
-    assert!(!world.said(B, "deciding alone: never heard").is_empty());
-    world.power_on(A);
-    world.until("failback", ms(3000), |w| w.serves(A));
+    for n in [A, B] {
+        world.power_on_up_since(n, ms(30_000));
+    }
+    world.carrier(A, LAN, false);
+    world.run(ms(700));
+    assert!(world.owners().is_empty(), "node1 is not passed over within linkwait");
+    world.carrier(A, LAN, true);
+    world.until("node1 serves", ms(1000), |w| w.serves(A));
     world.one_owner();
 }
 

@@ -40,7 +40,7 @@ pub(super) const LONELY_BOOT: Scenario = Scenario {
         let declared_dead = facts.requests.first();
         let start = machine.power_on.unwrap_or_default() + machine.boot;
         // The crossover cable has no carrier, because its other end is off: linkwait passes.
-        let held = start + timing.linkwait.saturating_sub(machine.uptime) + timing.initdead;
+        let held = start + timing.linkwait + timing.initdead;
         let due = match declared_dead {
             Some(asked) if asked.agreed == Some(true) => plan.episodes[0].from,
             _ => held,
