@@ -52,8 +52,8 @@ pub(super) const LONELY_BOOT: Scenario = Scenario {
             format!("the lonely node should have the VIP: {first:?}")
         })?;
         expect(from <= due, || format!("it served at {from:?}, due was {due:?}"))?;
-        let early = declared_dead.is_none() && from + ms(300) < start + timing.initdead;
-        expect(!early, || format!("it served at {from:?}, before initdead passed"))
+        let early = declared_dead.is_none() && from + ms(300) < held;
+        expect(!early, || format!("it served at {from:?}, before linkwait and initdead passed"))
     },
 };
 
