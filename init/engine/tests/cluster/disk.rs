@@ -1,5 +1,7 @@
 //! Operators' orders through a loss of power of all nodes, and failing disks.
 
+use std::time::Duration;
+
 use kodo_engine::config::Config;
 use kodo_engine::surface::{Command, DiskTrouble, Event};
 use kodo_engine::{Key, NodeId, limits};
@@ -19,12 +21,17 @@ fn running() -> World {
 
 /// All nodes lose power at once, and get it back.
 fn blackout(world: &mut World) {
+    blackout_with_kernel(world, Duration::ZERO);
+}
+
+/// A blackout after which each kernel takes this long to boot.
+fn blackout_with_kernel(world: &mut World, kernel: Duration) {
     for n in [A, B] {
         world.power_off(n);
     }
     world.run(ms(3000));
     for n in [A, B] {
-        world.power_on(n);
+        world.power_on_up_since(n, kernel);
     }
     world.until("both are members", ms(6000), |w| w.members() == [true; 2]);
     world.run(ms(2000));
@@ -420,15 +427,9 @@ fn a_slow_kernel_does_not_use_up_the_wait_for_the_partition() {
     commands(&mut world, A, &[Command::Maintenance(true)]);
     world.until("both disks hold the order", ms(2000), kept);
     for n in [A, B] {
-        world.power_off(n);
-    }
-    world.run(ms(3000));
-    for n in [A, B] {
         world.machines[n].disk.late = ms(700);
-        world.power_on_up_since(n, 2 * limits::STATE_UNREAD);
     }
-    world.until("both are members", ms(6000), |w| w.members() == [true; 2]);
-    world.run(ms(2000));
+    blackout_with_kernel(&mut world, 2 * limits::STATE_UNREAD);
     assert!(world.owners().is_empty(), "in maintenance nothing starts");
     assert_eq!([A, B].map(|n| troubles(&world, n)), [[], []]);
 }
