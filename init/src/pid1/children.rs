@@ -30,7 +30,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(10);
 /// After a run this long, the wait before the next restart is the shortest again.
 const HEALTHY: Duration = Duration::from_secs(30);
 /// Time after each message in which further ones of that child wait.
-const PAUSE: Duration = Duration::from_millis(5);
+pub(super) const PAUSE: Duration = Duration::from_millis(5);
 
 /// Interval of checks whether the admin child works. The first one is this long after its start.
 pub(super) const ASK: Duration = Duration::from_secs(10);

@@ -81,6 +81,8 @@ struct Bench {
     net: Channel,
     svc: Channel,
     dev: Channel,
+    /// Those that no test has taken. They stay open, because the loop kills a child that closes one.
+    children: [Option<Channel>; Child::ALL.len()],
 }
 
 impl Bench {
@@ -120,7 +122,7 @@ impl Bench {
             served: None,
         };
         let pid1 = Pid1::new(parts).unwrap();
-        Bench { pid1, net: net_end, svc: svc_end, dev: dev_end }
+        Bench { pid1, net: net_end, svc: svc_end, dev: dev_end, children: Default::default() }
     }
 
     /// A node with a state partition, and its disk helper.
@@ -139,30 +141,59 @@ impl Bench {
     }
 
     /// The lines that the console child got since its start.
-    fn lines(&self) -> Vec<String> {
-        lines(&child(self.started(), Child::Console))
+    fn lines(&mut self) -> Vec<String> {
+        lines(&self.child(Child::Console))
     }
 
-    /// Runs the loop for a while, and then until its next deadline.
-    fn turn_for(&mut self, time: Duration) {
-        let end = clock::boottime() + time;
+    /// Runs the loop until it has handled all that was sent to it, also by a child that it pauses.
+    fn turn(&mut self) {
         let mut ready = Ready::new();
-        while clock::boottime() < end {
+        self.turn_until("an idle loop", |Bench { pid1, .. }| {
+            pid1.poller.wait(&mut ready, Some(Duration::ZERO)).unwrap();
+            let paused = pid1.children.deadline() <= clock::boottime() + children::PAUSE;
+            (ready.iter().next().is_none() && !paused).then_some(())
+        });
+    }
+
+    /// Runs the loop at least once, and until `seen` returns something.
+    fn turn_until<T>(&mut self, what: &str, mut seen: impl FnMut(&Bench) -> Option<T>) -> T {
+        let end = clock::boottime() + Duration::from_secs(60);
+        let mut ready = Ready::new();
+        loop {
             self.pid1.turn(&mut ready).unwrap();
+            if let Some(seen) = seen(self) {
+                return seen;
+            }
+            assert!(clock::boottime() < end, "waited in vain for {what}");
         }
     }
 
-    fn turn(&mut self) {
-        self.turn_for(Duration::from_millis(20));
+    /// Runs the loop until it asks the svc helper for something.
+    fn asked(&mut self) -> ToSvc {
+        self.turn_until("a request to the svc helper", |bench| next(&bench.svc)).0
     }
 
-    /// The children that the svc helper was asked to start, with their channels.
-    fn started(&self) -> Vec<(Child, Channel)> {
+    /// The children that the svc helper was asked to start since the last look.
+    fn started(&mut self) -> Vec<Child> {
         let mut started = Vec::new();
         while let Some((ToSvc::Child(child), Some(channel))) = next(&self.svc) {
-            started.push((child, Channel::from_fd(channel)));
+            started.push(child);
+            self.children[child as usize] = Some(Channel::from_fd(channel));
         }
         started
+    }
+
+    /// The channel of a child's latest start.
+    fn child(&mut self, child: Child) -> Channel {
+        self.started();
+        self.children[child as usize].take().unwrap()
+    }
+
+    /// The admin child's channel, after its first messages.
+    fn admin(&mut self) -> Channel {
+        let admin = self.child(Child::Admin);
+        set_up(&admin);
+        admin
     }
 
     /// Reports a NIC, as the dev helper does.
@@ -186,21 +217,10 @@ fn next<T: serde::de::DeserializeOwned>(channel: &Channel) -> Option<(T, Option<
     }
 }
 
-/// The admin child's end, after its first messages.
-fn admin_child(started: Vec<(Child, Channel)>) -> Channel {
-    let admin = child(started, Child::Admin);
-    set_up(&admin);
-    admin
-}
-
 fn set_up(admin: &Channel) {
     admin.receive(&mut vec![0; MESSAGE]).unwrap();
     let active = next::<relay::FromNode>(admin);
     assert!(matches!(active, Some((relay::FromNode::Active(_), None))));
-}
-
-fn child(started: Vec<(Child, Channel)>, wanted: Child) -> Channel {
-    started.into_iter().find(|(child, _)| *child == wanted).unwrap().1
 }
 
 /// The lines that the console child got.
@@ -218,11 +238,8 @@ fn lines(console: &Channel) -> Vec<String> {
 fn the_console_comes_first_and_hears_everything_since_boot() {
     let mut bench = Bench::new();
     bench.turn();
-    let started = bench.started();
-    let order: Vec<Child> = started.iter().map(|(child, _)| *child).collect();
-    assert_eq!(order, [Child::Console, Child::Probe, Child::Admin]);
-    let lines = lines(&child(started, Child::Console));
-    assert_eq!(&lines[..2], ["boot: first", "boot: second"]);
+    assert_eq!(bench.started(), [Child::Console, Child::Probe, Child::Admin]);
+    assert_eq!(&bench.lines()[..2], ["boot: first", "boot: second"]);
 }
 
 #[test]
@@ -258,9 +275,8 @@ fn a_nic_of_the_file_becomes_a_port_that_beats_and_follows_its_carrier() {
         let mac = [0x52, 0x54, 0, 0, 1, 1];
         let ready = FromNet::Ready { port: Port(0), index: 1, mac, carrier: true, detail: None };
         helper::send_with(&bench.net, &ready, Some(socket.as_fd())).unwrap();
-        bench.turn_for(Duration::from_millis(700));
         let mut frame = [0; 2048];
-        let len = wire.receive(&mut frame).unwrap();
+        let len = bench.turn_until("a heartbeat", |_| wire.receive(&mut frame).ok());
         assert_eq!((&frame[..6], &frame[6..12], len > 60), (&GROUP_MAC.0[..], &mac[..], true));
 
         // The cable is unplugged. The kernel's report counts, not the helper's earlier one.
@@ -323,18 +339,17 @@ fn a_node_begins_with_the_file_that_its_disk_kept() {
     let sealed = update.keep(&image.keys[0], image.file_hash(), [1; 12]);
     for (sealed, begins) in [(sealed.unwrap(), true), (b"damaged".to_vec(), false)] {
         let (mut bench, disk) = Bench::with_disk();
-        let started = bench.started();
         helper::send_with(&disk, &found(), Some(memory(&sealed).as_fd())).unwrap();
         bench.turn();
         assert!(next::<ToDisk>(&disk).is_none(), "the tables wait for the file");
-        let _reader = read(child(bench.started(), Child::Reader));
+        let _reader = read(bench.child(Child::Reader));
         bench.turn();
         let written = next::<ToDisk>(&disk);
         assert!(matches!(written, Some((ToDisk::Write { serial: 1, .. }, None))));
         let running = bench.pid1.reload.active.file;
         assert_eq!(running == next_file.file_hash(), begins);
         assert_eq!(running == image.file_hash(), !begins);
-        let lines = lines(&child(started, Child::Console));
+        let lines = bench.lines();
         let refused = lines.iter().any(|line| line.contains("is not taken: it was applied"));
         assert_eq!(refused, !begins, "{lines:?}");
     }
@@ -355,7 +370,7 @@ fn a_helper_that_dies_resets_the_node() {
 fn a_helper_that_hangs_while_nothing_is_asked_of_it_is_told_once() {
     let mut bench = Bench::new();
     bench.turn();
-    let console = child(bench.started(), Child::Console);
+    let console = bench.child(Child::Console);
     let ask = clock::boottime() + helper::ASK;
     bench.pid1.watch_helpers(ask);
     assert!(matches!(next(&bench.net), Some((ToNet::Ping, None))));
@@ -408,7 +423,7 @@ fn an_ill_node_says_why_for_as_long_as_it_is_ill() {
 #[test]
 fn operators_are_answered_one_at_a_time() {
     let mut bench = Bench::new();
-    let admin = admin_child(bench.started());
+    let admin = bench.admin();
     let ask = |token| {
         let request = relay::ToNode::Ask { token: Token(token), request: Request::Log { from: 0 } };
         helper::send(&admin, &request).unwrap();
@@ -420,34 +435,26 @@ fn operators_are_answered_one_at_a_time() {
         ask(token);
     }
     let began = clock::boottime();
-    bench.turn_for(Duration::from_millis(100));
-    let mut answers = Vec::new();
-    while let Some((answer, _)) = next::<relay::FromNode>(&admin) {
-        let relay::FromNode::Reply { token, reply } = answer else {
+    for expected in 0..100 {
+        let (answer, _) = bench.turn_until("an answer", |_| next::<relay::FromNode>(&admin));
+        let relay::FromNode::Reply { token, reply: Reply::Log { .. } } = answer else {
             panic!("{answer:?}");
         };
-        assert!(matches!(reply, Reply::Log { .. }));
-        answers.push(token.0);
+        assert_eq!(token, Token(expected));
     }
-    let count = u32::try_from(answers.len()).unwrap();
-    assert_eq!(answers, (0..count).collect::<Vec<_>>());
-    let most = (clock::boottime() - began).as_millis() / 5 + 1;
-    assert!((1..=most).contains(&u128::from(count)), "{count} answers, {most} at most");
+    let took = clock::boottime() - began;
+    assert!(took >= Duration::from_millis(500), "5 ms after each message: {took:?}");
 }
 
 #[test]
 fn a_child_that_ends_starts_again_after_a_pause() {
     let mut bench = Bench::new();
-    let _others = bench.started();
+    bench.started();
     let began = clock::boottime();
     let ended = FromSvc::ChildEnded(Child::Probe, "exit status 1".into());
     helper::send(&bench.svc, &ended).unwrap();
-    let mut again = Vec::new();
-    while again.is_empty() {
-        bench.turn_for(Duration::from_millis(1));
-        again = bench.started();
-    }
-    assert_eq!((again.len(), again[0].0), (1, Child::Probe));
+    assert!(matches!(bench.asked(), ToSvc::Child(Child::Probe)));
+    assert!(bench.started().is_empty(), "it alone");
     let pause = clock::boottime() - began;
     assert!(pause >= children::BACKOFF_MIN, "{pause:?}");
 }
@@ -455,17 +462,18 @@ fn a_child_that_ends_starts_again_after_a_pause() {
 #[test]
 fn a_child_that_closes_its_channel_and_lives_on_is_killed() {
     let mut bench = Bench::new();
-    drop(child(bench.started(), Child::Admin));
-    bench.turn_for(Duration::from_millis(1200));
-    let killed = next::<ToSvc>(&bench.svc);
-    assert!(matches!(killed, Some((ToSvc::KillChild(Child::Admin), None))), "{killed:?}");
+    drop(bench.child(Child::Admin));
+    let closed = clock::boottime();
+    let killed = bench.asked();
+    assert!(matches!(killed, ToSvc::KillChild(Child::Admin)), "{killed:?}");
+    assert!(clock::boottime() - closed >= Duration::from_secs(1), "it had time to end");
+    assert!(next::<ToSvc>(&bench.svc).is_none(), "the others live");
 }
 
 #[test]
 fn a_child_that_owes_an_answer_and_says_nothing_is_killed() {
     let mut bench = Bench::new();
-    let started = <[_; 3]>::try_from(bench.started()).unwrap();
-    let [console, probe, admin] = started.map(|(_, channel)| channel);
+    let admin = bench.child(Child::Admin);
     let children = &mut bench.pid1.children;
     children.watch(clock::boottime() + children::ASK);
     children.owes(Child::Probe, Duration::ZERO);
@@ -481,9 +489,7 @@ fn a_child_that_owes_an_answer_and_says_nothing_is_killed() {
     let killed = next(&bench.svc);
     assert!(matches!(killed, Some((ToSvc::KillChild(Child::Probe), None))));
     assert!(next::<ToSvc>(&bench.svc).is_none(), "who answers lives");
-    let said = lines(&console);
-    assert_eq!(said.last().unwrap(), "probe child: it hangs, and is killed");
-    drop(probe);
+    assert_eq!(bench.lines().last().unwrap(), "probe child: it hangs, and is killed");
 }
 
 /// The file, with a controller for the other node.
@@ -497,8 +503,7 @@ fn with_fence() -> String {
 #[test]
 fn a_controller_that_fails_is_told_once_and_when_it_is_back() {
     let mut bench = Bench::of(&with_fence(), None);
-    let mut started = bench.started();
-    let (Child::Fence, fence) = started.pop().unwrap() else { panic!("no fence child") };
+    let fence = bench.child(Child::Fence);
     let Some((ToFence::Setup(nodes), None)) = next(&fence) else { panic!("no setup") };
     let devices: Vec<usize> = nodes.iter().map(|node| node.devices.len()).collect();
     assert_eq!(devices, [0, 1], "no node switches itself off");
@@ -510,7 +515,7 @@ fn a_controller_that_fails_is_told_once_and_when_it_is_back() {
     // Nobody has this number.
     helper::send(&fence, &FromFence::Checked(NodeId(200), silent())).unwrap();
     bench.turn();
-    let said = lines(&child(started, Child::Console));
+    let said = bench.lines();
     let said: Vec<_> = said.iter().filter(|line| line.contains("switched off")).collect();
     assert_eq!(
         said,
@@ -524,15 +529,14 @@ fn a_controller_that_fails_is_told_once_and_when_it_is_back() {
 #[test]
 fn a_request_to_switch_a_node_off_reaches_the_child() {
     let mut bench = Bench::of(&with_fence(), None);
-    let mut started = bench.started();
-    let (_, fence) = started.pop().unwrap();
+    let fence = bench.child(Child::Fence);
     assert!(matches!(next(&fence), Some((ToFence::Setup(_), None))));
     bench.pid1.fence(NodeId(1));
     assert!(matches!(next(&fence), Some((ToFence::Off(NodeId(1)), None))));
     let silent = Err("ipmi 192.168.0.119:623: it does not answer".to_owned());
     helper::send(&fence, &FromFence::Off(NodeId(1), silent)).unwrap();
     bench.turn();
-    let said = lines(&child(started, Child::Console));
+    let said = bench.lines();
     let why = "node2 is not known to be off: ipmi 192.168.0.119:623: it does not answer";
     assert!(said.iter().any(|line| line == why), "{said:?}");
 }
@@ -540,11 +544,11 @@ fn a_request_to_switch_a_node_off_reaches_the_child() {
 #[test]
 fn a_new_file_brings_the_first_controllers() {
     let mut bench = Bench::new();
-    let _others = bench.started();
+    bench.started();
     let other = Bench::of(&with_fence(), None);
     bench.pid1.plan.duties.fences.clone_from(&other.pid1.plan.duties.fences);
     bench.pid1.renew_fences();
-    let fence = child(bench.started(), Child::Fence);
+    let fence = bench.child(Child::Fence);
     bench.pid1.renew_fences();
     assert!(bench.started().is_empty(), "it runs already");
     let setups = [next::<ToFence>(&fence), next(&fence)];
@@ -554,7 +558,7 @@ fn a_new_file_brings_the_first_controllers() {
 #[test]
 fn a_console_that_is_too_slow_loses_lines_and_says_so() {
     let mut bench = Bench::new();
-    let console = child(bench.started(), Child::Console);
+    let console = bench.child(Child::Console);
     for _ in 0..2000 {
         bench.pid1.note(Level::Info, "a flood of words");
     }
@@ -638,13 +642,12 @@ impl Bench {
 
     /// Sends a changed file and returns the channel of its reader, and the file's hash.
     fn sent(&mut self, change: (&str, &str)) -> (Sent, u64) {
-        let started = self.started();
-        let admin = admin_child(started);
+        let admin = self.admin();
         let (_, old) = gathered(CLUSTER);
         let (bundle, new) = gathered(&CLUSTER.replace(change.0, change.1));
         let sealed = bundle.seal(&new.keys[0], &[old.file_hash()], [1; 12]).unwrap();
         self.send(&admin, 7, &sealed);
-        let reader = child(self.started(), Child::Reader);
+        let reader = self.child(Child::Reader);
         (Sent { admin, reader }, new.file_hash())
     }
 }
@@ -691,7 +694,7 @@ fn a_file_passes_through_unread_and_everybody_goes_over_to_it_at_once() {
     let ended = FromSvc::ChildEnded(Child::Admin, "signal 9".into());
     helper::send(&bench.svc, &ended).unwrap();
     bench.turn();
-    let admin = child(bench.started(), Child::Admin);
+    let admin = bench.child(Child::Admin);
     let (setup, _) = next::<crate::wire::AdminSetup>(&admin).unwrap();
     assert_eq!(setup.tokens[0].0, "bob");
     // Other nodes of this image get the update from the admin child.
@@ -701,11 +704,11 @@ fn a_file_passes_through_unread_and_everybody_goes_over_to_it_at_once() {
     assert_eq!((active.file, active.number), (hash, 1));
 
     let mut other = Bench::new();
-    let admin = admin_child(other.started());
+    let admin = other.admin();
     let handed = relay::ToNode::Handed { token: Token(3), node: "node2".try_into().unwrap() };
     helper::send_with(&admin, &handed, Some(kept.as_fd())).unwrap();
     other.turn();
-    let _reader = read(child(other.started(), Child::Reader));
+    let _reader = read(other.child(Child::Reader));
     other.turn();
     assert_eq!(other.pid1.reload.active, active);
 }
@@ -718,13 +721,13 @@ fn new_pages_alone_are_served_at_once() {
     );
     let mut bench = Bench::of(&text, None);
     bench.pid1.reload.active.files = [("web".to_owned(), 1)].into();
-    let admin = admin_child(bench.started());
+    let admin = bench.admin();
     let (bundle, cluster) = gathered(&text);
     let page = File { path: "index.html".to_owned(), mode: 0o644, content: b"new".to_vec() };
     let update = Update { number: Some(4), bundle, files: [("web".to_owned(), vec![page])].into() };
     let sealed = update.seal(&cluster.keys[0], &[cluster.file_hash()], [1; 12]);
     bench.send(&admin, 7, &sealed.unwrap());
-    let _reader = read(child(bench.started(), Child::Reader));
+    let _reader = read(bench.child(Child::Reader));
     bench.turn();
     let told = verdict(&admin).unwrap().unwrap();
     assert_eq!(told.changes, ["service web: other files (1)"]);
@@ -754,9 +757,7 @@ fn a_reader_that_gives_no_answer_changes_nothing_and_the_next_file_is_read() {
     let mut bench = Bench::new();
     let (sent, _) = bench.sent(("split_brain", "drills = true\nsplit_brain"));
     // The reader hangs, and is killed in the end.
-    bench.turn_for(super::reload::PATIENCE + Duration::from_millis(1200));
-    let mut asked = core::iter::from_fn(|| next::<ToSvc>(&bench.svc));
-    assert!(asked.any(|(asked, _)| matches!(asked, ToSvc::KillChild(Child::Reader))));
+    assert!(matches!(bench.asked(), ToSvc::KillChild(Child::Reader)));
     let ended = FromSvc::ChildEnded(Child::Reader, "signal 9".into());
     helper::send(&bench.svc, &ended).unwrap();
     bench.turn();
@@ -764,7 +765,7 @@ fn a_reader_that_gives_no_answer_changes_nothing_and_the_next_file_is_read() {
     assert!(bench.started().is_empty(), "it does not start by itself");
 
     bench.send(&sent.admin, 9, b"no file at all");
-    let _reader = read(child(bench.started(), Child::Reader));
+    let _reader = read(bench.child(Child::Reader));
     bench.turn();
     match verdict(&sent.admin) {
         Some(Err(kodo_api::FileRefused::Wrong(why))) => {
