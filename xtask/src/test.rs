@@ -99,10 +99,11 @@ impl Args {
 
 pub(crate) fn run(args: &Args, workshop: &Workshop) -> Result {
     let parts: Vec<&Part> = PARTS.iter().filter(|part| args.chooses(part)).collect();
-    let mut needs = vec![Need::StaticLinker, Need::Git, Need::IpmiSim, Need::Rustfmt, Need::Clippy];
+    let mut needs = vec![Need::StaticLinker, Need::Git, Need::Rustfmt, Need::Clippy];
+    // Unit tests start these too: QEMU with a tiny guest, not with an image.
+    needs.extend([Need::IpmiSim, Need::Qemu]);
     if parts.iter().any(|part| part.needs != Needs::Little) {
-        needs.extend([Need::Qemu, Need::Ovmf, Need::Umoci]);
-        needs.extend([Need::Grub, Need::Openssl, Need::Sbsign]);
+        needs.extend([Need::Ovmf, Need::Umoci, Need::Grub, Need::Openssl, Need::Sbsign]);
     }
     if parts.iter().any(|part| part.needs == Needs::Hours) {
         needs.extend([Need::Ip, Need::Iscsi, Need::Psql]);
