@@ -188,21 +188,14 @@ impl Actor<'_> {
     }
 
     fn command(&mut self, command: &'static str, arguments: &Value, done: Sender<Result<Value>>) {
-        let why = match &mut self.running {
-            None => "is off".to_owned(),
-            Some(running) => {
-                running.next_id += 1;
-                let id = running.next_id;
-                match qmp::send(&running.control, id, command, arguments) {
-                    Ok(()) => {
-                        running.waiting.insert(id, (command, done));
-                        return;
-                    }
-                    Err(error) => format!("cannot tell QEMU `{command}`: {error}"),
-                }
-            }
+        let Some(running) = &mut self.running else {
+            let _ = done.send(Err(self.machine.fail("is off")));
+            return;
         };
-        let _ = done.send(Err(self.machine.fail(why)));
+        running.next_id += 1;
+        // This fails only if QEMU has ended. Then `gone` answers, with QEMU's last words.
+        let _ = qmp::send(&running.control, running.next_id, command, arguments);
+        running.waiting.insert(running.next_id, (command, done));
     }
 
     /// Sends a command to QEMU and waits for the answer. Only for use while the machine is switched
