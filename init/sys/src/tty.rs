@@ -145,7 +145,9 @@ mod tests {
         let (far, near) = serialport::TTYPort::pair().unwrap();
         let path = serialport::SerialPort::name(&near).unwrap().into();
         // SAFETY: `into_raw_fd` gives the only owner of an open descriptor away.
-        (unsafe { OwnedFd::from_raw_fd(far.into_raw_fd()) }, path)
+        let far = unsafe { OwnedFd::from_raw_fd(far.into_raw_fd()) };
+        rustix::io::fcntl_setfd(&far, rustix::io::FdFlags::CLOEXEC).unwrap();
+        (far, path)
     }
 
     #[test]
@@ -171,6 +173,9 @@ mod tests {
             line.write(&all).unwrap();
         }
         drop(far);
+        // A process that another test starts just now holds a copy of that end until its exec.
+        let mut hung_up = [PollFd::new(&line.0, PollFlags::HUP)];
+        rustix::event::poll(&mut hung_up, Some(&timespec(Duration::from_secs(20)))).unwrap();
         assert!(line.read_ready().unwrap());
         assert!(matches!(line.read(&mut here), Ok(0) | Err(_)), "hung up");
     }

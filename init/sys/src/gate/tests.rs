@@ -325,7 +325,8 @@ fn on_a_wire_a_vip_changes_hands() {
                 let (vips, onward) = (vips(), [&OTHER[..], &mac, &segment[12..]].concat());
                 let answered = |frame: &[u8]| vips.iter().any(|vip| speaks_for(frame, *vip));
                 let seen = cable.all();
-                let answer = seen.iter().find(|frame| answered(frame));
+                let answer =
+                    seen.iter().find(|frame| answered(frame) && !for_another_port(frame, port));
                 match answer {
                     Some(_) => "here",
                     None if seen.contains(&onward) => "there",

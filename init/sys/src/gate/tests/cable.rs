@@ -35,6 +35,8 @@ impl Cable {
             assert!(Instant::now() < end, "the port's kernel does not answer");
             cable.send(&arp(true, CLIENT4, STATIC4));
         }
+        // Drops the answers to repeated questions.
+        cable.all();
         Some(cable)
     }
 

@@ -124,6 +124,10 @@ pub(super) fn advertisement(from: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> {
 pub(super) const SYN: u8 = 0x02;
 pub(super) const ACK: u8 = 0x10;
 
+/// Offsets of the byte that tells the client's ports apart, in a segment to it.
+const CLIENT_PORT4: usize = 37;
+const CLIENT_PORT6: usize = 57;
+
 /// A TCP segment from a port of the client to port 80: the first one of a connection, or an
 /// acknowledgement.
 fn segment(source: &[u8], destination: &[u8], port: u8, flags: u8) -> Vec<u8> {
@@ -147,6 +151,16 @@ pub(super) fn tcp(from: [u8; 6], mac: [u8; 6], port: u8, flags: u8) -> [Vec<u8>;
         frame[6..12].copy_from_slice(&from);
         to(mac, frame)
     })
+}
+
+/// Whether a frame is a segment to another port of the client. The kernel repeats its SYN-ACK to
+/// each connection that a test left half open.
+pub(super) fn for_another_port(frame: &[u8], port: u8) -> bool {
+    match frame[12..14] {
+        [0x08, 0x00] => frame[23] == TCP && frame[CLIENT_PORT4] != port,
+        [0x86, 0xdd] => frame[20] == TCP && frame[CLIENT_PORT6] != port,
+        _ => false,
+    }
 }
 
 /// Whether a frame claims an address.
@@ -192,9 +206,9 @@ pub(super) fn questions(
         ("ARP", arp(true, CLIENT4, v4), answer(a4, 21, None, 2)),
         ("ping", to(mac, ipv4(CLIENT4, v4, ICMP, &ping)), answer(a4, 23, Some((34, 0)), ICMP)),
         // A SYN-ACK or a reset: both are answers.
-        ("TCP", to(mac, tcp), answer(a4, 23, None, TCP)),
+        ("TCP", to(mac, tcp), answer(a4, 23, Some((CLIENT_PORT4, 0)), TCP)),
         ("ND", solicitation(CLIENT6, v6), answer(a6, 20, Some((54, 136)), ICMP6)),
         ("ping6", to(mac, ping6), answer(a6, 20, Some((54, 129)), ICMP6)),
-        ("TCP6", to(mac, tcp6), answer(a6, 20, None, TCP)),
+        ("TCP6", to(mac, tcp6), answer(a6, 20, Some((CLIENT_PORT6, 0)), TCP)),
     ]
 }
