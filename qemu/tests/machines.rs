@@ -134,10 +134,12 @@ fn paused_and_stalled_machines_do_not_hold_the_lab_up() {
     }
     let took = begun.elapsed();
     assert!(took < Duration::from_secs(10), "{took:?}");
-    let cables = lab.wire().cables();
-    let overruns = cables.iter().map(|cable| cable.flows[0].counters.overrun);
-    let overruns: u64 = overruns.sum();
-    assert!(overruns > 2000, "{overruns}");
+    lab.wait_for("more than 2000 overruns", SOON, |lab| {
+        let cables = lab.wire().cables();
+        let overruns = cables.iter().map(|cable| cable.flows[0].counters.overrun);
+        (overruns.sum::<u64>() > 2000).then_some(())
+    })
+    .unwrap();
     lab.resume("node2").unwrap();
     let mark = lab.mark();
     lab.wait_for("some of it on node2's console", SOON, |lab| {

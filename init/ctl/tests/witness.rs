@@ -163,7 +163,7 @@ fn it_speaks_for_one_of_two_and_then_for_the_other() {
     let to = witness.address;
     let (mut a, mut b) = (Node::new("web", WEB, 0), Node::new("web", WEB, 1));
     a.until(to, Word::Granted);
-    assert!(witness.read("speaks for").contains("web: speaks for a from now on"));
+    assert!(witness.read("web: speaks for").contains("speaks for a from now on"));
     assert_eq!(b.wants(to), Word::Unproven);
     let begin = Instant::now();
     while begin.elapsed() < 2 * WAIT {
@@ -197,7 +197,8 @@ fn its_own_restart_grants_nothing_twice() {
     let words = b.until(to, Word::Granted);
     assert!(granted.elapsed() >= WAIT, "after {:?}", granted.elapsed());
     assert_eq!(words[0], Word::Unproven, "it knows no challenge of the old life");
-    assert!(matches!(words[1], Word::HoldingOff(_)), "{words:?}");
+    let fresh = words.iter().find(|word| **word != Word::Unproven);
+    assert!(matches!(fresh, Some(Word::HoldingOff(_))), "{words:?}");
     witness.read("b is refused for");
 }
 

@@ -27,7 +27,14 @@ pub(crate) enum Machine {
 }
 
 impl Simulator {
+    /// A controller that answers. A start fails if another test starts a process just then, which
+    /// inherits the ports until its exec.
     pub(crate) fn start(machine: Machine) -> Simulator {
+        let mut starts = (0..3).map(|_| Simulator::spawn(machine));
+        starts.find(|it| it.device().status().is_ok()).expect("a controller that answers")
+    }
+
+    fn spawn(machine: Machine) -> Simulator {
         let directory = tempfile::tempdir().unwrap();
         let lan = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let serial = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();

@@ -9,13 +9,13 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use kodo_file_server::web::role::{Role, tell};
 use kodo_file_server::web::{self, WebConfig};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
 use rustix::process::{Pid, Signal, kill_process};
+use tokio::net::TcpSocket;
 
 const PORT: &str = "KODO_TEST_WEB_PORT";
 const DIRECTORY: &str = "KODO_TEST_WEB_DIRECTORY";
@@ -55,6 +55,8 @@ fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
 struct Service {
     process: Child,
     port: u16,
+    /// Bound without listening. The service can share the port, but the kernel gives it to nobody.
+    _reserved: TcpSocket,
 }
 
 impl Drop for Service {
@@ -85,13 +87,10 @@ impl Service {
     }
 
     fn start(directory: Option<&Path>, roles: Option<OwnedFd>) -> Service {
-        // A process that another test starts just now would inherit the listener until its exec.
-        static STARTS: Mutex<()> = Mutex::new(());
-        let alone = STARTS.lock().unwrap();
-        let port = {
-            let free = TcpListener::bind(("127.0.0.1", 0)).unwrap();
-            free.local_addr().unwrap().port()
-        };
+        let reserved = TcpSocket::new_v4().unwrap();
+        reserved.set_reuseaddr(true).unwrap();
+        reserved.bind(([0, 0, 0, 0], 0).into()).unwrap();
+        let port = reserved.local_addr().unwrap().port();
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["--exact", "the_service"]).env(PORT, port.to_string()).stdout(Stdio::null());
         if let Some(directory) = directory {
@@ -100,8 +99,7 @@ impl Service {
         if let Some(roles) = roles {
             command.env(ROLES, "").stdin(Stdio::from(roles));
         }
-        let service = Service { process: command.spawn().unwrap(), port };
-        drop(alone);
+        let service = Service { process: command.spawn().unwrap(), port, _reserved: reserved };
         eventually("the service listens", || TcpStream::connect(("127.0.0.1", port)).ok());
         service
     }
