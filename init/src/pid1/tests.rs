@@ -6,8 +6,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use kodo_admin::relay;
-use kodo_config::files::File;
-use kodo_config::{Bundle, Cluster, Update};
+use kodo_config::{Bundle, Cluster};
 use kodo_engine::NodeId;
 use kodo_engine::surface::{Fatal, Health, Level};
 use kodo_node::Node;
@@ -29,6 +28,8 @@ use crate::wire::{
     Child, FromDev, FromDisk, FromFence, FromNet, FromSvc, MESSAGE, Nic, PortSetup, Running,
     ToConsole, ToDev, ToDisk, ToFence, ToNet, ToSvc,
 };
+
+mod new_file;
 
 const CLUSTER: &str = r#"
 schema = 1
@@ -330,32 +331,6 @@ fn the_disk_helper_may_die_and_only_the_disk_is_lost() {
 }
 
 #[test]
-fn a_node_begins_with_the_file_that_its_disk_kept() {
-    let (_, image) = gathered(&with_disk());
-    let text =
-        with_disk().replace("6578616d", "00112233").replace("name = \"ada\"", "name = \"bob\"");
-    let (bundle, next_file) = gathered(&text);
-    let update = Update { number: Some(1), bundle, files: std::collections::BTreeMap::new() };
-    let sealed = update.keep(&image.keys[0], image.file_hash(), [1; 12]);
-    for (sealed, begins) in [(sealed.unwrap(), true), (b"damaged".to_vec(), false)] {
-        let (mut bench, disk) = Bench::with_disk();
-        helper::send_with(&disk, &found(), Some(memory(&sealed).as_fd())).unwrap();
-        bench.turn();
-        assert!(next::<ToDisk>(&disk).is_none(), "the tables wait for the file");
-        let _reader = read(bench.child(Child::Reader));
-        bench.turn();
-        let written = next::<ToDisk>(&disk);
-        assert!(matches!(written, Some((ToDisk::Write { serial: 1, .. }, None))));
-        let running = bench.pid1.reload.active.file;
-        assert_eq!(running == next_file.file_hash(), begins);
-        assert_eq!(running == image.file_hash(), !begins);
-        let lines = bench.lines();
-        let refused = lines.iter().any(|line| line.contains("is not taken: it was applied"));
-        assert_eq!(refused, !begins, "{lines:?}");
-    }
-}
-
-#[test]
 fn a_helper_that_dies_resets_the_node() {
     let mut bench = Bench::new();
     let node = &mut bench.pid1.node;
@@ -619,158 +594,4 @@ fn a_kernel_without_a_gate_is_said_loudly_and_the_node_goes_on() {
     let said = lines.iter().filter(|line| line.contains("no kernel gate: ENOSYS"));
     assert_eq!(said.count(), 1, "{lines:?}");
     bench.pid1.gate.set("192.168.0.33".parse().unwrap(), passes(Duration::MAX));
-}
-
-/// A file that an operator sent, with the channels to follow it.
-struct Sent {
-    admin: Channel,
-    reader: Channel,
-}
-
-impl Bench {
-    /// Sends a file as the admin child does.
-    fn send(&mut self, admin: &Channel, token: u32, sealed: &[u8]) {
-        let memory = memory(sealed);
-        let file = relay::ToNode::File {
-            token: Token(token),
-            operator: "ada".try_into().unwrap(),
-            stage: true,
-        };
-        helper::send_with(admin, &file, Some(memory.as_fd())).unwrap();
-        self.turn();
-    }
-
-    /// Sends a changed file and returns the channel of its reader, and the file's hash.
-    fn sent(&mut self, change: (&str, &str)) -> (Sent, u64) {
-        let admin = self.admin();
-        let (_, old) = gathered(CLUSTER);
-        let (bundle, new) = gathered(&CLUSTER.replace(change.0, change.1));
-        let sealed = bundle.seal(&new.keys[0], &[old.file_hash()], [1; 12]).unwrap();
-        self.send(&admin, 7, &sealed);
-        let reader = self.child(Child::Reader);
-        (Sent { admin, reader }, new.file_hash())
-    }
-}
-
-fn memory(bytes: &[u8]) -> OwnedFd {
-    let mut file = std::fs::File::from(kodo_sys::memory::anonymous(c"test").unwrap());
-    std::io::Write::write_all(&mut file, bytes).unwrap();
-    file.into()
-}
-
-/// The result of a file for the operator.
-fn verdict(admin: &Channel) -> Option<Result<relay::FileRead, kodo_api::FileRefused>> {
-    match next(admin) {
-        Some((relay::FromNode::File { verdict, .. }, None)) => Some(verdict),
-        _ => None,
-    }
-}
-
-/// Does the reader's work.
-fn read(reader: Channel) -> Channel {
-    let mut link = crate::helpers::Link::new(reader);
-    crate::reader::answer(&mut link).unwrap();
-    Channel::from_fd(link.into_fd())
-}
-
-#[test]
-fn a_file_passes_through_unread_and_everybody_goes_over_to_it_at_once() {
-    let mut bench = Bench::new();
-    let (sent, hash) = bench.sent(("name = \"ada\"", "name = \"bob\""));
-    // Only one file at a time.
-    bench.send(&sent.admin, 8, b"anything");
-    assert_eq!(verdict(&sent.admin), Some(Err(kodo_api::FileRefused::Busy)));
-    let _reader = read(sent.reader);
-    bench.turn();
-    let told = verdict(&sent.admin).unwrap().unwrap();
-    assert_eq!((told.hash, told.staged), (hash, true));
-    assert_eq!(told.changes, ["admin token ada: gone, was valid", "admin token bob: new, valid"]);
-    assert!(next::<ToSvc>(&bench.svc).is_none(), "nothing changed yet");
-
-    bench.pid1.adopted(hash);
-    assert!(matches!(next(&bench.svc), Some((ToSvc::Setup(list), None)) if list.is_empty()));
-    // The restart closes connections that use a token which was removed.
-    assert!(matches!(next(&bench.svc), Some((ToSvc::KillChild(Child::Admin), None))));
-    let ended = FromSvc::ChildEnded(Child::Admin, "signal 9".into());
-    helper::send(&bench.svc, &ended).unwrap();
-    bench.turn();
-    let admin = bench.child(Child::Admin);
-    let (setup, _) = next::<crate::wire::AdminSetup>(&admin).unwrap();
-    assert_eq!(setup.tokens[0].0, "bob");
-    // Other nodes of this image get the update from the admin child.
-    let Some((relay::FromNode::Active(active), Some(kept))) = next(&admin) else {
-        panic!("no update for others");
-    };
-    assert_eq!((active.file, active.number), (hash, 1));
-
-    let mut other = Bench::new();
-    let admin = other.admin();
-    let handed = relay::ToNode::Handed { token: Token(3), node: "node2".try_into().unwrap() };
-    helper::send_with(&admin, &handed, Some(kept.as_fd())).unwrap();
-    other.turn();
-    let _reader = read(other.child(Child::Reader));
-    other.turn();
-    assert_eq!(other.pid1.reload.active, active);
-}
-
-#[test]
-fn new_pages_alone_are_served_at_once() {
-    let text = format!(
-        "{CLUSTER}[[service]]\nname = \"web\"\nkind = \"builtin\"\nport = 80\nfiles = \"site\"\n\
-         [[group]]\nname = \"www\"\nmembers = [\"web\"]\n"
-    );
-    let mut bench = Bench::of(&text, None);
-    bench.pid1.reload.active.files = [("web".to_owned(), 1)].into();
-    let admin = bench.admin();
-    let (bundle, cluster) = gathered(&text);
-    let page = File { path: "index.html".to_owned(), mode: 0o644, content: b"new".to_vec() };
-    let update = Update { number: Some(4), bundle, files: [("web".to_owned(), vec![page])].into() };
-    let sealed = update.seal(&cluster.keys[0], &[cluster.file_hash()], [1; 12]);
-    bench.send(&admin, 7, &sealed.unwrap());
-    let _reader = read(bench.child(Child::Reader));
-    bench.turn();
-    let told = verdict(&admin).unwrap().unwrap();
-    assert_eq!(told.changes, ["service web: other files (1)"]);
-    assert!(matches!(next(&bench.svc), Some((ToSvc::Files, Some(_)))));
-    assert!(next::<ToSvc>(&bench.svc).is_none(), "nothing else changed");
-    let Some((relay::FromNode::Active(active), Some(_))) = next(&admin) else {
-        panic!("others do not hear of it");
-    };
-    assert_eq!((active.file, active.number), (cluster.file_hash(), 4));
-    assert_ne!(active.files["web"], 1);
-}
-
-#[test]
-fn what_no_token_depends_on_leaves_the_api_alone() {
-    let mut bench = Bench::new();
-    let (sent, hash) = bench.sent(("split_brain", "drills = true\nsplit_brain"));
-    let _reader = read(sent.reader);
-    bench.turn();
-    assert!(verdict(&sent.admin).unwrap().unwrap().staged);
-    bench.pid1.adopted(hash);
-    assert!(matches!(next(&bench.svc), Some((ToSvc::Setup(_), None))));
-    assert!(next::<ToSvc>(&bench.svc).is_none());
-}
-
-#[test]
-fn a_reader_that_gives_no_answer_changes_nothing_and_the_next_file_is_read() {
-    let mut bench = Bench::new();
-    let (sent, _) = bench.sent(("split_brain", "drills = true\nsplit_brain"));
-    // The reader hangs, and is killed in the end.
-    assert!(matches!(bench.asked(), ToSvc::KillChild(Child::Reader)));
-    let ended = FromSvc::ChildEnded(Child::Reader, "signal 9".into());
-    helper::send(&bench.svc, &ended).unwrap();
-    bench.turn();
-    assert_eq!(verdict(&sent.admin), Some(Err(kodo_api::FileRefused::Unread)));
-    assert!(bench.started().is_empty(), "it does not start by itself");
-
-    bench.send(&sent.admin, 9, b"no file at all");
-    let _reader = read(bench.child(Child::Reader));
-    bench.turn();
-    match verdict(&sent.admin) {
-        Some(Err(kodo_api::FileRefused::Wrong(why))) => {
-            assert!(why.contains("kodo apply"), "{why}");
-        }
-        other => panic!("{other:?}"),
-    }
 }
