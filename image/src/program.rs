@@ -13,17 +13,23 @@ use std::path::{Path, PathBuf};
 /// The source of the programs.
 #[derive(Clone, Debug)]
 pub enum Programs {
-    /// Compile them from the checkout at this path.
-    Checkout(PathBuf),
+    /// Compile them from the checkout at this path; the node's program with this effort.
+    Checkout(PathBuf, Effort),
     /// The node's program is embedded, and this process is the command.
     Carried(Cow<'static, [u8]>),
 }
 
 impl Programs {
+    /// The programs of the checkout at `workspace`, as [`Effort::from_environment`] says.
+    #[must_use]
+    pub fn checkout(workspace: PathBuf) -> Programs {
+        Programs::Checkout(workspace, Effort::from_environment())
+    }
+
     /// The program that runs on a node.
     pub fn node(&self, progress: &mut dyn Progress) -> Result<Cow<'static, [u8]>> {
         Ok(match self {
-            Self::Checkout(workspace) => read(&node(workspace, progress)?)?.into(),
+            Self::Checkout(workspace, effort) => read(&node(workspace, *effort, progress)?)?.into(),
             Self::Carried(program) => program.clone(),
         })
     }
@@ -31,7 +37,7 @@ impl Programs {
     /// The command for operators and witnesses.
     pub fn command(&self, progress: &mut dyn Progress) -> Result<PathBuf> {
         match self {
-            Self::Checkout(workspace) => {
+            Self::Checkout(workspace, _) => {
                 build(workspace, &COMMAND, Effort::Quick, Path::new(""), progress)
             }
             Self::Carried(_) => std::env::current_exe()
@@ -42,12 +48,12 @@ impl Programs {
 
 /// Compiles the command with the node's program embedded, for hosts without a checkout.
 pub fn release(workspace: &Path, progress: &mut dyn Progress) -> Result<PathBuf> {
-    let node = node(workspace, progress)?;
+    let node = node(workspace, Effort::Release, progress)?;
     build(workspace, &COMMAND, Effort::Release, &node, progress)
 }
 
-fn node(workspace: &Path, progress: &mut dyn Progress) -> Result<PathBuf> {
-    build(workspace, &NODE, Effort::Release, Path::new(""), progress)
+fn node(workspace: &Path, effort: Effort, progress: &mut dyn Progress) -> Result<PathBuf> {
+    build(workspace, &NODE, effort, Path::new(""), progress)
 }
 
 /// The fields of cargo's message about a finished crate that the progress display needs.

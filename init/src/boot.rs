@@ -14,15 +14,20 @@ use kodo_admin::relay::Active;
 use kodo_config::cluster::{self, Cluster, Mac, ServiceKind};
 use kodo_config::files::{self, Listing};
 use kodo_config::start::{self, Start};
-use kodo_config::{Bundle, Secret, Severity, recipe, secrets, slot};
+use kodo_config::update::slot;
+use kodo_config::{Bundle, Secret, Severity, recipe, secrets};
 use kodo_engine::surface::Level;
 use kodo_node::{Node, WITNESS_PORT};
 use kodo_sys::clock;
 use kodo_sys::signal::{Signal, SignalFd};
 
+use crate::helpers::dev::messages::{FromDev, ToDev};
+use crate::helpers::net::messages::ToNet;
+use crate::helpers::svc::messages::ToSvc;
 use crate::pid1::{Helper, Parts, Pid1};
-use crate::plan::{self, Starts};
-use crate::wire::{FromDev, MESSAGE, Running, ToDev, ToNet, ToSvc};
+use crate::reader::messages::Running;
+use crate::setup::{self, Starts};
+use crate::wire::MESSAGE;
 use crate::{enrolled, kernel, last_words, reader};
 
 const CLUSTER_FILE: &str = "/etc/kodo/cluster.toml";
@@ -76,7 +81,7 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Result<(Pid1, Early
     let name = &cluster.nodes[position].name;
     let config = cluster.node(name).map_err(|error| error.to_string())?;
     let starts = read_starts(&cluster)?;
-    let plan = plan::plan(&cluster, position, &config, &starts)?;
+    let plan = setup::plan(&cluster, position, &config, &starts)?;
     if let Err(error) = kodo_sys::machine::set_hostname(&plan.node) {
         notes.push((Level::Warn, format!("host name: {error}")));
     }

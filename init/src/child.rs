@@ -1,16 +1,19 @@
 //! Starts the unprivileged children that parse outside input.
 //!
-//! Passes the inherited channel and the setup to `kodo-admin` or `kodo-file-server`. The setup is
+//! Passes the inherited channel and the setup to the child's crate. The setup is
 //! the first message on the channel and not an argument, so no token appears in a list of
 //! processes.
 
+pub(crate) mod messages;
+
 use std::path::PathBuf;
 
-use kodo_admin::{admin, probe};
-use kodo_file_server::{boot_server, web};
+use kodo_admin::admin;
+use kodo_boot_server as boot_server;
+use kodo_web_server as web;
 
+use crate::child::messages::AdminSetup;
 use crate::helpers::{CHANNEL, Link};
-use crate::wire::AdminSetup;
 use crate::{Outcome, kernel};
 
 /// Runs the child `name` until it fails or PID 1 is gone.
@@ -30,7 +33,7 @@ pub(crate) fn run(name: &str) -> Outcome {
             });
             Err(why.into())
         }
-        _ => match probe::run(link.into_fd())? {},
+        _ => match kodo_probe::run(link.into_fd())? {},
     }
 }
 
@@ -59,7 +62,7 @@ fn admin_config(setup: AdminSetup) -> Result<admin::AdminConfig, String> {
 /// Tells the built-in web service its role, over the inherited channel.
 pub(crate) fn web_role(arguments: &[String]) -> Outcome {
     let word = arguments.first().map_or("", String::as_str);
-    let role = web::role::Role::of(word).ok_or_else(|| format!("{word} is no role"))?;
+    let role = web::role::InstanceRole::of(word).ok_or_else(|| format!("{word} is no role"))?;
     let channel = kodo_sys::process::inherited(CHANNEL)?;
     web::role::tell(channel, role).map_err(|error| format!("not taken: {error}"))?;
     Ok(())

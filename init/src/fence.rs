@@ -5,6 +5,8 @@
 //! input, so this process is unprivileged. It knows the passwords of the controllers, but no cluster
 //! key. Each order has a thread of its own, because a controller may take its whole timeout.
 
+pub(crate) mod messages;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -16,8 +18,8 @@ use kodo_fence::levels::{self, Order, Step};
 use kodo_sys::seqpacket::Channel;
 
 use crate::Outcome;
+use crate::fence::messages::{FencedNode, FromFence, ToFence};
 use crate::helpers::Link;
-use crate::wire::{FencedNode, FromFence, ToFence};
 
 /// From one check of all controllers to the next. The first one is so long after the start, when
 /// the network is up.
@@ -77,7 +79,7 @@ fn serve(link: Link, interval: Duration) -> Outcome {
 
 /// Sends a message. If PID 1 is gone, the receiving side notices.
 fn tell(answers: &Channel, message: &FromFence) {
-    let mut buffer = [0; crate::wire::FENCE_TEXT * 2];
+    let mut buffer = [0; crate::fence::messages::FENCE_TEXT * 2];
     if let Ok(bytes) = crate::wire::encode(message, &mut buffer) {
         let _ = answers.send_waiting(bytes, None);
     }
@@ -129,7 +131,7 @@ fn failures(steps: &[Step<'_>]) -> impl Iterator<Item = String> {
 /// One text, which fits into a message.
 fn joined(failed: &[String]) -> String {
     let mut text = failed.join("; ");
-    text.truncate(text.floor_char_boundary(crate::wire::FENCE_TEXT));
+    text.truncate(text.floor_char_boundary(crate::fence::messages::FENCE_TEXT));
     text
 }
 

@@ -15,8 +15,8 @@ mod helpers;
 mod kernel;
 mod last_words;
 mod pid1;
-mod plan;
 mod reader;
+mod setup;
 mod start;
 mod wire;
 
@@ -26,10 +26,12 @@ use std::process::ExitCode;
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
 /// Runs a service's agent, or acts as a program that an agent calls.
-fn agent(role: agent::Role, program: &str, arguments: &[String]) -> ExitCode {
+fn agent(role: agent::AgentProgram, program: &str, arguments: &[String]) -> ExitCode {
     let result = match role {
-        agent::Role::Runner => agent::runner::run(arguments),
-        agent::Role::Score => agent::score::run(program, arguments).map(|()| ExitCode::SUCCESS),
+        agent::AgentProgram::Runner => agent::runner::run(arguments),
+        agent::AgentProgram::Score => {
+            agent::score::run(program, arguments).map(|()| ExitCode::SUCCESS)
+        }
     };
     result.unwrap_or_else(|why| {
         // The standard error is the service's own output.

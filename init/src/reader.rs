@@ -7,19 +7,23 @@
 //! its memory is limited, and PID 1 ends it when it takes too long. An error in the file or in this
 //! process changes nothing.
 
+pub(crate) mod messages;
+
 use std::io::{Read as _, Seek as _, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 
 use kodo_admin::relay::{Active, FILE_TEXT};
-use kodo_config::bundle::{LARGEST, NONCE};
 use kodo_config::cluster::{Service, ServiceKind};
 use kodo_config::files::{Digests, File, Listing};
+use kodo_config::update::bundle::{LARGEST, NONCE};
 use kodo_config::{Bundle, Change, Cluster, Diagnostic, Severity, Update, update};
 use kodo_engine::Key;
 
+use crate::helpers::svc::messages::Delivery;
 use crate::helpers::{Link, disk};
-use crate::wire::{self, Delivery, FromReader, MESSAGE, Part, Read, Running, ToReader};
-use crate::{Outcome, plan};
+use crate::reader::messages::{FromReader, Part, Read, Running, ToReader};
+use crate::wire::{self, MESSAGE};
+use crate::{Outcome, setup};
 
 /// Name of the file in error messages.
 const NAME: &str = "cluster file";
@@ -178,7 +182,7 @@ fn read(known: &Known, sealed: Vec<u8>, kept: bool) -> Outcome<Made> {
     if let Some(fault) = config.engine.fault() {
         return Err(format!("no node can run it: {fault}").into());
     }
-    let duties = plan::duties(&new, position, &config, &slots, &running.starts)?;
+    let duties = setup::duties(&new, position, &config, &slots, &running.starts)?;
     let changes = changes.iter().map(Change::to_string);
     let changes = changes.chain(others.iter().map(line));
     let read = Read {

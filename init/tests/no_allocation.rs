@@ -10,7 +10,7 @@ use kodo_config::Cluster;
 use kodo_engine::surface::Command;
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::io::{Input, Line, Port, Request, Token};
-use kodo_node::status::Role;
+use kodo_node::status::NodeRole;
 use kodo_sys::counting::Counting;
 use pair::{CLUSTER, World};
 
@@ -23,7 +23,7 @@ fn a_whole_life_without_an_allocation() {
     world.boot(0);
     world.boot(1);
     world.run(Duration::from_secs(30));
-    assert_eq!((world.role(0), world.role(1)), (Role::Active, Role::Standby));
+    assert_eq!((world.role(0), world.role(1)), (NodeRole::Active, NodeRole::Standby));
 
     let file = CLUSTER.replace("port = 80", "port = 81");
     assert_ne!(file, CLUSTER);
@@ -39,13 +39,13 @@ fn a_whole_life_without_an_allocation() {
     for node in world.nodes.iter().flatten() {
         assert_eq!(node.status().file, next.file_hash());
     }
-    assert_eq!(world.role(0), Role::Active, "it starts again where it ran");
+    assert_eq!(world.role(0), NodeRole::Active, "it starts again where it ran");
 
     world.ask(0, Request::Status);
     world.ask(1, Request::Log { from: 0 });
     world.command(0, Command::Move(GroupId(0), NodeId(1), false));
     world.run(Duration::from_secs(5));
-    assert_eq!(world.role(1), Role::Active);
+    assert_eq!(world.role(1), NodeRole::Active);
     world.command(1, Command::Standby(NodeId(1), true));
     world.run(Duration::from_secs(5));
     world.command(0, Command::Standby(NodeId(1), false));
@@ -58,10 +58,10 @@ fn a_whole_life_without_an_allocation() {
     }
     world.run(Duration::from_secs(5));
 
-    let active = usize::from(world.role(1) == Role::Active);
+    let active = usize::from(world.role(1) == NodeRole::Active);
     world.nodes[active] = None;
     world.run(Duration::from_secs(20));
-    assert_eq!(world.role(1 - active), Role::Active, "the survivor takes over");
+    assert_eq!(world.role(1 - active), NodeRole::Active, "the survivor takes over");
     world.boot(active);
     world.run(Duration::from_secs(30));
     world.give(active, Input::PowerButton);

@@ -8,7 +8,7 @@ use kodo_engine::surface::Command;
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::io::Passage;
 use kodo_node::limits::LAST_REQUESTS;
-use kodo_node::status::Role;
+use kodo_node::status::NodeRole;
 use pair::World;
 
 #[test]
@@ -17,7 +17,7 @@ fn the_old_node_answers_until_the_new_one_does() {
     world.boot(0);
     world.boot(1);
     world.run(Duration::from_secs(30));
-    assert_eq!(world.role(0), Role::Active);
+    assert_eq!(world.role(0), NodeRole::Active);
     world.gates.clear();
     world.ends.clear();
     let asked = world.now;
@@ -52,7 +52,7 @@ fn no_announcement_meets_a_closed_gate() {
     world.run(Duration::from_secs(30));
     world.command(0, Command::Move(GroupId(0), NodeId(1), false));
     world.run(Duration::from_secs(5));
-    assert_eq!(world.role(1), Role::Active);
+    assert_eq!(world.role(1), NodeRole::Active);
     world.command(0, Command::Move(GroupId(0), NodeId(0), false));
     world.run(Duration::from_secs(10));
     world.claims.dedup();

@@ -2,10 +2,10 @@
 
 use crate::{Result, prepare, target, workspace};
 use clap::builder::PossibleValuesParser;
+use kodo_host_tools::{Need, Steps, Tools};
 use kodo_image::progress::Progress;
 use kodo_program::cargo;
 use kodo_tests_bench::{self as bench, Plan, Report, Watch};
-use kodo_workshop::{Need, Steps, Workshop};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -88,7 +88,7 @@ enum What {
     Engine,
 }
 
-pub(crate) fn run(args: &Args, workshop: &Workshop) -> Result {
+pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
     let machines = [Need::StaticLinker, Need::Qemu, Need::KernelTools];
     let needs = match args.what {
         What::Takeover { .. }
@@ -100,8 +100,8 @@ pub(crate) fn run(args: &Args, workshop: &Workshop) -> Result {
         What::Gate { .. } | What::Placement { .. } | What::Engine => &[],
     };
     if !needs.is_empty() {
-        workshop.host.require(needs)?;
-        prepare(workshop)?;
+        tools.host.require(needs)?;
+        prepare(tools)?;
         kodo_tests_lab::command();
     }
     let mut steps = Steps::new();

@@ -14,11 +14,11 @@ use clap::{Parser, Subcommand};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use kodo_host_tools::{Host, Tools, image, lab};
 use kodo_image::kernel;
 use kodo_image::program::Programs;
-use kodo_workshop::{Host, Workshop, image, lab};
 
-use kodo_workshop::Result;
+use kodo_host_tools::Result;
 
 /// kodo's development tool: builds images, runs the lab, tests and measures.
 #[derive(Parser)]
@@ -45,19 +45,19 @@ enum Command {
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
-    let workshop = Workshop {
+    let tools = Tools {
         host: Host::new(!cli.no_install),
-        programs: Programs::Checkout(workspace()),
+        programs: Programs::checkout(workspace()),
         lab: workspace().join(".lab"),
     };
     let done = match cli.command {
-        Command::Image(args) => image::run(&args, &workshop),
-        Command::Lab(args) => lab::run(&args, &workshop),
-        Command::Bench(args) => bench::run(&args, &workshop),
+        Command::Image(args) => image::run(&args, &tools),
+        Command::Lab(args) => lab::run(&args, &tools),
+        Command::Bench(args) => bench::run(&args, &tools),
         Command::Sim(args) => sim::run(&args),
         Command::Model(args) => model::run(&args),
-        Command::Test(args) => test::run(&args, &workshop),
-        Command::Package => package::run(&workshop),
+        Command::Test(args) => test::run(&args, &tools),
+        Command::Package => package::run(&tools),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -77,10 +77,10 @@ fn workspace() -> PathBuf {
 
 /// Builds the example's image. Later builds of variants then find fresh
 /// package lists and an unpacked kernel, and no compiler runs beside machines.
-fn prepare(workshop: &Workshop) -> Result {
+fn prepare(tools: &Tools) -> Result {
     let example = workspace().join("image/examples/web.toml");
     let out = workspace().join("target/lab/example");
-    image::build(&example, None, &out, kernel::Source::Apt, None, workshop).map(drop)
+    image::build(&example, None, &out, kernel::Source::Apt, None, tools).map(drop)
 }
 
 /// The directory of build results.

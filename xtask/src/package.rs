@@ -1,14 +1,14 @@
 //! `cargo xtask package`: the `kodo` command as a Debian package.
 
 use crate::{Result, target, workspace};
+use kodo_host_tools::{Need, Steps, Tools};
 use kodo_image::program;
-use kodo_workshop::{Need, Steps, Workshop};
 use std::fs::{copy, create_dir_all, read_dir, remove_dir_all, write};
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
-pub(crate) fn run(workshop: &Workshop) -> Result {
-    workshop.host.require(&[Need::StaticLinker])?;
+pub(crate) fn run(tools: &Tools) -> Result {
+    tools.host.require(&[Need::StaticLinker])?;
     let command = program::release(&workspace(), &mut Steps::new())?;
     let tree = target().join("package");
     let documents = tree.join("usr/share/doc/kodo");

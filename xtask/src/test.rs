@@ -4,10 +4,10 @@
 use crate::binaries::{Binary, Show};
 use crate::{Result, binaries, prepare, workspace};
 use clap::builder::PossibleValuesParser;
+use kodo_host_tools::{Need, Tools};
 use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
 use kodo_program::cargo;
-use kodo_workshop::{Need, Workshop};
 use std::cell::OnceCell;
 use std::process::Command;
 use std::time::Instant;
@@ -97,7 +97,7 @@ impl Args {
     }
 }
 
-pub(crate) fn run(args: &Args, workshop: &Workshop) -> Result {
+pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
     let parts: Vec<&Part> = PARTS.iter().filter(|part| args.chooses(part)).collect();
     let mut needs = vec![Need::StaticLinker, Need::Git, Need::Rustfmt, Need::Clippy];
     // Unit tests start these too: QEMU with a tiny guest, not with an image.
@@ -108,7 +108,7 @@ pub(crate) fn run(args: &Args, workshop: &Workshop) -> Result {
     if parts.iter().any(|part| part.needs == Needs::Hours) {
         needs.extend([Need::Ip, Need::Iscsi, Need::Psql]);
     }
-    workshop.host.require(&needs)?;
+    tools.host.require(&needs)?;
     let programs = OnceCell::new();
     let needs_image = parts.iter().any(|part| matches!(part.work, Work::Image));
     let meanwhile = || {
@@ -120,7 +120,7 @@ pub(crate) fn run(args: &Args, workshop: &Workshop) -> Result {
     for part in parts {
         println!("== {}", part.name);
         let start = Instant::now();
-        let passed = part.run(workshop, &programs, meanwhile).unwrap_or_else(|error| {
+        let passed = part.run(tools, &programs, meanwhile).unwrap_or_else(|error| {
             println!("{error}");
             false
         });
@@ -143,7 +143,7 @@ pub(crate) fn run(args: &Args, workshop: &Workshop) -> Result {
 fn compile_ahead() {
     // On Linux this concerns only the thread and its children.
     let _ = kodo_sys::schedule::yield_to_others();
-    let _ = Programs::Checkout(workspace()).node(&mut Silent);
+    let _ = Programs::checkout(workspace()).node(&mut Silent);
 }
 
 impl Part {
@@ -151,7 +151,7 @@ impl Part {
     /// them. Calls `meanwhile` when a processor becomes free: most unit tests wait.
     fn run(
         &self,
-        workshop: &Workshop,
+        tools: &Tools,
         programs: &OnceCell<Vec<Binary>>,
         meanwhile: impl FnOnce(),
     ) -> Result<bool> {
@@ -168,7 +168,7 @@ impl Part {
             Ok(command.current_dir(workspace()).status()?.success())
         };
         match self.work {
-            Work::Image => prepare(workshop).map(|()| true),
+            Work::Image => prepare(tools).map(|()| true),
             Work::Cargo(words) => succeeds(cargo().args(words.split(' '))),
             Work::Xtask(words) => {
                 succeeds(Command::new(std::env::current_exe()?).args(words.split(' ')))

@@ -55,24 +55,26 @@ pub fn compile(workspace: &Path, program: &Program, effort: Effort, target: &Pat
         .arg("--target-dir")
         .arg(target)
         .env_remove("RUSTFLAGS")
-        .env("CARGO_ENCODED_RUSTFLAGS", flags(workspace));
+        .env("CARGO_ENCODED_RUSTFLAGS", flags(workspace, effort));
     command
 }
 
 /// The path of the compiled program.
 #[must_use]
 pub fn compiled(program: &Program, effort: Effort, target: &Path) -> PathBuf {
-    let directory = match effort {
-        Effort::Quick => "debug",
-        Effort::Release => "image",
-    };
-    target.join(TARGET).join(directory).join(program.bin)
+    target.join(TARGET).join(effort.profile()).join(program.bin)
 }
 
 impl Effort {
+    /// Full optimisation, unless the environment variable `KODO_QUICK` is set.
+    #[must_use]
+    pub fn from_environment() -> Effort {
+        std::env::var_os("KODO_QUICK").map_or(Effort::Release, |_| Effort::Quick)
+    }
+
     fn profile(self) -> &'static str {
         match self {
-            Effort::Quick => "dev",
+            Effort::Quick => "quick",
             Effort::Release => "image",
         }
     }
@@ -80,11 +82,13 @@ impl Effort {
 
 /// The compiler's flags. They remap source paths in the program's messages, so that every host
 /// builds the same bytes.
-fn flags(workspace: &Path) -> OsString {
+fn flags(workspace: &Path, effort: Effort) -> OsString {
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let home = home.or_else(|| Some(std::env::home_dir()?.join(".cargo")));
     let mut flags = OsString::from(FLAGS);
-    for (path, name) in [(home.as_deref(), "cargo"), (Some(workspace), "kodo")] {
+    // Quick builds need not be reproducible. Without its path, a checkout can move and keep them.
+    let workspace = (effort == Effort::Release).then_some(workspace);
+    for (path, name) in [(home.as_deref(), "cargo"), (workspace, "kodo")] {
         if let Some(path) = path {
             // This character separates flags, so paths may contain spaces.
             flags.push("\x1f--remap-path-prefix=");

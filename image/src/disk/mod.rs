@@ -29,7 +29,7 @@ use crate::plan::Plan;
 use crate::progress::Progress;
 use crate::root::Source;
 use fat::{Entry, Volume};
-use kodo_config::slot::{Label, PARAMETER, PLACE, SERVED};
+use kodo_config::update::slot::{Label, PARAMETER, PLACE, SERVED};
 use sha2::{Digest, Sha256};
 use std::io::{Seek, SeekFrom, Write};
 use std::path::Path;

@@ -1,19 +1,11 @@
-//! The unprivileged children of PID 1 that parse input from outside.
+//! The HTTP API of a node.
 //!
-//! | part | input | output |
-//! | --- | --- | --- |
-//! | [`admin`] | operators' requests over HTTP | [`relay::ToNode`] to PID 1 |
-//! | [`probe`] | [`relay::ProbeRequest`] from PID 1 | HTTP(S) requests to services |
-//!
-//! Each runs in its own process, as functions of the one static binary. HTTP, TLS and JSON never
-//! enter PID 1. The children know no cluster key and have no privileges. Everything that they send
-//! to PID 1 is authenticated, bounded and re-encoded ([`relay`]). They decide nothing: they pass an
-//! order to the node, and return the node's answer.
+//! It runs in an unprivileged process, as a function of the one static binary, so HTTP and JSON
+//! never enter PID 1. It knows no cluster key. Everything that it sends to PID 1 is authenticated,
+//! bounded and re-encoded ([`relay`]). It decides nothing: it passes a command to the node, and
+//! returns the node's answer.
 //!
 //! [`kodo_api`] holds the JSON that operators' programs see.
 
 pub mod admin;
-mod channel;
-pub mod probe;
 pub mod relay;
-mod tls;

@@ -1,21 +1,13 @@
-//! The datagrams between PID 1 and its children: one postcard message each, over a `SOCK_SEQPACKET`
-//! socketpair.
-//!
-//! Owns the message types and the codec. Both ends are the same binary, so there is no version. The
-//! decoder still accepts any bytes without a panic, because PID 1 reads them and a child may be
-//! compromised. Encoding does not allocate, because PID 1 must not.
+//! The messages between PID 1 and the admin child. [`kodo_channel`] encodes them.
 
 use std::collections::BTreeMap;
 
 use kodo_api::{Device, FileRefused, Slots, VolumeOrder};
-use kodo_node::io::{ProbeError, Reply, Request, ServiceId, Token};
+use kodo_node::io::{Reply, Request, Token};
 use kodo_node::status::Name;
 use serde::{Deserialize, Serialize};
 
-use crate::probe::ProbeConfig;
-
-/// Bytes of the largest datagram. A status with every table full fits (see the tests).
-pub const DATAGRAM: usize = 20 * 1024;
+pub use kodo_channel::{DATAGRAM, Malformed, TooLarge, decode, encode};
 
 /// From the admin child to PID 1: a request of an operator or of another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -133,75 +125,6 @@ pub struct FileRead {
 pub const FILE_TEXT: usize = 8 * 1024;
 
 const _: () = assert!(FILE_TEXT * 2 <= DATAGRAM, "an answer about a file is sent whole");
-
-/// From PID 1 to the probe child.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ToProbe {
-    /// The probes of all services. Comes first, and again when the cluster file changes.
-    Setup(ProbeConfig),
-    /// Probe one service.
-    Ask(ProbeRequest),
-}
-
-/// A request to probe a service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProbeRequest {
-    /// Returned with the answer.
-    pub token: Token,
-    /// The service.
-    pub service: ServiceId,
-}
-
-/// From the probe child to PID 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum FromProbe {
-    /// The answer to [`ToProbe::Ask`].
-    Result(ProbeResult),
-    /// A service's certificate ends soon, or has ended. Sent once a day.
-    Certificate {
-        /// The service.
-        service: ServiceId,
-        /// Whole days that are left; below 0 when it has ended.
-        days: i64,
-    },
-}
-
-/// The result of the [`ProbeRequest`] with the same token.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProbeResult {
-    /// From the request.
-    pub token: Token,
-    /// The promotion score of a service that is well, or the reason why it is not.
-    pub result: Result<i16, ProbeError>,
-}
-
-/// The message does not fit the buffer, or is longer than [`DATAGRAM`] bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TooLarge;
-
-/// The bytes are not exactly one message of the expected type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Malformed;
-
-/// Writes a message to the front of `buffer` and returns that part.
-///
-/// # Errors
-/// [`TooLarge`] when it does not fit.
-pub fn encode<'b, T: Serialize>(message: &T, buffer: &'b mut [u8]) -> Result<&'b [u8], TooLarge> {
-    let written = postcard::to_slice(message, buffer).map_err(|_| TooLarge)?;
-    if written.len() > DATAGRAM { Err(TooLarge) } else { Ok(written) }
-}
-
-/// Reads one message that fills the whole datagram.
-///
-/// # Errors
-/// [`Malformed`] for anything else.
-pub fn decode<T: for<'de> Deserialize<'de>>(datagram: &[u8]) -> Result<T, Malformed> {
-    match postcard::take_from_bytes(datagram) {
-        Ok((message, [])) => Ok(message),
-        _ => Err(Malformed),
-    }
-}
 
 impl From<Active> for kodo_api::Active {
     fn from(active: Active) -> kodo_api::Active {

@@ -6,17 +6,16 @@
 mod common;
 
 use common::healthy;
-use kodo_admin::relay::{self, DATAGRAM, FromNode, Malformed, ProbeRequest, ToNode, TooLarge};
+use kodo_admin::relay::{self, DATAGRAM, FromNode, Malformed, ToNode, TooLarge};
 use kodo_api::{self as api, DrillKind, HaltKind, Order};
 use kodo_engine::placement::{Nodes, State};
 use kodo_engine::surface::{Health, Level, PathState};
 use kodo_engine::{NodeId, NodeSet};
 use kodo_node::Now;
-use kodo_node::io::{
-    CopyState, CopyStatus, LogLine, Reply, Request, Resync, ServiceId, Token, VolumeFacts,
-};
+use kodo_node::io::{CopyState, CopyStatus, LogLine, Reply, Request, Resync, Token, VolumeFacts};
 use kodo_node::status::{
-    Bar, DiskStatus, GroupState, Role, Status, Stranger, VolumeStatus, WitnessStatus, WitnessWord,
+    Bar, DiskStatus, GroupState, NodeRole, Status, Stranger, VolumeStatus, WitnessStatus,
+    WitnessWord,
 };
 use serde_json::json;
 
@@ -244,19 +243,19 @@ fn every_fault_is_a_concern_and_says_where() {
             s.groups[0].state = GroupState::Stopping;
         }),
         ("node2 is dead: silent for 12 s", |s| {
-            s.nodes[1].role = Role::Dead;
+            s.nodes[1].role = NodeRole::Dead;
             s.nodes[1].silent = Some(Now::from_millis(12_345));
             s.nodes[1].paths[0].state = PathState::Down; // follows from the silence
         }),
         ("node2 was never heard", |s| {
-            s.nodes[1].role = Role::Dead;
+            s.nodes[1].role = NodeRole::Dead;
             s.nodes[1].silent = None;
         }),
         ("node2 is not a member: fresh from boot, or not heard by every member", |s| {
-            s.nodes[1].role = Role::Observer;
+            s.nodes[1].role = NodeRole::Observer;
         }),
         ("node2 is refused: another machine carries its identity", |s| {
-            s.nodes[1].role = Role::Refused;
+            s.nodes[1].role = NodeRole::Refused;
         }),
         ("node2 was put on standby and takes nothing over until `kodo online node2`", |s| {
             s.nodes[1].standby = true;
@@ -337,7 +336,7 @@ fn the_other_nodes_group_is_judged_by_its_holder() {
     status.groups[0].holder = Some("node2".try_into().unwrap());
     status.groups[0].state = GroupState::Stopped;
     assert_eq!(seen(&status).health, api::Health::Healthy);
-    status.nodes[1].role = Role::Dead;
+    status.nodes[1].role = NodeRole::Dead;
     let concerns = seen(&status).concerns;
     assert_eq!(concerns[0], "www was last seen on node2, which is silent");
 }
@@ -380,7 +379,7 @@ fn an_older_reader_survives_a_newer_node() {
     value["gate"] = json!("of gold");
     value["invention"] = json!({"of": "later"});
     let read: api::Status = serde_json::from_value(value).unwrap();
-    assert_eq!(read.role, api::Role::Unknown);
+    assert_eq!(read.role, api::ClusterRole::Unknown);
     assert_eq!(read.gate, api::Gate::Unknown);
     assert_eq!(read.groups[0].state, api::GroupState::Unknown);
     assert_eq!(read.nodes[1].paths[0].state, api::PathState::Unknown);
@@ -595,14 +594,14 @@ fn the_largest_answers_fit_one_datagram() {
 #[test]
 fn decoders_take_exactly_one_message() {
     let mut buffer = [0; 64];
-    let request = ProbeRequest { token: Token(9), service: ServiceId(1) };
+    let request = ToNode::Enrol(Token(9));
     let encoded = relay::encode(&request, &mut buffer).unwrap().to_vec();
-    assert_eq!(relay::decode::<ProbeRequest>(&encoded), Ok(request));
+    assert_eq!(relay::decode::<ToNode>(&encoded), Ok(request.clone()));
     let mut longer = encoded.clone();
     longer.push(0);
-    assert_eq!(relay::decode::<ProbeRequest>(&longer), Err(Malformed));
-    assert_eq!(relay::decode::<ProbeRequest>(&encoded[..1]), Err(Malformed));
-    assert_eq!(relay::decode::<ProbeRequest>(&[]), Err(Malformed));
+    assert_eq!(relay::decode::<ToNode>(&longer), Err(Malformed));
+    assert_eq!(relay::decode::<ToNode>(&encoded[..1]), Err(Malformed));
+    assert_eq!(relay::decode::<ToNode>(&[]), Err(Malformed));
     assert_eq!(relay::encode(&request, &mut [0; 1]), Err(TooLarge));
 }
 

@@ -6,9 +6,9 @@ use kodo_engine::{NodeId, NodeSet, surface};
 use kodo_node::{io, status};
 
 use super::{
-    AddressConflict, Bar, BarCause, Counters, Disk, DrillKind, Fitness, Gate, Group, GroupFacts,
-    GroupState, HaltKind, Health, Level, LogLine, Member, Node, NodeFacts, NodeHealth, PastAlert,
-    Path, PathState, Preference, Role, Status, View, Volume, Watchdog, Witness, WitnessWord,
+    AddressConflict, Bar, BarCause, ClusterRole, Counters, Disk, DrillKind, Fitness, Gate, Group,
+    GroupFacts, GroupState, HaltKind, Health, Level, LogLine, Member, Node, NodeFacts, NodeHealth,
+    PastAlert, Path, PathState, Preference, Status, View, Volume, Watchdog, Witness, WitnessWord,
 };
 
 pub(crate) fn ms(time: Duration) -> u64 {
@@ -215,14 +215,14 @@ fn group(node: &status::Status, group: &status::GroupStatus) -> Group {
     }
 }
 
-impl From<status::Role> for Role {
-    fn from(role: status::Role) -> Role {
+impl From<status::NodeRole> for ClusterRole {
+    fn from(role: status::NodeRole) -> ClusterRole {
         match role {
-            status::Role::Observer => Role::Observer,
-            status::Role::Standby => Role::Standby,
-            status::Role::Active => Role::Active,
-            status::Role::Refused => Role::Refused,
-            status::Role::Dead => Role::Dead,
+            status::NodeRole::Observer => ClusterRole::Observer,
+            status::NodeRole::Standby => ClusterRole::Standby,
+            status::NodeRole::Active => ClusterRole::Active,
+            status::NodeRole::Refused => ClusterRole::Refused,
+            status::NodeRole::Dead => ClusterRole::Dead,
         }
     }
 }

@@ -4,8 +4,8 @@
 //! disagree. Reads one node's status alone and changes nothing in the cluster.
 
 use crate::{
-    AddressConflict, BarCause, Disk, Gate, Group, GroupState, Health, Node, NodeHealth, PathState,
-    Role, Slots, Status, Trial, Witness, WitnessWord,
+    AddressConflict, BarCause, ClusterRole, Disk, Gate, Group, GroupState, Health, Node,
+    NodeHealth, PathState, Slots, Status, Trial, Witness, WitnessWord,
 };
 
 /// Fills `health`, `concerns` and `notes` from the other fields.
@@ -179,7 +179,7 @@ fn place(status: &Status, group: &Group) -> Option<String> {
         },
         (Some(holder), None) => {
             let mut nodes = status.nodes.iter();
-            let dead = nodes.any(|node| node.name == *holder && node.role == Role::Dead);
+            let dead = nodes.any(|node| node.name == *holder && node.role == ClusterRole::Dead);
             dead.then(|| format!("{name} was last seen on {holder}, which is silent"))
         }
     }
@@ -189,13 +189,15 @@ fn judge_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
     let (name, own) = (&node.name, &status.node);
     let mut is = |what: &str| concerns.push(format!("{name} {what}"));
     match (node.role, node.silent_ms) {
-        (Role::Dead, None) => is("was never heard"),
-        (Role::Dead, Some(silent)) => is(&format!("is dead: silent for {}", seconds(silent))),
-        (Role::Observer, _) => {
+        (ClusterRole::Dead, None) => is("was never heard"),
+        (ClusterRole::Dead, Some(silent)) => {
+            is(&format!("is dead: silent for {}", seconds(silent)));
+        }
+        (ClusterRole::Observer, _) => {
             is("is not a member: fresh from boot, or not heard by every member");
         }
-        (Role::Refused, _) => is("is refused: another machine carries its identity"),
-        (Role::Active | Role::Standby | Role::Unknown, _) => {}
+        (ClusterRole::Refused, _) => is("is refused: another machine carries its identity"),
+        (ClusterRole::Active | ClusterRole::Standby | ClusterRole::Unknown, _) => {}
     }
     if node.quarantined {
         let so = match node.quarantine_waived {
@@ -233,7 +235,7 @@ fn judge_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
     if !node.same_file {
         concerns.push(format!("{name} runs another cluster file: groups are not moved by hand"));
     }
-    if node.role == Role::Dead || name == own {
+    if node.role == ClusterRole::Dead || name == own {
         return;
     }
     concerns.extend(node.paths.iter().filter_map(|path| match path.state {

@@ -65,7 +65,7 @@ pub struct Status {
     #[serde(default)]
     pub devices: Vec<Device>,
     /// Role of the node in the cluster.
-    pub role: Role,
+    pub role: ClusterRole,
     /// Whether everything is as it should be. `concerns` has the reasons if not.
     pub health: Health,
     /// Everything that keeps the cluster from being healthy, worst first; empty when healthy.
@@ -163,7 +163,7 @@ pub enum Health {
 /// Role of a node in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Role {
+pub enum ClusterRole {
     /// Freshly booted: exchanges heartbeats, but takes no part in decisions.
     Observer,
     /// A member that runs no group.
@@ -374,7 +374,7 @@ pub struct Node {
     /// Its name in the cluster file.
     pub name: String,
     /// Its role in the cluster.
-    pub role: Role,
+    pub role: ClusterRole,
     /// Whether an operator put it on standby.
     pub standby: bool,
     /// Whether it is in quarantine because it died too often. It runs nothing while other nodes

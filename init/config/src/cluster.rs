@@ -23,10 +23,10 @@ pub use crate::kind::service::{Service, ServiceKind};
 pub use crate::kind::vip::Vip;
 pub use crate::kind::volume::replication::{Link, Replication};
 pub use crate::kind::volume::{FileSystem, Partition, Store, Volume};
-pub use crate::net::{Cidr, Mac, PciAddress};
+pub use crate::network::address::{Cidr, Mac, PciAddress};
 pub use crate::password::Password;
 // These types are the engine's own. The order of their variants is part of the hash, too.
-pub use kodo_engine::config::{Failback, HealthRule, OnStopFailure, Quarantine, Together as Bond};
+pub use kodo_engine::config::{Affinity, Failback, HealthRule, OnStopFailure, Quarantine};
 
 /// A cluster file without errors.
 #[derive(Clone, Debug, Serialize)]
@@ -294,7 +294,7 @@ pub enum FenceKind {
 #[derive(Clone, Debug, Serialize)]
 pub struct Nic {
     /// The network to which it belongs.
-    pub role: Role,
+    pub role: NicRole,
     /// How the node finds it.
     pub id: NicId,
     /// Its static addresses.
@@ -305,14 +305,14 @@ pub struct Nic {
 
 /// The purpose of a network port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub enum Role {
+pub enum NicRole {
     /// The public network: clients, VIPs, operators, and heartbeats too.
     Lan,
     /// A cable to the other node, or a switch between the nodes: only heartbeats.
     Crossover,
 }
 
-impl Role {
+impl NicRole {
     /// The role's name in the cluster file.
     #[must_use]
     pub fn word(self) -> &'static str {
@@ -443,7 +443,7 @@ pub struct Colocation {
     /// The position of the group that it follows.
     pub with: usize,
     /// How strong the rule is.
-    pub bond: Bond,
+    pub affinity: Affinity,
 }
 
 /// A rule that one group starts after another one.
@@ -517,7 +517,7 @@ impl Group {
 
 impl Cluster {
     /// The ports of a node that have this role, each with its position among all ports of the node.
-    pub fn ports(node: &Node, role: Role) -> impl Iterator<Item = (usize, &Nic)> {
+    pub fn ports(node: &Node, role: NicRole) -> impl Iterator<Item = (usize, &Nic)> {
         node.nics.iter().enumerate().filter(move |(_, nic)| nic.role == role)
     }
 

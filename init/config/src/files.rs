@@ -103,13 +103,13 @@ impl Listing {
     /// Encodes the listing for an image.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        crate::bundle::encoded(self)
+        crate::update::bundle::encoded(self)
     }
 
     /// Decodes the listing from an image; `None` for anything else.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Listing> {
-        crate::bundle::whole(bytes)
+        crate::update::bundle::whole(bytes)
     }
 }
 

@@ -5,8 +5,8 @@ use core::fmt;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use crate::bundle::encoded;
 use crate::cluster::{Cluster, Mac, NicId, Node};
+use crate::update::bundle::encoded;
 
 /// Why a machine cannot tell which node it is.
 #[derive(Clone, Debug, PartialEq, Eq)]

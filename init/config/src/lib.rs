@@ -9,7 +9,6 @@
 //! Parsing opens no file and reads no clock: a [`Loader`] provides secrets and recipes that are in
 //! files of their own.
 
-pub mod bundle;
 pub mod changes;
 pub mod cluster;
 pub mod diagnostic;
@@ -22,7 +21,6 @@ pub mod report;
 #[cfg(feature = "seccomp")]
 pub mod seccomp;
 pub mod secrets;
-pub mod slot;
 pub mod time;
 pub mod update;
 pub mod words;
@@ -33,12 +31,11 @@ mod hints;
 mod identity;
 mod kind;
 mod lower;
-mod net;
+mod network;
 mod partition;
 mod password;
 mod raw;
 mod read;
-mod seal;
 mod serial_number;
 mod syntax;
 mod value;
@@ -46,7 +43,6 @@ mod value;
 mod wrap;
 
 pub use boot_range::BootRange;
-pub use bundle::Bundle;
 pub use changes::Change;
 pub use cluster::Cluster;
 pub use diagnostic::{Diagnostic, Severity};
@@ -54,6 +50,7 @@ pub use kind::service::{recipe, start};
 pub use lower::UnknownNode;
 pub use secrets::{Loader, Secret};
 pub use update::Update;
+pub use update::bundle::Bundle;
 
 /// The largest cluster file that is read: a thousand times the example.
 const TEXT_MAX: usize = 4 << 20;

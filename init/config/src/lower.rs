@@ -20,7 +20,7 @@ use kodo_node::config::{Target, Wire};
 use kodo_node::io::{Line, Port, ServiceId};
 
 use crate::cluster::{
-    Cidr, Cluster, EvenSplit, Group, Member, Nic, NicId, Node, Path, PathKind, Role, Service,
+    Cidr, Cluster, EvenSplit, Group, Member, Nic, NicId, NicRole, Node, Path, PathKind, Service,
     SplitBrain, Worth, guard,
 };
 use crate::kind::{role, volume};
@@ -223,7 +223,7 @@ impl Cluster {
             colocations: all(self.colocations.iter().map(|pair| engine::Colocation {
                 group: GroupId(id(pair.group)),
                 with: GroupId(id(pair.with)),
-                bond: pair.bond,
+                affinity: pair.affinity,
             })),
             orders: all(self.orders.iter().map(|order| engine::Order {
                 first: GroupId(id(order.first)),
@@ -256,7 +256,7 @@ impl Cluster {
     fn netstack(&self, me: usize) -> kodo_netstack::Config {
         let node = &self.nodes[me];
         let others = || self.nodes.iter().enumerate().filter(|(at, _)| *at != me);
-        let lans = || others().flat_map(|(_, node)| Self::ports(node, Role::Lan));
+        let lans = || others().flat_map(|(_, node)| Self::ports(node, NicRole::Lan));
         let mac = |nic: &Nic| match nic.id {
             NicId::Mac(mac) => Some(mac),
             NicId::Pci(_) | NicId::Order(_) => None,
@@ -303,7 +303,7 @@ impl Cluster {
         let lans = || {
             let public =
                 node.nics.get(usize::from(public.0)).map(|nic| (usize::from(public.0), nic));
-            public.into_iter().chain(Self::ports(node, Role::Lan))
+            public.into_iter().chain(Self::ports(node, NicRole::Lan))
         };
         let direct = lans().find(|(_, nic)| nic.addresses.iter().any(|own| own.contains(target)));
         let routed = || {
@@ -330,7 +330,7 @@ fn ends(path: &Path) -> NodeSet {
 
 /// The node's port on the n-th LAN.
 pub(crate) fn port(node: &Node, lan: usize) -> Port {
-    let found = Cluster::ports(node, Role::Lan).nth(lan);
+    let found = Cluster::ports(node, NicRole::Lan).nth(lan);
     Port(found.map_or(0, |(position, _)| id(position)))
 }
 

@@ -12,8 +12,8 @@ use toml::Spanned;
 
 use crate::boot_range::BootRange;
 use crate::cluster::{
-    Bond, Cidr, EvenSplit, FenceKind, Firmware, HealthRule, Mac, OnStopFailure, PciAddress,
-    Profile, Role, SplitBrain, Worth,
+    Affinity, Cidr, EvenSplit, FenceKind, Firmware, HealthRule, Mac, NicRole, OnStopFailure,
+    PciAddress, Profile, SplitBrain, Worth,
 };
 use crate::partition::PartitionName;
 use crate::password::Password;
@@ -96,7 +96,7 @@ pub(crate) struct Node {
 /// `[[node.nic]]`
 #[derive(Debug, Deserialize)]
 pub(crate) struct Nic {
-    pub(crate) role: Text<Role>,
+    pub(crate) role: Text<NicRole>,
     pub(crate) mac: Option<Text<Mac>>,
     pub(crate) pci: Option<Text<PciAddress>>,
     pub(crate) order: Option<Spanned<u8>>,
@@ -162,7 +162,7 @@ pub(crate) struct Location {
 pub(crate) struct Colocation {
     pub(crate) group: Text<Name>,
     pub(crate) with: Text<Name>,
-    pub(crate) score: Text<Bond>,
+    pub(crate) score: Text<Affinity>,
 }
 
 /// `[[order]]`
@@ -219,7 +219,7 @@ impl Choice for Firmware {
     const WORDS: &'static [(&'static str, Self)] = &[("found", Self::Found), ("all", Self::All)];
 }
 
-impl Choice for Role {
+impl Choice for NicRole {
     const WHAT: &'static str = "a NIC's role";
     const WORDS: &'static [(&'static str, Self)] =
         &[("lan", Self::Lan), ("crossover", Self::Crossover)];

@@ -16,7 +16,7 @@ use kodo_engine::limits;
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use toml::Spanned;
 
-use crate::cluster::{Bond, Cidr, Mac, PciAddress, Worth};
+use crate::cluster::{Affinity, Cidr, Mac, PciAddress, Worth};
 use crate::time;
 
 /// A value written as a string, with its place in the file.
@@ -245,7 +245,7 @@ impl Parse for Worth {
     }
 }
 
-impl Parse for Bond {
+impl Parse for Affinity {
     const WHAT: &'static str = "a number, or \"must\" or \"never\" in quotes";
     fn parse(text: &str) -> Result<Self, ParseError> {
         match text {

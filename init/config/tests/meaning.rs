@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kodo_config::cluster::{IdentityError, Mac};
 use kodo_config::{Cluster, Diagnostic, Secret, Severity};
-use kodo_engine::config::{Exclusivity, Together};
+use kodo_engine::config::{Affinity, Exclusivity};
 use kodo_engine::{GroupId, ResourceId};
 use kodo_node::config::{Target, Wire};
 use kodo_node::io::{Line, Port, ServiceId};
@@ -206,7 +206,7 @@ fn a_role_is_a_resource_of_the_group_that_promotes() {
     assert_eq!(role.name, "db role");
     assert_eq!(node.resources[3], Target::Role(ServiceId(0)));
     let pair = engine.colocations[0];
-    assert_eq!((pair.group, pair.with, pair.bond), (primary, db, Together::Must));
+    assert_eq!((pair.group, pair.with, pair.affinity), (primary, db, Affinity::Must));
     let order = engine.orders[0];
     assert_eq!((order.first, order.then, order.must), (db, primary, true));
 }

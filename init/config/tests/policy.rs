@@ -4,10 +4,10 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use kodo_config::cluster::{Bond, Colocation, Location, Order, Worth};
+use kodo_config::cluster::{Colocation, Location, Order, Worth};
 use kodo_config::{Cluster, Diagnostic, Severity};
 use kodo_engine::GroupId;
-use kodo_engine::config::{self as engine, Together};
+use kodo_engine::config::{self as engine, Affinity};
 use proptest::prelude::*;
 
 const KEY: &str = "00112233445566778899aabbccddeeff0123456789abcdef0123456789abcdef";
@@ -68,7 +68,10 @@ fn the_nodes_get_what_the_file_says() {
     let cluster = accepted(&example());
     let at = |node, score| Location { node, worth: Worth::Score(score) };
     assert_eq!(cluster.groups[0].locations, [at(0, 50), at(2, 50)]);
-    assert_eq!(cluster.colocations[1], Colocation { group: 1, with: 0, bond: Bond::Score(-40) });
+    assert_eq!(
+        cluster.colocations[1],
+        Colocation { group: 1, with: 0, affinity: Affinity::Score(-40) }
+    );
     assert_eq!(cluster.orders[1], Order { first: 2, then: 1, must: false });
     let config = cluster.node("node2").unwrap().engine;
     let [first, second, third] = &config.groups[..] else { panic!("three groups") };
@@ -87,8 +90,12 @@ fn the_nodes_get_what_the_file_says() {
     assert_eq!(
         config.colocations[..],
         [
-            engine::Colocation { group: GroupId(0), with: GroupId(2), bond: Together::Must },
-            engine::Colocation { group: GroupId(1), with: GroupId(0), bond: Together::Score(-40) },
+            engine::Colocation { group: GroupId(0), with: GroupId(2), affinity: Affinity::Must },
+            engine::Colocation {
+                group: GroupId(1),
+                with: GroupId(0),
+                affinity: Affinity::Score(-40)
+            },
         ]
     );
     assert_eq!(

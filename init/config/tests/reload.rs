@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use kodo_config::bundle::{LARGEST, Unopened};
+use kodo_config::update::bundle::{LARGEST, Unopened};
 use kodo_config::{Bundle, Cluster, Secret};
 use kodo_engine::{Key, ResourceId};
 use kodo_node::config::Target;

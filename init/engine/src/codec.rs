@@ -21,7 +21,7 @@ use crate::claims::Claim;
 use crate::config::Config;
 use crate::limits;
 use crate::operator::Register;
-use crate::surface::{Cause, Frame, Health, Phase, Reject, Role, View};
+use crate::surface::{Cause, Frame, Health, MemberState, Phase, Reject, View};
 use crate::table::Disk;
 use crate::types::{BootId, Key, NodeId, NodeSet, Now};
 
@@ -130,12 +130,12 @@ pub enum Standing {
 
 impl Standing {
     /// The role to show to people.
-    pub fn role(self) -> Role {
+    pub fn role(self) -> MemberState {
         match self {
-            Standing::Held | Standing::Ready => Role::Observer,
-            Standing::Member => Role::Member,
-            Standing::Leaving => Role::Leaving,
-            Standing::Refused => Role::Refused,
+            Standing::Held | Standing::Ready => MemberState::Observer,
+            Standing::Member => MemberState::Member,
+            Standing::Leaving => MemberState::Leaving,
+            Standing::Refused => MemberState::Refused,
         }
     }
 }
@@ -184,12 +184,12 @@ pub struct Hears {
     /// Paths on which it was heard lately, one bit each.
     pub paths: u8,
     /// The sender's judgement of that incarnation.
-    pub bond: Bond,
+    pub acceptance: Acceptance,
 }
 
 /// A sender's judgement of an incarnation that it hears.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Bond {
+pub enum Acceptance {
     /// It has not proved itself yet.
     Candidate,
     /// It has proved itself.

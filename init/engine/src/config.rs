@@ -295,12 +295,12 @@ pub struct Colocation {
     /// The group that is followed.
     pub with: GroupId,
     /// The strength of the preference.
-    pub bond: Together,
+    pub affinity: Affinity,
 }
 
 /// How strongly one group wants another on its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Together {
+pub enum Affinity {
     /// It runs only where the other group runs.
     Must,
     /// It never runs on the other group's node.
@@ -489,9 +489,9 @@ impl Config {
         let members = || self.groups.iter().flat_map(|group| group.members.iter());
         let once = |(n, one): (usize, &ResourceId)| members().skip(n + 1).all(|other| other != one);
         let bounded = |score: Score| (2 * *SCORES.start()..=2 * *SCORES.end()).contains(&score);
-        let bonds = self.colocations.iter().all(|pair| match pair.bond {
-            Together::Score(score) => bounded(score),
-            Together::Must | Together::Never => true,
+        let affinities = self.colocations.iter().all(|pair| match pair.affinity {
+            Affinity::Score(score) => bounded(score),
+            Affinity::Must | Affinity::Never => true,
         });
         let mut times = self
             .resources
@@ -524,7 +524,7 @@ impl Config {
             (pairs.chain(orders).all(|(a, b)| both(a, b)), Fault::Constraint),
             (roles.all(|sane| sane), Fault::Role),
             (promoted.all(|sane| sane), Fault::Promoted),
-            (bonds, Fault::Score),
+            (affinities, Fault::Score),
             (tags().enumerate().all(unlike), Fault::Tags),
             (members().enumerate().all(once), Fault::Shared),
             (times.all(|time| time <= limits::LONGEST), Fault::Longest),

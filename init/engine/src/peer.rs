@@ -15,7 +15,7 @@ use core::hash::{Hash, Hasher};
 use heapless::{Deque, Vec};
 
 use crate::claims::Claim;
-use crate::codec::{Assigned, Beat, Bond, Hears, Standing};
+use crate::codec::{Acceptance, Assigned, Beat, Hears, Standing};
 use crate::limits;
 use crate::surface::{Health, Phase, View};
 use crate::table::Disk;
@@ -53,7 +53,7 @@ pub(crate) struct Reported {
     /// It holds a group that this node's file lacks.
     pub(crate) strange: bool,
     /// Its judgement of this node's incarnation.
-    pub(crate) bond: Bond,
+    pub(crate) acceptance: Acceptance,
     /// Paths on which it hears this node, one bit each.
     pub(crate) paths: u8,
     /// The incarnation that it has confirmed for this node, if that is not the present one.
@@ -71,7 +71,7 @@ pub(crate) struct Word {
 }
 
 impl Reported {
-    /// From a fresh heartbeat. `bond` and `paths` come from its echo of this node.
+    /// From a fresh heartbeat. `acceptance` and `paths` come from its echo of this node.
     pub(crate) fn new(
         beat: &Beat,
         me: NodeId,
@@ -116,7 +116,7 @@ impl Reported {
             disk: beat.core.disk,
             groups,
             strange,
-            bond: echo.map_or(Bond::Candidate, |echo| echo.bond),
+            acceptance: echo.map_or(Acceptance::Candidate, |echo| echo.acceptance),
             paths: echo.map_or(0, |echo| echo.paths),
             kept: beat
                 .hears
@@ -150,7 +150,7 @@ impl Reported {
 
 /// Whether `echo` confirms an incarnation of `me` other than `boot`.
 fn kept(echo: &Hears, me: NodeId, boot: BootId) -> bool {
-    echo.node == me && echo.boot != boot.0 && echo.bond == Bond::Confirmed
+    echo.node == me && echo.boot != boot.0 && echo.acceptance == Acceptance::Confirmed
 }
 
 /// The confirmed incarnation of a node.

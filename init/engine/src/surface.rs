@@ -502,7 +502,7 @@ pub enum Reject {
 
 /// A node's role in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Role {
+pub enum MemberState {
     /// Just booted: sends and receives heartbeats, but decides nothing.
     Observer,
     /// In a view: votes, grants leases, may hold groups.

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use crate::codec::{Bond, Standing};
+use crate::codec::{Acceptance, Standing};
 use crate::config::{
     Config, Exclusivity, Failback, Group, Path, Resource, SplitBrain, Timing, ranked,
 };
@@ -100,7 +100,7 @@ pub(crate) fn reported() -> Reported {
         disk: Disk::None,
         groups: [None; limits::GROUPS],
         strange: false,
-        bond: Bond::Candidate,
+        acceptance: Acceptance::Candidate,
         paths: 0,
         kept: None,
     }

@@ -4,7 +4,7 @@ use core::fmt::Write as _;
 
 use heapless::{String, Vec};
 use kodo_engine::config::Group;
-use kodo_engine::surface::{self, Health, Role as Standing, RunState};
+use kodo_engine::surface::{self, Health, MemberState, RunState};
 use kodo_engine::witness::{Reach, Word};
 use kodo_engine::{GroupId, NodeId, Now, PathId, ResourceId};
 use kodo_netstack::VipIndex;
@@ -13,8 +13,8 @@ use crate::config::Target;
 use crate::limits;
 use crate::node::Node;
 use crate::status::{
-    Bar, Counters, DiskStatus, GroupState, GroupStatus, MemberStatus, NextFile, NodeStatus,
-    PathStatus, Role, Status, Stranger, View, WitnessStatus, WitnessWord, name,
+    Bar, Counters, DiskStatus, GroupState, GroupStatus, MemberStatus, NextFile, NodeRole,
+    NodeStatus, PathStatus, Status, Stranger, View, WitnessStatus, WitnessWord, name,
 };
 
 impl Node {
@@ -144,18 +144,20 @@ impl Node {
         }
     }
 
-    fn role_of(&self, node: NodeId) -> Role {
+    fn role_of(&self, node: NodeId) -> NodeRole {
         let standing = if node == self.config.engine.me {
             Some(self.engine.role())
         } else {
             self.engine.role_of(node)
         };
         match standing {
-            None | Some(Standing::Left) => Role::Dead,
-            Some(Standing::Observer) => Role::Observer,
-            Some(Standing::Refused) => Role::Refused,
-            Some(Standing::Member | Standing::Leaving) if self.serves_any(node) => Role::Active,
-            Some(Standing::Member | Standing::Leaving) => Role::Standby,
+            None | Some(MemberState::Left) => NodeRole::Dead,
+            Some(MemberState::Observer) => NodeRole::Observer,
+            Some(MemberState::Refused) => NodeRole::Refused,
+            Some(MemberState::Member | MemberState::Leaving) if self.serves_any(node) => {
+                NodeRole::Active
+            }
+            Some(MemberState::Member | MemberState::Leaving) => NodeRole::Standby,
         }
     }
 

@@ -38,7 +38,7 @@ pub struct Status {
     /// Hash of the active cluster file.
     pub file: u64,
     /// The state of this node in the cluster.
-    pub role: Role,
+    pub role: NodeRole,
     /// The view installed here. `None` before the first one.
     pub view: Option<View>,
     /// The cluster file to be activated next.
@@ -147,7 +147,7 @@ pub enum WitnessWord {
 /// The state of a node in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Role {
+pub enum NodeRole {
     /// Just booted: it exchanges heartbeats, but takes no part in decisions.
     Observer,
     /// A member of the view that holds no group.
@@ -177,7 +177,7 @@ pub struct NodeStatus {
     /// From the cluster file.
     pub name: Name,
     /// Its state in the cluster.
-    pub role: Role,
+    pub role: NodeRole,
     /// Whether an operator put it on standby.
     pub standby: bool,
     /// Whether it died too often. Such a node runs nothing while others can, until an operator

@@ -8,7 +8,7 @@ use crate::Now;
 use crate::service::{Action, ActionKind, Event, ServiceIndex};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum Promotion {
     /// Not promoted.
     #[default]
     Plain,
@@ -50,18 +50,18 @@ impl Word {
     }
 }
 
-impl Role {
+impl Promotion {
     /// Promotes the instance, if it is ready. `until` is the hook's deadline.
     pub(crate) fn promote(&mut self, ready: bool, until: Now, reason: u8) -> Follows {
         match self {
-            Role::Plain if !ready => return Follows::Say(Word::PromoteFailed),
-            Role::Promoted if ready => return Follows::Say(Word::Promoted),
-            Role::Demoting { again, .. } => *again = Some(reason),
+            Promotion::Plain if !ready => return Follows::Say(Word::PromoteFailed),
+            Promotion::Promoted if ready => return Follows::Say(Word::Promoted),
+            Promotion::Demoting { again, .. } => *again = Some(reason),
             // an instance that is ending reports the outcome when it has ended
-            Role::Plain | Role::Promoted => {
-                *self = Role::Promoting { asked: !ready, until, reason };
+            Promotion::Plain | Promotion::Promoted => {
+                *self = Promotion::Promoting { asked: !ready, until, reason };
             }
-            Role::Promoting { .. } => {}
+            Promotion::Promoting { .. } => {}
         }
         Follows::Nothing
     }
@@ -69,8 +69,8 @@ impl Role {
     /// Promotes or demotes an instance that has no hooks for it.
     pub(crate) fn note(&mut self, promoted: bool, ready: bool) -> Follows {
         *self = match promoted && ready {
-            true => Role::Promoted,
-            false => Role::Plain,
+            true => Promotion::Promoted,
+            false => Promotion::Plain,
         };
         Follows::Say(match (promoted, ready) {
             (false, _) => Word::Demoted,
@@ -82,20 +82,20 @@ impl Role {
     /// Demotes the instance: by its hook until the deadline, or at once.
     pub(crate) fn demote(&mut self, until: Now, at_once: bool) -> Follows {
         let (asked, doubt) = match *self {
-            Role::Plain | Role::Promoting { asked: false, .. } => {
-                *self = Role::Plain;
+            Promotion::Plain | Promotion::Promoting { asked: false, .. } => {
+                *self = Promotion::Plain;
                 return Follows::Say(Word::Demoted);
             }
             // it is unknown how far the promotion hook got
-            Role::Promoting { asked: true, .. } => (true, true),
-            Role::Promoted => (false, false),
-            Role::Demoting { asked, .. } => (asked, false),
+            Promotion::Promoting { asked: true, .. } => (true, true),
+            Promotion::Promoted => (false, false),
+            Promotion::Demoting { asked, .. } => (asked, false),
         };
         let until = match *self {
-            Role::Demoting { until, .. } => until,
+            Promotion::Demoting { until, .. } => until,
             _ => until,
         };
-        *self = Role::Demoting { asked, until, again: None };
+        *self = Promotion::Demoting { asked, until, again: None };
         match doubt || at_once {
             true => Follows::Kill,
             false => Follows::Nothing,
@@ -106,15 +106,15 @@ impl Role {
     /// promotion that follows.
     pub(crate) fn acted(&mut self, kind: ActionKind, ok: bool, promote_by: Now) -> Follows {
         let (next, word) = match (*self, kind) {
-            (Role::Promoting { asked: true, .. }, ActionKind::Promote) => {
-                (Role::Promoted, Some(Word::Promoted))
+            (Promotion::Promoting { asked: true, .. }, ActionKind::Promote) => {
+                (Promotion::Promoted, Some(Word::Promoted))
             }
-            (Role::Demoting { asked: true, again, .. }, ActionKind::Demote) => match again {
-                None => (Role::Plain, Some(Word::Demoted)),
+            (Promotion::Demoting { asked: true, again, .. }, ActionKind::Demote) => match again {
+                None => (Promotion::Plain, Some(Word::Demoted)),
                 Some(reason) => {
                     let until = promote_by;
                     let asked = false;
-                    (Role::Promoting { asked, until, reason }, None)
+                    (Promotion::Promoting { asked, until, reason }, None)
                 }
             },
             _ => return Follows::Nothing,
@@ -129,31 +129,31 @@ impl Role {
     /// The instance was killed, so the role is over.
     pub(crate) fn dead(&mut self) -> Option<Word> {
         match core::mem::take(self) {
-            Role::Plain => None,
-            Role::Promoted => Some(Word::Lost),
-            Role::Promoting { .. } | Role::Demoting { again: Some(_), .. } => {
+            Promotion::Plain => None,
+            Promotion::Promoted => Some(Word::Lost),
+            Promotion::Promoting { .. } | Promotion::Demoting { again: Some(_), .. } => {
                 Some(Word::PromoteFailed)
             }
-            Role::Demoting { again: None, .. } => Some(Word::Demoted),
+            Promotion::Demoting { again: None, .. } => Some(Word::Demoted),
         }
     }
 
     /// The deadline of the pending hook.
     pub(crate) fn deadline(&self) -> Option<Now> {
         match self {
-            Role::Promoting { until, .. } | Role::Demoting { until, .. } => Some(*until),
-            Role::Plain | Role::Promoted => None,
+            Promotion::Promoting { until, .. } | Promotion::Demoting { until, .. } => Some(*until),
+            Promotion::Plain | Promotion::Promoted => None,
         }
     }
 
     /// The hook to run next.
     pub(crate) fn take_action(&mut self, service: ServiceIndex) -> Option<Action> {
         match self {
-            Role::Promoting { asked: asked @ false, reason, .. } => {
+            Promotion::Promoting { asked: asked @ false, reason, .. } => {
                 *asked = true;
                 Some(Action::Promote(service, *reason))
             }
-            Role::Demoting { asked: asked @ false, .. } => {
+            Promotion::Demoting { asked: asked @ false, .. } => {
                 *asked = true;
                 Some(Action::Demote(service))
             }

@@ -14,6 +14,7 @@
 //!
 //! The runner adopts and reaps the daemon that an agent leaves behind.
 
+pub(crate) mod messages;
 pub(crate) mod program;
 pub(crate) mod runner;
 pub(crate) mod score;
@@ -23,7 +24,7 @@ use std::path::Path;
 
 /// The names under which this binary appears in a service's root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum AgentProgram {
     /// The process that runs the agent.
     Runner,
     /// The program that agents call to set their promotion score.
@@ -31,15 +32,15 @@ pub(crate) enum Role {
 }
 
 /// The role of this process, by the name of its program. `None` if it has none.
-pub(crate) fn role(program: &str) -> Option<Role> {
+pub(crate) fn role(program: &str) -> Option<AgentProgram> {
     use kodo_config::cluster::Agent;
     let name = |path: &str| Path::new(path).file_name().map(ToOwned::to_owned);
     let own = name(program)?;
     let is = |path: &str| name(path).as_ref() == Some(&own);
     if is(Agent::RUNNER) {
-        return Some(Role::Runner);
+        return Some(AgentProgram::Runner);
     }
-    Agent::SCORE.iter().any(|path| is(path)).then_some(Role::Score)
+    Agent::SCORE.iter().any(|path| is(path)).then_some(AgentProgram::Score)
 }
 
 #[cfg(test)]

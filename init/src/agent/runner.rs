@@ -29,8 +29,8 @@ use kodo_sys::signal::{Signal, SignalFd};
 use super::program::{Action, Agent, Times};
 use super::score;
 use super::status::{self, Verdict};
+use crate::agent::messages::{FromAgent, ToAgent};
 use crate::helpers::{CHANNEL, Link, exit};
-use crate::wire::{FromAgent, ToAgent};
 use crate::{Outcome, kernel};
 
 const KEY_HELPER: u64 = 0;

@@ -10,8 +10,8 @@ use kodo_sys::seqpacket;
 
 use super::program::{Agent, Times};
 use super::runner::Runner;
+use crate::agent::messages::{FromAgent, ToAgent};
 use crate::helpers::{Link, REAPING};
-use crate::wire::{FromAgent, ToAgent};
 
 /// Long enough for a loaded machine.
 const LONG: Duration = Duration::from_secs(20);
@@ -343,10 +343,10 @@ fn an_agent_that_is_not_there_cannot_start() {
 
 #[test]
 fn this_program_knows_its_names_in_a_root() {
-    use super::{Role, role};
-    assert_eq!(role("/usr/lib/kodo/ocf"), Some(Role::Runner));
-    assert_eq!(role("/usr/sbin/crm_master"), Some(Role::Score));
-    assert_eq!(role("crm_attribute"), Some(Role::Score));
+    use super::{AgentProgram, role};
+    assert_eq!(role("/usr/lib/kodo/ocf"), Some(AgentProgram::Runner));
+    assert_eq!(role("/usr/sbin/crm_master"), Some(AgentProgram::Score));
+    assert_eq!(role("crm_attribute"), Some(AgentProgram::Score));
     for other in ["init", "/init", "", "ocf-x"] {
         assert_eq!(role(other), None, "{other}");
     }

@@ -5,6 +5,7 @@
 //! any time, because PID 1 drops the lines that this process does not accept in time. The console
 //! takes no input.
 
+pub(crate) mod messages;
 mod panel;
 
 use std::io::Write;
@@ -14,8 +15,8 @@ use kodo_engine::surface::Level;
 use kodo_node::io::LogLine;
 use kodo_sys::Result;
 
+use crate::console::messages::ToConsole;
 use crate::helpers::Link;
-use crate::wire::ToConsole;
 
 /// Log lines that the panel shows.
 const SHOWN: usize = 8;

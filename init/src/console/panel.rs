@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use core::time::Duration;
 use kodo_engine::surface::{Health, PathState};
-use kodo_node::status::{DiskStatus, GroupState, GroupStatus, NodeStatus, Role, Status};
+use kodo_node::status::{DiskStatus, GroupState, GroupStatus, NodeRole, NodeStatus, Status};
 
 const RESET: &str = "\x1b[0m";
 const BOLD: &str = "\x1b[1m";
@@ -163,13 +163,13 @@ fn peer(node: &NodeStatus) -> String {
     line
 }
 
-fn role(role: Role) -> String {
+fn role(role: NodeRole) -> String {
     let (colour, word) = match role {
-        Role::Observer => (YELLOW, "observer"),
-        Role::Standby => (GREEN, "standby"),
-        Role::Active => (GREEN, "active"),
-        Role::Refused => (RED, "refused"),
-        Role::Dead => (RED, "dead"),
+        NodeRole::Observer => (YELLOW, "observer"),
+        NodeRole::Standby => (GREEN, "standby"),
+        NodeRole::Active => (GREEN, "active"),
+        NodeRole::Refused => (RED, "refused"),
+        NodeRole::Dead => (RED, "dead"),
     };
     format!("{colour}{word}{RESET}")
 }
@@ -207,7 +207,7 @@ mod tests {
         let paths = [path("crossover", PathState::Up), path("lan", PathState::OneWay)];
         let peer = NodeStatus {
             name: name("node2"),
-            role: Role::Standby,
+            role: NodeRole::Standby,
             standby: false,
             quarantined: false,
             health: Health::Green,
@@ -241,7 +241,7 @@ mod tests {
             node: name("node1"),
             uptime: Duration::from_secs(3700),
             file: 0,
-            role: Role::Active,
+            role: NodeRole::Active,
             view: None,
             next: Default::default(),
             maintenance: false,

@@ -15,6 +15,8 @@
 //! "kodofile" | layout 1 | number of the write 8, LE | length of the file 4, LE
 //! ```
 
+pub(crate) mod messages;
+
 use std::fs;
 use std::io::Write as _;
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -26,8 +28,8 @@ use kodo_sys::disk::{Disk, PAGE, Page};
 
 use super::Link;
 use super::storage::{Change, Next, Partition, Storage, find};
+use crate::helpers::disk::messages::{FromDisk, ToDisk};
 use crate::reader::content;
-use crate::wire::{FromDisk, ToDisk};
 
 const _: () = assert!(SLOT == PAGE, "a slot is a page");
 
@@ -204,7 +206,7 @@ mod tests {
         fs::remove_file(&path).unwrap();
         let disk = match disk {
             Err(error) if error.kind() == std::io::ErrorKind::InvalidInput => {
-                eprintln!("not tested: no direct access to files here");
+                kodo_tests_skip::skip("no direct access to files here");
                 return;
             }
             disk => disk.unwrap(),

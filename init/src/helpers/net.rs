@@ -10,6 +10,7 @@
 //! But a single person maintains it, so it is pinned, and used for addresses and routes only.
 
 mod gate;
+pub(crate) mod messages;
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -26,7 +27,7 @@ use netlink_bindings::{rt_addr, rt_route};
 
 use self::gate::Gates;
 use super::{Link, PRIORITY};
-use crate::wire::{FromNet, PortSetup, ToNet};
+use crate::helpers::net::messages::{FromNet, PortSetup, ToNet};
 
 /// Limit for an answer of the kernel, which comes at once or after RTNL is free. PID 1 gives up
 /// earlier.

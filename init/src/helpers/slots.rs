@@ -9,22 +9,24 @@
 //! The disk is recognised by the running image in one of its slots. So a USB stick with partitions
 //! of the same names is left alone. If two disks contain this image, neither is updated.
 
+pub(crate) mod messages;
+
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
 use kodo_api::{Slots, Trial};
-use kodo_config::slot::{Incoming, Label, PART, Signer};
+use kodo_config::update::slot::{Incoming, Label, PART, Signer};
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE, Page};
 
 use super::Link;
 use super::storage::{Change, Next, Storage, find};
+use crate::helpers::slots::messages::{FromSlots, ToSlots};
 use crate::reader::content;
-use crate::wire::{FromSlots, ToSlots};
 use crate::{Outcome, kernel};
 
 const _: () = assert!(
-    kodo_admin::admin::limits::PART == PART && kodo_config::slot::PAGE == PAGE,
+    kodo_admin::admin::limits::PART == PART && kodo_config::update::slot::PAGE == PAGE,
     "a part that operators may send can be written"
 );
 
@@ -321,7 +323,7 @@ impl Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kodo_config::slot::signer;
+    use kodo_config::update::slot::signer;
     use kodo_engine::Key;
     use std::fs;
 
@@ -357,7 +359,7 @@ mod tests {
             let paths = ["a", "b", "boot"].map(|name| self.path(name));
             match Found::open([&paths[0], &paths[1], &paths[2]], image) {
                 Err(error) if error.kind() == std::io::ErrorKind::InvalidInput => {
-                    eprintln!("not tested: no direct access to files here");
+                    kodo_tests_skip::skip("no direct access to files here");
                     None
                 }
                 found => found.unwrap(),

@@ -9,8 +9,9 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::Duration;
 
-use kodo_admin::relay::{self, ToProbe};
+use kodo_admin::relay::{self};
 use kodo_node::io::{Input, LogLine, ServiceId, Token};
+use kodo_probe::messages::ToProbe;
 use kodo_sys::poll::Interest;
 use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::{AsFd, BorrowedFd, Result, clock};
@@ -20,8 +21,12 @@ use super::helper::{self, Heard};
 use super::key::Key;
 use super::reload::Asked;
 use super::{Level, OWN_TOKEN, Pid1};
+use crate::child::messages::Child;
+use crate::console::messages::ToConsole;
+use crate::fence::messages::ToFence;
 use crate::helpers::svc::BOOTED;
-use crate::wire::{Child, FromReader, ToConsole, ToFence, ToSvc};
+use crate::helpers::svc::messages::ToSvc;
+use crate::reader::messages::FromReader;
 
 /// Wait before a child's first restart.
 pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(200);
@@ -301,10 +306,10 @@ impl Pid1 {
         match child {
             Child::Admin => self.admin_event(),
             Child::Probe => match self.hear(child) {
-                Some((relay::FromProbe::Result(message), _)) => {
+                Some((kodo_probe::messages::FromProbe::Result(message), _)) => {
                     self.give(Input::Probed(message.token, message.result));
                 }
-                Some((relay::FromProbe::Certificate { service, days }, _)) => {
+                Some((kodo_probe::messages::FromProbe::Certificate { service, days }, _)) => {
                     self.certificate_ends(service, days);
                 }
                 None => {}

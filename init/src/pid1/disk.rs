@@ -5,7 +5,7 @@ use kodo_sys::{AsFd, clock};
 
 use super::reload::Asked;
 use super::{Level, Pid1};
-use crate::wire::{FromDisk, ToDisk};
+use crate::helpers::disk::messages::{FromDisk, ToDisk};
 
 /// "Try again": the helper accepts no more requests.
 const EAGAIN: i32 = 11;

@@ -15,7 +15,10 @@ use kodo_sys::watchdog::Watchdog;
 use super::helper::Heard;
 use super::perform::Feeder;
 use super::{Helper, Level, Pid1};
-use crate::wire::{Child, FromDev, FromNet, FromSvc, ToDev, ToNet, ToSvc};
+use crate::child::messages::Child;
+use crate::helpers::dev::messages::{FromDev, ToDev};
+use crate::helpers::net::messages::{FromNet, ToNet};
+use crate::helpers::svc::messages::{FromSvc, ToSvc};
 
 /// Name that the kernel's software watchdog reports.
 const SOFTDOG: &str = "Software Watchdog";

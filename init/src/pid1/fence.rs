@@ -8,7 +8,8 @@ use kodo_node::io::Input;
 use kodo_sys::clock;
 
 use super::Pid1;
-use crate::wire::{Child, FromFence, ToFence};
+use crate::child::messages::Child;
+use crate::fence::messages::{FromFence, ToFence};
 
 impl Pid1 {
     /// Requests to switch a node off. Without an answer, the node asks again.

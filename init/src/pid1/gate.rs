@@ -11,8 +11,8 @@ use kodo_node::io::{Input, Passage};
 use kodo_sys::gate::Slots;
 
 use super::{Level, Pid1};
-use crate::plan::Plan;
-use crate::wire::ToNet;
+use crate::helpers::net::messages::ToNet;
+use crate::setup::Plan;
 
 /// The gate's state on this node.
 #[derive(Debug)]

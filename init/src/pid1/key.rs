@@ -2,7 +2,7 @@
 
 use kodo_node::io::{Line, Port};
 
-use crate::wire::Child;
+use crate::child::messages::Child;
 
 /// A source of the loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use kodo_sys::tty::SerialLine;
 
 use super::key::Key;
 use super::{Level, Pid1};
-use crate::plan::Plan;
+use crate::setup::Plan;
 
 /// A UART delivers a few bytes at a time. After the first ones the loop waits this long and then
 /// reads the rest together. A wake-up for each delivery would cost more than all other heartbeats.

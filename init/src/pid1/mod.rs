@@ -44,7 +44,7 @@ use self::lines::Lines;
 use self::perform::Feeder;
 use self::ports::Ports;
 use self::reload::Reload;
-use crate::plan::Plan;
+use crate::setup::Plan;
 use crate::wire::MESSAGE;
 
 /// Token of this process's own requests. The admin child uses smaller ones.

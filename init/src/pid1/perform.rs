@@ -2,18 +2,22 @@
 
 use std::time::Duration;
 
-use kodo_admin::probe::Target;
 use kodo_admin::relay;
 use kodo_config::cluster::ProbeKind;
 use kodo_node::io::{ActError, Action, Drill, Halt, Input, Output, Reply, ServiceId, Token};
+use kodo_probe::Target;
 use kodo_sys::machine;
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::watchdog::Watchdog;
 
 use super::Pid1;
+use crate::child::messages::Child;
+use crate::console::messages::ToConsole;
 use crate::helpers::feeder;
+use crate::helpers::net::messages::ToNet;
+use crate::helpers::svc::messages::ToSvc;
+use crate::helpers::volume::messages::ToVolume;
 use crate::last_words;
-use crate::wire::{Child, ToConsole, ToNet, ToSvc, ToVolume};
 
 /// Time for the last lines to appear on a slow console before the machine stops.
 const FAREWELL: Duration = Duration::from_millis(300);
@@ -81,7 +85,10 @@ impl Pid1 {
                 let _ = self.svc.send(&ToSvc::Probe(token, service));
             }
             Output::Probe(token, service) => {
-                let ask = relay::ToProbe::Ask(relay::ProbeRequest { token, service });
+                let ask = kodo_probe::messages::ToProbe::Ask(kodo_probe::messages::ProbeRequest {
+                    token,
+                    service,
+                });
                 self.children.send(Child::Probe, &ask);
                 let targets = self.plan.duties.probe.services.iter().flatten();
                 let longest = targets.map(|target| target.timeout).max();

@@ -12,8 +12,9 @@ use kodo_sys::packet::PacketSocket;
 
 use super::key::Key;
 use super::{Level, Pid1};
-use crate::plan::Plan;
-use crate::wire::{Nic, ToNet};
+use crate::helpers::dev::messages::Nic;
+use crate::helpers::net::messages::ToNet;
+use crate::setup::Plan;
 
 /// Number of NICs whose carrier is remembered, whether a port uses them or not.
 const NICS: usize = 16;

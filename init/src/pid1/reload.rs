@@ -8,19 +8,22 @@
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use kodo_admin::relay::{Active, FileRead, FromNode, ToProbe};
+use kodo_admin::relay::{Active, FileRead, FromNode};
 use kodo_api::FileRefused;
 use kodo_engine::surface::{Command, Level};
 use kodo_node::io::{Input, Request, Token};
 use kodo_node::status::Name;
+use kodo_probe::messages::ToProbe;
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::{AsFd, BorrowedFd, clock};
 
 use super::helper;
 use super::key::Key;
 use super::{OWN_TOKEN, Pid1};
-use crate::plan::Duties;
-use crate::wire::{Child, FromReader, Part, Read, ToReader, ToSvc};
+use crate::child::messages::Child;
+use crate::helpers::svc::messages::ToSvc;
+use crate::reader::messages::{FromReader, Part, Read, ToReader};
+use crate::setup::Duties;
 
 /// Time after which a reader is killed. It starts a process and checks a file, which takes an
 /// emulated machine less than one second.

@@ -7,11 +7,12 @@ use kodo_admin::relay::FromNode;
 use kodo_api::{NETWORK, Slots, Trial};
 use kodo_engine::surface::Level;
 use kodo_node::io::{Halt, Input, Request, Token};
-use kodo_node::status::{Bar, GroupState, Role, Status};
+use kodo_node::status::{Bar, GroupState, NodeRole, Status};
 use kodo_sys::{AsFd, clock};
 
 use super::{Helper, OWN_TOKEN, Pid1};
-use crate::wire::{Child, FromSlots, ToSlots};
+use crate::child::messages::Child;
+use crate::helpers::slots::messages::{FromSlots, ToSlots};
 
 /// A node counts as healthy after this time without a failure.
 const WELL: Duration = Duration::from_secs(20);
@@ -156,5 +157,5 @@ fn is_well(status: &Status) -> bool {
         let rests = matches!(group.state, GroupState::Stopped | GroupState::Started);
         rests && !matches!(group.bar, Some(Bar::Failed(_)))
     };
-    matches!(status.role, Role::Standby | Role::Active) && status.groups.iter().all(works)
+    matches!(status.role, NodeRole::Standby | NodeRole::Active) && status.groups.iter().all(works)
 }

@@ -24,10 +24,15 @@ use kodo_sys::{AsFd, link, netlink};
 use super::children;
 use super::helper::{self, Heard};
 use super::{Helper, OWN_TOKEN, Parts, Pid1};
-use crate::wire::{
-    Child, FromDev, FromDisk, FromFence, FromNet, FromSvc, MESSAGE, Nic, PortSetup, Running,
-    ToConsole, ToDev, ToDisk, ToFence, ToNet, ToSvc,
-};
+use crate::child::messages::Child;
+use crate::console::messages::ToConsole;
+use crate::fence::messages::{FromFence, ToFence};
+use crate::helpers::dev::messages::{FromDev, Nic, ToDev};
+use crate::helpers::disk::messages::{FromDisk, ToDisk};
+use crate::helpers::net::messages::{FromNet, PortSetup, ToNet};
+use crate::helpers::svc::messages::{FromSvc, ToSvc};
+use crate::reader::messages::Running;
+use crate::wire::MESSAGE;
 
 mod new_file;
 
@@ -94,8 +99,8 @@ impl Bench {
     fn of(file: &str, disk: Option<Helper>) -> Bench {
         let (bundle, cluster) = gathered(file);
         let config = cluster.node("node1").unwrap();
-        let starts = crate::plan::Starts::new();
-        let plan = crate::plan::plan(&cluster, 0, &config, &starts).unwrap();
+        let starts = crate::setup::Starts::new();
+        let plan = crate::setup::plan(&cluster, 0, &config, &starts).unwrap();
         let node = Node::new(config.clone(), 1, 2, clock::boottime());
         let active = active(config.engine.file_hash);
         let running = crate::reader::memory(&Running { bundle, config, starts });
@@ -245,7 +250,7 @@ fn the_console_comes_first_and_hears_everything_since_boot() {
 
 #[test]
 fn a_nic_of_the_file_becomes_a_port_that_beats_and_follows_its_carrier() {
-    if !kodo_sys::process::is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     // In a network namespace of its own, where the loopback stands for a NIC.
@@ -552,12 +557,12 @@ fn passes(until: Duration) -> Passage {
 
 #[test]
 fn the_gate_follows_the_node_and_closes_with_it() {
-    if !kodo_sys::process::is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     let vips = ["192.168.0.33", "fd00::33"].map(|vip| vip.parse::<IpAddr>().unwrap());
     let Ok(kernel) = Gate::load(&vips) else {
-        eprintln!("not tested: this kernel has no gate");
+        kodo_tests_skip::skip("this kernel has no gate");
         return;
     };
     let mut bench = Bench::new();

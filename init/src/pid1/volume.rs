@@ -10,7 +10,8 @@ use kodo_node::limits::VOLUMES;
 use kodo_node::status::Status;
 
 use super::{Helper, Level, Pid1};
-use crate::wire::{FromVolume, StoreSetup, ToNet, ToVolume, VolumeSetup};
+use crate::helpers::net::messages::ToNet;
+use crate::helpers::volume::messages::{FromVolume, StoreSetup, ToVolume, VolumeSetup};
 
 #[derive(Debug)]
 pub(super) struct Volumes {

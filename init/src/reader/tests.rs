@@ -59,7 +59,7 @@ fn gathered(text: &str, keys: &str) -> (Bundle, Cluster) {
 /// The data that node1 keeps of a file.
 fn running(text: &str, keys: &str) -> Running {
     let (bundle, cluster) = gathered(text, keys);
-    Running { bundle, config: cluster.node("node1").unwrap(), starts: crate::plan::Starts::new() }
+    Running { bundle, config: cluster.node("node1").unwrap(), starts: crate::setup::Starts::new() }
 }
 
 /// The state of node1 with the image of one file, which has files for "docs", and running another.

@@ -107,7 +107,7 @@ mod tests {
         std::fs::remove_file(&path).unwrap();
         let disk = match disk {
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
-                eprintln!("not tested: no direct access to files here");
+                kodo_tests_skip::skip("no direct access to files here");
                 return;
             }
             disk => disk.unwrap(),

@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn only_what_is_for_pid_1_wakes_it() {
-        if !crate::process::is_root() {
+        if !kodo_tests_skip::require_root() {
             return;
         }
         let ipv4 = |protocol: u8, fragment: u16, kind: u8| {
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn a_socket_is_bound_to_its_nic() {
-        if !crate::process::is_root() {
+        if !kodo_tests_skip::require_root() {
             return;
         }
         assert_eq!(

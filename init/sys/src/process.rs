@@ -409,16 +409,6 @@ pub fn pipe(owner: u32) -> Result<(OwnedFd, OwnedFd)> {
     Ok((reader, writer))
 }
 
-/// Whether this process runs as root. Tests that need root print a message and pass without it.
-#[must_use]
-pub fn is_root() -> bool {
-    let root = rustix::process::geteuid().is_root();
-    if !root {
-        eprintln!("not tested: this needs root");
-    }
-    root
-}
-
 /// Moves the calling thread into a network namespace of its own. For tests. Needs
 /// CAP_SYS_ADMIN.
 pub fn new_network() -> Result<()> {

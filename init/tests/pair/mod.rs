@@ -11,7 +11,7 @@ use kodo_node::Node;
 use kodo_node::io::{
     Action, Exit, Input, Line, LogLine, Output, Passage, Port, Request, ServiceId, Token,
 };
-use kodo_node::status::Role;
+use kodo_node::status::NodeRole;
 use kodo_sys::counting::Counting;
 
 pub(crate) const CLUSTER: &str = r#"
@@ -234,7 +234,7 @@ impl World {
         self.ask(n, Request::Command { command, operator });
     }
 
-    pub(crate) fn role(&self, n: usize) -> Role {
-        self.nodes[n].as_ref().map_or(Role::Dead, |node| node.status().role)
+    pub(crate) fn role(&self, n: usize) -> NodeRole {
+        self.nodes[n].as_ref().map_or(NodeRole::Dead, |node| node.status().role)
     }
 }

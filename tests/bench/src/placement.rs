@@ -7,7 +7,7 @@
 use std::fmt;
 use std::time::Instant;
 
-use kodo_engine::config::{Colocation, Group, Together, ranked};
+use kodo_engine::config::{Affinity, Colocation, Group, ranked};
 use kodo_engine::placement::{Nodes, Placed, Scene, State, Step, place};
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
 use kodo_sys::counting::Counting;
@@ -116,14 +116,14 @@ impl World {
         let id = |n: usize| GroupId(u8::try_from(n % GROUPS).unwrap_or(0));
         for n in 0..GROUPS {
             for step in [1, 5, 11] {
-                let bond = match (n + step) % 4 {
-                    0 => Together::Never,
-                    1 => Together::Score(10),
-                    2 => Together::Score(-10),
-                    _ if n + step < GROUPS => Together::Must,
-                    _ => Together::Score(3),
+                let affinity = match (n + step) % 4 {
+                    0 => Affinity::Never,
+                    1 => Affinity::Score(10),
+                    2 => Affinity::Score(-10),
+                    _ if n + step < GROUPS => Affinity::Must,
+                    _ => Affinity::Score(3),
                 };
-                self.pairs.push(Colocation { group: id(n), with: id(n + step), bond });
+                self.pairs.push(Colocation { group: id(n), with: id(n + step), affinity });
             }
         }
         self

@@ -136,7 +136,7 @@ pub(crate) fn workspace() -> &'static Path {
 }
 
 pub(crate) fn programs() -> Programs {
-    Programs::Checkout(workspace().to_owned())
+    Programs::checkout(workspace().to_owned())
 }
 
 /// The text of the cluster file. An example has the profile `lab`, as in `kodo lab`.
@@ -160,7 +160,7 @@ fn import(words: &[&str]) -> String {
     let made = Command::new(command())
         .arg("import")
         .args(words)
-        .current_dir(workspace().join("init/import/samples"))
+        .current_dir(workspace().join("cli/import/samples"))
         .output()
         .expect("the command runs");
     let said = String::from_utf8_lossy(&made.stderr);

@@ -114,7 +114,7 @@ fn start(dir: &Path, wanted: &root::Wanted, built: &root::Built) -> Running {
 
 /// Runs a service until it answers. Returns the answer.
 fn serve(service: &str, prepare: impl FnOnce(&Path)) -> Option<String> {
-    if !kodo_sys::process::is_root() {
+    if !kodo_tests_skip::require_root() {
         return None;
     }
     let dir = tempfile::tempdir().expect("a directory");
@@ -174,7 +174,7 @@ fn haproxy_serves() {
 /// Runs actions of an OCF agent one after the other, as the node does. Returns their output and
 /// exit codes.
 fn agent(service: &str, actions: &str) -> Option<String> {
-    if !kodo_sys::process::is_root() {
+    if !kodo_tests_skip::require_root() {
         return None;
     }
     let dir = tempfile::tempdir().expect("a directory");
@@ -264,7 +264,7 @@ fn a_program_serves() {
 #[test]
 fn a_container_image_serves() {
     if Command::new("umoci").arg("--version").output().is_err() {
-        eprintln!("not tested: this needs umoci");
+        kodo_tests_skip::skip("this needs umoci");
         return;
     }
     let service = "oci = \"image.tar\"\nwritable = [\"/run/nginx\"]\n";

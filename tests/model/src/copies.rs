@@ -23,7 +23,7 @@ enum Flag {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Role {
+enum DrbdRole {
     Secondary,
     /// Becomes the primary once it may.
     Waiting,
@@ -39,7 +39,7 @@ struct Copy {
     newest: bool,
     /// It was in sync in this incarnation, or counts alone.
     current: bool,
-    role: Role,
+    role: DrbdRole,
     /// The engine let it go on alone. The flag is on its way to the disk.
     going: bool,
     /// It was frozen when it should have been unmounted, and is as soon as it can.
@@ -68,7 +68,7 @@ impl Copies {
             flag: Flag::Pair,
             newest: true,
             current: false,
-            role: Role::Secondary,
+            role: DrbdRole::Secondary,
             going: false,
             leaving: false,
             told: CopyStatus::default(),
@@ -86,8 +86,8 @@ impl Copies {
     /// A primary freezes, unless its disk says that the other copy is outdated.
     fn disconnect(&mut self) {
         for copy in &mut self.copies {
-            if copy.role == Role::Primary && self.link == Link::Synced {
-                copy.role = Role::Frozen;
+            if copy.role == DrbdRole::Primary && self.link == Link::Synced {
+                copy.role = DrbdRole::Frozen;
             }
         }
         self.link = Link::Down;
@@ -103,13 +103,13 @@ impl Copies {
             Flag::Pair if self.link == Link::Synced => CopyState::Synced,
             Flag::Pair => CopyState::Unsure,
         };
-        let asks = matches!(copy.role, Role::Frozen | Role::Waiting) && !copy.going;
+        let asks = matches!(copy.role, DrbdRole::Frozen | DrbdRole::Waiting) && !copy.going;
         CopyStatus { state, asks }
     }
 
     /// Whether a node's copy is frozen. It cannot be unmounted.
     pub(crate) fn is_frozen(&self, n: usize) -> bool {
-        self.copies.get(n).is_some_and(|copy| copy.role == Role::Frozen)
+        self.copies.get(n).is_some_and(|copy| copy.role == DrbdRole::Frozen)
     }
 }
 
@@ -139,21 +139,21 @@ impl World<'_> {
             let copy = &mut disks.copies[n];
             if core::mem::take(&mut copy.going) && disks.link == Link::Down {
                 copy.flag = Flag::Alone;
-                if copy.role == Role::Waiting {
+                if copy.role == DrbdRole::Waiting {
                     self.state.judge.mark(Mark::TookAlone);
                     self.volume(n, Outcome::Started);
                 } else {
                     self.state.judge.mark(Mark::WentAlone);
                 }
-                copy.role = Role::Primary;
-            } else if copy.role == Role::Waiting && disks.link == Link::Synced {
-                copy.role = Role::Primary;
+                copy.role = DrbdRole::Primary;
+            } else if copy.role == DrbdRole::Waiting && disks.link == Link::Synced {
+                copy.role = DrbdRole::Primary;
                 self.volume(n, Outcome::Started);
             }
         }
         self.state.copies = Some(disks);
         for n in 0..2 {
-            if disks.copies[n].leaving && disks.copies[n].role == Role::Primary {
+            if disks.copies[n].leaving && disks.copies[n].role == DrbdRole::Primary {
                 self.unmount(n);
             }
         }
@@ -191,7 +191,7 @@ impl World<'_> {
     pub(crate) fn mount(&mut self, n: usize) {
         let Some(mut disks) = self.state.copies else { return };
         let other = disks.copies[1 - n].role;
-        if disks.link == Link::Synced && other != Role::Secondary {
+        if disks.link == Link::Synced && other != DrbdRole::Secondary {
             // The other engine is gone, but its kernel still replicates. This freezes it.
             disks.disconnect();
         }
@@ -201,10 +201,10 @@ impl World<'_> {
             return self.volume(n, Outcome::StartFailed);
         }
         copy.role = match (disks.link, copy.flag) {
-            (Link::Down, Flag::Pair) => Role::Waiting,
-            _ => Role::Primary,
+            (Link::Down, Flag::Pair) => DrbdRole::Waiting,
+            _ => DrbdRole::Primary,
         };
-        if copy.role == Role::Primary {
+        if copy.role == DrbdRole::Primary {
             self.volume(n, Outcome::Started);
         }
         self.state.copies = Some(disks);
@@ -213,9 +213,9 @@ impl World<'_> {
 
     pub(crate) fn unmount(&mut self, n: usize) {
         let Some(mut disks) = self.state.copies else { return };
-        disks.copies[n].leaving = disks.copies[n].role == Role::Frozen;
+        disks.copies[n].leaving = disks.copies[n].role == DrbdRole::Frozen;
         if !disks.copies[n].leaving {
-            (disks.copies[n].role, disks.copies[n].going) = (Role::Secondary, false);
+            (disks.copies[n].role, disks.copies[n].going) = (DrbdRole::Secondary, false);
             let answers = |what: &Cargo| matches!(what, Cargo::Volume { .. });
             self.state.flights.retain(|flight| flight.to != n || !answers(&flight.what));
             self.volume(n, Outcome::Stopped);
@@ -241,7 +241,9 @@ impl World<'_> {
             let (copy, node) = (&disks.copies[*n], &self.state.nodes[*n]);
             let alone = copy.flag == Flag::Alone && disks.link != Link::Synced;
             let runs = node.brain.is_some() && node.paused.is_none();
-            copy.role == Role::Primary && runs && (alone || (disks.link == Link::Synced && flows))
+            copy.role == DrbdRole::Primary
+                && runs
+                && (alone || (disks.link == Link::Synced && flows))
         };
         let writers: Vec<usize> = (0..2).filter(accepts).collect();
         if writers.len() > 1 {
@@ -266,15 +268,15 @@ fn connect(disks: &mut Copies) {
         _ if both[0].newest == both[1].newest => None,
         _ => Some(usize::from(both[1].newest)),
     };
-    let primary = |n: usize| both[n].role != Role::Secondary;
+    let primary = |n: usize| both[n].role != DrbdRole::Secondary;
     if (primary(0) && primary(1)) || source.is_some_and(|source| primary(1 - source)) {
         return;
     }
     for (n, copy) in disks.copies.iter_mut().enumerate() {
         copy.going = false;
         copy.current |= source.is_none_or(|source| source == n);
-        if copy.role == Role::Frozen {
-            copy.role = Role::Primary;
+        if copy.role == DrbdRole::Frozen {
+            copy.role = DrbdRole::Primary;
         }
         copy.flag = match source {
             None => copy.flag,

@@ -347,7 +347,7 @@ impl std::fmt::Display for Constraint {
             writeln!(f, "[[colocation]]\ngroup = \"{group}\"\nwith = \"{with}\"\nscore = {score}")
         };
         match self.0 {
-            Rule::Together(group, with) => pair(f, group, with, "\"must\""),
+            Rule::Affinity(group, with) => pair(f, group, with, "\"must\""),
             Rule::Apart(group, with) => pair(f, group, with, "\"never\""),
             Rule::Worth(group, with, score) => pair(f, group, with, &score.to_string()),
             Rule::After { first, then, must } => {

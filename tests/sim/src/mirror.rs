@@ -51,7 +51,7 @@ enum Link {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Role {
+enum DrbdRole {
     #[default]
     Secondary,
     /// Becomes the primary for this request, once it may.
@@ -76,7 +76,7 @@ struct Copy {
     session: u32,
     /// Since when nothing came through, and when the kernel gives the connection up.
     silent: Option<At>,
-    role: Role,
+    role: DrbdRole,
     /// The helper may go on alone, and the flag is on its way to the disk.
     flagging: bool,
     /// The request to unmount a volume that was frozen.
@@ -121,15 +121,15 @@ impl Copy {
             (.., Link::Synced) => CopyState::Synced,
             _ => CopyState::Unsure,
         };
-        let asks = matches!(self.role, Role::Frozen | Role::Waiting(_)) && !self.flagging;
+        let asks = matches!(self.role, DrbdRole::Frozen | DrbdRole::Waiting(_)) && !self.flagging;
         CopyStatus { state, asks }
     }
 
     /// The kernel has lost the other copy. A primary freezes, unless its disk says that the other
     /// copy is outdated.
     fn disconnect(&mut self) {
-        if self.role == Role::Primary && self.link == Link::Synced {
-            self.role = Role::Frozen;
+        if self.role == DrbdRole::Primary && self.link == Link::Synced {
+            self.role = DrbdRole::Frozen;
         }
         self.link = Link::Down;
         self.silent = None;
@@ -182,16 +182,16 @@ impl World {
                 let copy = self.copy(id);
                 if core::mem::take(&mut copy.flagging) {
                     copy.mark = Mark::Alone;
-                    if let Role::Waiting(token) = copy.role {
+                    if let DrbdRole::Waiting(token) = copy.role {
                         self.mounts(id, token);
                     }
-                    self.copy(id).role = Role::Primary;
+                    self.copy(id).role = DrbdRole::Primary;
                     self.leave(id);
                     self.story.machine(now, id, format_args!("its copy goes on alone"));
                 }
             }
             Step::Unmounted(token) => {
-                self.copy(id).role = Role::Secondary;
+                self.copy(id).role = DrbdRole::Secondary;
                 self.wake_up(id, Happening::Done(token, Ok(())));
             }
             Step::Told(_) => unreachable!("PID 1's"),
@@ -261,7 +261,7 @@ impl World {
     fn connect(&mut self, id: usize) {
         let both = [*self.copy(0), *self.copy(1)];
         let marks = both.map(|copy| copy.mark);
-        let primary = both.map(|copy| !matches!(copy.role, Role::Secondary));
+        let primary = both.map(|copy| !matches!(copy.role, DrbdRole::Secondary));
         let equal = both[0].newest == both[1].newest && marks == [Mark::Pair; 2];
         let source = match marks {
             // Both went on alone. Nobody may choose one of them but an operator.
@@ -290,14 +290,14 @@ impl World {
             if !equal {
                 copy.mark = if at == source { Mark::Alone } else { Mark::Partial };
             }
-            if copy.role == Role::Frozen {
-                copy.role = Role::Primary;
+            if copy.role == DrbdRole::Frozen {
+                copy.role = DrbdRole::Primary;
             }
         }
         for at in 0..2 {
             self.leave(at);
-            if let Role::Waiting(token) = self.copy(at).role {
-                self.copy(at).role = Role::Primary;
+            if let DrbdRole::Waiting(token) = self.copy(at).role {
+                self.copy(at).role = DrbdRole::Primary;
                 self.mounts(at, token);
             }
         }
@@ -346,7 +346,7 @@ impl World {
     /// Whether a machine's copy is frozen. It cannot be unmounted, so only a reset ends its role.
     pub(crate) fn is_frozen(&self, id: usize) -> bool {
         let copy = self.mirror.as_ref().and_then(|mirror| mirror.copies.get(id));
-        copy.is_some_and(|copy| copy.role == Role::Frozen)
+        copy.is_some_and(|copy| copy.role == DrbdRole::Frozen)
     }
 
     /// The volume of a new primary is mounted.
@@ -361,18 +361,18 @@ impl World {
         if matches!(action, Action::Unmount(_)) {
             let wait = self.machines[id].rng.time(ms(2), ms(80));
             match self.copy(id).role {
-                Role::Secondary | Role::Primary => {
+                DrbdRole::Secondary | DrbdRole::Primary => {
                     self.later(id, wait, Happening::Mirror(Step::Unmounted(token)));
                 }
-                Role::Waiting(mount) => {
+                DrbdRole::Waiting(mount) => {
                     let copy = self.copy(id);
-                    (copy.role, copy.flagging) = (Role::Secondary, false);
+                    (copy.role, copy.flagging) = (DrbdRole::Secondary, false);
                     let given_up = Happening::Done(mount, Err(ActError::Errno(4)));
                     self.later(id, ms(0), given_up);
                     self.later(id, wait, Happening::Mirror(Step::Unmounted(token)));
                 }
                 // The helper hangs until writes go on.
-                Role::Frozen => self.copy(id).leaving = Some(token),
+                DrbdRole::Frozen => self.copy(id).leaving = Some(token),
             }
             return self.tell_copy(id);
         }
@@ -381,7 +381,7 @@ impl World {
         if !copy.current || copy.mark == Mark::Partial || copy.link == Link::Target {
             return self.later(id, ms(1), refused);
         }
-        if copy.link == Link::Synced && other.role != Role::Secondary {
+        if copy.link == Link::Synced && other.role != DrbdRole::Secondary {
             // The other node's engine is gone, but its kernel still replicates. This freezes it.
             self.copy(id).disconnect();
             self.copy(1 - id).disconnect();
@@ -389,9 +389,9 @@ impl World {
         }
         let copy = self.copy(id);
         if copy.link == Link::Down && copy.mark == Mark::Pair {
-            copy.role = Role::Waiting(token);
+            copy.role = DrbdRole::Waiting(token);
         } else {
-            copy.role = Role::Primary;
+            copy.role = DrbdRole::Primary;
             self.mounts(id, token);
         }
         self.tell_copy(id);
@@ -432,7 +432,7 @@ impl World {
         let Some(mirror) = &self.mirror else { return false };
         let [own, other] = [&mirror.copies[id], &mirror.copies[1 - id]];
         let replicated = flows && other.session == own.session && other.link != Link::Down;
-        own.role == Role::Primary
+        own.role == DrbdRole::Primary
             && match own.link {
                 Link::Synced => replicated,
                 Link::Down | Link::Source => own.mark == Mark::Alone,

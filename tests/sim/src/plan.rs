@@ -156,7 +156,7 @@ pub struct GroupPlan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rule {
     /// The first group runs only where the second one does.
-    Together(usize, usize),
+    Affinity(usize, usize),
     /// They never run on the same node.
     Apart(usize, usize),
     /// The score for running on the same node.
@@ -177,7 +177,7 @@ impl Rule {
     #[must_use]
     pub fn groups(&self) -> (usize, usize) {
         match *self {
-            Rule::Together(one, other) | Rule::Apart(one, other) | Rule::Worth(one, other, _) => {
+            Rule::Affinity(one, other) | Rule::Apart(one, other) | Rule::Worth(one, other, _) => {
                 (one, other)
             }
             Rule::After { first, then, .. } => (first, then),

@@ -16,8 +16,8 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::{Error, limits};
-use crate::channel::Channel;
 use crate::relay::{self, DATAGRAM, FileRead, FromNode, ToNode};
+use kodo_channel::Channel;
 
 /// The connection to PID 1.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use kodo_engine::surface::PathState;
 use kodo_engine::{NodeId, NodeSet};
 use kodo_node::Now;
 use kodo_node::status::{
-    Counters, DiskStatus, GroupState, GroupStatus, MemberStatus, NodeStatus, PathStatus, Role,
+    Counters, DiskStatus, GroupState, GroupStatus, MemberStatus, NodeRole, NodeStatus, PathStatus,
     Status, View,
 };
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
@@ -50,7 +50,7 @@ pub(crate) fn healthy() -> Status {
         node: name("node1"),
         uptime: Now::from_millis(754_321),
         file: 0x0123_4567_89ab_cdef,
-        role: Role::Active,
+        role: NodeRole::Active,
         view: Some(View {
             epoch: 3,
             members: [name("node1"), name("node2")].into_iter().collect(),
@@ -80,8 +80,8 @@ pub(crate) fn healthy() -> Status {
     };
     let path = |text: &str| PathStatus { name: name(text), state: PathState::Up };
     for (node, role, boot, silent) in [
-        ("node1", Role::Active, 0x0123_4567_89ab_cdef_u64, None),
-        ("node2", Role::Standby, 0xfedc_ba98_7654_3210, Some(Now::from_millis(120))),
+        ("node1", NodeRole::Active, 0x0123_4567_89ab_cdef_u64, None),
+        ("node2", NodeRole::Standby, 0xfedc_ba98_7654_3210, Some(Now::from_millis(120))),
     ] {
         let paths = match silent {
             Some(_) => ["crossover", "lan", "serial"].map(path).into_iter().collect(),
@@ -94,7 +94,7 @@ pub(crate) fn healthy() -> Status {
             quarantined: false,
             health: kodo_engine::surface::Health::Green,
             disk: DiskStatus::None,
-            carries: role == Role::Active,
+            carries: role == NodeRole::Active,
             boot: Some(boot),
             silent,
             same_file: true,

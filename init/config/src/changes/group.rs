@@ -1,7 +1,7 @@
 //! Differences between groups, and between the rules for them.
 
 use super::{List, Named, Row, Takes, each, or_none, time, word};
-use crate::cluster::{Bond, Cluster, Failback, Group, Order, Path, Worth};
+use crate::cluster::{Affinity, Cluster, Failback, Group, Order, Path, Worth};
 use crate::time::Show;
 use crate::words::and;
 
@@ -96,12 +96,12 @@ pub(super) fn rules(list: &mut List, old: &Cluster, new: &Cluster) {
 fn colocations(file: &Cluster) -> Vec<(String, String)> {
     let name = |at: usize| file.groups[at].name.as_str();
     let pairs = file.colocations.iter().map(|pair| {
-        let bond = match pair.bond {
-            Bond::Must => "must".to_owned(),
-            Bond::Never => "never".to_owned(),
-            Bond::Score(score) => score.to_string(),
+        let affinity = match pair.affinity {
+            Affinity::Must => "must".to_owned(),
+            Affinity::Never => "never".to_owned(),
+            Affinity::Score(score) => score.to_string(),
         };
-        (format!("colocation of {} with {}", name(pair.group), name(pair.with)), bond)
+        (format!("colocation of {} with {}", name(pair.group), name(pair.with)), affinity)
     });
     pairs.collect()
 }

@@ -7,14 +7,14 @@ use toml::Spanned;
 use super::nodes::{Node, Nodes};
 use super::policy::{General, WitnessChecked};
 use super::{Unique, too_many};
-use crate::cluster::{Role, SplitBrain};
+use crate::cluster::{NicRole, SplitBrain};
 use crate::diagnostic::Sink;
 use crate::kind::Resources;
 use crate::words::and;
 
 /// Checks that `split_brain` has the arbiter that it needs, and that the arbiter's address fits.
 /// `readable` tells whether every table of the file could be read.
-pub(crate) fn judge(
+pub(crate) fn validate(
     sink: &mut Sink<'_>,
     general: &General,
     witness: Option<&WitnessChecked>,
@@ -112,7 +112,7 @@ fn outside(
         return;
     }
     let reaches = |node: &&Node| {
-        node.ports(Role::Lan).any(|nic| {
+        node.ports(NicRole::Lan).any(|nic| {
             nic.toward(address).is_some()
                 || nic
                     .gateways

@@ -7,7 +7,7 @@ use core::ops::Range;
 use toml::Spanned;
 
 use crate::boot_range::BootRange;
-use crate::cluster::{Cluster, Role};
+use crate::cluster::{Cluster, NicRole};
 use crate::diagnostic::Sink;
 
 /// Refuses keys in the text of the cluster file: machines fetch that text too.
@@ -37,11 +37,11 @@ pub(crate) fn no_password_in_image(
     }
 }
 
-pub(crate) fn judge(sink: &mut Sink<'_>, range: &Spanned<BootRange>, cluster: &Cluster) {
+pub(crate) fn validate(sink: &mut Sink<'_>, range: &Spanned<BootRange>, cluster: &Cluster) {
     let place = || range.span();
     let range = *range.get_ref();
     for node in &cluster.nodes {
-        let ports = Cluster::ports(node, Role::Lan).flat_map(|(_, nic)| &nic.addresses);
+        let ports = Cluster::ports(node, NicRole::Lan).flat_map(|(_, nic)| &nic.addresses);
         let mut ports = ports.filter(|cidr| cidr.address.is_ipv4());
         let ends = [range.first, range.last].map(IpAddr::from);
         if !ports.any(|cidr| ends.iter().all(|end| cidr.contains(*end))) {

@@ -17,7 +17,7 @@ pub(crate) struct Edge {
 }
 
 /// Reports cycles of orders, and of groups that must run with each other.
-pub(crate) fn judge(sink: &mut Sink<'_>, groups: &Groups, [orders, follows]: &[Vec<Edge>; 2]) {
+pub(crate) fn validate(sink: &mut Sink<'_>, groups: &Groups, [orders, follows]: &[Vec<Edge>; 2]) {
     for circle in closed(orders) {
         tell(sink, groups, &circle, "wait for each other in a circle", "starts before")
             .because("each starts after the one before it: none of them could be first")

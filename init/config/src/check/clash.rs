@@ -18,7 +18,7 @@ use crate::words;
 
 /// Reports each set of conflicting rules, or else the first node that cannot be spared. `names` are
 /// the places of the groups' names.
-pub(crate) fn judge(
+pub(crate) fn validate(
     sink: &mut Sink<'_>,
     cluster: &Cluster,
     rules: Vec<Rule>,

@@ -12,7 +12,7 @@ use super::circles::{self, Edge};
 use super::groups::Groups;
 use super::nodes::Nodes;
 use super::{Unique, suggest, take, too_many};
-use crate::cluster::{Bond, Colocation, Order};
+use crate::cluster::{Affinity, Colocation, Order};
 use crate::diagnostic::Sink;
 use crate::kind::role::{self, Promotes};
 use crate::raw;
@@ -50,8 +50,8 @@ pub(crate) fn read(
         let pair = pair(sink, (raw.group, raw.with), "colocation", nodes, groups);
         if let (Some(score), Some((group, with))) = (score, pair) {
             follows(sink, groups, &group, &score);
-            let (group, with, bond) = (group.into_inner(), with.into_inner(), *score.get_ref());
-            let pair = Colocation { group, with, bond };
+            let (group, with, affinity) = (group.into_inner(), with.into_inner(), *score.get_ref());
+            let pair = Colocation { group, with, affinity };
             read.colocations.push(Spanned::new(score.span(), pair));
         }
     }
@@ -70,7 +70,7 @@ pub(crate) fn read(
     }
     if few {
         twice(sink, groups, &read);
-        circles::judge(sink, groups, &edges(&read));
+        circles::validate(sink, groups, &edges(&read));
     }
     read
 }
@@ -121,11 +121,16 @@ fn pair(
 }
 
 /// Refuses a clone that follows another group.
-fn follows(sink: &mut Sink<'_>, groups: &Groups, group: &Spanned<usize>, score: &Spanned<Bond>) {
+fn follows(
+    sink: &mut Sink<'_>,
+    groups: &Groups,
+    group: &Spanned<usize>,
+    score: &Spanned<Affinity>,
+) {
     let Some(clones) = &groups.places[*group.get_ref()].clones else {
         return;
     };
-    if *score.get_ref() == Bond::Never {
+    if *score.get_ref() == Affinity::Never {
         return;
     }
     let name = &groups.list[*group.get_ref()].name;
@@ -141,13 +146,13 @@ fn twice(sink: &mut Sink<'_>, groups: &Groups, all: &Constraints) {
     let name = |group: usize| &groups.list[group].name;
     let mut seen = Unique::new();
     for colocation in &all.colocations {
-        let Colocation { group, with, bond } = *colocation.get_ref();
+        let Colocation { group, with, affinity } = *colocation.get_ref();
         // The rule is the same in both directions.
-        let (one, other) = match bond {
-            Bond::Never => (group.min(with), group.max(with)),
-            Bond::Must | Bond::Score(_) => (group, with),
+        let (one, other) = match affinity {
+            Affinity::Never => (group.min(with), group.max(with)),
+            Affinity::Must | Affinity::Score(_) => (group, with),
         };
-        let key = (one, other, bond == Bond::Never);
+        let key = (one, other, affinity == Affinity::Never);
         if let Some(first) = seen.insert(key, colocation.span()) {
             again(
                 sink,
@@ -182,7 +187,7 @@ fn edges(all: &Constraints) -> [Vec<Edge>; 2] {
         to: order.get_ref().then,
         place: order.span(),
     });
-    let must = |pair: &&Spanned<Colocation>| pair.get_ref().bond == Bond::Must;
+    let must = |pair: &&Spanned<Colocation>| pair.get_ref().affinity == Affinity::Must;
     let follows = all.colocations.iter().filter(must).map(|pair| Edge {
         from: pair.get_ref().group,
         to: pair.get_ref().with,

@@ -9,7 +9,7 @@ use crate::cluster::{End, Path, PathKind};
 use crate::diagnostic::Sink;
 
 /// Reports the nodes that restore nothing after all nodes lost power.
-pub(crate) fn judge(sink: &mut Sink<'_>, nodes: &Nodes) {
+pub(crate) fn validate(sink: &mut Sink<'_>, nodes: &Nodes) {
     let Some(first) = nodes.list.iter().find_map(|node| node.state_partition.as_ref()) else {
         return;
     };

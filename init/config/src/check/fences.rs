@@ -10,7 +10,7 @@ use super::policy::General;
 use super::{at_least, port, take};
 use crate::cluster::{Fence, FenceKind, SplitBrain};
 use crate::diagnostic::Sink;
-use crate::net::Cidr;
+use crate::network::address::Cidr;
 use crate::password::{self, Password};
 use crate::raw;
 use crate::read::Entry;
@@ -178,7 +178,7 @@ fn secret(
 }
 
 /// Checks the controllers of all nodes against each other, and the ways to them.
-pub(super) fn judge(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
+pub(super) fn validate(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
     let all = || nodes.list.iter().flat_map(|node| node.fences.iter().map(move |it| (node, it)));
     for (at, (node, fence)) in all().enumerate() {
         let (place, one) = (fence.span(), fence.get_ref());

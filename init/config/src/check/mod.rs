@@ -14,11 +14,9 @@ pub(crate) mod disks;
 pub(crate) mod failures;
 pub(crate) mod fences;
 pub(crate) mod groups;
-pub(crate) mod lines;
 pub(crate) mod locations;
 pub(crate) mod moves;
 pub(crate) mod nodes;
-pub(crate) mod paths;
 pub(crate) mod policy;
 pub(crate) mod quarantine;
 pub(crate) mod remarks;
@@ -26,7 +24,6 @@ pub(crate) mod room;
 pub(crate) mod rules;
 pub(crate) mod split;
 pub(crate) mod timing;
-pub(crate) mod wires;
 
 use core::ops::Range;
 use core::time::Duration;
@@ -36,6 +33,7 @@ use toml::Spanned;
 use crate::cluster::{Cluster, EvenSplit, Firmware};
 use crate::diagnostic::{Diagnostic, Located, Sink};
 use crate::kind::{self, role, volume};
+use crate::network::paths;
 use crate::read::File;
 use crate::secrets::Loader;
 use crate::time::Show;
@@ -64,15 +62,15 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
     clones::count(sink, &nodes, &mut groups);
     let written = (file.colocations, file.orders);
     let constraints = constraints::read(sink, written, &nodes, &groups, &promotes);
-    room::judge(sink, &nodes, &groups);
+    room::validate(sink, &nodes, &groups);
     let general = general?;
-    arbiter::judge(sink, &general, witness.as_ref(), &nodes, &resources, readable);
-    split::judge(sink, &general, &nodes);
+    arbiter::validate(sink, &general, witness.as_ref(), &nodes, &resources, readable);
+    split::validate(sink, &general, &nodes);
     let clocks = timing.as_ref().zip(watchdog.as_ref());
-    volume::judge(sink, &general, &nodes, &groups, &resources, clocks);
+    volume::validate(sink, &general, &nodes, &groups, &resources, clocks);
     split::clocks(sink, &general, witness.as_ref(), &groups, clocks);
-    disks::judge(sink, &nodes);
-    fences::judge(sink, &general, &nodes);
+    disks::validate(sink, &nodes);
+    fences::validate(sink, &general, &nodes);
     remarks::tell(sink, &general, &nodes, &groups, clocks);
     if sink.failed() {
         return None;
@@ -107,14 +105,14 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
         paths: paths::publish(paths?, public),
         notes: Vec::new(),
     };
-    clash::judge(sink, &cluster, rules, &names);
+    clash::validate(sink, &cluster, rules, &names);
     if let Some(word) = general.enrolled.filter(|word| *word.get_ref()) {
         let written = general.key.into_iter().chain(witness_key);
         boots::no_key_in_text(sink, &word, written);
         boots::no_password_in_image(sink, &word, &cluster);
     }
     if let Some(range) = &general.boot_range {
-        boots::judge(sink, range, &cluster);
+        boots::validate(sink, range, &cluster);
     }
     Some(cluster)
 }

@@ -8,7 +8,7 @@ use super::nodes::Nodes;
 use crate::diagnostic::Sink;
 
 /// Checks every weight against the nodes that may run the group.
-pub(crate) fn judge(sink: &mut Sink<'_>, nodes: &Nodes, groups: &Groups) {
+pub(crate) fn validate(sink: &mut Sink<'_>, nodes: &Nodes, groups: &Groups) {
     let mut sum = 0u32;
     for (group, places) in groups.list.iter().zip(&groups.places) {
         let Some(place) = &places.weight else {

@@ -6,12 +6,12 @@
 use core::ops::Range;
 
 use kodo_engine::NodeId;
-use kodo_engine::config::{Config, Together};
+use kodo_engine::config::{Affinity, Config};
 
 use super::constraints::Constraints;
 use super::groups::Groups;
 use super::nodes::Nodes;
-use crate::cluster::{Bond, Cluster, Location, Worth};
+use crate::cluster::{Cluster, Location, Worth};
 use crate::words;
 
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub(crate) enum What {
     /// A group that never runs on a node.
     Never(usize, usize),
     /// A colocation by "must" or "never".
-    Bond(usize),
+    Colocation(usize),
 }
 
 impl What {
@@ -46,7 +46,7 @@ impl What {
             Self::Capacity(_) | Self::Weight(_) => 0,
             Self::Clones(_) => 1,
             Self::Prefer(_) | Self::Never(..) => 2,
-            Self::Bond(_) => 3,
+            Self::Colocation(_) => 3,
         }
     }
 
@@ -91,12 +91,12 @@ pub(crate) fn all(nodes: &Nodes, groups: &Groups, constraints: &Constraints) -> 
     for (at, pair) in constraints.colocations.iter().enumerate() {
         let name = |group: usize| &groups.list[group].name;
         let (one, other) = (name(pair.get_ref().group), name(pair.get_ref().with));
-        let text = match pair.get_ref().bond {
-            Bond::Must => format!("`{one}` must be with `{other}`"),
-            Bond::Never => format!("`{one}` is never with `{other}`"),
-            Bond::Score(_) => continue,
+        let text = match pair.get_ref().affinity {
+            Affinity::Must => format!("`{one}` must be with `{other}`"),
+            Affinity::Never => format!("`{one}` is never with `{other}`"),
+            Affinity::Score(_) => continue,
         };
-        add(What::Bond(at), &pair.span(), text);
+        add(What::Colocation(at), &pair.span(), text);
     }
     rules.sort_by_key(|rule| rule.place.start);
     rules
@@ -129,7 +129,7 @@ pub(crate) fn without(cluster: &Cluster, whole: &Config, counts: impl Fn(What) -
     let mut at = 0;
     config.colocations.retain(|pair| {
         at += 1;
-        matches!(pair.bond, Together::Score(_)) || counts(What::Bond(at - 1))
+        matches!(pair.affinity, Affinity::Score(_)) || counts(What::Colocation(at - 1))
     });
     config
 }

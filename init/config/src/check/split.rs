@@ -30,7 +30,7 @@ fn weight(node: &Node) -> u32 {
 }
 
 /// Checks the votes, and the rule for two halves.
-pub(crate) fn judge(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
+pub(crate) fn validate(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
     let Some(policy) = &general.split_brain else {
         return;
     };

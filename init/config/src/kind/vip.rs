@@ -12,12 +12,13 @@ use toml::Spanned;
 
 use super::Resources;
 use crate::changes::{Named, Row, Takes};
-use crate::check::nodes::{self, Nodes, usable};
+use crate::check::nodes::{self, Nodes};
 use crate::check::{Unique, take, too_many};
-use crate::cluster::{Cidr, Member, Node, Role};
+use crate::cluster::{Cidr, Member, NicRole, Node};
 use crate::diagnostic::Sink;
 use crate::identity::spec_hash;
 use crate::lower::{id, port, word};
+use crate::network::nic::usable;
 use crate::read::Entry;
 use crate::value::{Name, Text};
 
@@ -78,7 +79,7 @@ fn home(sink: &mut Sink<'_>, name: &str, vip: &Spanned<Cidr>, nodes: &Nodes) -> 
     }
     let Cidr { address, prefix } = *vip.get_ref();
     let lans = |node: &nodes::Node| {
-        let ports = node.ports(Role::Lan).enumerate();
+        let ports = node.ports(NicRole::Lan).enumerate();
         let reach = ports.filter(|(_, nic)| nic.toward(address).is_some());
         reach.map(|(index, _)| index).collect::<Vec<_>>()
     };
@@ -92,7 +93,7 @@ fn home(sink: &mut Sink<'_>, name: &str, vip: &Spanned<Cidr>, nodes: &Nodes) -> 
         };
         let item = sink.error(vip, format!("the VIP `{name}` {address} {wrong}"))
             .because("clients look for it on the network of the lan ports; elsewhere nobody would hear it answer");
-        for nic in runners().flat_map(|node| node.ports(Role::Lan)) {
+        for nic in runners().flat_map(|node| node.ports(NicRole::Lan)) {
             for own in &nic.addresses {
                 item.see(own, "a LAN address");
             }
@@ -100,7 +101,7 @@ fn home(sink: &mut Sink<'_>, name: &str, vip: &Spanned<Cidr>, nodes: &Nodes) -> 
         item.help("write an address of that network that no machine has");
         return None;
     };
-    let mut ports = runners().flat_map(|node| node.ports(Role::Lan));
+    let mut ports = runners().flat_map(|node| node.ports(NicRole::Lan));
     let own = ports.find_map(|nic| nic.toward(address));
     if let Some(own) = own.filter(|own| own.get_ref().prefix != prefix) {
         let right = own.get_ref().prefix;

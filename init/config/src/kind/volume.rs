@@ -17,7 +17,7 @@ use kodo_node::limits::VOLUMES;
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
-pub(crate) use self::group::{in_group, judge};
+pub(crate) use self::group::{in_group, validate};
 use super::Resources;
 use super::service::place::Place;
 use super::service::size;

@@ -65,7 +65,7 @@ fn hears() -> Hears {
         heard: 998,
         granted: 997,
         paths: 0b101,
-        bond: Bond::Confirmed,
+        acceptance: Acceptance::Confirmed,
     }
 }
 
@@ -197,7 +197,7 @@ fn the_floor_holds_for_the_largest_values() {
         heard: most,
         granted: most,
         paths: u8::MAX,
-        bond: Bond::Refused,
+        acceptance: Acceptance::Refused,
         ..hears()
     };
     let wish = Register {

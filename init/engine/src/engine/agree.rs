@@ -10,7 +10,7 @@ use super::grants::Absent;
 use crate::limits;
 use crate::membership::{self, Authority};
 use crate::schedule::Timer;
-use crate::surface::{Event, Gone, Role, View};
+use crate::surface::{Event, Gone, MemberState, View};
 use crate::types::{NodeId, NodeSet, Now};
 
 impl Engine {
@@ -26,7 +26,7 @@ impl Engine {
     /// Notices that the other nodes went on without this one. If that lasts longer than a merge
     /// takes, this node's view is void.
     fn notice_left_out(&mut self, now: Now) {
-        let Some(view) = self.view().filter(|_| self.role() == Role::Member) else {
+        let Some(view) = self.view().filter(|_| self.role() == MemberState::Member) else {
             self.views.left_out = None;
             return;
         };
@@ -44,7 +44,7 @@ impl Engine {
         self.schedule.set(Timer::Agree, until);
         if now >= until {
             self.views.left_out = None;
-            self.views.give_up(Role::Observer);
+            self.views.give_up(MemberState::Observer);
             // This node already waited for the others after its boot.
             self.views.lonely.over = true;
             self.outbox.log(Event::LeftOut { epoch: view.epoch });

@@ -11,7 +11,7 @@ use super::outbox::Queued;
 use crate::config::Config;
 use crate::limits;
 use crate::membership::Authority;
-use crate::surface::{Event, Reject, Role};
+use crate::surface::{Event, MemberState, Reject};
 use crate::types::{BootId, NodeId, NodeSet, Now};
 use crate::unhashed::Unhashed;
 use crate::witness::{Answer, Client, Holder, Reach, Word};
@@ -111,10 +111,12 @@ impl Engine {
         let cluster = self.electorate_without(NodeSet::EMPTY);
         let alive = self.mesh().with(self.config.me);
         let wants = match self.views.role {
-            Role::Member | Role::Leaving if self.holds_any() => true,
-            Role::Member => cluster.authority(alive) != Authority::Own,
-            Role::Observer => self.views.lonely.over && cluster.authority(alive) != Authority::Own,
-            Role::Leaving | Role::Left | Role::Refused => false,
+            MemberState::Member | MemberState::Leaving if self.holds_any() => true,
+            MemberState::Member => cluster.authority(alive) != Authority::Own,
+            MemberState::Observer => {
+                self.views.lonely.over && cluster.authority(alive) != Authority::Own
+            }
+            MemberState::Leaving | MemberState::Left | MemberState::Refused => false,
         };
         if wants && !self.is_in_the_way() && cluster.authority(side) == Authority::Asks {
             side

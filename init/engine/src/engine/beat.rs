@@ -10,12 +10,12 @@
 
 use super::Engine;
 use super::outbox::Queued;
-use crate::codec::{Bond, Core, GroupLine, Hears, Standing};
+use crate::codec::{Acceptance, Core, GroupLine, Hears, Standing};
 use crate::limits;
 use crate::operator;
 use crate::schedule::Timer;
 use crate::sends::Sends;
-use crate::surface::{Frame, Role};
+use crate::surface::{Frame, MemberState};
 use crate::timing;
 use crate::types::{GroupId, NodeId, Now, PathId};
 use core::ops::Range;
@@ -281,11 +281,11 @@ impl Engine {
 
     fn standing(&self, now: Now) -> Standing {
         match self.views.role {
-            Role::Observer if self.is_ready(now) => Standing::Ready,
-            Role::Observer => Standing::Held,
-            Role::Member => Standing::Member,
-            Role::Leaving | Role::Left => Standing::Leaving,
-            Role::Refused => Standing::Refused,
+            MemberState::Observer if self.is_ready(now) => Standing::Ready,
+            MemberState::Observer => Standing::Held,
+            MemberState::Member => Standing::Member,
+            MemberState::Leaving | MemberState::Left => Standing::Leaving,
+            MemberState::Refused => Standing::Refused,
         }
     }
 
@@ -325,7 +325,7 @@ impl Engine {
             heard: incarnation.heard,
             granted: incarnation.granted,
             paths: peer.paths(at, |path| self.window(path)) & self.usable(),
-            bond: Bond::Confirmed,
+            acceptance: Acceptance::Confirmed,
         })
     }
 
@@ -348,7 +348,7 @@ impl Engine {
             heard: candidate.heard,
             granted: 0,
             paths: candidate.paths(at, |path| self.window(path)),
-            bond: if candidate.refused { Bond::Refused } else { Bond::Candidate },
+            acceptance: if candidate.refused { Acceptance::Refused } else { Acceptance::Candidate },
         })
     }
 }

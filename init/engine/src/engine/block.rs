@@ -9,7 +9,7 @@
 use super::Engine;
 use crate::config::OnStopFailure;
 use crate::group::Member;
-use crate::surface::{Event, Fatal, Phase, Role};
+use crate::surface::{Event, Fatal, MemberState, Phase};
 use crate::types::{GroupId, NodeId, Now, ResourceId};
 
 impl Engine {
@@ -18,7 +18,7 @@ impl Engine {
         let blocks =
             |id: &GroupId| self.config.groups[id.index()].on_stop_failure == OnStopFailure::Block;
         let id = self.group_of(resource).filter(blocks);
-        let Some(id) = id.filter(|_| self.role() == Role::Member) else {
+        let Some(id) = id.filter(|_| self.role() == MemberState::Member) else {
             return self.outbox.reset(Fatal::StopFailed, Some(resource));
         };
         self.resources[resource.index()] = Member::Stuck;
@@ -70,7 +70,7 @@ impl Engine {
     pub(super) fn leaves_stuck(&mut self) {
         let members = self.resources.iter();
         let stuck = members.enumerate().find(|(_, member)| **member == Member::Stuck);
-        if let Some((n, _)) = stuck.filter(|_| self.role() == Role::Leaving) {
+        if let Some((n, _)) = stuck.filter(|_| self.role() == MemberState::Leaving) {
             self.outbox.reset(Fatal::StopFailed, Some(ResourceId::from_index(n)));
         }
     }

@@ -5,7 +5,7 @@
 
 use super::Engine;
 use crate::operator::{Key, ONCE};
-use crate::surface::{Ack, Command, Event, Gone, Refusal, Role};
+use crate::surface::{Ack, Command, Event, Gone, MemberState, Refusal};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 
 impl Engine {
@@ -83,7 +83,7 @@ impl Engine {
                 if silent.is_empty() {
                     return Err(Refusal::PeerAlive);
                 }
-                if !matches!(self.role(), Role::Observer | Role::Member) {
+                if !matches!(self.role(), MemberState::Observer | MemberState::Member) {
                     return Err(Refusal::NotNow);
                 }
                 self.views.declared_dead = silent;
@@ -97,8 +97,8 @@ impl Engine {
             }
             Command::Adopt(hash) => self.want_file(hash)?,
             Command::Leave => {
-                if self.role() != Role::Left {
-                    self.views.role = Role::Leaving;
+                if self.role() != MemberState::Left {
+                    self.views.role = MemberState::Leaving;
                     self.views.leaving_since = now;
                     self.views.ballot = None;
                 }

@@ -18,7 +18,7 @@
 use super::Engine;
 use super::outbox::Queued;
 use crate::claims::Hold;
-use crate::codec::{Beat, Bond, Standing};
+use crate::codec::{Acceptance, Beat, Standing};
 use crate::group::Member;
 use crate::limits;
 use crate::pauses::Reading;
@@ -223,7 +223,7 @@ impl Engine {
             let said = word.fit.unwrap_or(0);
             let lends = (word.claim.hold == Hold::Holding || said & STILL_LENDS != 0)
                 && said & SYNCED != 0
-                && echo.bond == Bond::Confirmed
+                && echo.acceptance == Acceptance::Confirmed
                 && !self.groups[id.index()].claim.may_act();
             let sent = sent.filter(|sent| *sent >= self.groups[id.index()].copies.awake);
             let until = sent.filter(|_| lends).map(|sent| sent + self.right_lasts(id));

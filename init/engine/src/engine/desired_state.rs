@@ -7,8 +7,8 @@
 //! groups.
 
 use super::Engine;
-use crate::config::{Order, Together};
-use crate::surface::{Cause, Phase, Reason, Role};
+use crate::config::{Affinity, Order};
+use crate::surface::{Cause, MemberState, Phase, Reason};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 
 /// The state that a group should have on this node.
@@ -41,7 +41,7 @@ impl Engine {
         }
         let me = self.config.me;
         let wish = match self.plan.lines[id.index()] {
-            _ if self.role() == Role::Leaving => Desired::Rest(Reason::Shutdown),
+            _ if self.role() == MemberState::Leaving => Desired::Rest(Reason::Shutdown),
             _ if self.is_pinned(id) => Desired::AsIs,
             _ if self.is_parting(id) => Desired::Rest(Reason::Move),
             None => Desired::AsIs,
@@ -113,7 +113,7 @@ impl Engine {
         let never = |other: GroupId| {
             config.colocations.iter().any(|pair| {
                 let both = (pair.group, pair.with);
-                pair.bond == Together::Never && (both == (id, other) || both == (other, id))
+                pair.affinity == Affinity::Never && (both == (id, other) || both == (other, id))
             })
         };
         let weight = |group: GroupId| u32::from(config.groups[group.index()].weight);
@@ -127,7 +127,7 @@ impl Engine {
     /// wait for a group whose stop failed.
     fn is_needed(&self, id: GroupId) -> bool {
         let me = self.config.me;
-        let leaving = self.role() == Role::Leaving;
+        let leaving = self.role() == MemberState::Leaving;
         let others = self.wanted_on(id).without(me);
         let replaced = self.is_clone(id) && self.runs_on_one_of(others, id);
         let follows = |order: &&Order| order.first == id && order.must;

@@ -7,12 +7,12 @@ use super::Engine;
 use super::health::Wellness;
 use super::outbox::Queued;
 use super::views::Lonely;
-use crate::codec::Bond;
+use crate::codec::Acceptance;
 use crate::limits;
 use crate::pauses::Pauses;
 use crate::peer::Peer;
 use crate::schedule::Timer;
-use crate::surface::{Event, Evidence, Gone, PathState, Role, Sight};
+use crate::surface::{Event, Evidence, Gone, MemberState, PathState, Sight};
 use crate::twin::{Change, Twin};
 use crate::types::{BootId, NodeId, Now, PathId};
 use crate::unhashed::Unhashed;
@@ -118,7 +118,7 @@ impl Engine {
 
     /// Prepares the resources that would come here if the peer were dead.
     fn probe_for(&mut self, peer: NodeId) {
-        if self.role() != Role::Member {
+        if self.role() != MemberState::Member {
             return;
         }
         for group in self.config.group_ids() {
@@ -302,13 +302,13 @@ impl Engine {
             let incarnation = self.alive(peer)?;
             // A non-member that met the other machine first does not displace a member.
             let heeded = self.view().is_none() || self.is_member(peer);
-            (incarnation.reported.bond == Bond::Refused && heeded)
+            (incarnation.reported.acceptance == Acceptance::Refused && heeded)
                 .then_some(incarnation.reported.kept?)
         });
         if let Some(at) = self.detection.twin.deadline(deadtime) {
             self.schedule.set(Timer::Detect, at);
         }
-        let leaving = matches!(self.role(), Role::Leaving | Role::Left);
+        let leaving = matches!(self.role(), MemberState::Leaving | MemberState::Left);
         match self.detection.twin.judge(now, self.boot, deadtime, refused_by) {
             Some(Change::Refuse(other)) if !leaving => self.refuse(other),
             // Where votes make the owner unique, a refused machine must not vote in another part of
@@ -317,7 +317,7 @@ impl Engine {
                 self.detection.twin.stay_refused();
             }
             Some(Change::Recover(other)) if !leaving => {
-                self.views.role = Role::Observer;
+                self.views.role = MemberState::Observer;
                 self.views.lonely = Lonely::default();
                 self.outbox.log(Event::Refused { yes: false, other });
                 self.changed();
@@ -331,14 +331,14 @@ impl Engine {
     fn is_called_on(&self) -> bool {
         let confirmed = |peer: NodeId| {
             let reported = self.reported(peer);
-            reported.is_some_and(|reported| reported.bond == Bond::Confirmed)
+            reported.is_some_and(|reported| reported.acceptance == Acceptance::Confirmed)
         };
         self.detection.twin.is_heard() || self.others().any(confirmed)
     }
 
     /// Gives everything up, because another machine with this identity was there first.
     fn refuse(&mut self, other: BootId) {
-        self.views.give_up(Role::Refused);
+        self.views.give_up(MemberState::Refused);
         self.outbox.log(Event::Refused { yes: true, other });
         self.changed();
     }

@@ -5,12 +5,12 @@
 //! booted is held back first. [`super::agree`] proposes and installs views.
 
 use super::Engine;
-use crate::codec::{Bond, Standing};
+use crate::codec::{Acceptance, Standing};
 use crate::limits;
 use crate::membership::{self, Authority, Voice};
 use crate::peer::Incarnation;
 use crate::schedule::Timer;
-use crate::surface::{Event, Gone, Role};
+use crate::surface::{Event, Gone, MemberState};
 use crate::types::{NodeId, NodeSet, Now, PathId};
 use heapless::Vec;
 
@@ -22,7 +22,7 @@ impl Engine {
     /// ignores the orders from before a loss of power.
     pub(super) fn is_ready(&self, now: Now) -> bool {
         let hold_back = self.held_back();
-        self.role() == Role::Observer
+        self.role() == MemberState::Observer
             && !self.detection.twin.unresolved()
             && (self.others_declared_dead()
                 || now >= self.linkwait_ends().max(hold_back)
@@ -51,20 +51,20 @@ impl Engine {
 
     /// Whether this node may coordinate.
     pub(super) fn takes_part(&self, now: Now) -> bool {
-        self.role() == Role::Member || self.is_ready(now)
+        self.role() == MemberState::Member || self.is_ready(now)
     }
 
     /// Whether this node votes on views. A leaving node votes while it is a member, because its
     /// slow stop must not delay the others' failover.
     pub(super) fn votes(&self, now: Now) -> bool {
-        self.takes_part(now) || (self.role() == Role::Leaving && self.view().is_some())
+        self.takes_part(now) || (self.role() == MemberState::Leaving && self.view().is_some())
     }
 
     /// Makes a fresh node wait `initdead` for the others. The wait begins when every path has had
     /// carrier for deadtime, or after `linkwait`. Where the file has a public path, it never begins
     /// before clients could be reached.
     pub(super) fn wait_for_others(&mut self, now: Now) {
-        if self.role() != Role::Observer {
+        if self.role() != MemberState::Observer {
             return;
         }
         for at in [self.held_back(), self.linkwait_ends()] {
@@ -295,5 +295,5 @@ pub(super) fn has_left(incarnation: &Incarnation) -> bool {
 
 /// It knows this incarnation of this node, so a view of its that names this node is valid here.
 pub(super) fn confirmed(incarnation: &Incarnation) -> bool {
-    incarnation.reported.bond == Bond::Confirmed
+    incarnation.reported.acceptance == Acceptance::Confirmed
 }

@@ -25,12 +25,12 @@
 //! shows (two and a half heartbeats).
 
 use super::Engine;
-use crate::codec::{Beat, Bond};
+use crate::codec::{Acceptance, Beat};
 use crate::config::{SplitBrain, Tie};
 use crate::limits;
 use crate::membership::Authority;
 use crate::schedule::Timer;
-use crate::surface::{Event, Role};
+use crate::surface::{Event, MemberState};
 use crate::timing;
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 use heapless::Vec;
@@ -92,8 +92,9 @@ impl Engine {
         // In whatever view the peer is, that view takes its grant to this node into account.
         let me = self.config.me;
         let fellow = beat.core.view.is_some_and(|view| view.members.contains(me));
-        let Some(echo) =
-            beat.echo(self.config.me, self.boot).filter(|echo| echo.bond == Bond::Confirmed)
+        let Some(echo) = beat
+            .echo(self.config.me, self.boot)
+            .filter(|echo| echo.acceptance == Acceptance::Confirmed)
         else {
             return;
         };
@@ -248,7 +249,8 @@ impl Engine {
     /// ends the lease of a node that need not ask anybody (`split_brain = "accept"`, or enough
     /// votes of its own).
     pub fn holds_lease(&self, now: Now) -> bool {
-        let serves = matches!(self.role(), Role::Member | Role::Leaving) && self.view().is_some();
+        let serves = matches!(self.role(), MemberState::Member | MemberState::Leaving)
+            && self.view().is_some();
         serves && (now < self.lease.until || self.suffices())
     }
 

@@ -46,7 +46,7 @@ use crate::operator::Registers;
 use crate::peer::{Incarnation, Reported};
 use crate::progress::Stage;
 use crate::schedule::Schedule;
-use crate::surface::{Effect, Event, Role};
+use crate::surface::{Effect, Event, MemberState};
 use crate::types::{BootId, NodeId, NodeSet, Now, PathId};
 use crate::unhashed::Unhashed;
 
@@ -150,7 +150,7 @@ impl Engine {
             self.detection.carriers[path.index()] = Carrier { up, since: now };
             self.outbox.log(Event::Carrier { path, up });
             self.beats.urge();
-            let lonely = self.role() == Role::Observer && self.decides_alone();
+            let lonely = self.role() == MemberState::Observer && self.decides_alone();
             if up && lonely && self.config.paths[path.index()].public {
                 // The switch may block the port again, so the silence until now proves nothing.
                 self.views.lonely.until = None;

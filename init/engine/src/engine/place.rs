@@ -11,7 +11,7 @@ use crate::config::Failback;
 use crate::limits;
 use crate::placement::{self, Nodes, Placed, Reasons, Scene, State, Step};
 use crate::schedule::Timer;
-use crate::surface::{Cause, Event, Phase, Role};
+use crate::surface::{Cause, Event, MemberState, Phase};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 use crate::unhashed::Unhashed;
 use heapless::Vec;
@@ -188,7 +188,7 @@ impl Engine {
         for node in members.iter() {
             let me = node == self.config.me;
             let leaves = if me {
-                self.role() != Role::Member
+                self.role() != MemberState::Member
             } else {
                 let standing = self.reported(node).map(|reported| reported.standing);
                 standing != Some(Standing::Member)

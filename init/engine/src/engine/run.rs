@@ -14,7 +14,7 @@ use crate::group::{self, BanCause, Member};
 use crate::limits;
 use crate::membership::Authority;
 use crate::schedule::Timer;
-use crate::surface::{Cause, Event, Fatal, Gone, Phase, Reason, Role, View};
+use crate::surface::{Cause, Event, Fatal, Gone, MemberState, Phase, Reason, View};
 use crate::types::{GroupId, NodeId, Now, ResourceId};
 
 impl Engine {
@@ -55,7 +55,7 @@ impl Engine {
 
     /// Ends fail counts and bans after their time, or by an operator's order.
     fn forgive(&mut self, now: Now, id: GroupId) {
-        let unguarded = self.role() == Role::Member && self.is_unguarded(id);
+        let unguarded = self.role() == MemberState::Member && self.is_unguarded(id);
         if unguarded != self.groups[id.index()].unguarded {
             self.groups[id.index()].unguarded = unguarded;
             if unguarded {
@@ -472,7 +472,7 @@ impl Engine {
 
     /// Completes leaving, once everything is down and no other node counts on this one.
     fn leave(&mut self, now: Now) {
-        if self.role() != Role::Leaving
+        if self.role() != MemberState::Leaving
             || self.groups.iter().any(|group| group.phase != Phase::Idle)
         {
             return;
@@ -487,7 +487,7 @@ impl Engine {
             })
         });
         if !counted_on || now >= patience {
-            self.views.give_up(Role::Left);
+            self.views.give_up(MemberState::Left);
             self.outbox.log(Event::Left);
             self.changed();
         }

@@ -6,12 +6,12 @@ use crate::config::Config;
 use crate::counters::Counters;
 use crate::group::BanCause;
 use crate::peer::Reported;
-use crate::surface::{Bar, GroupStatus, PathState, Phase, Role, RunState, View};
+use crate::surface::{Bar, GroupStatus, MemberState, PathState, Phase, RunState, View};
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId, ResourceId};
 
 impl Engine {
     /// The present role of this node.
-    pub fn role(&self) -> Role {
+    pub fn role(&self) -> MemberState {
         self.views.role
     }
 
@@ -36,7 +36,7 @@ impl Engine {
     }
 
     /// A node's role, as seen from here. `None` if it is dead or was never heard.
-    pub fn role_of(&self, node: NodeId) -> Option<Role> {
+    pub fn role_of(&self, node: NodeId) -> Option<MemberState> {
         if node == self.config.me {
             return Some(self.role());
         }

@@ -4,7 +4,7 @@
 
 use super::Engine;
 use crate::claims::Hold;
-use crate::surface::{Phase, Reason, Role};
+use crate::surface::{MemberState, Phase, Reason};
 use crate::types::{GroupId, NodeId};
 
 impl Engine {
@@ -12,7 +12,7 @@ impl Engine {
     pub fn successor(&self, id: GroupId) -> Option<NodeId> {
         let own = &self.groups[id.index()];
         let planned = matches!(own.reason, Reason::Move | Reason::Failback);
-        let orderly = planned && own.phase == Phase::Stopping && self.role() == Role::Member;
+        let orderly = planned && own.phase == Phase::Stopping && self.role() == MemberState::Member;
         let assigned = self.plan.lines[id.index()].map(|line| line.nodes);
         let next = assigned?.without(self.config.me).iter().next()?;
         (orderly && self.is_heard(next)).then_some(next)

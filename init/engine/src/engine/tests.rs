@@ -112,7 +112,7 @@ fn staged(edit: impl Fn(&mut Config)) -> Engine {
     edit(&mut config);
     engine.stage(Now::ZERO, &config).expect("fit");
     while engine.poll_effect().is_some() {}
-    engine.views.role = Role::Member;
+    engine.views.role = MemberState::Member;
     engine.views.view = Some(View {
         epoch: 7,
         members: NodeSet(3),

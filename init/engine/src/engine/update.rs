@@ -26,7 +26,7 @@ use crate::operator::{Key, Stamp, mark};
 use crate::peer::{Incarnation, Reported};
 use crate::reload::{self, GroupSet, Unfit};
 use crate::schedule::Timer;
-use crate::surface::{Event, Phase, Refusal, Role, View};
+use crate::surface::{Event, MemberState, Phase, Refusal, View};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 use crate::unhashed::Unhashed;
 
@@ -167,7 +167,7 @@ impl Engine {
     /// Checks an operator's order to use a file, and spreads it.
     pub(super) fn want_file(&mut self, hash: u64) -> Result<(), Refusal> {
         let me = self.config.me;
-        let Some(view) = self.view().filter(|_| self.role() == Role::Member) else {
+        let Some(view) = self.view().filter(|_| self.role() == MemberState::Member) else {
             return Err(Refusal::NotNow);
         };
         let file = mark(hash);

@@ -7,14 +7,14 @@
 use crate::config::Config;
 use crate::limits;
 use crate::rng::Rng;
-use crate::surface::{Role, View};
+use crate::surface::{MemberState, View};
 use crate::types::{NodeId, NodeSet, Now};
 use crate::unhashed::Unhashed;
 
 /// This node's role, view and votes.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Views {
-    pub(super) role: Role,
+    pub(super) role: MemberState,
     /// The view installed here, and since when.
     pub(super) view: Option<View>,
     pub(super) view_since: Now,
@@ -69,7 +69,7 @@ pub(super) struct Backoff {
 impl Views {
     pub(super) fn new(config: &Config, seed: u64, now: Now) -> Views {
         Views {
-            role: Role::Observer,
+            role: MemberState::Observer,
             view: None,
             view_since: now,
             ballot: None,
@@ -129,13 +129,13 @@ impl Views {
         *self.short = false;
         self.agreed = self.agreed.max(view.epoch);
         self.see(view.epoch);
-        if self.role != Role::Leaving {
-            self.role = Role::Member;
+        if self.role != MemberState::Leaving {
+            self.role = MemberState::Member;
         }
     }
 
     /// Leaves the view.
-    pub(super) fn give_up(&mut self, role: Role) {
+    pub(super) fn give_up(&mut self, role: MemberState) {
         self.role = role;
         (self.view, self.ballot) = (None, None);
     }

@@ -49,7 +49,7 @@ mod why;
 use heapless::Vec;
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Colocation, Failback, Group, Together};
+use crate::config::{Affinity, Colocation, Failback, Group};
 use crate::limits;
 use crate::surface::Cause;
 use crate::types::{NodeId, NodeSet};
@@ -211,7 +211,7 @@ fn visit(
         return;
     }
     *seen |= 1 << group;
-    let needs = |pair: &&Colocation| pair.group.index() == group && pair.bond == Together::Must;
+    let needs = |pair: &&Colocation| pair.group.index() == group && pair.affinity == Affinity::Must;
     for pair in scene.colocations.iter().filter(needs) {
         visit(scene, pair.with.index(), seen, order);
     }
@@ -316,17 +316,17 @@ impl Scene<'_> {
         let all = NodeSet::first(self.capacity.len());
         self.colocations.iter().fold(all, |open, pair| {
             let (one, other) = (pair.group.index(), pair.with.index());
-            match pair.bond {
-                Together::Must if one == group && self.settled(other) => {
+            match pair.affinity {
+                Affinity::Must if one == group && self.settled(other) => {
                     open.both(placed[other].nodes)
                 }
-                Together::Never if one == group && self.settled(other) => {
+                Affinity::Never if one == group && self.settled(other) => {
                     open.minus(placed[other].nodes)
                 }
-                Together::Never if other == group && self.settled(one) => {
+                Affinity::Never if other == group && self.settled(one) => {
                     open.minus(placed[one].nodes)
                 }
-                Together::Must | Together::Never | Together::Score(_) => open,
+                Affinity::Must | Affinity::Never | Affinity::Score(_) => open,
             }
         })
     }
@@ -336,10 +336,10 @@ impl Scene<'_> {
         let worth = |pair: &Colocation| {
             let (one, other) = (pair.group.index(), pair.with.index());
             let there = |of: usize| self.settled(of) && placed[of].nodes.contains(node);
-            match pair.bond {
-                Together::Score(score) if one == group && there(other) => Some(score),
-                Together::Score(score) if other == group && there(one) => Some(score),
-                Together::Must | Together::Never | Together::Score(_) => None,
+            match pair.affinity {
+                Affinity::Score(score) if one == group && there(other) => Some(score),
+                Affinity::Score(score) if other == group && there(one) => Some(score),
+                Affinity::Must | Affinity::Never | Affinity::Score(_) => None,
             }
         };
         self.colocations.iter().filter_map(worth).map(i64::from).sum()

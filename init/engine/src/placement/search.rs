@@ -8,7 +8,7 @@
 use heapless::Vec;
 
 use super::{Placed, Room, Scene, Step};
-use crate::config::{Colocation, Together};
+use crate::config::{Affinity, Colocation};
 use crate::limits;
 use crate::surface::Cause;
 use crate::types::{GroupId, NodeId, NodeSet};
@@ -62,7 +62,7 @@ struct Tie {
     row: u8,
     /// Whether the group of the later row follows.
     follows: bool,
-    bond: Together,
+    affinity: Affinity,
 }
 
 struct Search {
@@ -191,7 +191,7 @@ fn chain(
     let mut found = 1u64 << group;
     loop {
         let musts = scene.colocations.iter();
-        let musts = musts.filter(|pair| pair.bond == Together::Must).map(&ends);
+        let musts = musts.filter(|pair| pair.affinity == Affinity::Must).map(&ends);
         let more = musts
             .fold(found, |found, (from, to)| found | (found >> from.index() & 1) << to.index());
         if more == found {
@@ -216,8 +216,11 @@ fn ties(scene: &Scene<'_>, group: usize, before: &[Row]) -> Vec<Tie, { 2 * limit
             None
         };
         let Some((row, follows)) = tie else { continue };
-        let pushed =
-            ties.push(Tie { row: u8::try_from(row).unwrap_or(u8::MAX), follows, bond: pair.bond });
+        let pushed = ties.push(Tie {
+            row: u8::try_from(row).unwrap_or(u8::MAX),
+            follows,
+            affinity: pair.affinity,
+        });
         assert!(pushed.is_ok(), "two groups are joined once each way");
     }
     ties
@@ -228,9 +231,9 @@ impl Search {
     fn look_ahead(&mut self) {
         for n in (0..self.rows.len()).rev() {
             let row = &self.rows[n];
-            let friends = row.ties.iter().map(|tie| match tie.bond {
-                Together::Score(score) => i64::from(score.max(0)),
-                Together::Must | Together::Never => 0,
+            let friends = row.ties.iter().map(|tie| match tie.affinity {
+                Affinity::Score(score) => i64::from(score.max(0)),
+                Affinity::Must | Affinity::Never => 0,
             });
             let alone = row.choices.first().map_or(Value::default(), |best| best.1);
             let hope = Value { score: friends.sum(), ..Value::default() };
@@ -282,11 +285,11 @@ impl Search {
             let other = self.at[usize::from(tie.row)];
             let same = node.is_some() && other == node;
             let (follower, leader) = if tie.follows { (node, other) } else { (other, node) };
-            match tie.bond {
-                Together::Must if follower.is_some() && follower != leader => return None,
-                Together::Never if same => return None,
-                Together::Score(score) if same => sum += i64::from(score),
-                Together::Must | Together::Never | Together::Score(_) => {}
+            match tie.affinity {
+                Affinity::Must if follower.is_some() && follower != leader => return None,
+                Affinity::Never if same => return None,
+                Affinity::Score(score) if same => sum += i64::from(score),
+                Affinity::Must | Affinity::Never | Affinity::Score(_) => {}
             }
         }
         Some(sum)

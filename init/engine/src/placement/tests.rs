@@ -220,8 +220,8 @@ fn many(holders: &[Option<NodeId>]) -> Many {
 }
 
 impl Many {
-    fn pair(mut self, group: u8, with: u8, bond: Together) -> Many {
-        self.pairs.push(Colocation { group: GroupId(group), with: GroupId(with), bond });
+    fn pair(mut self, group: u8, with: u8, affinity: Affinity) -> Many {
+        self.pairs.push(Colocation { group: GroupId(group), with: GroupId(with), affinity });
         self
     }
 
@@ -261,10 +261,10 @@ impl Many {
 
 #[test]
 fn what_must_be_together_goes_together() {
-    let both = many(&[Some(B), Some(B)]).pair(0, 1, Together::Must).dead(B);
+    let both = many(&[Some(B), Some(B)]).pair(0, 1, Affinity::Must).dead(B);
     both.check(&[go(A, Cause::Failover), go(A, Cause::Failover)]);
     // The follower must not run where the other group would best run.
-    let mut apart = many(&[None, None]).pair(0, 1, Together::Must);
+    let mut apart = many(&[None, None]).pair(0, 1, Affinity::Must);
     apart.groups[0].location = ranked(3, &[C]);
     apart.check(&[go(C, Cause::Failover), go(C, Cause::Failover)]);
     // If it may run nowhere, only it is down.
@@ -274,14 +274,14 @@ fn what_must_be_together_goes_together() {
 
 #[test]
 fn what_must_be_apart_stays_apart() {
-    let apart = many(&[Some(A), Some(B)]).pair(0, 1, Together::Never);
+    let apart = many(&[Some(A), Some(B)]).pair(0, 1, Affinity::Never);
     apart.check(&[stay(A), stay(B)]);
     many(&[Some(A), Some(B)])
-        .pair(0, 1, Together::Never)
+        .pair(0, 1, Affinity::Never)
         .dead(A)
         .check(&[go(C, Cause::Failover), stay(B)]);
     many(&[Some(A), Some(B)])
-        .pair(0, 1, Together::Never)
+        .pair(0, 1, Affinity::Never)
         .dead(A)
         .dead(C)
         .check(&[go(B, Cause::Failover), NOWHERE]);
@@ -307,7 +307,7 @@ fn room_is_made_by_moving_what_can_move() {
 
 #[test]
 fn clones_run_on_as_many_nodes_as_they_want() {
-    let mut clone = many(&[None, None]).pair(1, 0, Together::Must);
+    let mut clone = many(&[None, None]).pair(1, 0, Affinity::Must);
     clone.groups[0].clones = Some(2);
     let expect =
         [Placed { nodes: NodeSet(0b101), step: Step::Go(Cause::Failover) }, go(C, Cause::Failover)];
@@ -319,7 +319,7 @@ fn clones_run_on_as_many_nodes_as_they_want() {
 
 #[test]
 fn what_is_pinned_is_not_touched() {
-    let mut pinned = many(&[Some(A), None]).pair(1, 0, Together::Must);
+    let mut pinned = many(&[Some(A), None]).pair(1, 0, Affinity::Must);
     pinned.states[0].pinned = true;
     pinned.states[0].banned = ONLY_A;
     pinned.states[1].pinned = true;
@@ -349,7 +349,7 @@ fn a_failed_group_is_not_kept_where_a_clone_is_that_it_must_not_be_with() {
     kept.groups[0].clones = Some(1);
     kept.states[1].banned = ONLY_A;
     kept.check(&[stay(A), keep(A)]);
-    kept.pair(1, 0, Together::Never).check(&[stay(A), NOWHERE]);
+    kept.pair(1, 0, Affinity::Never).check(&[stay(A), NOWHERE]);
 }
 
 #[test]
@@ -358,7 +358,7 @@ fn clones_leave_room_to_what_is_pinned() {
     full.states[0].pinned = true;
     full.groups[1].clones = Some(2);
     full.check(&[stay(A), go(B, Cause::Failover)]);
-    let apart = many(&[Some(A), None]).pair(0, 1, Together::Never);
+    let apart = many(&[Some(A), None]).pair(0, 1, Affinity::Never);
     let mut apart = apart.dead(C);
     apart.states[0].pinned = true;
     apart.groups[1].clones = Some(2);
@@ -380,7 +380,7 @@ fn a_wish_that_is_frozen_is_no_cause() {
 
 #[test]
 fn what_must_be_together_moves_together() {
-    let pair = || many(&[Some(A), Some(A)]).pair(1, 0, Together::Must);
+    let pair = || many(&[Some(A), Some(A)]).pair(1, 0, Affinity::Must);
     for wished in [0, 1] {
         let mut wish = pair();
         wish.states[wished].prefer = Some((B, true));
@@ -390,11 +390,11 @@ fn what_must_be_together_moves_together() {
         };
         wish.check(&[go(B, cause(0)), go(B, cause(1))]);
     }
-    let mut back = many(&[Some(B), Some(B)]).pair(1, 0, Together::Must);
+    let mut back = many(&[Some(B), Some(B)]).pair(1, 0, Affinity::Must);
     back.groups[0].failback = Failback::Auto;
     back.check(&[go(A, Cause::Failback), go(A, Cause::Displaced)]);
     // The follower alone does not cause a failback.
-    let mut back = many(&[Some(B), Some(B)]).pair(1, 0, Together::Must);
+    let mut back = many(&[Some(B), Some(B)]).pair(1, 0, Affinity::Must);
     back.groups[1].failback = Failback::Auto;
     back.check(&[stay(B), stay(B)]);
 }

@@ -4,7 +4,7 @@
 //! all groups.
 
 use super::{Placed, Scene};
-use crate::config::Together;
+use crate::config::Affinity;
 use crate::limits;
 use crate::types::{GroupId, NodeId, NodeSet};
 
@@ -80,14 +80,14 @@ pub fn verdict(scene: &Scene<'_>, placed: &[Placed], group: usize, node: NodeId)
             continue;
         };
         let there = placed[company].nodes.contains(node);
-        match pair.bond {
-            Together::Must if one == group && !there => return Verdict::Without(pair.with),
-            Together::Never if there => {
+        match pair.affinity {
+            Affinity::Must if one == group && !there => return Verdict::Without(pair.with),
+            Affinity::Never if there => {
                 let id = if one == group { pair.with } else { pair.group };
                 return Verdict::Apart(id);
             }
-            Together::Score(worth) if there => score += i64::from(worth),
-            Together::Must | Together::Never | Together::Score(_) => {}
+            Affinity::Score(worth) if there => score += i64::from(worth),
+            Affinity::Must | Affinity::Never | Affinity::Score(_) => {}
         }
     }
     let free = free(scene, placed, group, node);

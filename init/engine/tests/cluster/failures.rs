@@ -1,6 +1,6 @@
 //! Failures and their consequences: the order within a group, failed starts, failed stops.
 
-use kodo_engine::config::{Colocation, Config, Exclusivity, OnStopFailure, Together};
+use kodo_engine::config::{Affinity, Colocation, Config, Exclusivity, OnStopFailure};
 use kodo_engine::surface::{Command, Fatal, Reason, Refusal, Report, RunState};
 use kodo_engine::{GroupId, NodeId, ResourceId};
 
@@ -258,7 +258,8 @@ fn a_blocked_node_gives_its_address_up_when_it_is_cut_off() {
 fn what_must_be_with_a_blocked_group_stays_with_it() {
     let mut world = three(|config| {
         blocking(config);
-        let _ = config.colocations.push(Colocation { group: WWW, with: DB, bond: Together::Must });
+        let _ =
+            config.colocations.push(Colocation { group: WWW, with: DB, affinity: Affinity::Must });
     });
     let home = (A..=C).find(|n| acts(&world, *n, BASE)).expect("it runs");
     assert!(world.serves(home));

@@ -2,7 +2,7 @@
 //! a wrong key, frames of another cluster.
 
 use crate::world::{A, B, CROSSOVER, LAN, Recording, VIP, World, ms, pair, role};
-use kodo_engine::surface::{Event, Reject, Role};
+use kodo_engine::surface::{Event, MemberState, Reject};
 use kodo_engine::{Engine, Key, NodeId};
 
 /// The state that rejected frames must not change.
@@ -267,8 +267,8 @@ fn twins() {
         world.run(ms(10_000));
         assert_eq!(world.owners(), [A], "uptime {uptime}");
         assert_eq!(world.changes_since(since), 0);
-        assert_eq!(role(&world, twin), Role::Refused);
-        assert_eq!(role(&world, A), Role::Member);
+        assert_eq!(role(&world, twin), MemberState::Refused);
+        assert_eq!(role(&world, A), MemberState::Member);
         assert!(world.machines[twin].reset.is_none(), "no restart loop");
         assert!(!world.said(A, "two machines are node1").is_empty());
         assert!(!world.said(B, "two machines are node1").is_empty());
@@ -277,7 +277,7 @@ fn twins() {
         // The first machine dies. node2 takes over, and the second machine may take its place.
         world.power_off(A);
         world.until("node2 serves", ms(2000), |w| w.serves(B));
-        world.until("the other one takes part", ms(5000), |w| role(w, twin) == Role::Member);
+        world.until("the other one takes part", ms(5000), |w| role(w, twin) == MemberState::Member);
         world.one_owner();
     }
 }
@@ -290,8 +290,8 @@ fn twins_of_the_standby() {
     let twin = world.add(pair(1));
     world.power_on(twin);
     world.run(ms(10_000));
-    assert_eq!(role(&world, twin), Role::Refused);
-    assert_eq!(role(&world, B), Role::Member);
+    assert_eq!(role(&world, twin), MemberState::Refused);
+    assert_eq!(role(&world, B), MemberState::Member);
     assert_eq!(world.changes_since(since), 0);
     world.one_owner();
 }
@@ -312,7 +312,7 @@ fn twins_that_do_not_hear_each_other() {
     world.power_on(twin);
     world.run(ms(10_000));
     assert_eq!(world.owners(), [A]);
-    assert_eq!(role(&world, twin), Role::Refused);
+    assert_eq!(role(&world, twin), MemberState::Refused);
     world.one_owner();
 }
 
@@ -328,7 +328,7 @@ fn twins_that_boot_together() {
         world.run(ms(15_000));
         let roles = [role(&world, A), role(&world, twin)];
         assert!(
-            roles.contains(&Role::Refused) && roles.contains(&Role::Member),
+            roles.contains(&MemberState::Refused) && roles.contains(&MemberState::Member),
             "skew {skew}: {roles:?}"
         );
         assert_eq!(world.owners().len(), 1);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kodo_engine::config::{Colocation, Config, Quarantine, Together};
+use kodo_engine::config::{Affinity, Colocation, Config, Quarantine};
 use kodo_engine::surface::{Command, Report};
 use kodo_engine::{GroupId, NodeId};
 
@@ -53,7 +53,8 @@ fn a_full_node() {
 #[test]
 fn a_group_that_it_must_not_be_with() {
     let mut world = three(|config| {
-        let _ = config.colocations.push(Colocation { group: WWW, with: DB, bond: Together::Never });
+        let _ =
+            config.colocations.push(Colocation { group: WWW, with: DB, affinity: Affinity::Never });
     });
     assert_eq!(
         hindered(&mut world, WWW, 1),

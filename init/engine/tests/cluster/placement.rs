@@ -6,7 +6,7 @@
 
 use std::fmt::Write as _;
 
-use kodo_engine::config::{Colocation, Failback, Group, Score, Together};
+use kodo_engine::config::{Affinity, Colocation, Failback, Group, Score};
 use kodo_engine::placement::{Nodes, Placed, Scene, State, Step, Verdict, place, verdict};
 use kodo_engine::surface::Cause;
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
@@ -170,24 +170,24 @@ impl World {
             for score in &mut states[one].scores[..count] {
                 *score = dice.small::<i16>(7);
             }
-            pairs.push(Colocation { group: id(one), with: id(of), bond: Together::Must });
+            pairs.push(Colocation { group: id(one), with: id(of), affinity: Affinity::Must });
         }
         for one in 0..groups {
             for other in (0..groups).filter(|other| *other != one) {
-                let bond = match dice.below(24) {
-                    0..=2 => Together::Must,
-                    3 => Together::Never,
-                    4 | 5 => Together::Score(dice.small::<Score>(9) - 4),
+                let affinity = match dice.below(24) {
+                    0..=2 => Affinity::Must,
+                    3 => Affinity::Never,
+                    4 | 5 => Affinity::Score(dice.small::<Score>(9) - 4),
                     _ => continue,
                 };
                 // Excluded by `kodo-config`: a clone that must be with a group that is no clone,
                 // and cycles.
                 let implied = |pair: &Colocation| (pair.group, pair.with) == (id(one), id(other));
                 let circle = (clone(one) && !clone(other)) || one < other;
-                if bond == Together::Must && (circle || pairs.iter().any(implied)) {
+                if affinity == Affinity::Must && (circle || pairs.iter().any(implied)) {
                     continue;
                 }
-                pairs.push(Colocation { group: id(one), with: id(other), bond });
+                pairs.push(Colocation { group: id(one), with: id(other), affinity });
             }
         }
         World { groups: rules, pairs, capacity, nodes: Nodes { foreign, ..nodes }, states }
@@ -273,7 +273,7 @@ impl<'a> Oracle<'a> {
     /// Ranks a group after the groups that it must be with, which are as important.
     fn rank(&mut self, group: usize) {
         for pair in &self.world.pairs {
-            if pair.bond == Together::Must && pair.group.index() == group {
+            if pair.affinity == Affinity::Must && pair.group.index() == group {
                 self.rank(pair.with.index());
             }
         }
@@ -327,10 +327,10 @@ impl<'a> Oracle<'a> {
         self.world.pairs.iter().all(|pair| {
             let (one, other) = (pair.group.index(), pair.with.index());
             let there = |of: usize| self.settled[of].map(|nodes| nodes.contains(node));
-            match pair.bond {
-                Together::Must if one == group => there(other) != Some(false),
-                Together::Never if one == group => there(other) != Some(true),
-                Together::Never if other == group => there(one) != Some(true),
+            match pair.affinity {
+                Affinity::Must if one == group => there(other) != Some(false),
+                Affinity::Never if one == group => there(other) != Some(true),
+                Affinity::Never if other == group => there(one) != Some(true),
                 _ => true,
             }
         })
@@ -346,7 +346,7 @@ impl<'a> Oracle<'a> {
     fn settled_company(&self, group: usize, node: NodeId) -> i64 {
         let mut sum = 0;
         for pair in &self.world.pairs {
-            let Together::Score(score) = pair.bond else {
+            let Affinity::Score(score) = pair.affinity else {
                 continue;
             };
             let (one, other) = (pair.group.index(), pair.with.index());
@@ -450,7 +450,7 @@ impl<'a> Oracle<'a> {
     fn must_be_with(&self, group: usize, lead: usize) -> bool {
         self.world.pairs.iter().any(|pair| {
             let with = pair.with.index();
-            pair.bond == Together::Must
+            pair.affinity == Affinity::Must
                 && pair.group.index() == group
                 && (with == lead || self.must_be_with(with, lead))
         })
@@ -472,10 +472,10 @@ impl<'a> Oracle<'a> {
                 continue;
             }
             let same = at[one].is_some() && at[one] == at[other];
-            match pair.bond {
-                Together::Must if at[one].is_some() && !same => return None,
-                Together::Never if same => return None,
-                Together::Score(worth) if same => score += i64::from(worth),
+            match pair.affinity {
+                Affinity::Must if at[one].is_some() && !same => return None,
+                Affinity::Never if same => return None,
+                Affinity::Score(worth) if same => score += i64::from(worth),
                 _ => {}
             }
         }
@@ -622,7 +622,7 @@ fn draw(world: &World) -> String {
     }
     for pair in &world.pairs {
         let (one, other) = (pair.group.0, pair.with.0);
-        let _ = writeln!(text, "{one} with {other}: {:?}", pair.bond);
+        let _ = writeln!(text, "{one} with {other}: {:?}", pair.affinity);
     }
     text
 }
@@ -701,12 +701,12 @@ fn what_the_file_forbids_never_happens() {
             let (one, other) = (pair.group.index(), pair.with.index());
             let (one, other) = (placed[one].nodes, placed[other].nodes);
             let excused = |a: GroupId| pinned(a.index());
-            let kept = match pair.bond {
-                Together::Must => excused(pair.group) || one.is_subset(other),
-                Together::Never => {
+            let kept = match pair.affinity {
+                Affinity::Must => excused(pair.group) || one.is_subset(other),
+                Affinity::Never => {
                     (excused(pair.group) && excused(pair.with)) || one.is_disjoint(other)
                 }
-                Together::Score(_) => true,
+                Affinity::Score(_) => true,
             };
             assert!(kept, "{}", context());
         }

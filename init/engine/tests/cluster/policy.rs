@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use kodo_engine::config::{Colocation, Config, Failback, Order, Quarantine, Together};
-use kodo_engine::surface::{Command, Reason, Refusal, Report, Role};
+use kodo_engine::config::{Affinity, Colocation, Config, Failback, Order, Quarantine};
+use kodo_engine::surface::{Command, MemberState, Reason, Refusal, Report};
 use kodo_engine::{NodeId, ResourceId};
 
 use crate::world::{A, B, BASE, C, DB, WEB, WWW, World, ms, settled, three};
@@ -235,7 +235,8 @@ fn a_node_that_dies_again_and_again_is_given_nothing() {
 #[test]
 fn what_must_not_meet_does_not_meet_on_the_way_either() {
     let mut world = three(|config| {
-        let _ = config.colocations.push(Colocation { group: WWW, with: DB, bond: Together::Never });
+        let _ =
+            config.colocations.push(Colocation { group: WWW, with: DB, affinity: Affinity::Never });
         config.groups[0].failback = Failback::Manual;
         config.groups[0].priority = 1;
     });
@@ -286,7 +287,7 @@ fn of_a_clone_that_others_need_the_last_instance_stops_after_them() {
     world.command(A, Command::Leave).expect("taken");
     world.until("node1 has left", ms(3000), |w| {
         assert!(runs(w, A, BASE) || !runs(w, A, WEB), "www needs it to the last");
-        w.engine(A).role() == Role::Left
+        w.engine(A).role() == MemberState::Left
     });
     assert!(!runs(&world, A, BASE) && !runs(&world, A, WEB));
     world.one_owner();
@@ -303,7 +304,7 @@ fn a_node_that_leaves_stops_what_others_need_after_them() {
             runs(w, B, BASE) || !(first && runs(w, A, WEB)),
             "www stops before db, and starts again after it"
         );
-        w.engine(B).role() == Role::Left
+        w.engine(B).role() == MemberState::Left
     });
     world.until("both run again", ms(3000), |w| {
         w.serves(A) && (runs(w, A, BASE) || runs(w, C, BASE))

@@ -1,7 +1,7 @@
 //! Roles: which instance has one, how it is lost, and that two never have it.
 
 use kodo_engine::config::{
-    Colocation, Config, Exclusivity, Failback, Group, Order, Resource, Together, ranked,
+    Affinity, Colocation, Config, Exclusivity, Failback, Group, Order, Resource, ranked,
 };
 use kodo_engine::surface::{Command, Fatal, Reason, Refusal, Report};
 use kodo_engine::{GroupId, NodeId, ResourceId};
@@ -31,7 +31,8 @@ fn three(edit: impl Fn(&mut Config)) -> World {
         let mut db = Group::new(name("db"), [WEB].into_iter().collect(), ranked(3, &all));
         db.clones = Some(u8::MAX);
         let _ = config.groups.push(db);
-        let _ = config.colocations.push(Colocation { group: WWW, with: DB, bond: Together::Must });
+        let _ =
+            config.colocations.push(Colocation { group: WWW, with: DB, affinity: Affinity::Must });
         let _ = config.orders.push(Order { first: DB, then: WWW, must: true });
         edit(config);
     };

@@ -3,7 +3,7 @@
 use crate::world::{A, ALL, B, CROSSOVER, LAN, SERIAL, VIP, WEB, WWW, World, ms, role};
 use kodo_engine::config::{Failback, SplitBrain};
 use kodo_engine::surface::{
-    Bar, Command, Effect, Event, Fatal, PathState, Reason, Refusal, Report, Role,
+    Bar, Command, Effect, Event, Fatal, MemberState, PathState, Reason, Refusal, Report,
 };
 use kodo_engine::{Engine, NodeId};
 use std::time::Duration;
@@ -227,7 +227,7 @@ fn leave_in_order() {
     world.command(A, Command::Leave).expect("taken");
     let took = world.until("node2 serves", ms(1000), |w| w.serves(B));
     assert!(took < ms(300), "{took:?}");
-    world.until("node1 has left", ms(1000), |w| role(w, A) == Role::Left);
+    world.until("node1 has left", ms(1000), |w| role(w, A) == MemberState::Left);
     assert_eq!(world.machines[A].stops[1], [Reason::Shutdown]);
     assert!(!world.said(B, "view").last().expect("a view").contains("node1"));
     world.power_off(A);
@@ -242,7 +242,7 @@ fn leave_alone() {
     world.power_off(B);
     world.run(ms(1000));
     world.command(A, Command::Leave).expect("taken");
-    world.until("node1 has left", ms(1000), |w| role(w, A) == Role::Left);
+    world.until("node1 has left", ms(1000), |w| role(w, A) == MemberState::Left);
     assert!(world.owners().is_empty());
 }
 

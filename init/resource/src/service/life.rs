@@ -9,7 +9,7 @@ use super::backoff::Backoff;
 use super::probe::{Prober, Verdict};
 use super::{Action, ActionKind, Cause, Event, FailedWhy, ServiceConfig, ServiceIndex, limits};
 use crate::Now;
-use crate::role::{Follows, Role};
+use crate::role::{Follows, Promotion};
 
 /// The state of a service, for the status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ pub(crate) struct Service {
     phase: Phase,
     goal: Goal,
     /// Role of the running instance.
-    role: Role,
+    role: Promotion,
     /// Whether the reload signal is due.
     reload: bool,
     backoff: Backoff,
@@ -106,7 +106,7 @@ impl Service {
             config,
             phase: Phase::Down,
             goal: Goal::Stop,
-            role: Role::default(),
+            role: Promotion::default(),
             reload: false,
             backoff,
             event: None,

@@ -15,6 +15,7 @@ mod countdown;
 mod crash;
 mod devices;
 mod heat;
+pub(crate) mod messages;
 mod pressure;
 mod watchdog;
 
@@ -35,7 +36,7 @@ use super::index::{Index, Kind};
 use super::uevent::Uevent;
 use super::{Link, children};
 use crate::enrolled;
-use crate::wire::{FromDev, LineSetup, Nic, ToDev};
+use crate::helpers::dev::messages::{FromDev, LineSetup, Nic, ToDev};
 
 const KEY_PID1: u64 = 0;
 const KEY_UEVENTS: u64 = 1;

@@ -15,9 +15,9 @@ use kodo_sys::watchdog::Watchdog;
 use kodo_sys::{Result, clock};
 
 use super::countdown;
+use crate::helpers::dev::messages::FromDev;
 use crate::helpers::index::Index;
 use crate::helpers::{CHANNEL, feeder, give, own_process};
-use crate::wire::FromDev;
 
 /// Interval of the search while nothing is found.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);

@@ -11,7 +11,7 @@ use kodo_sys::gate::{Attached, Gate};
 use kodo_sys::{Result, errno};
 
 use super::super::Link;
-use crate::wire::{FromNet, PortSetup};
+use crate::helpers::net::messages::{FromNet, PortSetup};
 
 const ENODEV: i32 = 19;
 const EEXIST: i32 = 17;

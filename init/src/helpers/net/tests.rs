@@ -10,7 +10,7 @@ mod redirects;
 
 /// Runs `test` in a new network namespace, so that the machine's own network is not changed.
 fn in_new_network(test: fn(&mut Route)) {
-    if !kodo_sys::process::is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     let thread = std::thread::spawn(move || {
@@ -156,7 +156,7 @@ fn a_public_port_has_its_gate_before_its_addresses() {
         let mut hear = || pid1.receive::<FromNet>().unwrap().unwrap();
         ask(ToNet::Gate(vec![vip]));
         let (FromNet::Gate, Some(deadlines)) = hear() else {
-            eprintln!("not tested: this kernel has no gate");
+            kodo_tests_skip::skip("this kernel has no gate");
             return;
         };
         let deadlines = Slots::map(deadlines.as_fd()).unwrap();
@@ -179,7 +179,7 @@ fn a_public_port_has_its_gate_before_its_addresses() {
             if set_up {
                 ask(ToNet::Port(lo(&[("192.168.0.33", 32)], &[])));
                 if matches!(hear(), (FromNet::NoGate(_), _)) {
-                    eprintln!("not tested: this kernel attaches no gate");
+                    kodo_tests_skip::skip("this kernel attaches no gate");
                     return;
                 }
             } else {

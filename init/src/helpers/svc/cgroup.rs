@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use kodo_config::cluster::Bounds;
 use kodo_sys::Result;
 
-use crate::wire::Child;
+use crate::child::messages::Child;
 
 /// Bytes that services leave to PID 1, its helpers and the kernel. A node runs with 96 MB.
 const RESERVE: u64 = 48 << 20;

@@ -12,8 +12,9 @@ use kodo_config::update::LARGEST;
 use kodo_sys::beneath::Beneath;
 
 use crate::Outcome;
+use crate::helpers::svc::messages::Delivery;
 use crate::reader::content;
-use crate::wire::{self, Delivery};
+use crate::wire;
 
 /// Writes the files that were passed in memory. Returns the names of their services.
 pub(super) fn replace(memory: Option<OwnedFd>) -> Outcome<Vec<String>> {

@@ -8,6 +8,7 @@
 
 mod cgroup;
 mod files;
+pub(crate) mod messages;
 mod output;
 mod room;
 mod service;
@@ -29,7 +30,8 @@ use self::room::Rooms;
 use self::service::{OwnChild, Purpose, Service};
 use self::talk::Closed;
 use super::{Link, PRIORITY, exit};
-use crate::wire::{Child, FromSvc, ServiceSetup, ToSvc};
+use crate::child::messages::Child;
+use crate::helpers::svc::messages::{FromSvc, ServiceSetup, ToSvc};
 
 const KEY_PID1: u64 = 0;
 /// A process below this one ended.

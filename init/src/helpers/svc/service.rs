@@ -26,9 +26,10 @@ use kodo_sys::seqpacket::{self, Channel};
 use super::cgroup::{Cgroup, Tree, Whose};
 use super::output::Lines;
 use super::talk::Talk;
+use crate::child::messages::Child;
+use crate::helpers::svc::messages::ServiceSetup;
 use crate::helpers::volume::MOUNTED;
 use crate::helpers::{CHANNEL, give, own_process};
-use crate::wire::{Child, ServiceSetup};
 
 const EBUSY: i32 = 16;
 /// The initramfs from which this node booted. The kernel keeps it with `retain_initrd`.

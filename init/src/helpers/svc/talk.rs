@@ -9,7 +9,9 @@ use std::os::fd::{AsFd, BorrowedFd};
 use kodo_node::io::{ActError, ProbeError, Token};
 use kodo_sys::seqpacket::Channel;
 
-use crate::wire::{self, FromAgent, FromSvc, ToAgent};
+use crate::agent::messages::{FromAgent, ToAgent};
+use crate::helpers::svc::messages::FromSvc;
+use crate::wire;
 
 /// Bytes of a message, more than it needs.
 const MESSAGE: usize = 64;

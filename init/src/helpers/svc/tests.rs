@@ -12,8 +12,8 @@ use kodo_sys::seqpacket;
 
 use super::Helper;
 use super::cgroup::Tree;
+use crate::helpers::svc::messages::{FromSvc, ServiceSetup, ToSvc};
 use crate::helpers::{Link, REAPING};
-use crate::wire::{FromSvc, ServiceSetup, ToSvc};
 
 const WEB: ServiceId = ServiceId(0);
 const REASON: Reason = Reason::Failover;
@@ -43,7 +43,7 @@ fn bench(script: &str, test: impl FnOnce(&mut Bench)) {
 
 /// The same with further settings of the service.
 fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnce(&mut Bench)) {
-    if !kodo_sys::process::is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     let _one = REAPING.lock().unwrap_or_else(std::sync::PoisonError::into_inner);

@@ -124,7 +124,7 @@ mod tests {
         file.as_file().set_len(8 << 20).unwrap();
         let disk = match Disk::open(file.path()) {
             Err(error) if error.kind() == std::io::ErrorKind::InvalidInput => {
-                eprintln!("not tested: no direct access to files here");
+                kodo_tests_skip::skip("no direct access to files here");
                 return;
             }
             disk => disk.unwrap(),

@@ -16,7 +16,7 @@ use kodo_sys::{Result, clock};
 
 use super::Node;
 use super::partition::{self, APPEARS};
-use crate::wire::{FromVolume, HeartbeatSetup};
+use crate::helpers::volume::messages::{FromVolume, HeartbeatSetup};
 
 const MAGIC: &[u8] = b"kodo heartbeat\0";
 /// Pages that must be empty or have heartbeats: file systems have their marks there.

@@ -8,6 +8,7 @@
 mod disk;
 mod file_system;
 mod heartbeat;
+pub(crate) mod messages;
 mod mirror;
 mod partition;
 mod shared;
@@ -31,7 +32,8 @@ pub(crate) use self::mirror::question::{KERNEL, ask};
 pub(crate) use self::synced::child as sync_child;
 use super::Link;
 use super::storage::{Next, Storage};
-use crate::wire::{self, FromVolume, MESSAGE, StoreSetup, ToVolume, VolumeSetup};
+use crate::helpers::volume::messages::{FromVolume, StoreSetup, ToVolume, VolumeSetup};
+use crate::wire::{self, MESSAGE};
 
 /// Volumes are mounted below this directory. It is a mount point, which services leave behind with
 /// everything below it.

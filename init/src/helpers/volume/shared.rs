@@ -18,7 +18,7 @@ use kodo_sys::reservation::Reservations;
 
 use super::partition::{self, APPEARS, Partition};
 use super::{Order, Outcome, Volume, file_system};
-use crate::wire::SharedSetup;
+use crate::helpers::volume::messages::SharedSetup;
 
 /// Interval at which the disk is checked, and on the holder its reservation.
 const CHECK: Duration = Duration::from_secs(1);

@@ -22,8 +22,8 @@ use kodo_sys::seccomp::Filter;
 use kodo_sys::{Result, clock, seqpacket};
 
 use super::{MOUNTED, Order, Outcome, Volume, file_system};
+use crate::helpers::volume::messages::SyncSetup;
 use crate::helpers::{CHANNEL, Link, give, own_process};
-use crate::wire::SyncSetup;
 
 /// Time between two rounds.
 const ROUND: Duration = Duration::from_secs(1);

@@ -79,7 +79,7 @@ fn a_file_passes_through_unread_and_everybody_goes_over_to_it_at_once() {
     helper::send(&bench.svc, &ended).unwrap();
     bench.turn();
     let admin = bench.child(Child::Admin);
-    let (setup, _) = next::<crate::wire::AdminSetup>(&admin).unwrap();
+    let (setup, _) = next::<crate::child::messages::AdminSetup>(&admin).unwrap();
     assert_eq!(setup.tokens[0].0, "bob");
     // Other nodes of this image get the update from the admin child.
     let Some((relay::FromNode::Active(active), Some(kept))) = next(&admin) else {

@@ -11,7 +11,7 @@ use frames::*;
 
 /// A gate, or `None` with a message if this kernel supports none.
 fn gate(vips: &[IpAddr]) -> Option<(Gate, Slots)> {
-    if !crate::process::is_root() {
+    if !kodo_tests_skip::require_root() {
         return None;
     }
     match Gate::load(vips) {
@@ -20,7 +20,7 @@ fn gate(vips: &[IpAddr]) -> Option<(Gate, Slots)> {
             Some((gate, deadlines))
         }
         Err(error) if matches!(crate::errno(&error), libc::ENOSYS | libc::EINVAL | libc::EPERM) => {
-            eprintln!("not tested: this kernel has no gate: {error}");
+            kodo_tests_skip::skip(&format!("this kernel has no gate: {error}"));
             None
         }
         Err(error) => panic!("{error}"),
@@ -233,7 +233,7 @@ fn on_a_wire_a_vip_is_silent_from_its_deadline_on() {
         assert_eq!(answers(cable, STATIC4, STATIC6), ALL, "no gate");
         assert_eq!(answers(cable, VIP4, VIP6), ALL, "no gate");
         let Ok(attached) = gate.attach(cable.nic()) else {
-            eprintln!("not tested: this kernel attaches no gate");
+            kodo_tests_skip::skip("this kernel attaches no gate");
             return;
         };
         assert!(answers(cable, VIP4, VIP6).is_empty(), "closed at first");
@@ -261,7 +261,7 @@ fn on_a_wire_a_vip_is_silent_from_its_deadline_on() {
 fn on_a_wire_nothing_leaves_from_a_closed_vip() {
     on_a_wire(|gate, deadlines, cable| {
         let Ok(_attached) = gate.attach(cable.nic()) else {
-            eprintln!("not tested: this kernel attaches no gate");
+            kodo_tests_skip::skip("this kernel attaches no gate");
             return;
         };
         // Frames that the machine sends unasked: from a service's socket and from PID 1's.
@@ -301,7 +301,7 @@ const OTHER: [u8; 6] = [2, 0, 0, 0, 0, 2];
 fn on_a_wire_a_vip_changes_hands() {
     on_a_wire(|gate, slots, cable| {
         let Ok(_attached) = gate.attach(cable.nic()) else {
-            eprintln!("not tested: this kernel attaches no gate");
+            kodo_tests_skip::skip("this kernel attaches no gate");
             return;
         };
         let later = clock::boottime() + Duration::from_secs(60);

@@ -52,7 +52,7 @@ fn a_child_starts_with_a_clean_slate() {
 
 #[test]
 fn a_confined_child_has_one_capability_at_most() {
-    if !is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     for (low_ports, expected) in [(false, "0000000000000000"), (true, "0000000000000400")] {
@@ -82,7 +82,7 @@ fn a_confined_child_has_one_capability_at_most() {
 
 #[test]
 fn a_child_has_all_groups_of_its_user() {
-    if !is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     let confined = |identity| Confinement {
@@ -106,7 +106,7 @@ fn a_child_has_all_groups_of_its_user() {
 
 #[test]
 fn a_child_and_what_it_runs_make_the_calls_that_it_may() {
-    if !is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     // Loads the number of the system call, and returns EPERM for kill.
@@ -139,7 +139,7 @@ fn a_child_and_what_it_runs_make_the_calls_that_it_may() {
 
 #[test]
 fn a_child_without_a_network_sees_none() {
-    if !is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     let confinement = Confinement {
@@ -159,7 +159,7 @@ fn a_child_without_a_network_sees_none() {
 
 #[test]
 fn a_sandboxed_child_sees_one_directory_at_most() {
-    if !is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     let confined = |reach| Confinement {

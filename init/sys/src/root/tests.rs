@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use super::{Home, Root};
 use crate::confine::{Confinement, Files, Identity};
 use crate::poll::{Interest, Poller, Ready};
-use crate::process::{self, Child, Give, Spawn, is_root};
+use crate::process::{self, Child, Give, Spawn};
 
 /// An unused user id.
 const USER: u32 = 4711;
@@ -99,7 +99,7 @@ fn ask(script: &str, writable: &[&str]) -> crate::Result<String> {
 
 #[test]
 fn a_child_sees_its_root_and_nothing_else() {
-    if !is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     let text = ask("pwd; echo /*; echo /data/* /../*; echo /dev/*", &[]).unwrap();
@@ -114,7 +114,7 @@ fn a_child_sees_its_root_and_nothing_else() {
 
 #[test]
 fn its_output_has_names_that_it_can_open() {
-    if !is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     let script = "echo one > /dev/stdout; echo two >> /dev/stderr; echo three > /dev/fd/1
@@ -124,7 +124,7 @@ fn its_output_has_names_that_it_can_open() {
 
 #[test]
 fn its_processes_share_memory_within_bounds() {
-    if !is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     let script = "echo shared > /dev/shm/a; read line < /dev/shm/a; echo $line
@@ -136,7 +136,7 @@ fn its_processes_share_memory_within_bounds() {
 
 #[test]
 fn it_writes_where_it_may_and_no_more_than_it_may() {
-    if !is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     let script = "echo kept > /run/own/file; read line < /run/own/file; echo $line
@@ -152,7 +152,7 @@ fn it_writes_where_it_may_and_no_more_than_it_may() {
 
 #[test]
 fn this_program_is_put_where_it_is_wanted() {
-    if !is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     let directory = shell();
@@ -169,7 +169,7 @@ fn this_program_is_put_where_it_is_wanted() {
 
 #[test]
 fn it_sees_its_own_processes_only() {
-    if !is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     // The first process there belongs to another user, so it is hidden.
@@ -189,7 +189,7 @@ fn a_writable_place_outside_is_refused_before_anything_is_started() {
 
 #[test]
 fn a_second_process_joins_the_first_one() {
-    if !is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     let directory = shell();
@@ -229,7 +229,7 @@ fn a_second_process_joins_the_first_one() {
 
 #[test]
 fn a_directory_from_outside_is_shown_and_can_be_written_to() {
-    if !is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     let (directory, volume) = (shell(), tempfile::tempdir().unwrap());

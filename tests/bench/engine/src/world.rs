@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::time::Instant;
 
 use kodo_config::Cluster;
-use kodo_engine::surface::{Effect, Frame, Reject, Report, Role};
+use kodo_engine::surface::{Effect, Frame, MemberState, Reject, Report};
 use kodo_engine::{BootId, Engine, GroupId, NodeId, PathId, ResourceId};
 use kodo_sys::counting::Counting;
 
@@ -127,7 +127,7 @@ impl World {
     fn is_settled(&self) -> bool {
         let all = |node: &Node| {
             let view = node.engine.view();
-            node.engine.role() == Role::Member
+            node.engine.role() == MemberState::Member
                 && view.is_some_and(|view| view.members.len() == self.nodes.len())
         };
         let holds = |node: &Node| node.engine.claim(GroupId(0)).may_act();

@@ -1,10 +1,9 @@
 //! The admin API's JSON, and the datagrams between PID 1 and its children.
 
-use kodo_admin::relay::{
-    self, FileRead, FromNode, FromProbe, ProbeRequest, ProbeResult, ToNode, ToProbe,
-};
+use kodo_admin::relay::{self, FileRead, FromNode, ToNode};
 use kodo_api::{self as api, FileRefused, Order};
 use kodo_node::io::{Reply, Request, ServiceId, Token};
+use kodo_probe::messages::{FromProbe, ProbeRequest, ProbeResult, ToProbe};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -65,7 +65,7 @@ fn run(bytes: &[u8]) {
 
 /// The samples of the crate's own tests.
 fn samples() -> Vec<Vec<u8>> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../init/import/samples");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cli/import/samples");
     let mut cases: Vec<_> = std::fs::read_dir(root)
         .expect("the samples")
         .map(|case| case.expect("a directory that can be read").path())

@@ -278,7 +278,7 @@ fn an_intruder_reaches_nothing() {
 #[test]
 #[ignore = "long"]
 fn an_intruder_that_nothing_holds_is_told() {
-    if !kodo_sys::process::is_root() {
+    if !kodo_tests_skip::require_root() {
         return;
     }
     let own = env!("CARGO_BIN_EXE_rogue");

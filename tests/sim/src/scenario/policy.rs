@@ -14,7 +14,7 @@ pub(super) fn any(rng: &mut Rng, runners: usize) -> Vec<Rule> {
     let must = rng.chance(500);
     let after = Rule::After { first: 0, then: 1, must };
     let company =
-        [Rule::Together(1, 0), Rule::Worth(1, 0, 100), Rule::Worth(1, 0, -100), Rule::Apart(1, 0)];
+        [Rule::Affinity(1, 0), Rule::Worth(1, 0, 100), Rule::Worth(1, 0, -100), Rule::Apart(1, 0)];
     // Groups that must be apart need two nodes, and a third one while one is gone.
     let kinds = if runners > 2 { 4 } else { 3 };
     let company = company[rng.index(kinds)];
@@ -31,7 +31,7 @@ pub(super) fn rules_held(plan: &Plan, facts: &Facts) -> Judged {
         match *rule {
             Rule::Apart(one, other) => apart(facts, one, other)?,
             Rule::After { first, then, must: true } => in_order(plan, facts, first, then)?,
-            Rule::Together(..) | Rule::Worth(..) | Rule::After { must: false, .. } => {}
+            Rule::Affinity(..) | Rule::Worth(..) | Rule::After { must: false, .. } => {}
         }
     }
     Ok(())
@@ -141,7 +141,7 @@ pub(super) const TOGETHER_IN_ORDER: Scenario = Scenario {
     name: "together-in-order",
     make: |draft| {
         let after = Rule::After { first: 0, then: 1, must: true };
-        rules(draft, vec![Rule::Together(1, 0), after]);
+        rules(draft, vec![Rule::Affinity(1, 0), after]);
         troubles(draft);
     },
     judge: |plan, facts, _| {

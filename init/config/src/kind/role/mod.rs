@@ -15,7 +15,7 @@ use crate::check::constraints::named;
 use crate::check::groups::Groups;
 use crate::check::nodes::Nodes;
 use crate::check::{Unique, moves, too_many};
-use crate::cluster::{Bond, Cluster, Colocation, Member, Order, Service};
+use crate::cluster::{Affinity, Cluster, Colocation, Member, Order, Service};
 use crate::diagnostic::Sink;
 use crate::kind::Resources;
 use crate::lower::{id, word};
@@ -76,8 +76,8 @@ pub(crate) fn read(
 pub(crate) fn rules(promotes: &Promotes) -> Vec<(Spanned<Colocation>, Spanned<Order>)> {
     let rules = promotes.iter().map(|(group, clone)| {
         let (group, with, place) = (*group, *clone.get_ref(), clone.span());
-        let bond = Bond::Must;
-        let colocation = Colocation { group, with, bond };
+        let affinity = Affinity::Must;
+        let colocation = Colocation { group, with, affinity };
         let order = Order { first: with, then: group, must: true };
         (Spanned::new(place.clone(), colocation), Spanned::new(place, order))
     });

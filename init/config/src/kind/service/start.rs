@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::place;
 use super::root::{Provider, Root, Seccomp};
-use crate::bundle::{encoded, whole};
+use crate::update::bundle::{encoded, whole};
 
 /// The directory of an image that has the [`Start`] of each service, by the service's name.
 pub const DIRECTORY: &str = "/etc/kodo/start";

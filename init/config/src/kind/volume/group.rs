@@ -13,7 +13,7 @@ use crate::check::policy::General;
 use crate::check::split::Clocks;
 use crate::check::timing::ceil_ms;
 use crate::cluster::{
-    Member, OnStopFailure, Origin, Role, Service, ServiceKind, SplitBrain, guard,
+    Member, NicRole, OnStopFailure, Origin, Service, ServiceKind, SplitBrain, guard,
 };
 use crate::diagnostic::Sink;
 use crate::kind::Resources;
@@ -113,7 +113,7 @@ fn in_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize, service: u
 }
 
 /// Checks who decides in a split, the timings, and the nodes that have a copy.
-pub(crate) fn judge(
+pub(crate) fn validate(
     sink: &mut Sink<'_>,
     general: &General,
     nodes: &Nodes,
@@ -222,7 +222,7 @@ fn frozen(sink: &mut Sink<'_>, volume: &Spanned<String>, guarded: bool, clocks: 
 }
 
 /// The addresses of two nodes in a common network, on ports of this role.
-fn link(nodes: [&Node; 2], role: Role) -> Option<Link> {
+fn link(nodes: [&Node; 2], role: NicRole) -> Option<Link> {
     let [one, other] = nodes.map(|node| {
         let addresses = node.ports(role).flat_map(|nic| &nic.addresses);
         addresses.map(Spanned::get_ref)
@@ -234,7 +234,7 @@ fn link(nodes: [&Node; 2], role: Role) -> Option<Link> {
 fn reachable(sink: &mut Sink<'_>, directory: &Spanned<String>, nodes: &[&Node]) {
     let mut pairs = (0..nodes.len()).flat_map(|b| (0..b).map(move |a| [nodes[a], nodes[b]]));
     let apart =
-        |pair: &[&Node; 2]| link(*pair, Role::Lan).or(link(*pair, Role::Crossover)).is_none();
+        |pair: &[&Node; 2]| link(*pair, NicRole::Lan).or(link(*pair, NicRole::Crossover)).is_none();
     if let Some([one, other]) = pairs.find(apart).map(|pair| pair.map(Node::title)) {
         sink.error(directory, format!("{one} and {other} cannot sync `{}`", directory.get_ref()))
             .help("give their lan or crossover ports an `address` in one network");
@@ -244,9 +244,9 @@ fn reachable(sink: &mut Sink<'_>, directory: &Spanned<String>, nodes: &[&Node]) 
 /// Checks that two nodes can mirror a volume, and how.
 fn linked(sink: &mut Sink<'_>, volume: &Spanned<String>, one: &Node, other: &Node) {
     let link = |role| link([one, other], role);
-    let cable = [one, other].map(|node| node.ports(Role::Crossover).next());
+    let cable = [one, other].map(|node| node.ports(NicRole::Crossover).next());
     let name = volume.get_ref();
-    match (link(Role::Crossover), link(Role::Lan), cable) {
+    match (link(NicRole::Crossover), link(NicRole::Lan), cable) {
         (None, None, _) => {
             let [first, second] = [one, other].map(Node::title);
             sink.error(volume, format!("{first} and {second} cannot mirror `{name}`"))

@@ -6,7 +6,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use kodo_engine::Key;
 use sha2::Sha256;
 
-use crate::cluster::{Cidr, Cluster, Member, Node, Role};
+use crate::cluster::{Cidr, Cluster, Member, NicRole, Node};
 use crate::secrets::hex;
 
 /// The TCP port of the first volume, as DRBD's manual has it. Each further volume has the next one.
@@ -83,13 +83,13 @@ impl Cluster {
             Replication {
                 node,
                 port: port(volume),
-                crossover: link(Role::Crossover),
-                lan: link(Role::Lan),
+                crossover: link(NicRole::Crossover),
+                lan: link(NicRole::Lan),
             }
         })
     }
 }
 
-fn addresses(node: &Node, role: Role) -> impl Iterator<Item = &Cidr> {
+fn addresses(node: &Node, role: NicRole) -> impl Iterator<Item = &Cidr> {
     node.nics.iter().filter(move |nic| nic.role == role).flat_map(|nic| &nic.addresses)
 }

@@ -13,7 +13,7 @@ use kodo_engine::config::{
 };
 use kodo_engine::reload::Unfit;
 use kodo_engine::surface::{
-    Ack, Command, Effect, Event, Fatal, Health, Level, Reason, Refusal, Reject, Report, Role,
+    Ack, Command, Effect, Event, Fatal, Health, Level, MemberState, Reason, Refusal, Reject, Report,
 };
 use kodo_engine::witness::{Codec, Granter};
 use kodo_engine::{
@@ -927,7 +927,7 @@ fn view_of(world: &World, n: usize) -> Option<kodo_engine::surface::View> {
     world.machines[n].engine.as_ref().and_then(Engine::view)
 }
 
-pub(crate) fn role(world: &World, n: usize) -> Role {
+pub(crate) fn role(world: &World, n: usize) -> MemberState {
     world.engine(n).role()
 }
 

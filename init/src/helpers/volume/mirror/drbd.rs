@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use kodo_node::io::VolumeId;
 
+use crate::helpers::volume::messages::MirrorSetup;
 use crate::helpers::volume::tools::{METADATA, SETUP, run};
-use crate::wire::MirrorSetup;
 
 /// Bytes per second up to which a resync may go beside the writes of services, and the most when
 /// there are none.

@@ -26,7 +26,7 @@ use self::replica::Replica;
 use super::disk::{Content, content};
 use super::partition::{self, APPEARS};
 use super::{FAILED, Order, Outcome, Volume, file_system};
-use crate::wire::{FromVolume, MirrorSetup};
+use crate::helpers::volume::messages::{FromVolume, MirrorSetup};
 
 /// Time for the news that the other copy is no longer the primary, after its node has unmounted it.
 const HANDED_OVER: Duration = Duration::from_secs(1);

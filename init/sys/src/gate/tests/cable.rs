@@ -24,7 +24,7 @@ impl Cable {
         let cable = match VethPair::new(&addresses) {
             Ok(wire) => Cable(wire),
             Err(error) if crate::errno(&error) == libc::EOPNOTSUPP => {
-                eprintln!("not tested: this kernel makes no pair of virtual NICs");
+                kodo_tests_skip::skip("this kernel makes no pair of virtual NICs");
                 return None;
             }
             Err(error) => panic!("{error}"),

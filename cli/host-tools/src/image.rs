@@ -1,0 +1,133 @@
+//! `image`: builds a directory of bootable files from a cluster file, or writes a disk.
+
+use crate::kernel_choice::KernelChoice;
+use crate::target_disk::TargetDisk;
+use crate::{Host, Need, Result, Steps, Tools};
+use kodo_config::Severity;
+use kodo_image::cache::Cache;
+use kodo_image::disk::{Disk, Keys};
+use kodo_image::program::Programs;
+use kodo_image::progress::Progress;
+use kodo_image::{Built, Request, apt, artefact, kernel, plan, report};
+use std::path::{Path, PathBuf};
+
+/// Build the boot image of a cluster
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Cluster file
+    #[arg(long, value_name = "FILE")]
+    cluster: PathBuf,
+    /// Directory for kernel, initramfs, boot.json and loader snippets
+    #[arg(long, value_name = "DIR", required_unless_present = "to")]
+    out: Option<PathBuf>,
+    /// Write kodo.img to this disk or USB stick; shows the device and asks first
+    #[arg(long, value_name = "DEVICE", conflicts_with = "no_disk")]
+    to: Option<PathBuf>,
+    /// Do not ask before writing to the disk
+    #[arg(long, requires = "to")]
+    yes: bool,
+    /// Do not build kodo.img, which boots from a disk, a USB stick or a CD
+    #[arg(long)]
+    no_disk: bool,
+    /// Sign kodo.img for Secure Boot with the key in this directory; a missing key is created
+    #[arg(long, value_name = "DIR", conflicts_with = "no_disk")]
+    secure_boot: Option<PathBuf>,
+    #[command(flatten)]
+    kernel: KernelChoice,
+}
+
+/// Runs the command.
+pub fn run(args: &Args, tools: &Tools) -> Result {
+    let target = args.to.as_deref().map(TargetDisk::at).transpose()?;
+    if let Some(target) = target.as_ref().filter(|_| !args.yes) {
+        target.confirm()?;
+    }
+    let source = args.kernel.source(&tools.host)?;
+    let disk = match disk(args, &tools.host) {
+        Err(why) if args.secure_boot.is_none() && target.is_none() => {
+            eprintln!("  kodo.img is left out: {why}");
+            None
+        }
+        disk => disk?,
+    };
+    // Without --out, the files go to a temporary directory, because they contain the cluster key.
+    let (scratch, cache);
+    let out = match &args.out {
+        Some(out) => out,
+        None => {
+            cache = Cache::user()?;
+            scratch = cache.scratch()?;
+            scratch.path()
+        }
+    };
+    let built = build(&args.cluster, None, out, source, disk, tools)?;
+    print!("{}", report::table(&built.report));
+    if args.out.is_some() {
+        println!("boot any node from {}", built.boot.display());
+    }
+    if let Some(line) = built.report.iter().find(|line| !line.holds()) {
+        return Err(format!("{} is over its budget", line.what.trim()).into());
+    }
+    match target {
+        Some(target) => target.write(&out.join(artefact::name::DISK), &mut Steps::new()),
+        None => Ok(()),
+    }
+}
+
+/// The settings for `kodo.img`. If the host cannot build it, the rest is built all the same.
+fn disk(args: &Args, host: &Host) -> Result<Option<Disk>> {
+    if args.no_disk {
+        return Ok(None);
+    }
+    host.require(&[Need::Grub])?;
+    if args.kernel.is_given() {
+        apt::candidates(&[])?;
+    }
+    let Some(directory) = &args.secure_boot else {
+        return Ok(Some(Disk::default()));
+    };
+    host.require(&[Need::Openssl, Need::Sbsign])?;
+    let keys = Some(Keys::of(directory)?);
+    Ok(Some(Disk { keys }))
+}
+
+/// Builds an image, with progress on standard error. Other commands use this too. A `text` takes the
+/// place of the cluster file's own.
+pub fn build(
+    cluster: &Path,
+    text: Option<String>,
+    out: &Path,
+    source: kernel::Source,
+    disk: Option<Disk>,
+    tools: &Tools,
+) -> Result<Built> {
+    if let Programs::Checkout(..) = tools.programs {
+        tools.host.require(&[Need::StaticLinker])?;
+    }
+    let mut steps = Steps::new();
+    let (plan, notes) = match text {
+        Some(text) => plan::load_text(cluster, text)?,
+        None => plan::load(cluster)?,
+    };
+    let mut request = Request::new(tools.programs.clone(), plan, out);
+    request.kernel = source;
+    request.disk = disk;
+    let (warnings, notes): (Vec<_>, Vec<_>) =
+        notes.iter().partition(|message| message.severity == Severity::Warning);
+    for warning in warnings {
+        eprintln!("{warning}");
+    }
+    if !notes.is_empty() {
+        let (count, file) = (notes.len(), cluster.display());
+        steps.note(&format!(
+            "{count} remarks on this file's policies: `kodo check {file}` explains"
+        ));
+    }
+    let cache = Cache::user()?;
+    match kodo_image::build(&request, &cache, &mut steps) {
+        Err(error) if error.stale_lists() && tools.host.update_lists()? => {
+            Ok(kodo_image::build(&request, &cache, &mut steps)?)
+        }
+        done => Ok(done?),
+    }
+}

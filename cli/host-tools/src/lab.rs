@@ -1,0 +1,258 @@
+//! `lab`: boots a cluster in QEMU and shows a prompt, sends a command to a running lab, or runs a
+//! script of faults.
+
+use crate::kernel_choice::KernelChoice;
+use crate::{Need, Result, Steps, Tools, image};
+use kodo_config::cluster::{Cluster, Member, ProbeKind, Service};
+use kodo_image::EXAMPLE;
+use kodo_image::program::Programs;
+use kodo_qemu::front::{self, FrontOptions, control};
+use kodo_qemu::{Accel, Lab, NicModel, Options, Script, WitnessProgram};
+use std::path::{Path, PathBuf};
+
+/// The operator's token in the example cluster file, which is public.
+const EXAMPLE_TOKEN: &str = "kodo-example-token";
+/// How long a new witness grants nothing. The nodes start together with their witness, so the
+/// grants that it forgot are never older than the lab's W.
+const WITNESS_HOLD_OFF: &str = "10s";
+/// The environment variable with an operator's token.
+const TOKEN_VARIABLE: &str = "KODO_TOKEN";
+
+/// Run a cluster in QEMU: no root, no bridges, virtual cables to pull
+///
+/// Without COMMAND, builds the image, boots all nodes and shows a prompt (`help` lists its
+/// commands). With COMMAND, sends it to the lab that runs here: `lab status`. `lab run SCRIPT` runs
+/// a script from a cold start, and saves its timeline and captures. It fails if one of its commands
+/// fails.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Cluster file; the example by default
+    #[arg(long, value_name = "FILE", conflicts_with = "boot")]
+    cluster: Option<PathBuf>,
+    /// An existing boot.json, instead of a new build
+    #[arg(long, value_name = "FILE")]
+    boot: Option<PathBuf>,
+    /// Keep the times of profile "prompt"; otherwise it runs with those of "lab"
+    #[arg(long, conflicts_with = "boot")]
+    real_times: bool,
+    /// Loopback port that leads to the first VIP; 0 for any free port
+    #[arg(long, default_value_t = 8080)]
+    port: u16,
+    /// The lab's home, for image, captures, consoles and timeline; .lab by default
+    #[arg(long, value_name = "DIR")]
+    dir: Option<PathBuf>,
+    /// Memory of each machine in MB [default: 128, or more for a large image]
+    #[arg(long, value_name = "MB")]
+    memory: Option<u32>,
+    /// Model of the network cards: virtio, e1000 or e1000e
+    #[arg(long, value_name = "MODEL", default_value = "virtio")]
+    nic: NicModel,
+    /// QEMU's machine type
+    #[arg(long, value_name = "TYPE", default_value = "q35")]
+    machine: String,
+    /// QEMU's accelerator: kvm or tcg; by default from KODO_ACCEL, or chosen by the processor
+    #[arg(long)]
+    accel: Option<Accel>,
+    /// Seed of the random faults on cables
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Operator's token for the nodes' API; by default KODO_TOKEN, or that of the example
+    #[arg(long)]
+    token: Option<String>,
+    /// Go on after the end of the input, for a lab in the background
+    #[arg(long)]
+    stay: bool,
+    #[command(flatten)]
+    kernel: KernelChoice,
+    /// A command for the running lab, or `run SCRIPT`
+    #[arg(trailing_var_arg = true)]
+    command: Vec<String>,
+}
+
+/// Runs the command. A new lab runs until the user ends it.
+pub fn run(args: &Args, tools: &Tools) -> Result {
+    let home = args.dir.clone().unwrap_or_else(|| tools.lab.clone());
+    match args.command.as_slice() {
+        [] => {
+            let lab = start(args, tools, &home, &home.join("log"))?;
+            let stay = args.stay;
+            Ok(front::run(lab, &FrontOptions { home, stay })?)
+        }
+        [verb, script] if verb == "run" => {
+            let path = Path::new(script);
+            let script = Script::read(path)?;
+            let name = path.file_stem().unwrap_or_default();
+            let lab = start(args, tools, &home, &home.join("runs").join(name))?;
+            Ok(front::run_script(lab, &script, &home)?)
+        }
+        [verb, ..] if verb == "run" => Err("`run` needs one script: see qemu/scripts".into()),
+        words => {
+            let line = match words {
+                // The whole command is one quoted argument: `lab "wait outage <= 3s"`.
+                [line] => line.clone(),
+                words => words.iter().map(quoted).collect::<Vec<_>>().join(" "),
+            };
+            match control::send(&home, &line, &mut std::io::stdout())? {
+                true => Ok(()),
+                false => Err(format!("`{line}` was not done").into()),
+            }
+        }
+    }
+}
+
+/// Builds the image if necessary and sets up the lab. All machines are off.
+fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
+    if control::is_running(home) {
+        return Err(format!(
+            "a lab is running in {} already\n  next: `kodo lab quit` ends it, --dir chooses another home",
+            home.display()
+        )
+        .into());
+    }
+    match (&args.boot, &tools.programs) {
+        (None, Programs::Checkout(..)) => {
+            tools.host.require(&[Need::Qemu, Need::StaticLinker])?;
+        }
+        _ => tools.host.require(&[Need::Qemu])?,
+    }
+    let (boot, cluster, least) = match &args.boot {
+        Some(boot) => (boot.clone(), None, 0),
+        None => {
+            let cluster = cluster(args, home)?;
+            let source = args.kernel.source(&tools.host)?;
+            let text = slowed(&cluster).filter(|_| !args.real_times);
+            if text.is_some() {
+                eprintln!(
+                    "  note: profile \"prompt\" runs as \"lab\" here, with a takeover after 2s; --real-times keeps it"
+                );
+            }
+            let built = image::build(&cluster, text, &home.join("image"), source, None, tools)?;
+            (built.boot, Some(cluster), built.memory)
+        }
+    };
+    // A third more, for the services and for the unpacked form in which the lab boots the image.
+    let enough = u32::try_from((least + least / 3) >> 20)?.max(Options::default().memory_mb);
+    let mut options = Options {
+        dir: Some(log.to_owned()),
+        port: args.port,
+        seed: args.seed,
+        memory_mb: args.memory.unwrap_or(enough),
+        machine: args.machine.clone(),
+        accel: args.accel,
+        nic_model: args.nic,
+        token: Some(token(args)),
+        ..Options::default()
+    };
+    if let Some(cluster) = &cluster {
+        fit(&mut options, cluster);
+    }
+    let lab = Lab::start(&boot, options)?;
+    if lab.boot().witness.is_some() {
+        let missing = "the nodes ask a witness that is not there: it needs --cluster FILE to run";
+        match &cluster {
+            Some(cluster) => start_witness(cluster, tools, &lab)?,
+            None => eprintln!("{missing}"),
+        }
+    }
+    Ok(lab)
+}
+
+/// Runs the cluster's witness on this machine, with the cluster's own file. Its cable is
+/// `lan-witness`.
+fn start_witness(cluster: &Path, tools: &Tools, lab: &Lab) -> Result {
+    let program = tools.programs.command(&mut Steps::new())?;
+    let file = cluster.display().to_string();
+    let hold_off = ["witness", "--hold-off", WITNESS_HOLD_OFF];
+    let words = [&hold_off[..], &["--cluster", &file]].concat();
+    Ok(lab.start_witness(&WitnessProgram {
+        program,
+        arguments: words.into_iter().map(str::to_owned).collect(),
+    })?)
+}
+
+/// The cluster file to run, by default the example.
+fn cluster(args: &Args, home: &Path) -> Result<PathBuf> {
+    if let Some(cluster) = &args.cluster {
+        return Ok(cluster.clone());
+    }
+    // In the directory of the other files that every build writes again.
+    let directory = home.join("image");
+    let example = directory.join("web.toml");
+    std::fs::create_dir_all(directory)?;
+    std::fs::write(&example, EXAMPLE)?;
+    Ok(example)
+}
+
+/// The cluster file with the lab's times, if they are more patient than its own. With `prompt`,
+/// machines that share a few processors take each other for dead.
+fn slowed(path: &Path) -> Option<String> {
+    let own = std::fs::read_to_string(path).ok()?;
+    let slowed = kodo_config::lab::slowed(&own)?;
+    let deadtime = |text| Some(parse(path, text)?.timing.deadtime);
+    (deadtime(&slowed)? > deadtime(&own)?).then_some(slowed)
+}
+
+fn parse(path: &Path, text: &str) -> Option<Cluster> {
+    Cluster::parse(&path.display().to_string(), text, &kodo_config::secrets::beside(path)).ok()
+}
+
+/// Fits the lab's gateway and client to a cluster file. The build has already refused one that
+/// cannot be read.
+fn fit(options: &mut Options, path: &Path) {
+    let text = std::fs::read_to_string(path).unwrap_or_default();
+    let Some(cluster) = parse(path, &text) else { return };
+    if let Some(service) = served(&cluster).filter(|service| service.port != 80) {
+        options.service_ports = vec![service.port];
+        if !matches!(service.probe.kind, ProbeKind::Http { secure: false, .. }) {
+            options.probe.connect_only();
+        }
+    }
+    for volume in cluster.volumes.iter().filter(|volume| volume.is_shared()) {
+        eprintln!("the lab has no disk with reservations: {} will not start", volume.name);
+    }
+    options.gateway = cluster.ping;
+}
+
+/// The service behind the first VIP: the one on port 80, or the last one of its group.
+fn served(cluster: &Cluster) -> Option<&Service> {
+    let group = cluster.groups.iter().find(|group| group.members.contains(&Member::Vip(0)))?;
+    let promoted = group.promotes.iter().flat_map(|clone| &cluster.groups[*clone].members);
+    let services = promoted.chain(&group.members).filter_map(|member| match member {
+        Member::Service(at) => Some(&cluster.services[*at]),
+        _ => None,
+    });
+    services.max_by_key(|service| service.port == 80)
+}
+
+fn token(args: &Args) -> String {
+    // An operator's own token does not apply to the example cluster.
+    let is_example = args.cluster.is_none() && args.boot.is_none();
+    let own = || std::env::var(TOKEN_VARIABLE).ok().filter(|_| !is_example);
+    let given = args.token.clone().or_else(own);
+    given.unwrap_or_else(|| EXAMPLE_TOKEN.to_owned())
+}
+
+/// Quotes an argument from the second terminal for the syntax of the lab's commands.
+fn quoted(word: &String) -> String {
+    match word.contains([' ', '#']) && !word.contains('"') {
+        true => format!("\"{word}\""),
+        false => word.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Path, parse, slowed};
+
+    #[test]
+    fn the_lab_slows_an_example_and_never_quickens_a_file() {
+        let deadtime = |file| {
+            let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file);
+            let text = slowed(&path).unwrap_or_else(|| std::fs::read_to_string(&path).unwrap());
+            parse(&path, &text).unwrap().timing.deadtime.as_millis()
+        };
+        assert_eq!(deadtime("image/examples/web.toml"), 2_000);
+        assert_eq!(deadtime("image/examples/postgresql.toml"), 2_000);
+        assert_eq!(deadtime("cli/import/samples/made-heartbeat-pair/cluster.toml"), 6_000);
+    }
+}

@@ -1,0 +1,31 @@
+//! The commands for building images and running labs. `kodo image` and `kodo lab` use this crate,
+//! and so do `cargo xtask image` and `cargo xtask lab`.
+
+pub mod image;
+pub mod lab;
+
+mod host;
+mod kernel_choice;
+mod progress;
+mod target_disk;
+
+use std::path::PathBuf;
+
+use kodo_image::program::Programs;
+
+pub use host::{Host, Need};
+pub use progress::Steps;
+
+/// The result of a command. Its error is a message for people.
+pub type Result<T = (), E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
+
+/// Settings from the program that offers the commands.
+#[derive(Debug)]
+pub struct Tools {
+    /// This host.
+    pub host: Host,
+    /// The source of the product's programs.
+    pub programs: Programs,
+    /// The default home of a lab.
+    pub lab: PathBuf,
+}

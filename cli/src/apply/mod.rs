@@ -1,0 +1,399 @@
+//! `kodo apply` and `kodo diff`: a changed cluster file for running nodes.
+//!
+//! Owns the order of the steps. The operator can stop at any step but the last:
+//!
+//! - check the file here and find every node
+//! - let each node compare the file with the one that it runs
+//! - show the differences and the resulting moves, and ask
+//! - send the file and the services' files to every node
+//! - have all nodes switch together, and wait until they have
+//!
+//! Decides nothing: each node checks the file itself, and the nodes agree on the instant. If any
+//! node refuses, nothing changes anywhere.
+
+mod nodes;
+mod served;
+
+use std::fmt::Write as _;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use itertools::Itertools as _;
+use kodo_api::{self as api, FileRead, Order, Status};
+use kodo_config::update::bundle::NONCE;
+use kodo_config::words::and;
+use kodo_config::{Bundle, Cluster, Update, secrets};
+
+use self::nodes::{Node, Nodes};
+use self::served::Served;
+use crate::cli::Apply;
+use crate::client::{Authority, Failure, NOBODY_ANSWERS};
+use crate::exit::Error;
+use crate::offline::loaded;
+use crate::simulation::{self, Future, action};
+use crate::terminal::{agrees, say};
+
+/// Pause between two status requests.
+const LOOK: Duration = Duration::from_millis(500);
+/// Time for the nodes to agree, which takes seconds, in addition to the time that groups need to
+/// stop.
+const AGREE: Duration = Duration::from_secs(30);
+/// Tries for a request that a busy node does not answer in time.
+const TRIES: usize = 5;
+
+/// Applies a file, or only shows what it would change.
+///
+/// # Errors
+/// When this host or a node refuses the file, or no node could answer.
+pub(crate) fn run(
+    asked: &Apply,
+    look_only: bool,
+    named: &[Authority],
+    token: &str,
+) -> Result<(), Error> {
+    let (cluster, bundle) = read(&asked.file).map_err(Error::Refused)?;
+    let served = Served::read(&asked.file, &cluster).map_err(Error::Refused)?;
+    let places = nodes::places(&cluster, named).map_err(Error::Refused)?;
+    let nodes = nodes::find(&cluster, places, token)?;
+    check_missing(asked, &nodes)?;
+    let sealed = seal(bundle, &served, &cluster, &nodes.found).map_err(Error::Refused)?;
+    let read = verdicts(&nodes.found, &sealed, Step::Compare)?;
+    let hash = api::hash(cluster.file_hash());
+    let same_file = nodes.found.iter().all(|node| node.status.file == hash);
+    let compared = nodes.share_updates();
+    let is_served = |status: &Status| !compared || served.is_on(status);
+    if same_file && nodes.found.iter().all(|node| is_served(&node.status)) {
+        say("Every node runs this file already: nothing to do.\n");
+        say(&served.not_compared(&nodes));
+        return Ok(());
+    }
+    say(&differences(&nodes.found, &read));
+    say(&moves(&cluster, &nodes));
+    let known = knows(&cluster, token);
+    if !known {
+        say("Your token is not in this file: the nodes stop to know it when they run the file.\n");
+    }
+    if look_only {
+        return Ok(());
+    }
+    if !asked.yes && !agrees("Change all nodes to this file?") {
+        return Err(Error::Refused("nothing was changed".to_owned()));
+    }
+    let step = match same_file {
+        true => Step::Serve,
+        false => Step::Stage,
+    };
+    verdicts(&nodes.found, &sealed, step)?;
+    // If only the services' files differ, the nodes already serve them and need no agreement.
+    if !same_file {
+        let hash = hash.clone();
+        match nodes.found[0].client.order(&Order::Adopt { hash }) {
+            // The order may have arrived. The nodes' status shows whether it did.
+            Ok(_) | Err(Failure::Uncertain(..)) => {}
+            Err(Failure::Refused(place, error)) => {
+                return Err(Error::Refused(format!(
+                    "{place} refused: {}; nothing was changed\n  try: {}",
+                    error.error, error.hint
+                )));
+            }
+            Err(failure) => return Err(failure.into()),
+        }
+    }
+    let runs = |status: &Status| status.file == hash && is_served(status);
+    wait(&nodes.found, &runs, known, patience(&cluster))?;
+    say(&after(&asked.file, &cluster, &read, &nodes));
+    say(&served.not_compared(&nodes));
+    if !known {
+        say("From now on use a token of this file: --token-file FILE or KODO_TOKEN.\n");
+    }
+    Ok(())
+}
+
+fn read(path: &Path) -> Result<(Cluster, Bundle), String> {
+    // Prints errors with their lines, and makes the checks that only this host can make.
+    loaded(path)?;
+    let name = path.display().to_string();
+    let text = std::fs::read_to_string(path).map_err(|error| format!("{name}: {error}"))?;
+    let read = Bundle::gather(&name, &text, &secrets::beside(path));
+    let (bundle, cluster) = read.map_err(|items| items.iter().join("\n"))?;
+    Ok((cluster, bundle))
+}
+
+/// A node that does not answer would keep the old file, so the operator must name it to go on.
+fn check_missing(asked: &Apply, nodes: &Nodes) -> Result<(), Error> {
+    let silent = nodes.silent.join("\n  ");
+    if nodes.found.is_empty() {
+        return Err(Error::Unknown(format!(
+            "no node answered\n  {silent}\n  try: {NOBODY_ANSWERS}"
+        )));
+    }
+    let is_left_out = |name: &&String| !asked.without.contains(name);
+    let left_out: Vec<&String> = nodes.missing.iter().filter(is_left_out).collect();
+    if left_out.is_empty() {
+        return Ok(());
+    }
+    let mut flags = left_out.iter().map(|name| format!("--without {name}"));
+    Err(Error::Unknown(format!(
+        "{} cannot be asked; nothing was changed\n  {silent}\n  try: `kodo apply {}` when they are back; or now with {}: \
+         they get it {} when they are back",
+        and(&left_out),
+        asked.file.display(),
+        flags.join(" "),
+        match nodes.share_updates() {
+            true => "from the other nodes",
+            false => "when you apply it again",
+        },
+    )))
+}
+
+/// Seals the file with the key that signs from now on. The nodes must accept that key already.
+fn seal(
+    bundle: Bundle,
+    served: &Served,
+    cluster: &Cluster,
+    nodes: &[Node],
+) -> Result<Vec<u8>, String> {
+    let hash = |node: &Node| u64::from_str_radix(&node.status.file, 16).ok();
+    let running: Vec<u64> = nodes.iter().filter_map(hash).sorted().dedup().collect();
+    let nonce = crate::offline::random::<NONCE>().map_err(|error| error.to_string())?;
+    let key = cluster.keys.first().ok_or("the file has no key")?;
+    let active = nodes.iter().map(|node| node.status.active.as_ref());
+    let active: Option<Vec<_>> = active.collect();
+    let sealed = match active {
+        Some(active) => Update {
+            number: active.iter().map(|active| active.number + 1).max(),
+            bundle,
+            files: served.for_nodes(nodes)?,
+        }
+        .seal(key, &running, nonce),
+        // A node of an older release takes only the cluster file.
+        None => bundle.seal(key, &running, nonce),
+    };
+    sealed.map_err(|error| error.to_string())
+}
+
+/// The nodes' task with a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    /// Report the differences.
+    Compare,
+    /// Store it until all nodes switch together.
+    Stage,
+    /// Take only the services' files from it, because the nodes run this cluster file already.
+    Serve,
+}
+
+/// Sends the file to every node and shows each verdict. Fails when a node refuses it.
+fn verdicts(nodes: &[Node], sealed: &[u8], step: Step) -> Result<Vec<FileRead>, Error> {
+    let stage = step != Step::Compare;
+    let path = if stage { api::FILE } else { api::FILE_DIFF };
+    let mut read = Vec::new();
+    let mut refused = String::new();
+    let mut unknown = false;
+    for node in nodes {
+        match patiently(|| node.client.post::<FileRead>(path, sealed)) {
+            Ok(verdict) => {
+                if stage {
+                    say(&format!("{}: has it\n", node.name));
+                }
+                read.push(verdict);
+            }
+            Err(Failure::Refused(_, error)) => {
+                let _ = writeln!(refused, "{} refuses the file: {}", node.name, error.error);
+            }
+            Err(failure) => {
+                unknown = true;
+                let _ = writeln!(refused, "{}: {failure}", node.name);
+            }
+        }
+    }
+    if refused.is_empty() {
+        return Ok(read);
+    }
+    refused.push_str(match step == Step::Serve && !read.is_empty() {
+        true => "The others serve the new files. Apply it again.",
+        false => "Nothing was changed anywhere.",
+    });
+    Err(match unknown {
+        false => Error::Refused(refused),
+        true => Error::Unknown(refused),
+    })
+}
+
+/// Repeats a request while the node reads another file or restarts its API.
+fn patiently<T>(mut ask: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+    let mut tries = 1;
+    loop {
+        match ask() {
+            Err(Failure::Unreachable(_) | Failure::Uncertain(..)) if tries < TRIES => {}
+            Err(Failure::Refused(_, error)) if tries < TRIES && error.is_busy() => {}
+            answer => return answer,
+        }
+        tries += 1;
+        sleep(LOOK);
+    }
+}
+
+/// The differences from the files that the nodes run. Nodes with the same differences share a
+/// paragraph.
+fn differences(nodes: &[Node], read: &[FileRead]) -> String {
+    let mut text = String::new();
+    for changes in read.iter().map(|verdict| &verdict.changes).unique() {
+        let same = nodes.iter().zip(read).filter(|(_, verdict)| verdict.changes == *changes);
+        let names: Vec<&String> = same.map(|(node, _)| &node.name).collect();
+        if changes.is_empty() {
+            let _ = writeln!(text, "{}: no difference", and(&names));
+            continue;
+        }
+        let _ = writeln!(text, "What changes on {}:", and(&names));
+        for change in changes {
+            let _ = writeln!(text, "  {change}");
+        }
+    }
+    text
+}
+
+/// The moves that follow from the new file, from where groups run now.
+fn moves(cluster: &Cluster, nodes: &Nodes) -> String {
+    let all = nodes.found.iter().map(|node| foretold(cluster, &node.status));
+    match all.find_or_first(Result::is_ok) {
+        None => String::new(),
+        Some(Ok(lines)) if lines.is_empty() => "Placement: nothing is moved.\n".to_owned(),
+        Some(Ok(lines)) => format!("Placement, beside what restarts:\n  {}\n", lines.join("\n  ")),
+        Some(Err(why)) => format!("Placement is not foretold: {why}\n"),
+    }
+}
+
+fn foretold(cluster: &Cluster, status: &Status) -> Result<Vec<String>, String> {
+    let mut future = Future::under(simulation::config(cluster)?, status)?;
+    let actions = future.settle();
+    let told = actions.iter().map(|one| action(future.config(), *one));
+    Ok(told.collect())
+}
+
+/// How long the switch may take. Services that the new file changes must stop first.
+fn patience(cluster: &Cluster) -> Duration {
+    let stops = cluster.services.iter().map(|service| service.stop_timeout);
+    AGREE + stops.sum::<Duration>()
+}
+
+/// Whether the nodes still accept this token when they run the file.
+fn knows(cluster: &Cluster, token: &str) -> bool {
+    let hash = secrets::sha256(token);
+    let mut tokens = cluster.admin.iter().flat_map(|admin| &admin.tokens);
+    tokens.any(|one| one.sha256 == hash)
+}
+
+/// Waits until every node `runs` the file. `known`: the file contains the operator's token. If it
+/// does not, a node that refuses the token runs the new file, because it accepted the token until
+/// then.
+fn wait(
+    nodes: &[Node],
+    runs: &dyn Fn(&Status) -> bool,
+    known: bool,
+    patience: Duration,
+) -> Result<(), Error> {
+    let begun = Instant::now();
+    let mut waiting: Vec<&Node> = nodes.iter().collect();
+    loop {
+        let mut given_up = 0;
+        let mut left = Vec::new();
+        for node in waiting {
+            match node.client.status() {
+                Ok(status) if runs(&status) => {
+                    say(&format!("{}: runs it\n", node.name));
+                }
+                Ok(status) => {
+                    given_up += usize::from(status.staged.is_none());
+                    left.push(node);
+                }
+                Err(Failure::Unauthorised(..)) if !known => {
+                    say(&format!("{}: runs it, and refuses your old token\n", node.name));
+                }
+                Err(Failure::Unreachable(_) | Failure::Uncertain(..)) => left.push(node),
+                Err(failure) => return Err(failure.into()),
+            }
+        }
+        waiting = left;
+        if waiting.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<&str> = waiting.iter().map(|node| node.name.as_str()).collect();
+        if begun.elapsed() >= patience {
+            return Err(Error::Unknown(format!(
+                "{} did not change within {} s{}\n  try: kodo status and kodo log there; apply the file again",
+                and(&names),
+                patience.as_secs(),
+                if given_up > 0 { ", and gave it up" } else { "" },
+            )));
+        }
+        sleep(LOOK);
+    }
+}
+
+/// Remarks after a successful switch.
+fn after(file: &Path, cluster: &Cluster, read: &[FileRead], nodes: &Nodes) -> String {
+    let file = file.display();
+    let images = format!("`kodo image --cluster {file} --out DIR`");
+    let changes = || read.iter().flat_map(|verdict| &verdict.changes);
+    let keys = changes().find(|change| change.starts_with("cluster: key:"));
+    let next = keys.and_then(|keys| next_key(keys));
+    let mut text = format!("\nEvery node that answers runs {file}.\n");
+    let keep = |node: &kodo_config::cluster::Node| node.state_partition.is_some();
+    let shared = nodes.share_updates();
+    text += &match (cluster.nodes.iter().all(keep), next) {
+        (true, _) => format!(
+            "State partitions keep it: a node that boots goes on with it. Build images of it when \
+             it is convenient ({images}).\n"
+        ),
+        (false, Some(LAST_KEY)) => format!(
+            "Put images of {file} in place now ({images}): a node that boots an image with the old \
+             key hears nobody, and cannot be given this file.\n"
+        ),
+        (false, _) if shared => format!(
+            "A node that boots gets it from the others. After a loss of all power they run the file \
+             of their images: build images of this one when it is convenient ({images}).\n"
+        ),
+        (false, _) => format!(
+            "A node that boots runs the file of its image again: put images of {file} in place before \
+             the next boot ({images}), or apply it again after it.\n"
+        ),
+    };
+    if !nodes.missing.is_empty() {
+        let missing = and(&nodes.missing);
+        let _ = match shared {
+            true => writeln!(text, "{missing}: gets it from the others when it is back."),
+            false => writeln!(
+                text,
+                "{missing}: comes back with the file of its image; then apply {file} again."
+            ),
+        };
+    }
+    if let Some(next) = next {
+        let _ = writeln!(text, "{next}");
+    }
+    text
+}
+
+const LAST_KEY: &str = "Keys, step 3 of 3 is done: the old one is accepted nowhere any more.";
+
+/// The next step of a key rotation, from the change to the keys.
+fn next_key(keys: &str) -> Option<&'static str> {
+    let ends = |words: &str| keys.ends_with(words);
+    if ends("accepts a fresh one too") {
+        Some(
+            "Keys, step 1 of 3 is done: both are accepted, the old one signs. Next: swap the two lines \
+             of the key file, and apply again.",
+        )
+    } else if ends("accepts the one that signed too") {
+        Some(
+            "Keys, step 2 of 3 is done: the new one signs. Next: delete the second line of the key \
+             file, the old key, and apply again.",
+        )
+    } else if ends("accepts no other") {
+        Some(LAST_KEY)
+    } else {
+        None
+    }
+}

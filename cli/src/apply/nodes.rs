@@ -1,0 +1,97 @@
+//! Finds the APIs of a file's nodes.
+//!
+//! A node is identified by the name in its status, not by the address that it was reached at.
+
+use std::net::{IpAddr, SocketAddr};
+
+use kodo_api::Status;
+use kodo_config::Cluster;
+use kodo_config::cluster::NicRole;
+
+use crate::client::{Authority, Client, Failure};
+
+/// A node that answers.
+pub(crate) struct Node {
+    /// Its name in the file.
+    pub(crate) name: String,
+    pub(crate) client: Client,
+    /// Its status when it was found.
+    pub(crate) status: Status,
+}
+
+/// The nodes of a file, in its order.
+pub(crate) struct Nodes {
+    pub(crate) found: Vec<Node>,
+    /// Names of the nodes that do not answer.
+    pub(crate) missing: Vec<String>,
+    /// Each address that did not answer, with the reason.
+    pub(crate) silent: Vec<String>,
+}
+
+/// The addresses to ask: those that the operator named, or every static LAN address in the file,
+/// grouped by node.
+///
+/// # Errors
+/// When the file gives the nodes no API.
+pub(crate) fn places(
+    cluster: &Cluster,
+    named: &[Authority],
+) -> Result<Vec<Vec<Authority>>, String> {
+    let Some(admin) = &cluster.admin else {
+        return Err("the file has no [admin]: nodes that run cannot be talked to".to_owned());
+    };
+    if !named.is_empty() {
+        return Ok(named.iter().map(|one| vec![one.clone()]).collect());
+    }
+    let at = |address: IpAddr| Authority::at(SocketAddr::new(address, admin.port));
+    let of = |node| {
+        Cluster::ports(node, NicRole::Lan)
+            .flat_map(|(_, nic)| &nic.addresses)
+            .map(|cidr| at(cidr.address))
+            .collect()
+    };
+    Ok(cluster.nodes.iter().map(of).collect())
+}
+
+/// Asks all addresses.
+///
+/// # Errors
+/// When a machine does not know the token, or is not a node of this cluster.
+pub(crate) fn find(
+    cluster: &Cluster,
+    places: Vec<Vec<Authority>>,
+    token: &str,
+) -> Result<Nodes, Failure> {
+    let mut found: Vec<Node> = Vec::new();
+    let mut silent = Vec::new();
+    for addresses in places {
+        let client = Client::new(addresses.clone(), token.to_owned());
+        match client.status() {
+            Ok(status) if status.cluster != cluster.name => {
+                let what = format!("it is a node of cluster {}", status.cluster);
+                return Err(Failure::Foreign(addresses[0].clone(), what));
+            }
+            Ok(status) if found.iter().all(|node| node.name != status.node) => {
+                found.push(Node { name: status.node.clone(), client, status });
+            }
+            Ok(_) => {}
+            Err(Failure::Unreachable(tried)) => {
+                silent.extend(tried.iter().map(|(place, why)| format!("{place}: {why}")));
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    let place = |node: &Node| cluster.node_by_name(&node.name).unwrap_or(usize::MAX);
+    found.sort_by_key(place);
+    let missing = cluster.nodes.iter().map(|node| node.name.clone());
+    let missing = missing.filter(|name| found.iter().all(|node| node.name != *name));
+    Ok(Nodes { missing: missing.collect(), found, silent })
+}
+
+impl Nodes {
+    /// Whether all nodes report the files that they serve, and give each other updates. Older
+    /// releases do neither.
+    pub(crate) fn share_updates(&self) -> bool {
+        self.found.iter().all(|node| node.status.active.is_some())
+    }
+}

@@ -1,0 +1,303 @@
+//! Commands that need no cluster: check a cluster file, explain its timing, simulate it, convert
+//! other programs' files, create secrets.
+//!
+//! Owns the output and the files that it writes; `kodo_config` checks cluster files. Talks to no
+//! node. Never overwrites a key, because the old one may be the only way to talk to a running
+//! cluster.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use itertools::Itertools as _;
+use kodo_api::Status;
+use kodo_config::report::{Style, load, summary};
+use kodo_config::{Cluster, explain, secrets, words};
+
+use crate::cli::Import;
+use crate::exit::Error;
+use crate::simulate::{self, Simulate};
+use crate::terminal::say;
+
+/// Random bytes of a token: 160 bits, 40 characters to copy.
+const TOKEN_BYTES: usize = 20;
+/// Only the owner can read and write the file.
+const SECRET_MODE: u32 = 0o600;
+
+/// `kodo check FILE`: prints the errors, or the remarks and one line about the file.
+pub(crate) fn check(path: &Path) -> Result<(), Error> {
+    let (cluster, remarks) = drawn(path)?;
+    say(&remarks);
+    say(&verdict(path, &cluster));
+    Ok(())
+}
+
+/// `kodo explain timing FILE`: prints every bound and where it comes from.
+pub(crate) fn explain_timing(path: &Path) -> Result<(), Error> {
+    say(&explain::timing(&drawn(path)?.0));
+    Ok(())
+}
+
+/// `kodo simulate FILE`: prints the cluster's reaction to each event. With a `status`, begins with
+/// the running cluster.
+pub(crate) fn simulate(asked: &Simulate, status: Option<&Status>) -> Result<(), Error> {
+    let (file, _) = drawn(&asked.file)?;
+    let style = style(io::stdout().is_terminal());
+    let cluster = |path: &Path| load(path, style).map(|(cluster, _)| cluster);
+    say(&simulate::tell(&file, status, asked, &cluster).map_err(Error::Refused)?);
+    Ok(())
+}
+
+/// Reads a cluster file for `kodo apply`. The error shows the wrong lines.
+pub(crate) fn loaded(path: &Path) -> Result<Cluster, String> {
+    load(path, style(io::stderr().is_terminal())).map(|(cluster, _)| cluster)
+}
+
+/// `kodo diff OLD NEW`: prints the differences, and whether running nodes could switch to the new
+/// file.
+pub(crate) fn diff(old: &Path, new: &Path) -> Result<(), Error> {
+    let old = loaded(old).map_err(Error::Drawn)?;
+    let new = loaded(new).map_err(Error::Drawn)?;
+    let changes = new.changes(&old);
+    for change in &changes {
+        say(&format!("{change}\n"));
+    }
+    if changes.is_empty() {
+        say("The two files mean the same.\n");
+    }
+    new.unfit(&old, &changes).map_err(Error::Refused)
+}
+
+/// `kodo import FILES`: writes a cluster file from other programs' files. Lists on standard error
+/// what was not converted.
+pub(crate) fn import(asked: &Import) -> Result<(), Error> {
+    let kodo_import::Imported { text, notes } = imported(asked).map_err(Error::Refused)?;
+    for note in notes {
+        eprintln!("{note}");
+    }
+    let Some(output) = &asked.output else {
+        say(&text);
+        return Ok(());
+    };
+    let written = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .open(output)
+        .and_then(|mut file| file.write_all(text.as_bytes()));
+    let output = output.display();
+    written.map_err(|error| {
+        Error::Refused(format!(
+            "{output} was not written: {error}; name a file that does not exist yet"
+        ))
+    })?;
+    say(&format!("{output} is written. Look for REPLACE in it, then: kodo check {output}\n"));
+    Ok(())
+}
+
+fn imported(asked: &Import) -> Result<kodo_import::Imported, String> {
+    let mut files = Vec::new();
+    for path in &asked.files {
+        let name = path.display().to_string();
+        let mut bytes = Vec::new();
+        std::fs::File::open(path)
+            .and_then(|file| {
+                // Reads one byte more than the limit, so that the parser refuses a larger file as
+                // too large.
+                file.take(kodo_import::TEXT_MAX as u64 + 1).read_to_end(&mut bytes)
+            })
+            .map_err(|error| format!("{name}: {error}; name a file that can be read"))?;
+        files.push(kodo_import::Source { path: name, bytes });
+    }
+    let known = kodo_import::Known { nodes: asked.nodes.clone(), gateway: asked.gateway };
+    kodo_import::import(&files, &known).map_err(|fault| fault.to_string())
+}
+
+/// `kodo keygen FILE`: writes a new cluster key to a file that does not exist yet.
+pub(crate) fn keygen(path: &Path) -> Result<(), Error> {
+    let written = random::<32>().and_then(|key| create(path, &format!("{}\n", secrets::hex(&key))));
+    let path = path.display();
+    written.map_err(|error| {
+        Error::Refused(match error.kind() {
+            io::ErrorKind::AlreadyExists => format!(
+                "{path} exists and is left as it is: it may be the key of a running cluster.\n\
+                 Name another file, or move {path} away first."
+            ),
+            _ => format!("no key was written to {path}: {error}"),
+        })
+    })?;
+    say(&format!(
+        "{path} holds a fresh cluster key. Keep it out of version control, and write into \
+         `[cluster]`:\n\n    key_file = \"{path}\"\n\nrelative to the cluster file. All nodes need \
+         images with the same key; nodes that run change theirs by `kodo apply`.\n"
+    ));
+    Ok(())
+}
+
+/// `kodo keygen --token NAME [FILE]`: creates an operator's token and shows it once. Appends its
+/// hash to the tokens file, or prints it as a table for the cluster file.
+pub(crate) fn keygen_token(name: &str, file: Option<&Path>) -> Result<(), Error> {
+    let made = make_token(name, file);
+    say(&made.map_err(|why| Error::Refused(format!("no token was made: {why}")))?);
+    Ok(())
+}
+
+fn make_token(name: &str, file: Option<&Path>) -> Result<String, String> {
+    let token = random::<TOKEN_BYTES>().map_err(|error| error.to_string())?;
+    let token = secrets::hex(&token);
+    let line = secrets::token_line(name, &token);
+    // The same parser as on a node checks the name.
+    secrets::parse_tokens(&line)?;
+    let shown = if let Some(file) = file {
+        add_line(file, &line)?;
+        let file = file.display();
+        format!(
+            "{file} knows {name} from now on. Its token, shown only here:\n\n    {token}\n\n\
+             Write into `[admin]` of the cluster file: tokens_file = \"{file}\"\n"
+        )
+    } else {
+        let hash = secrets::hex(&secrets::sha256(&token));
+        format!(
+            "The token of {name}, shown only here:\n\n    {token}\n\n\
+             Write into the cluster file, below `[admin]`:\n\n    \
+             [[admin.token]]\n    name = \"{name}\"\n    sha256 = \"{hash}\"\n"
+        )
+    };
+    let when = "Nodes accept it once they run that file: `kodo apply`, or an image built from it.";
+    Ok(format!("{shown}\n{when}\n"))
+}
+
+/// Appends a line to a tokens file, if the result is still a valid one.
+fn add_line(file: &Path, line: &str) -> Result<(), String> {
+    let place = |error: io::Error| format!("{}: {error}", file.display());
+    let mut text = match std::fs::read_to_string(file) {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        Err(error) => return Err(place(error)),
+    };
+    let gap = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
+    text.push_str(gap);
+    text.push_str(line);
+    secrets::parse_tokens(&text).map_err(|why| format!("{}: {why}", file.display()))?;
+    let mut open =
+        OpenOptions::new().append(true).create(true).mode(SECRET_MODE).open(file).map_err(place)?;
+    open.write_all(format!("{gap}{line}").as_bytes()).map_err(place)
+}
+
+/// A cluster file and the remarks on it.
+fn drawn(path: &Path) -> Result<(Cluster, String), Error> {
+    load(path, style(io::stdout().is_terminal())).map_err(Error::Drawn)
+}
+
+/// One line about an accepted file.
+fn verdict(path: &Path, cluster: &Cluster) -> String {
+    let nodes: Vec<&str> = cluster.nodes.iter().map(|node| &*node.name).collect();
+    let paths = cluster.paths.iter().map(|path| &path.name).join(", ");
+    let groups = cluster.groups.iter().map(|group| &group.name).join(", ");
+    let remarks = match summary(&cluster.notes) {
+        none if none.is_empty() => String::new(),
+        some => format!(", with {some}"),
+    };
+    format!(
+        "{} is accepted{remarks}: cluster {}, nodes {}, heartbeats on {}, groups {}; file {:016x}\n",
+        path.display(),
+        cluster.name,
+        words::and(&nodes),
+        paths,
+        if groups.is_empty() { "none" } else { &groups },
+        cluster.file_hash(),
+    )
+}
+
+fn style(terminal: bool) -> Style {
+    let colours = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    if colours { Style::Terminal } else { Style::Plain }
+}
+
+/// Creates a file that only its owner can read.
+fn create(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(SECRET_MODE).open(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
+}
+
+/// Random bytes that nobody can guess.
+pub(crate) fn random<const N: usize>() -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+    use std::os::unix::fs::PermissionsExt as _;
+    use std::path::PathBuf;
+
+    fn scratch(name: &str) -> PathBuf {
+        let directory =
+            std::env::temp_dir().join(format!("kodo-offline-{}-{name}", std::process::id()));
+        fs::create_dir_all(&directory).unwrap();
+        directory
+    }
+
+    fn mode(path: &Path) -> u32 {
+        fs::metadata(path).unwrap().permissions().mode() & 0o777
+    }
+
+    #[test]
+    fn a_key_is_fresh_private_and_never_overwritten() {
+        let directory = scratch("key");
+        let (one, two) = (directory.join("one.key"), directory.join("two.key"));
+        assert!(keygen(&one).is_ok() && keygen(&two).is_ok());
+        assert_eq!(mode(&one), SECRET_MODE);
+        let (first, second) =
+            (fs::read_to_string(&one).unwrap(), fs::read_to_string(&two).unwrap());
+        assert_ne!(first, second);
+        assert_eq!(secrets::parse_keys(&first).unwrap().len(), 1);
+        assert!(matches!(keygen(&one), Err(Error::Refused(_))));
+        assert_eq!(fs::read_to_string(&one).unwrap(), first);
+        fs::remove_dir_all(directory).unwrap();
+    }
+
+    #[test]
+    fn a_token_is_shown_once_and_kept_as_a_hash() {
+        let directory = scratch("token");
+        let file = directory.join("operators.tokens");
+        let shown = make_token("ada", Some(&file)).unwrap();
+        fs::write(&file, fs::read_to_string(&file).unwrap().trim_end()).unwrap();
+        make_token("bob", Some(&file)).unwrap();
+        let kept = fs::read_to_string(&file).unwrap();
+        let tokens = secrets::parse_tokens(&kept).unwrap();
+        let token = shown.lines().find(|line| line.starts_with("    ")).unwrap().trim();
+        assert_eq!(tokens[0].sha256, secrets::sha256(token));
+        assert_eq!((tokens.len(), tokens[1].name.as_str()), (2, "bob"));
+        assert!(!kept.contains(token));
+        assert!(make_token("ada", Some(&file)).unwrap_err().contains("already"));
+        assert_eq!(fs::read_to_string(&file).unwrap(), kept);
+        fs::remove_dir_all(directory).unwrap();
+    }
+
+    #[test]
+    fn a_token_can_go_into_the_cluster_file() {
+        let shown = make_token("ada", None).unwrap();
+        assert!(shown.contains("[[admin.token]]\n    name = \"ada\"\n    sha256 = \""));
+        assert!(make_token("a b", None).is_err());
+    }
+
+    #[test]
+    fn the_example_is_accepted_and_explained() {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../image/examples/web.toml");
+        assert!(check(&path).is_ok() && explain_timing(&path).is_ok());
+        let (cluster, _) = load(&path, Style::Plain).unwrap();
+        let line = verdict(&path, &cluster);
+        assert!(
+            line.contains(
+                "is accepted, with 2 warnings and 2 notes: cluster web, nodes node1 and node2"
+            ),
+            "{line}"
+        );
+        assert!(check(Path::new("no-such-file.toml")).is_err());
+    }
+}

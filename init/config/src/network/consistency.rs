@@ -1,0 +1,113 @@
+//! Checks across the ports and lines of all nodes: unique names and addresses, and matching
+//! networks.
+
+use crate::check::Unique;
+use crate::check::nodes::Node;
+use crate::cluster::{NicId, NicRole};
+use crate::diagnostic::Sink;
+
+/// Refuses names, hardware addresses and IP addresses that are used twice.
+pub(crate) fn distinct(sink: &mut Sink<'_>, nodes: &[Node]) {
+    let mut names = Unique::new();
+    let mut macs = Unique::new();
+    let mut addresses = Unique::new();
+    let mut machines = Unique::new();
+    for node in nodes {
+        if let Some(name) = &node.name
+            && let Some(first) = names.insert(name.get_ref().to_lowercase(), name.span())
+        {
+            sink.error(name, format!("two nodes are called `{}`", name.get_ref()))
+                .see(first, "the first one")
+                .help("give every node its own name; capitals make no difference");
+        }
+        if let Some(number) = &node.serial_number
+            && let Some(first) = machines.insert(number.get_ref().0.clone(), number.span())
+        {
+            sink.error(
+                number,
+                format!("two nodes have the serial number {:?}", number.get_ref().0),
+            )
+            .see(first, "the first one")
+            .because("a machine finds out by it which node it is")
+            .help("read the right one from the machine's label");
+        }
+        let mut here = Unique::new();
+        let mut devices = Unique::new();
+        for nic in &node.nics {
+            if let Some(id) = &nic.id {
+                let first = match id.get_ref() {
+                    NicId::Mac(mac) => macs.insert(*mac, id.span()),
+                    other => here.insert(other.clone(), id.span()),
+                };
+                if let Some(first) = first {
+                    sink.error(id, format!("two ports are found by {}", id.get_ref()))
+                        .see(first, "the first one")
+                        .because("a machine finds out by its ports which node it is and what each cable is for")
+                        .help("read the right one from the card's label or the firmware's boot screen");
+                }
+            }
+            for address in &nic.addresses {
+                if let Some(first) = addresses.insert(address.get_ref().address, address.span()) {
+                    sink.error(
+                        address,
+                        format!("the address {} is given twice", address.get_ref().address),
+                    )
+                    .see(first, "the first time")
+                    .help("give every port its own address");
+                }
+            }
+        }
+        for line in &node.serial {
+            if let Some(first) = devices.insert(line.device.get_ref().clone(), line.device.span()) {
+                sink.error(&line.device, format!("two lines use {}", line.device.get_ref()))
+                    .see(first, "the first one")
+                    .help("name the other serial port, or remove this table");
+            }
+        }
+    }
+}
+
+/// Refuses two ports of one node in the same network: the kernel would answer on either.
+pub(crate) fn own_networks(sink: &mut Sink<'_>, node: &Node) {
+    for (position, nic) in node.nics.iter().enumerate() {
+        for address in &nic.addresses {
+            let clash =
+                node.nics[..position].iter().flat_map(|other| &other.addresses).find(|other| {
+                    other.get_ref().overlaps(address.get_ref())
+                        && other.get_ref().address != address.get_ref().address
+                });
+            if let Some(clash) = clash {
+                sink.error(
+                    address,
+                    format!("{} is in the network of another port", address.get_ref()),
+                )
+                .see(clash, "that port's address")
+                .because("the kernel would send to that network through either of the two")
+                .help("use separate networks; a crossover needs no address for its heartbeats");
+            }
+        }
+    }
+}
+
+/// Checks that the n-th LAN is one network: its prefix length must be the same on all nodes.
+pub(crate) fn same_networks(sink: &mut Sink<'_>, nodes: &[Node]) {
+    let [first, others @ ..] = nodes else { return };
+    for other in others {
+        for role in [NicRole::Lan, NicRole::Crossover] {
+            for (a, b) in first.ports(role).zip(other.ports(role)) {
+                for address in &b.addresses {
+                    let unequal = a.addresses.iter().find(|theirs| {
+                        theirs.get_ref().overlaps(address.get_ref())
+                            && theirs.get_ref().prefix != address.get_ref().prefix
+                    });
+                    if let Some(unequal) = unequal {
+                        sink.error(address, format!("{} and {} share a network but not its prefix length", address.get_ref(), unequal.get_ref()))
+                            .see(unequal, format!("on {}", first.title()))
+                            .because("one of the two nodes would take neighbours for strangers behind the gateway")
+                            .help("write the network's prefix length at both");
+                    }
+                }
+            }
+        }
+    }
+}

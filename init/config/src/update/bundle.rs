@@ -1,0 +1,195 @@
+//! A changed cluster file on its way to running nodes: its text, the secrets that it names, and the
+//! hashes of the running files that it may replace. It is sealed: only the holder of a cluster key
+//! can read, forge or reuse it.
+//!
+//! Owns the content of the bundle and its size limits; [`crate::update::seal`] does the sealing. The key is
+//! derived from the first cluster key of the new file. The running file must accept that key
+//! anyway, or the nodes would not hear each other after the change. So a file whose key skips a
+//! step of a rotation cannot even be opened. A recording of an earlier change is rejected, because
+//! it names other files to replace.
+
+use core::fmt;
+
+use std::collections::BTreeMap;
+
+use kodo_engine::Key;
+use serde::{Deserialize, Serialize};
+
+use crate::changes::NEW_KEY;
+use crate::secrets::{Loader, Secret};
+use crate::update::seal::Kind;
+use crate::{Cluster, Diagnostic};
+
+/// Size limit of a bundle in bytes: thirty-two nodes with a page of comments each.
+pub const LARGEST: usize = 128 * 1024;
+/// Length of a nonce in bytes. A nonce must be random.
+pub const NONCE: usize = 12;
+
+const SEALED: Kind = Kind { magic: b"kodo file 1\0", purpose: b"kodo file", largest: LARGEST };
+
+/// The text of a cluster file, and of the secrets that it names.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Bundle {
+    text: String,
+    key: Option<String>,
+    witness: Option<String>,
+    tokens: Option<String>,
+    /// The recipes and the password files, by the paths in the cluster file.
+    others: BTreeMap<String, String>,
+}
+
+impl fmt::Debug for Bundle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Bundle").finish_non_exhaustive()
+    }
+}
+
+/// Why a node refuses the bytes of a bundle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unopened {
+    /// The bytes do not begin like a bundle, or there are too many.
+    NoBundle,
+    /// No key of the running file opens the bundle.
+    Key,
+    /// The bundle is made to replace another file than the running one.
+    Replaces,
+}
+
+impl fmt::Display for Unopened {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Unopened::NoBundle => f.write_str(
+                "this is not a cluster file as `kodo apply` sends it; apply it with a `kodo` of the node's version",
+            ),
+            Unopened::Key => write!(f, "{NEW_KEY}. If it does accept the key, the update was damaged on its way"),
+            Unopened::Replaces => f.write_str(
+                "it was made to replace another file than the one that runs here; apply it again",
+            ),
+        }
+    }
+}
+
+impl std::error::Error for Unopened {}
+
+/// The bundle is larger than a running node accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TooLarge;
+
+impl fmt::Display for TooLarge {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the file and its secrets have more than {} kB, which is all that a running node takes; shorten its comments",
+            LARGEST / 1024
+        )
+    }
+}
+
+impl std::error::Error for TooLarge {}
+
+impl Bundle {
+    /// Reads a cluster file and the files that it names.
+    ///
+    /// # Errors
+    /// As [`Cluster::parse`].
+    pub fn gather(
+        file: &str,
+        text: &str,
+        load: Loader<'_>,
+    ) -> Result<(Bundle, Cluster), Vec<Diagnostic>> {
+        let [key, witness, tokens] = [const { core::cell::RefCell::new(None) }; 3];
+        let others = core::cell::RefCell::new(BTreeMap::new());
+        let gathering = |secret: Secret, path: &str| {
+            let content = load(secret, path)?;
+            let place = match secret {
+                Secret::Key => &key,
+                Secret::Witness => &witness,
+                Secret::Tokens => &tokens,
+                Secret::Recipe | Secret::Password => {
+                    let text = content.clone();
+                    others.borrow_mut().insert(path.to_owned(), text);
+                    return Ok(content);
+                }
+            };
+            *place.borrow_mut() = Some(content.clone());
+            Ok(content)
+        };
+        let cluster = Cluster::parse(file, text, &gathering)?;
+        let bundle = Bundle {
+            text: text.to_owned(),
+            key: key.into_inner(),
+            witness: witness.into_inner(),
+            tokens: tokens.into_inner(),
+            others: others.into_inner(),
+        };
+        Ok((bundle, cluster))
+    }
+
+    /// Checks the cluster file like any other, with the secrets from the bundle.
+    ///
+    /// # Errors
+    /// As [`Cluster::parse`].
+    pub fn cluster(&self, file: &str) -> Result<Cluster, Vec<Diagnostic>> {
+        let load = |secret: Secret, path: &str| {
+            let content = match secret {
+                Secret::Key => &self.key,
+                Secret::Witness => &self.witness,
+                Secret::Tokens => &self.tokens,
+                Secret::Recipe | Secret::Password => &self.others.get(path).cloned(),
+            };
+            content.clone().ok_or_else(|| "it is not in the bundle".to_owned())
+        };
+        Cluster::parse(file, &self.text, &load)
+    }
+
+    /// The key files of the cluster and of the witness, if the cluster file names them.
+    #[must_use]
+    pub fn key_files(&self) -> [Option<&str>; 2] {
+        [self.key.as_deref(), self.witness.as_deref()]
+    }
+
+    /// Encodes the bundle in plain bytes, for a process of the same node.
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        encoded(self)
+    }
+
+    /// Decodes the bytes of [`Bundle::to_bytes`]; `None` for anything else.
+    #[must_use]
+    pub fn from_bytes(bytes: &[u8]) -> Option<Bundle> {
+        whole(bytes)
+    }
+
+    /// Seals the bundle with a cluster key. It may replace the files with these hashes.
+    ///
+    /// # Errors
+    /// If it is larger than a node accepts.
+    pub fn seal(
+        self,
+        key: &Key,
+        replaces: &[u64],
+        nonce: [u8; NONCE],
+    ) -> Result<Vec<u8>, TooLarge> {
+        SEALED.seal(key, replaces, nonce, &self)
+    }
+
+    /// Opens a bundle that was sealed with one of these keys to replace the file with this hash.
+    ///
+    /// # Errors
+    /// Why this node refuses it.
+    pub fn open(sealed: &[u8], keys: &[Key], running: u64) -> Result<Bundle, Unopened> {
+        SEALED.open(keys, running, sealed.to_vec())
+    }
+}
+
+pub(crate) fn encoded<T: Serialize>(value: &T) -> Vec<u8> {
+    postcard::to_allocvec(value).unwrap_or_else(|error| unreachable!("plain data encodes: {error}"))
+}
+
+/// Decodes a value that takes up all of these bytes.
+pub(crate) fn whole<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Option<T> {
+    match postcard::take_from_bytes(bytes) {
+        Ok((value, [])) => Some(value),
+        _ => None,
+    }
+}

@@ -1,0 +1,109 @@
+//! A config update for running nodes: a cluster file, and the files that its services serve.
+//!
+//! Owns the sealed form. The older form is a [`Bundle`] alone. Nodes still read it, and `kodo`
+//! sends it to nodes that know no other. A node stores an update, and passes it on, sealed for the
+//! image from which it booted. An image that is built later is newer than the update.
+
+pub mod bundle;
+mod seal;
+pub mod slot;
+
+use std::collections::BTreeMap;
+
+use hmac::{Hmac, KeyInit, Mac};
+use kodo_engine::Key;
+use serde::{Deserialize, Serialize};
+use sha2::Sha256;
+
+use crate::files::{self, File};
+use crate::secrets::hex;
+use bundle::{Bundle, NONCE, TooLarge, Unopened};
+use seal::Kind;
+
+/// The size limit of an update in bytes.
+pub const LARGEST: usize = bundle::LARGEST + files::LARGEST;
+
+const SEALED: Kind = Kind { magic: b"kodo file 2\0", purpose: b"kodo file 2", largest: LARGEST };
+
+/// The form in which a node stores an update.
+const KEPT: Kind = Kind { magic: b"kodo kept 1\0", purpose: b"kodo kept", largest: LARGEST };
+
+/// A config update for running nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Update {
+    /// The number of the update, counted since the image was built. The older form has none.
+    pub number: Option<u64>,
+    /// The cluster file.
+    pub bundle: Bundle,
+    /// The files of each service, by its name. A service that is missing here keeps its files.
+    pub files: BTreeMap<String, Vec<File>>,
+}
+
+impl Update {
+    /// Seals the update with a cluster key. It may replace the cluster files with these hashes.
+    ///
+    /// # Errors
+    /// If it is larger than a node accepts.
+    pub fn seal(
+        &self,
+        key: &Key,
+        replaces: &[u64],
+        nonce: [u8; NONCE],
+    ) -> Result<Vec<u8>, TooLarge> {
+        self.sealed(&SEALED, key, replaces, nonce)
+    }
+
+    /// Opens an update that was sealed with one of these keys to replace the cluster file with this
+    /// hash.
+    ///
+    /// # Errors
+    /// Why this node refuses it.
+    pub fn open(sealed: Vec<u8>, keys: &[Key], running: u64) -> Result<Update, Unopened> {
+        if sealed.starts_with(SEALED.magic) {
+            return SEALED.open(keys, running, sealed);
+        }
+        Ok(Update {
+            number: None,
+            bundle: Bundle::open(&sealed, keys, running)?,
+            files: BTreeMap::new(),
+        })
+    }
+
+    /// Seals the update for nodes whose image has this key and this number ([`files::image`]).
+    ///
+    /// # Errors
+    /// As [`Update::seal`].
+    pub fn keep(&self, key: &Key, image: u64, nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
+        self.sealed(&KEPT, key, &[image], nonce)
+    }
+
+    /// Opens a stored update with the keys and the number of this node's image.
+    ///
+    /// # Errors
+    /// Why it is not for this image.
+    pub fn kept(sealed: Vec<u8>, keys: &[Key], image: u64) -> Result<Update, Unopened> {
+        KEPT.open(keys, image, sealed)
+    }
+
+    fn sealed(
+        &self,
+        kind: &Kind,
+        key: &Key,
+        replaces: &[u64],
+        nonce: [u8; NONCE],
+    ) -> Result<Vec<u8>, TooLarge> {
+        match self.bundle.to_bytes().len() > bundle::LARGEST {
+            true => Err(TooLarge),
+            false => kind.seal(key, replaces, nonce, self),
+        }
+    }
+}
+
+/// A token that proves to another node that this one has the cluster key, without revealing the
+/// key.
+#[must_use]
+pub fn member_token(key: &Key) -> String {
+    let mac = Hmac::<Sha256>::new_from_slice(&key.0);
+    let mac = mac.unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"));
+    hex(&mac.chain_update(b"kodo member").finalize().into_bytes())
+}

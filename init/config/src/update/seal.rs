@@ -1,0 +1,103 @@
+//! Seals content that an operator sends to running nodes: only the holder of a cluster key can read
+//! or forge it.
+//!
+//! The format is a magic, a nonce, and ChaCha20-Poly1305 (RFC 8439) over postcard. Each kind of
+//! content has its own key, derived from the cluster key. Decoding never panics, whatever the
+//! bytes. The caller provides the nonce.
+
+use chacha20poly1305::aead::{AeadInOut, KeyInit, inout::InOutBuf};
+use chacha20poly1305::{ChaCha20Poly1305, Nonce, Tag};
+use hmac::{Hmac, Mac};
+use kodo_engine::{Key, limits};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use sha2::Sha256;
+
+use crate::update::bundle::{NONCE, TooLarge, Unopened, encoded, whole};
+
+const TAG: usize = 16;
+
+/// A kind of sealed content.
+pub(crate) struct Kind {
+    /// The first bytes of the sealed form.
+    pub(crate) magic: &'static [u8],
+    /// The label with which its key is derived from the cluster key.
+    pub(crate) purpose: &'static [u8],
+    /// The size limit in bytes.
+    pub(crate) largest: usize,
+}
+
+/// The value, and the hashes of the running files that it may replace: nodes can run different
+/// ones.
+#[derive(Serialize, Deserialize)]
+struct Content<T> {
+    replaces: heapless::Vec<u64, { limits::NODES }>,
+    value: T,
+}
+
+impl Kind {
+    /// Seals a value with a cluster key. It may replace the files with these hashes.
+    pub(crate) fn seal(
+        &self,
+        key: &Key,
+        replaces: &[u64],
+        nonce: [u8; NONCE],
+        value: &impl Serialize,
+    ) -> Result<Vec<u8>, TooLarge> {
+        let replaces = replaces.iter().copied().take(limits::NODES).collect();
+        let mut content = encoded(&Content { replaces, value });
+        if self.magic.len() + NONCE + content.len() + TAG > self.largest {
+            return Err(TooLarge);
+        }
+        let tag = self
+            .cipher(key)
+            .encrypt_inout_detached(
+                &Nonce::from(nonce),
+                self.magic,
+                InOutBuf::from(&mut content[..]),
+            )
+            .map_err(|_| TooLarge)?;
+        Ok([self.magic, &nonce, &content, &tag].concat())
+    }
+
+    /// Opens content that was sealed with one of these keys to replace the file with this hash.
+    pub(crate) fn open<T: DeserializeOwned>(
+        &self,
+        keys: &[Key],
+        running: u64,
+        mut sealed: Vec<u8>,
+    ) -> Result<T, Unopened> {
+        if sealed.len() > self.largest || !sealed.starts_with(self.magic) {
+            return Err(Unopened::NoBundle);
+        }
+        let rest = &mut sealed[self.magic.len()..];
+        let (nonce, rest) = rest.split_first_chunk_mut::<NONCE>().ok_or(Unopened::NoBundle)?;
+        let (body, tag) = rest.split_last_chunk_mut::<TAG>().ok_or(Unopened::NoBundle)?;
+        // An attempt with a wrong key leaves the bytes unchanged.
+        let fits = keys.iter().any(|key| {
+            self.cipher(key)
+                .decrypt_inout_detached(
+                    &Nonce::from(*nonce),
+                    self.magic,
+                    InOutBuf::from(&mut body[..]),
+                    &Tag::from(*tag),
+                )
+                .is_ok()
+        });
+        if !fits {
+            return Err(Unopened::Key);
+        }
+        let content: Content<T> = whole(body).ok_or(Unopened::NoBundle)?;
+        match content.replaces.contains(&running) {
+            true => Ok(content.value),
+            false => Err(Unopened::Replaces),
+        }
+    }
+
+    /// The cipher with the key for this kind of content.
+    fn cipher(&self, key: &Key) -> ChaCha20Poly1305 {
+        let mac = Hmac::<Sha256>::new_from_slice(&key.0);
+        let mac = mac.unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"));
+        ChaCha20Poly1305::new(&mac.chain_update(self.purpose).finalize().into_bytes())
+    }
+}

@@ -1,0 +1,73 @@
+//! Messages between PID 1 and the dev helper.
+
+use kodo_api::Device;
+use kodo_engine::surface::Health;
+use kodo_node::io::{Line, Token};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// To the dev helper. It starts to load drivers before the first message.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum ToDev {
+    /// Devices that the cluster file names.
+    Setup { lines: Vec<LineSetup>, watchdog: Duration, softdog: bool },
+    /// Store the keys of the running file, which is attached, in the machine's firmware. Answered
+    /// by `Enrolled`.
+    Enrol(Token),
+    /// Answer with `Pong`, as a sign that the helper still works.
+    Ping,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LineSetup {
+    /// The line that the device belongs to.
+    pub(crate) line: Line,
+    /// Its name under `/dev`.
+    pub(crate) device: String,
+    /// Bits per second.
+    pub(crate) baud: u32,
+}
+
+/// From the dev helper, at any time.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum FromDev {
+    /// An Ethernet NIC exists.
+    Nic(Nic),
+    /// A configured serial line is open. It is attached.
+    Line(Line),
+    /// A configured serial line disappeared.
+    LineGone(Line),
+    /// The watchdog is open and running, with its timeout set. Attached is the watchdog itself, or,
+    /// if feeding it may block, a channel to the process that feeds it.
+    Watchdog { name: String, granted: Duration, caused_last_reset: bool, through_helper: bool },
+    /// There is no watchdog, and why.
+    NoWatchdog(String),
+    /// The drivers of all devices that existed at boot are loaded: number of modules, and the time
+    /// that it took.
+    Settled { modules: usize, took: Duration },
+    /// The devices of this machine, after each change.
+    Devices(Vec<Device>),
+    /// To `Enrol`: done, or why not.
+    Enrolled(Token, Result<(), String>),
+    /// The kernel's last messages before this boot, from pstore.
+    LastWords(String),
+    /// The power button was pressed.
+    PowerButton,
+    /// The health of the machine, and the reason if it is not green. Repeated while it is not
+    /// green.
+    Health(Health, String),
+    /// To `Ping`.
+    Pong,
+    /// An error, for the log.
+    Trouble(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Nic {
+    /// The kernel's name for it.
+    pub(crate) name: String,
+    /// The kernel's interface index.
+    pub(crate) index: u32,
+    pub(crate) mac: [u8; 6],
+    pub(crate) pci: Option<String>,
+}

@@ -1,0 +1,36 @@
+//! Messages between PID 1 and the disk helper.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum ToDisk {
+    /// Look for the partition with this name, now and whenever a disk appears. The first message,
+    /// sent when all other drivers are loaded.
+    Find(String),
+    /// Write a table. Answered by `Written` when it is on the disk.
+    Write {
+        /// Serial number, which selects the slot.
+        serial: u64,
+        /// The table. It fits into a slot.
+        table: Vec<u8>,
+    },
+    /// Keep the attached sealed cluster file for the next boot. Errors are reported as `Trouble`.
+    Keep,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum FromDisk {
+    /// The partition is open: the contents of its slots. The cluster file stored there is attached.
+    Found {
+        /// The kernel's name for it.
+        device: String,
+        slots: [Vec<u8>; 2],
+    },
+    /// To `Write`: done, or the kernel's errno.
+    Written {
+        serial: u64,
+        result: Result<(), i32>,
+    },
+    Gone,
+    Trouble(String),
+}

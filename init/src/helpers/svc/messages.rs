@@ -1,0 +1,123 @@
+//! Messages between PID 1 and the svc helper.
+
+use kodo_config::cluster::{Bounds, Signal};
+use kodo_config::files::File;
+use kodo_config::start::Identity;
+use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
+use serde::{Deserialize, Serialize};
+
+use crate::child::messages::Child;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum ToSvc {
+    /// All services by their ids, `None` for one that was removed. Sent again when the cluster file
+    /// changes. Running services continue, and use the new settings from their next start on.
+    Setup(Vec<Option<ServiceSetup>>),
+    /// Act on a service. Answered when that is done: when its program runs or reports that it is
+    /// ready, when no process is left after a kill, and when the hook or the agent's action that
+    /// changes its role has ended.
+    Act(Token, Action),
+    /// Check a service through its agent or a program beside it. Answered by `Probed`, or not at
+    /// all.
+    Probe(Token, ServiceId),
+    /// Send a service its reload signal. Not answered.
+    Reload(ServiceId),
+    /// Replace files of services by those attached, which are [`Delivery`] in memory, and send
+    /// these services their reload signals. Not answered.
+    Files,
+    /// Kill the main process of every service, for an operator's drill. Not answered.
+    Drill,
+    /// Start one of the node's unprivileged children. Its channel is attached. `ChildEnded` reports
+    /// its end or its failure to start.
+    Child(Child),
+    /// Kill all processes of a child.
+    KillChild(Child),
+    /// Answer with `Pong`, as a sign that the helper still works.
+    Ping,
+}
+
+/// Settings of a service for the svc helper.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ServiceSetup {
+    /// From the cluster file. Also the name of its cgroup.
+    pub(crate) name: String,
+    pub(crate) program: String,
+    /// The program's arguments, starting with its name.
+    pub(crate) arguments: Vec<String>,
+    /// The only directory that it may read, if any.
+    pub(crate) reads: Option<String>,
+    /// Its own root, if it has one. The program is inside.
+    pub(crate) root: Option<RootSetup>,
+    /// Its user and groups.
+    pub(crate) identity: Identity,
+    /// The file with its seccomp filter, if it has one.
+    pub(crate) filter: Option<String>,
+    pub(crate) promotable: bool,
+    /// The hook that promotes its instance: a program to run beside it, with its arguments. It
+    /// succeeds when the instance has taken the role. Empty if an agent does that.
+    pub(crate) promote: Vec<String>,
+    /// The hook that demotes it.
+    pub(crate) demote: Vec<String>,
+    /// Whether its main process runs an OCF agent and takes [`ToAgent`] on its channel.
+    pub(crate) agent: bool,
+    /// Whether it binds a port below 1024.
+    pub(crate) low_port: bool,
+    /// This node's name, for the service's environment variables.
+    pub(crate) node: String,
+    /// Limits for all its processes together.
+    pub(crate) bounds: Bounds,
+    /// The signal that asks it to end, unless an agent stops it.
+    pub(crate) stop_signal: Signal,
+    /// The signal that asks it to read its files again, if it supports that.
+    pub(crate) reload_signal: Option<Signal>,
+    /// A program to run beside it before it is asked to end, with its arguments. May be empty.
+    pub(crate) before_stop: Vec<String>,
+    /// A program to run beside it as its health check, with its arguments. Empty if it is checked
+    /// in another way.
+    pub(crate) probe: Vec<String>,
+    /// Whether it reports by itself when it is ready. Its start ends only then.
+    pub(crate) notifies: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RootSetup {
+    pub(crate) directory: String,
+    /// Paths in it that the service may write to.
+    pub(crate) writable: Vec<String>,
+    /// Environment variables as `NAME=value`, in addition to those of every service.
+    pub(crate) environment: Vec<String>,
+    /// The working directory in it.
+    pub(crate) work: String,
+    /// The volume of its group, if there is one, and where the service sees it.
+    pub(crate) volume: Option<(String, String)>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum FromSvc {
+    /// To `Act`.
+    Done(Token, Result<(), ActError>),
+    /// To `Probe`: its promotion score if it is healthy, else why it is not.
+    Probed(Token, Result<i16, ProbeError>),
+    /// The main process of a service ended.
+    Exited(ServiceId, Exit),
+    ChildEnded(Child, String),
+    /// A service wrote a line. `dropped` lines before it were dropped, because there were too many.
+    Said {
+        service: ServiceId,
+        line: String,
+        dropped: u32,
+    },
+    Pong,
+    Trouble(String),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Delivery<F = Vec<File>> {
+    pub(crate) service: String,
+    /// The service's root. The files never leave it.
+    pub(crate) root: String,
+    /// The directory in it where they belong.
+    pub(crate) at: String,
+    /// All files of the service.
+    pub(crate) files: F,
+}

@@ -1,0 +1,102 @@
+//! Messages between PID 1 and the volume helper.
+
+use kodo_api::VolumeAction;
+use kodo_config::cluster::Partition;
+use kodo_engine::surface::Level;
+use kodo_engine::{NodeId, NodeSet};
+use kodo_node::io::{ActError, Action, CopyStatus, Line, Token, VolumeFacts, VolumeId};
+use serde::{Deserialize, Serialize};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum ToVolume {
+    /// All volumes by their ids, `None` for one that is never used here; the first secrets; and the
+    /// disk for heartbeats. The first message, sent when all other drivers are loaded.
+    Setup(Vec<Option<VolumeSetup>>, Vec<String>, Option<HeartbeatSetup>),
+    /// The secrets by which copies know each other, one for each key of the cluster.
+    Secrets(Vec<String>),
+    /// Mount or unmount a volume. Answered by `Done`.
+    Act(Token, Action),
+    /// Carry out an operator's order. Answered by `Obeyed`.
+    Obey(Token, VolumeId, VolumeAction),
+    /// Answer the question with this number: the copy here may write alone.
+    GoAlone(VolumeId, u32),
+}
+
+/// Settings of a volume that this node may use.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct VolumeSetup {
+    pub(crate) name: String,
+    pub(crate) store: StoreSetup,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum StoreSetup {
+    Mirrored(MirrorSetup),
+    Shared(SharedSetup),
+    Synced(SyncSetup),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MirrorSetup {
+    pub(crate) partition: Partition,
+    /// The end of the replication here.
+    pub(crate) own: SocketAddr,
+    /// The end at the other node.
+    pub(crate) peer: SocketAddr,
+    /// That node.
+    pub(crate) node: NodeId,
+    /// The name of the crossover between the ends, and the other node's address on the LAN, which
+    /// replaces it.
+    pub(crate) fallback: Option<(String, IpAddr)>,
+    /// Whether this node does what only one of the two may do.
+    pub(crate) first: bool,
+    /// Days between two comparisons of the copies; `None` for never.
+    pub(crate) compare: Option<u32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SharedSetup {
+    pub(crate) partition: Partition,
+    /// The cluster's id, which is a part of its reservation keys.
+    pub(crate) cluster: u32,
+    pub(crate) own: NodeId,
+    /// The other nodes that may use it.
+    pub(crate) others: NodeSet,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SyncSetup {
+    /// Bytes of its files at most.
+    pub(crate) size: u64,
+    /// The user and group of its files.
+    pub(crate) owner: (u32, u32),
+    /// All addresses of the other nodes. The port is the same here.
+    pub(crate) peers: Vec<SocketAddr>,
+}
+
+/// Settings of the heartbeat path over a shared disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HeartbeatSetup {
+    pub(crate) partition: String,
+    /// The line that it is to the node.
+    pub(crate) line: Line,
+    pub(crate) own: NodeId,
+    pub(crate) others: NodeSet,
+    pub(crate) keepalive: Duration,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum FromVolume {
+    /// The copy here has this state. If it asks, the number is that of its newest question.
+    Copy(VolumeId, CopyStatus, u32),
+    Facts(VolumeId, VolumeFacts),
+    /// To `Act`.
+    Done(Token, Result<(), ActError>),
+    /// To `Obey`: begun, or why not.
+    Obeyed(Token, Result<(), String>),
+    /// The disk carries heartbeats. Attached is a stream that works like a serial line.
+    Line(Line),
+    Log(Level, String),
+}

@@ -1,0 +1,481 @@
+//! Translates the cluster file into the setup of this machine's ports, lines, services and
+//! children.
+//!
+//! [`Duties`] are the part that another cluster file may change while the machine runs.
+//! `kodo-config` makes the configuration of the engine and the other deciding parts.
+
+mod volumes;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use kodo_boot_server::BootServer;
+use kodo_config::cluster::{
+    self, Agent, Cluster, NicId, Node, ProbeKind, Replication, Root, Service, ServiceKind,
+};
+use kodo_config::start::{BOOT, COMMON_FILTER, Identity, Start};
+use kodo_config::update::member_token;
+use kodo_config::update::slot::{Signer, signer};
+use kodo_node::ServiceSlots;
+use kodo_node::io::{Line, Port, ServiceId};
+use kodo_node::status::Name;
+use kodo_probe::{ProbeConfig, Target};
+use kodo_web_server::role::InstanceRole;
+use serde::{Deserialize, Serialize};
+
+use crate::child::messages::AdminSetup;
+use crate::fence::messages::FencedNode;
+use crate::helpers::SELF;
+use crate::helpers::dev::messages::{LineSetup, Nic};
+use crate::helpers::net::messages::PortSetup;
+use crate::helpers::svc::messages::{RootSetup, ServiceSetup};
+use crate::helpers::volume::messages::{HeartbeatSetup, VolumeSetup};
+use crate::start;
+
+/// User id of the first service. The children's ids are lower.
+const FIRST_SERVICE_ID: u32 = 200;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Plan {
+    pub(crate) node: String,
+    /// Network ports, by [`Port`].
+    pub(crate) ports: Vec<PortPlan>,
+    /// Serial lines, by [`Line`].
+    pub(crate) lines: Vec<LineSetup>,
+    /// The partition that keeps operators' orders, if any.
+    pub(crate) state_partition: Option<String>,
+    /// Volumes, by [`VolumeId`](kodo_node::io::VolumeId). `None` for one that is never used here.
+    pub(crate) volumes: Vec<Option<VolumeSetup>>,
+    pub(crate) heartbeat: Option<HeartbeatSetup>,
+    /// Time after boot at which this node takes part, if it can.
+    pub(crate) settled: Duration,
+    /// The part that depends on the active cluster file.
+    pub(crate) duties: Duties,
+}
+
+/// The part of the setup that changes with the cluster file while the machine runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Duties {
+    pub(crate) vips: Vec<IpAddr>,
+    /// Services by `ServiceId`. `None` for one that the file no longer has.
+    pub(crate) services: Vec<Option<ServiceSetup>>,
+    /// Setup of the admin child. `None` if the file has no API.
+    pub(crate) admin: Option<AdminSetup>,
+    pub(crate) probe: ProbeConfig,
+    /// Signers whose images this node accepts.
+    pub(crate) signers: Vec<Signer>,
+    /// Setup of the boot child. `None` if the file has no `boot_range`.
+    pub(crate) boot: Option<BootServer>,
+    /// Controllers of the other nodes, by `NodeId`.
+    pub(crate) fences: Vec<FencedNode>,
+    /// The secrets by which the copies of volumes know each other.
+    pub(crate) secrets: Vec<String>,
+}
+
+impl Duties {
+    /// Whether another node has a controller.
+    pub(crate) fn can_fence(&self) -> bool {
+        self.fences.iter().any(|node| !node.devices.is_empty())
+    }
+
+    pub(crate) fn service(&self, id: ServiceId) -> Option<&ServiceSetup> {
+        self.services.get(usize::from(id.0))?.as_ref()
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct PortPlan {
+    port: Port,
+    /// Its role in the cluster file, for the log.
+    pub(crate) role: &'static str,
+    public: bool,
+    /// How to recognise its NIC.
+    pub(crate) id: NicId,
+    addresses: Vec<(IpAddr, u8)>,
+    gateways: Vec<IpAddr>,
+}
+
+impl PortPlan {
+    /// Whether a NIC belongs to this port. It was the `nth` to appear, counted from 1.
+    pub(crate) fn is(&self, nic: &Nic, nth: usize) -> bool {
+        match &self.id {
+            NicId::Mac(mac) => mac.0 == nic.mac,
+            NicId::Pci(address) => nic.pci.as_ref() == Some(&address.0),
+            NicId::Order(n) => usize::from(*n) == nth,
+        }
+    }
+
+    /// The net helper's setup for this NIC.
+    pub(crate) fn setup(&self, nic: Nic) -> PortSetup {
+        PortSetup {
+            port: self.port,
+            index: nic.index,
+            name: nic.name,
+            public: self.public,
+            addresses: self.addresses.clone(),
+            gateways: self.gateways.clone(),
+        }
+    }
+}
+
+/// A position as an id, which is one byte. The file's limits are far below 256.
+fn id(position: usize) -> u8 {
+    u8::try_from(position).unwrap_or(u8::MAX)
+}
+
+/// How the image starts the services that have a root, by their names.
+pub(crate) type Starts = BTreeMap<String, Start>;
+
+/// The setup of the node at `position` in the file. The node boots with this file and
+/// configuration.
+///
+/// # Errors
+/// When the file and the image together do not define how a service is started.
+pub(crate) fn plan(
+    cluster: &Cluster,
+    position: usize,
+    config: &kodo_node::Config,
+    starts: &Starts,
+) -> Result<Plan, String> {
+    let slots = (0..cluster.services.len()).map(|number| ServiceId(id(number)));
+    let node = &cluster.nodes[position];
+    let duties = duties(cluster, position, config, &slots.collect(), starts)?;
+    Ok(Plan {
+        node: node.name.clone(),
+        ports: ports(node),
+        lines: lines(node),
+        state_partition: node.state_partition.clone(),
+        volumes: (0..cluster.volumes.len())
+            .map(|at| volumes::volume(cluster, at, position, &duties))
+            .collect(),
+        heartbeat: volumes::heartbeat(cluster, position),
+        settled: config.engine.timing.initdead + config.engine.timing.linkwait,
+        duties,
+    })
+}
+
+/// The changeable part of the setup, for the node at `position` in the file and its configuration.
+/// `slots` are the ids of the file's services on that node.
+///
+/// # Errors
+/// As [`plan`].
+pub(crate) fn duties(
+    cluster: &Cluster,
+    position: usize,
+    config: &kodo_node::Config,
+    slots: &ServiceSlots,
+    starts: &Starts,
+) -> Result<Duties, String> {
+    let node = &cluster.nodes[position];
+    let numbered = |number: usize| {
+        let slot = slots.iter().position(|slot| usize::from(slot.0) == number);
+        cluster.services.get(slot?)
+    };
+    let services = (0..config.supervisor.services.len()).map(numbered);
+    let ids = FIRST_SERVICE_ID..;
+    let setups = ids.zip(services.clone()).map(|(id, known)| {
+        known.map(|known| service(cluster, node, known, starts, id)).transpose()
+    });
+    Ok(Duties {
+        vips: config.netstack.vips.iter().map(|vip| vip.address).collect(),
+        services: setups.collect::<Result<_, _>>()?,
+        admin: admin(cluster, node, &config.engine.nodes),
+        probe: ProbeConfig { services: services.map(|known| known.map(target)).collect() },
+        signers: cluster.keys.iter().map(signer).collect(),
+        boot: boot(cluster, node),
+        fences: fences(cluster, node),
+        secrets: cluster.keys.iter().map(Replication::secret).collect(),
+    })
+}
+
+fn ports(node: &Node) -> Vec<PortPlan> {
+    let ports = node.nics.iter().enumerate().map(|(position, nic)| PortPlan {
+        port: Port(id(position)),
+        role: nic.role.word(),
+        public: nic.role == cluster::NicRole::Lan,
+        id: nic.id.clone(),
+        addresses: nic.addresses.iter().map(|cidr| (cidr.address, cidr.prefix)).collect(),
+        gateways: nic.gateways.clone(),
+    });
+    ports.collect()
+}
+
+fn lines(node: &Node) -> Vec<LineSetup> {
+    let lines = node.serial.iter().enumerate().map(|(position, serial)| LineSetup {
+        line: Line(id(position)),
+        device: serial.device.clone(),
+        baud: serial.baud,
+    });
+    lines.collect()
+}
+
+fn service(
+    cluster: &Cluster,
+    node: &Node,
+    service: &Service,
+    starts: &Starts,
+    id: u32,
+) -> Result<ServiceSetup, String> {
+    let common = ServiceSetup {
+        name: service.name.clone(),
+        program: String::new(),
+        arguments: Vec::new(),
+        reads: None,
+        root: None,
+        promotable: service.promotable,
+        promote: Vec::new(),
+        demote: Vec::new(),
+        agent: false,
+        identity: Identity::alone(id),
+        filter: Some(COMMON_FILTER.to_owned()),
+        low_port: service.port < 1024,
+        node: node.name.clone(),
+        bounds: service.bounds,
+        stop_signal: service.stop_signal,
+        reload_signal: service.reload_signal,
+        before_stop: Vec::new(),
+        probe: Vec::new(),
+        notifies: false,
+    };
+    match &service.kind {
+        ServiceKind::Builtin => Ok(builtin(cluster, service, common)),
+        ServiceKind::Root(root) => rooted(cluster, service, root, starts, common)
+            .map_err(|why| format!("service {}: {why}", service.name)),
+    }
+}
+
+/// The setup of the built-in web server.
+fn builtin(cluster: &Cluster, service: &Service, common: ServiceSetup) -> ServiceSetup {
+    let reads = service.files.as_ref();
+    let reads = reads.map(|_| format!("/srv/{}", service.name));
+    let mut arguments = vec![
+        "init".to_owned(),
+        "web".to_owned(),
+        format!("port={}", service.port),
+        format!("node={}", common.node),
+        format!("cluster={}", cluster.name),
+    ];
+    arguments.extend(reads.iter().map(|reads| format!("directory={reads}")));
+    if service.promotable {
+        arguments.push("roles".to_owned());
+    }
+    let hook = |role: InstanceRole| match service.promotable {
+        true => [SELF, "web-role", role.word()].map(str::to_owned).to_vec(),
+        false => Vec::new(),
+    };
+    ServiceSetup {
+        program: SELF.to_owned(),
+        arguments,
+        reads,
+        promote: hook(InstanceRole::Promoted),
+        demote: hook(InstanceRole::Unpromoted),
+        ..common
+    }
+}
+
+/// The setup of a program in a root of its own.
+fn rooted(
+    cluster: &Cluster,
+    service: &Service,
+    root: &Root,
+    starts: &Starts,
+    common: ServiceSetup,
+) -> Result<ServiceSetup, String> {
+    let known = starts.get(&service.name);
+    let known = known.ok_or("the image has no root for it; build the image anew")?;
+    let launch = root.launch(known)?;
+    let (program, arguments) = match &root.agent {
+        Some(agent) => (Agent::RUNNER.to_owned(), runner(cluster, service, agent)),
+        None if root.before_start.is_empty() => (launch.command, launch.arguments),
+        None => {
+            let arguments = start::arguments(&root.before_start, &launch.arguments);
+            (Root::STARTER.to_owned(), arguments)
+        }
+    };
+    let probe = match &service.probe.kind {
+        ProbeKind::Exec(command) => command.clone(),
+        ProbeKind::Tcp | ProbeKind::Http { .. } | ProbeKind::Agent => Vec::new(),
+    };
+    Ok(ServiceSetup {
+        program,
+        arguments,
+        root: Some(RootSetup {
+            directory: format!("/srv/{}", service.name),
+            writable: root.writable.clone(),
+            environment: launch.environment,
+            work: launch.directory,
+            volume: volumes::of_service(cluster, service),
+        }),
+        agent: root.agent.is_some(),
+        identity: launch.identity.unwrap_or(common.identity),
+        filter: root.filter(&service.name),
+        before_stop: root.before_stop.clone(),
+        probe,
+        notifies: root.notifies,
+        ..common
+    })
+}
+
+/// The arguments of the process that runs an OCF agent, starting with its name.
+fn runner(cluster: &Cluster, service: &Service, agent: &Agent) -> Vec<String> {
+    let time = |name: &str, time: Duration| format!("{name}={}", time.as_millis());
+    let mut arguments = vec![
+        Agent::RUNNER.to_owned(),
+        format!("{}:{}", agent.provider, agent.kind),
+        time("start", service.start_timeout),
+        time("stop", service.stop_timeout),
+        time("monitor", service.probe.timeout),
+        time("interval", service.probe.interval),
+    ];
+    if service.promotable {
+        arguments.push(format!("clones={}", cluster.runners().count()));
+    }
+    arguments
+}
+
+/// `names` are those of all nodes, in the order of the cluster file.
+fn admin(cluster: &Cluster, node: &Node, names: &[Name]) -> Option<AdminSetup> {
+    let admin = cluster.admin.as_ref()?;
+    let lan = |node| {
+        let ports = Cluster::ports(node, cluster::NicRole::Lan);
+        let addresses = ports.flat_map(|(_, nic)| &nic.addresses);
+        addresses.map(|cidr| cidr.address).collect()
+    };
+    Some(AdminSetup {
+        port: admin.port,
+        addresses: lan(node),
+        tokens: admin.tokens.iter().map(|token| (token.name.clone(), token.sha256)).collect(),
+        others: names
+            .iter()
+            .zip(&cluster.nodes)
+            .filter(|(_, other)| other.name != node.name)
+            .map(|(name, other)| (name.clone(), lan(other)))
+            .collect(),
+        member_tokens: cluster.keys.iter().map(member_token).collect(),
+        nodes: cluster.nodes.iter().map(|node| node.name.clone()).collect(),
+        groups: cluster.groups.iter().map(|group| group.name.clone()).collect(),
+    })
+}
+
+/// The setup for booting other machines. A machine gets the same address from every node.
+fn boot(cluster: &Cluster, node: &Node) -> Option<BootServer> {
+    let range = cluster.boot_range?;
+    let lan = |node| Cluster::ports(node, cluster::NicRole::Lan).map(|(_, nic)| nic);
+    let own = lan(node).flat_map(|nic| &nic.addresses);
+    let (address, length) =
+        own.filter(|cidr| cidr.contains(range.first.into())).find_map(|cidr| {
+            match cidr.address {
+                IpAddr::V4(address) => Some((address, cidr.prefix)),
+                IpAddr::V6(_) => None,
+            }
+        })?;
+    let known = cluster.nodes.iter().flat_map(|node| {
+        lan(node).filter_map(|nic| match &nic.id {
+            NicId::Mac(mac) => Some((mac.to_string().to_lowercase(), node.name.clone())),
+            _ => None,
+        })
+    });
+    let known: Vec<(String, String)> = known.collect();
+    Some(BootServer {
+        directory: BOOT.into(),
+        address,
+        length,
+        range: Some((range.first, range.last)),
+        first: known.iter().map(|(mac, _)| mac.clone()).collect(),
+        port: None,
+        names: known.into_iter().collect(),
+        enrolled: cluster.enrolled,
+    })
+}
+
+/// The controllers through which this node switches the others off.
+fn fences(cluster: &Cluster, node: &Node) -> Vec<FencedNode> {
+    let fenced = cluster.nodes.iter().map(|other| FencedNode {
+        name: other.name.clone(),
+        devices: match other.name == node.name {
+            true => Vec::new(),
+            false => other.fences.iter().map(Into::into).collect(),
+        },
+    });
+    fenced.collect()
+}
+
+/// How a service is checked.
+fn target(service: &Service) -> Target {
+    Target { port: service.port, kind: service.probe.kind.clone(), timeout: service.probe.timeout }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::helpers::volume::messages::StoreSetup;
+
+    fn planned(starts: &Starts) -> Result<Plan, String> {
+        let text = include_str!("../../image/examples/services.toml");
+        let cluster = Cluster::parse("services.toml", text, &|_, _| Err("none".into())).unwrap();
+        let config = cluster.node("node1").unwrap();
+        plan(&cluster, 0, &config, starts)
+    }
+
+    #[test]
+    fn a_service_with_a_root_is_started_in_it() {
+        let own = Start::default();
+        let named = Start {
+            identity: Some(Identity { user: 33, group: 34, groups: vec![4] }),
+            ..Start::default()
+        };
+        let starts = Starts::from([("pages".to_owned(), named), ("balancer".to_owned(), own)]);
+        let plan = planned(&starts).unwrap();
+        let [Some(pages), Some(balancer)] = &plan.duties.services[..] else {
+            panic!("two services")
+        };
+        assert_eq!(pages.program, "/usr/sbin/apache2");
+        let root = pages.root.as_ref().unwrap();
+        assert_eq!(root.directory, "/srv/pages");
+        assert_eq!(root.writable, ["/run/apache2"]);
+        let who = &pages.identity;
+        assert_eq!((who.user, who.group, &who.groups[..]), (33, 34, &[4][..]));
+        assert_eq!(balancer.identity, Identity::alone(FIRST_SERVICE_ID + 1));
+        assert_eq!((pages.low_port, balancer.low_port), (true, false));
+        let common = Some(COMMON_FILTER.to_owned());
+        assert_eq!((&pages.filter, &balancer.filter), (&common, &common));
+    }
+
+    #[test]
+    fn both_nodes_mirror_a_volume_and_its_services_see_it() {
+        let volume =
+            "[[volume]]\nname = \"data\"\npartition = \"data\"\nmount = \"/data\"\n\n[[vip]]";
+        let text = include_str!("../../image/examples/witness.toml")
+            .replace("[[vip]]", volume)
+            .replace("kind = \"builtin\"", "program = \"records\"")
+            .replace("members = [", "members = [\"data\", ");
+        let cluster = Cluster::parse("data.toml", &text, &|_, _| Err("none".into())).unwrap();
+        let starts = Starts::from([(
+            "web".to_owned(),
+            Start { entrypoint: vec!["/records".to_owned()], ..Start::default() },
+        )]);
+        let plans = [0, 1].map(|at| {
+            let config = cluster.node(&cluster.nodes[at].name).unwrap();
+            plan(&cluster, at, &config, &starts).unwrap()
+        });
+        let stores = plans.each_ref().map(|plan| &plan.volumes[0].as_ref().unwrap().store);
+        let [StoreSetup::Mirrored(one), StoreSetup::Mirrored(two)] = stores else {
+            panic!("two copies")
+        };
+        assert_eq!((one.own, one.peer), (two.peer, two.own));
+        assert!(one.first && !two.first && plans[0].duties.secrets == plans[1].duties.secrets);
+        let service = plans[0].duties.services[0].as_ref().unwrap();
+        let seen = service.root.as_ref().unwrap().volume.clone();
+        assert_eq!(seen, Some(("data".to_owned(), "/data".to_owned())));
+    }
+
+    #[test]
+    fn a_root_that_the_image_lacks_is_told() {
+        let error = planned(&Starts::new()).unwrap_err();
+        assert!(
+            error.contains("service pages") && error.contains("build the image anew"),
+            "{error}"
+        );
+    }
+}

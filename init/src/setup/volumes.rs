@@ -1,0 +1,100 @@
+//! The setup of the volume helper: volumes, synced directories, and the disk for heartbeats.
+
+use std::net::SocketAddr;
+
+use kodo_config::cluster::{
+    Cluster, End, Member, Path, PathKind, Replication, Service, Store, Volume,
+};
+use kodo_engine::{NodeId, NodeSet};
+use kodo_node::io::Line;
+
+use super::{Duties, FIRST_SERVICE_ID, id};
+use crate::helpers::svc::messages::ServiceSetup;
+use crate::helpers::volume::messages::{
+    HeartbeatSetup, MirrorSetup, SharedSetup, StoreSetup, SyncSetup, VolumeSetup,
+};
+
+/// The setup of a volume at its position in the file. `None` if this node never uses it.
+pub(super) fn volume(
+    cluster: &Cluster,
+    at: usize,
+    node: usize,
+    duties: &Duties,
+) -> Option<VolumeSetup> {
+    cluster.copies(at).find(|copy| *copy == node)?;
+    let Volume { name, store, mount: _ } = &cluster.volumes[at];
+    let mut ways = cluster.replications(at, node);
+    let store = match store.clone() {
+        Store::Mirrored(partition, compare) => {
+            let way = ways.next()?;
+            let link = way.crossover.or(way.lan)?;
+            StoreSetup::Mirrored(MirrorSetup {
+                partition,
+                own: SocketAddr::new(link.own, way.port),
+                peer: SocketAddr::new(link.peer, way.port),
+                node: NodeId(id(way.node)),
+                fallback: crossover(cluster, node, &way).zip(way.lan.map(|lan| lan.peer)),
+                first: link.own < link.peer,
+                compare,
+            })
+        }
+        Store::Shared(partition) => StoreSetup::Shared(SharedSetup {
+            partition,
+            cluster: cluster.cluster_id(),
+            own: NodeId(id(node)),
+            others: ways.map(|way| NodeId(id(way.node))).collect(),
+        }),
+        Store::Synced(size) => {
+            let ends = |way: Replication| {
+                let links = way.lan.into_iter().chain(way.crossover);
+                links.map(move |link| SocketAddr::new(link.peer, way.port))
+            };
+            let user = |service: &ServiceSetup| {
+                let (seen, _) = service.root.as_ref()?.volume.as_ref()?;
+                (seen == name).then_some((service.identity.user, service.identity.group))
+            };
+            let owner = duties.services.iter().flatten().find_map(user);
+            let owner = owner.unwrap_or((FIRST_SERVICE_ID - 1, FIRST_SERVICE_ID - 1));
+            StoreSetup::Synced(SyncSetup { size, owner, peers: ways.flat_map(ends).collect() })
+        }
+    };
+    Some(VolumeSetup { name: name.clone(), store })
+}
+
+/// The name of the crossover that a replication uses, if the LAN can carry its addresses.
+fn crossover(cluster: &Cluster, node: usize, way: &Replication) -> Option<String> {
+    let (own, lan) = (way.crossover?.own, way.lan?.own);
+    let mut nics = cluster.nodes[node].nics.iter();
+    let port = nics.position(|nic| nic.addresses.iter().any(|cidr| cidr.address == own))?;
+    let is =
+        |path: &&Path| path.kind == PathKind::Crossover && path.ends.contains(&End { node, port });
+    let path = cluster.paths.iter().find(is)?;
+    (own.is_ipv4() == lan.is_ipv4()).then(|| path.name.clone())
+}
+
+pub(super) fn heartbeat(cluster: &Cluster, node: usize) -> Option<HeartbeatSetup> {
+    let path = cluster.paths.iter().find(|path| path.kind == PathKind::Disk)?;
+    let all: NodeSet = path.ends.iter().map(|end| NodeId(id(end.node))).collect();
+    let own = NodeId(id(node));
+    Some(HeartbeatSetup {
+        partition: cluster.nodes[node].heartbeat_partition.clone()?,
+        line: Line(id(path.ends.iter().find(|end| end.node == node)?.port)),
+        own,
+        others: all.without(own),
+        keepalive: path.keepalive,
+    })
+}
+
+/// The volume in the group of a service, and where the service sees it.
+pub(super) fn of_service(cluster: &Cluster, service: &Service) -> Option<(String, String)> {
+    let at = cluster.services.iter().position(|other| other.name == service.name)?;
+    let mut groups = cluster.groups.iter();
+    let group = groups.find(|group| group.members.contains(&Member::Service(at)))?;
+    group.members.iter().find_map(|member| match member {
+        Member::Volume(at) => {
+            let Volume { name, mount, .. } = &cluster.volumes[*at];
+            Some((name.clone(), mount.clone()))
+        }
+        _ => None,
+    })
+}

@@ -1,0 +1,141 @@
+//! Finds static files safely, and streams them.
+//!
+//! Owns the only way to open a file: relative to the directory's descriptor, and the kernel refuses
+//! paths that leave the directory. Reads are synchronous, because the files are in memory.
+//!
+//! Answers carry no validators (`ETag`, `Last-Modified`). Images are built with fixed times, so two
+//! versions of a file may have the same size and time, and a cache would keep the old one.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use http_body::{Body, Frame, SizeHint};
+use hyper::body::Bytes;
+use rustix::fs::{FileType, Mode, OFlags, ResolveFlags};
+
+use super::limits;
+
+/// The directory that is served.
+#[derive(Debug)]
+pub(crate) struct Directory(OwnedFd);
+
+/// The result of a search for a name.
+#[derive(Debug)]
+pub(crate) enum Found {
+    /// A regular file and its size in bytes.
+    File(File, u64),
+    Directory,
+}
+
+impl Directory {
+    pub(crate) fn open(path: &Path) -> io::Result<Directory> {
+        let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        Ok(Directory(rustix::fs::open(path, flags, Mode::empty())?))
+    }
+
+    /// Finds a name in the directory. `None`: there is nothing that may be served.
+    pub(crate) fn find(&self, name: &str) -> Option<Found> {
+        let name = if name.is_empty() { "." } else { name };
+        // NONBLOCK: opening a FIFO must not wait for its writer.
+        let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOCTTY | OFlags::NONBLOCK;
+        let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
+        let fd = rustix::fs::openat2(&self.0, name, flags, Mode::empty(), resolve).ok()?;
+        let stat = rustix::fs::fstat(&fd).ok()?;
+        match FileType::from_raw_mode(stat.st_mode) {
+            FileType::RegularFile => {
+                Some(Found::File(fd.into(), u64::try_from(stat.st_size).ok()?))
+            }
+            FileType::Directory => Some(Found::Directory),
+            _ => None,
+        }
+    }
+}
+
+/// The content type for a name's ending.
+pub(crate) fn content_type(name: &str) -> &'static str {
+    let ending = name.rsplit_once('.').map_or("", |(_, ending)| ending);
+    match ending.to_ascii_lowercase().as_str() {
+        "html" | "htm" => "text/html; charset=utf-8",
+        "css" => "text/css; charset=utf-8",
+        "js" | "mjs" => "text/javascript; charset=utf-8",
+        "txt" | "md" => "text/plain; charset=utf-8",
+        "json" => "application/json",
+        "xml" => "application/xml",
+        "wasm" => "application/wasm",
+        "pdf" => "application/pdf",
+        "svg" => "image/svg+xml",
+        "png" => "image/png",
+        "jpg" | "jpeg" => "image/jpeg",
+        "gif" => "image/gif",
+        "webp" => "image/webp",
+        "avif" => "image/avif",
+        "ico" => "image/x-icon",
+        "woff2" => "font/woff2",
+        "woff" => "font/woff",
+        "mp4" => "video/mp4",
+        "webm" => "video/webm",
+        _ => "application/octet-stream",
+    }
+}
+
+/// The body of an answer.
+#[derive(Debug)]
+pub(crate) enum Content {
+    /// All bytes at once; empty after they were sent.
+    Whole(Bytes),
+    /// A file, and the number of bytes to send from its current position.
+    File(File, u64),
+}
+
+impl Body for Content {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        let chunk = match &mut *self {
+            Content::Whole(bytes) if bytes.is_empty() => None,
+            Content::Whole(bytes) => Some(Ok(std::mem::take(bytes))),
+            Content::File(_, 0) => None,
+            Content::File(file, left) => Some(read(file, left)),
+        };
+        Poll::Ready(chunk.map(|chunk| chunk.map(Frame::data)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.left() == 0
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.left())
+    }
+}
+
+impl Content {
+    fn left(&self) -> u64 {
+        match self {
+            Content::Whole(bytes) => bytes.len() as u64,
+            Content::File(_, left) => *left,
+        }
+    }
+}
+
+fn read(file: &mut File, left: &mut u64) -> io::Result<Bytes> {
+    let wanted = usize::try_from(*left).unwrap_or(usize::MAX);
+    let mut chunk = vec![0; wanted.min(limits::CHUNK)];
+    let read = file.read(&mut chunk)?;
+    if read == 0 {
+        // The file became shorter. The answer cannot have the announced length, and the client must
+        // notice.
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    chunk.truncate(read);
+    *left -= read as u64;
+    Ok(chunk.into())
+}
