@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 use kodo_program::{Effort, NODE, NODE_PROGRAM, compile, compiled};
 
 fn main() {
-    let variable = |name| PathBuf::from(std::env::var_os(name).expect("cargo says it"));
-    let out = variable("OUT_DIR");
+    let variable = |name| PathBuf::from(std::env::var_os(name).expect("cargo sets it"));
+    let (own, out) = (variable("CARGO_MANIFEST_DIR"), variable("OUT_DIR"));
+    let workspace = own.parent().expect("cli is in the workspace");
+    kodo_program::release::declare(workspace);
     println!("cargo::rerun-if-env-changed={NODE_PROGRAM}");
     let program = if let Some(program) = std::env::var_os(NODE_PROGRAM) {
         if program.is_empty() {
@@ -18,11 +20,6 @@ fn main() {
             std::fs::read(program).expect("the node's program")
         }
     } else if variable("PROFILE") == Path::new("release") {
-        let own = variable("CARGO_MANIFEST_DIR");
-        let workspace = own.parent().expect("cli is in the workspace");
-        for part in ["Cargo.toml", "Cargo.lock", "init", "netstack", "image/recipes"] {
-            println!("cargo::rerun-if-changed={}", workspace.join(part).display());
-        }
         let target = out.join("target");
         let status = compile(workspace, &NODE, Effort::Release, &target).status();
         assert!(

@@ -12,56 +12,50 @@ use crate::fence::Fence;
 use crate::simulate::Simulate;
 
 const AFTER: &str = "\
-First steps:
-  export KODO_NODE=192.168.0.18,192.168.0.19   every node, the first that answers is asked
+Try a failover on this host:
+  kodo lab                       two emulated machines, and a prompt that injects faults
+
+Set up a cluster:
+  kodo import ha.cf haresources -o cluster.toml   convert Heartbeat, Pacemaker or keepalived
+  kodo keygen cluster.key        create the key that signs heartbeats
+  kodo keygen --token admin      create a token for an operator
+  kodo check cluster.toml        validate the cluster file
+  kodo explain timing cluster.toml   show how long each kind of failover takes
+  kodo simulate cluster.toml --fail node1   show what a failure would cause
+  kodo cable /dev/ttyUSB0        test a null-modem cable
+  kodo hw                        list the supported NICs and disk controllers
+  kodo image --cluster cluster.toml --to /dev/sdb   write a boot disk or USB drive
+
+Inspect a running cluster:
+  export KODO_NODE=192.168.0.18,192.168.0.19   all nodes; the first that answers is used
   export KODO_TOKEN=...                        your operator token, or --token-file FILE
-  kodo status                                  is all well? what is not?
-  kodo --node 192.168.0.19 log                 what that node saw and did, and why
+  kodo status                                  show what runs where, and any problems
+  kodo --node 192.168.0.19 log                 show that node's events and decisions
+  kodo simulate cluster.toml --running --standby node1   preview a command
 
-To see one fail over, on this host:
-  kodo lab                       two emulated machines, and a prompt that breaks them
+Change the configuration, or upgrade:
+  kodo diff changed.toml         show the changes, and whether they need a new image
+  kodo apply changed.toml        validate, confirm, then apply to the running nodes
+  kodo update kodo.img           rolling upgrade, with rollback if a node stays unhealthy
 
-Before there is a cluster:
-  kodo import ha.cf haresources -o cluster.toml   coming from Heartbeat or keepalived?
-  kodo keygen cluster.key        the key that signs heartbeats
-  kodo keygen --token anna       a token for an operator
-  kodo check cluster.toml        is the cluster file sound?
-  kodo explain timing cluster.toml   what will clients notice of a failure?
-  kodo simulate cluster.toml --fail node1   what will the cluster do about it?
-  kodo cable /dev/ttyUSB0        is this null-modem line sound?
-  kodo hw                        which network cards and disks have a driver?
-  kodo image --cluster cluster.toml --to /dev/sdb   what the nodes start from, on a stick
+Maintain node1:
+  kodo drain node1       move its groups away, and wait until it can be powered off
+  kodo online node1      let it run groups again
 
-Before you touch a running cluster:
-  kodo simulate cluster.toml --running --standby node1   what would be done, and why?
+Fence a node that hangs (STONITH):
+  kodo fence node1 status --file cluster.toml   query its BMC
+  kodo fence node1 reboot --file cluster.toml   power it off and on
 
-A changed cluster file for nodes that run:
-  kodo diff changed.toml         what would change? can they do it while they run?
-  kodo apply changed.toml        checks, shows, asks, then changes all nodes together
+Maintain everything, such as the switch between the nodes:
+  kodo maintenance on    nothing is started, stopped or moved, even after a failure
+  kodo status            check the cluster when you are done
+  kodo maintenance off   failures cause failovers again
 
-A new release, or a file that needs new images:
-  kodo update kodo.img   each node in turn, while the others serve; what fails returns by itself
-
-Planned work on node1:
-  kodo drain node1       its groups move away; says when it may be switched off
-  ...                    work, restart, reflash
-  kodo online node1      it is a full member again
-
-A node that hangs, and cannot be reached:
-  kodo fence node1 status --file cluster.toml   does its management controller answer?
-  kodo fence node1 reboot --file cluster.toml   off at once, and on again
-
-Planned work on everything, such as the switch between the nodes:
-  kodo maintenance on    nothing is started, stopped or moved, whatever is seen
-  ...                    work
-  kodo status            is all as it was?
-  kodo maintenance off   failures are acted on again
-
-Exit codes:
-  0   done; of status: healthy
-  1   refused; of status: degraded; of check: not a cluster file to build from
+Exit status:
+  0   done; for status: healthy
+  1   refused; for status: degraded; for check: the cluster file is invalid
   2   unknown: no node answered, or none accepted the token
-  64  the command line was not understood";
+  64  invalid command line";
 
 const IMPORT: &str = "\
 From Heartbeat 1:
@@ -69,12 +63,12 @@ From Heartbeat 1:
 
 From Heartbeat 2 or Pacemaker:
   cibadmin -Q > cib.xml          (or: crm configure show > crm.txt)
-  kodo import cib.xml -o cluster.toml          (of Heartbeat: /etc/ha.d/ha.cf too)
+  kodo import cib.xml -o cluster.toml          (for Heartbeat, add /etc/ha.d/ha.cf)
 
 From keepalived, with the file of each node and what it includes:
   kodo import node1/keepalived.conf node2/keepalived.conf -o cluster.toml
 
-With what only you know, so that nothing of it is left to replace:
+With the values that the old files lack, so that fewer are marked REPLACE:
   kodo import ha.cf haresources -o cluster.toml --gateway 192.168.0.1 \\
     --machine node1=192.168.0.18/24,52:54:00:00:01:01,52:54:00:00:01:02 \\
     --machine node2=192.168.0.19/24,52:54:00:00:02:01,52:54:00:00:02:02
@@ -99,26 +93,26 @@ Will the groups return by themselves?
 What does the changed file do to the running cluster?
   kodo simulate cluster.toml --running --apply changed.toml
 
-Of each node `--why` says what speaks against the group there; where it is open, what the
-place is worth by location, colocations and stickiness.";
+For each node, `--why` prints why the group cannot run there, or else the node's score from
+locations, colocations and stickiness.";
 
 const APPLY: &str = "\
-What can change while the nodes run: groups and all their words, locations, colocations, orders,
-services' probes and timeouts, services and VIPs that come or go, capacities, operators' tokens,
-keys, drills, and what is in the directories that `files` names. What a group is made of stops and
-starts again; all else goes on.
+These can change while the nodes run: groups and all their keys, locations, colocations, orders,
+health checks and timeouts, added or removed services and VIPs, capacities, operators' tokens, keys,
+drills, and the content of the directories that `files` names. A group whose members change is
+restarted; all other groups keep running.
 
-What needs images of the new file, and booting the nodes from them one by one: nodes, network
-ports, serial lines, timing, split_brain and who decides it, ping, the watchdog, the API's port,
-and where a service comes from. Such a file is refused as a whole.
+These need a new image and a rolling upgrade (`kodo update`): nodes, NICs, serial links, timing,
+split_brain and its arbiter, ping, the watchdog, the API's port, and where a service comes from.
+A file with such a change is refused as a whole.
 
-A new cluster key without a missed beat, in three steps, each followed by `kodo apply`:
+Rotate the cluster key in three steps, each followed by `kodo apply`:
   1. add the new key as the second line of the key file: both are accepted, the old one signs
   2. swap the two lines: the new one signs
   3. delete the second line, the old key
 A step that would cut nodes off is refused.
 
-A node that missed it gets it from the others when it is back. After a loss of all power, nodes
+A node that was off fetches the change from the others. After a loss of all power, nodes
 without a state partition run the file of their images: build images of this one when it is
 convenient, and before step 3 of a new key.";
 
@@ -127,7 +121,7 @@ convenient, and before step 3 of a new key.";
 /// Talks to the admin API of one node over HTTP. All nodes know the same state, but each has its
 /// own log.
 #[derive(Debug, Parser)]
-#[command(name = "kodo", version, after_help = AFTER, max_term_width = 100, propagate_version = true)]
+#[command(name = "kodo", version = env!("KODO_RELEASE"), after_help = AFTER, max_term_width = 100, propagate_version = true)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) access: Access,
@@ -167,30 +161,30 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Show a node's log: its decisions and the reasons.
+    /// Show a node's log: events, decisions and their reasons.
     ///
     /// A node keeps the newest 256 lines since its boot. Times are seconds since the boot.
     Log {
         /// Show only this many of the newest lines.
         #[arg(short = 'n', long, value_name = "LINES")]
         lines: Option<usize>,
-        /// Go on showing new lines until interrupted.
+        /// Keep showing new lines until interrupted.
         #[arg(short, long)]
         follow: bool,
     },
     /// Take a node out of service: its groups move away, and it takes none until `online`.
     ///
-    /// The order survives reboots. It survives a power loss of all nodes only with a state
-    /// partition: the answer says which disks keep it.
+    /// The setting survives reboots. It survives a power loss of all nodes only with a state
+    /// partition: the output names the nodes that saved it.
     Standby {
         /// The node's name in the cluster file.
         node: String,
     },
     /// Take a node out of service like `standby`, and wait until it runs nothing.
     ///
-    /// Says what the node still runs, and when you can switch it off. Exits with 1 when groups
+    /// Prints what the node still runs, and when you can power it off. Exits with 1 when groups
     /// still run there after the timeout, or stay because nothing is moved at present. Exits with 2
-    /// when no node can tell. The node stays on standby in any case.
+    /// when no node answers. The node stays on standby in any case.
     Drain {
         /// The node's name in the cluster file.
         node: String,
@@ -201,16 +195,15 @@ pub(crate) enum Command {
     /// Undo `standby`, `drain` or a quarantine: the node may run groups again.
     ///
     /// The cluster file's `failback` decides whether groups return at once. A node is in quarantine
-    /// when it died more often than the cluster file allows. Find out why first.
+    /// when it failed more often than the cluster file allows. Find out why first.
     Online {
         /// The node's name in the cluster file.
         node: String,
     },
-    /// Run a group on this node, and prefer the node from now on, unless `--once`.
+    /// Move a group to a node (switchover), and prefer that node from now on, unless `--once`.
     ///
     /// The old node finishes the requests that it has, and new connections go to the new node. If
-    /// the node cannot run the group now, the answer says why and what happens instead. The order
-    /// stays open.
+    /// the node cannot run the group now, the output explains why, and the move stays pending.
     Move {
         /// The group's name in the cluster file.
         group: String,
@@ -221,7 +214,7 @@ pub(crate) enum Command {
         #[arg(long)]
         once: bool,
     },
-    /// Leave all groups alone while people work on the cluster, or end that.
+    /// Turn maintenance mode on or off.
     ///
     /// While maintenance is on, no group is started, stopped or moved, and no failure is counted. A
     /// service that you restart by hand is not restarted elsewhere. If a node dies, its groups run
@@ -239,19 +232,19 @@ pub(crate) enum Command {
         /// The group's name in the cluster file.
         group: String,
     },
-    /// Leave one group alone: the cluster only watches it.
+    /// Stop managing one group: the cluster only monitors it.
     ///
-    /// Like `maintenance on`, for this group. No node takes it over when its node dies.
+    /// Like `maintenance on`, for this group. It does not fail over when its node dies.
     Unmanage {
         /// The group's name in the cluster file.
         group: String,
     },
-    /// Confirm that the silent node is dead, so that the cluster takes over its groups.
+    /// Force a failover: confirm that the unreachable node is powered off.
     ///
-    /// The cluster then needs no other evidence. Only for the case that a surviving node says that
-    /// it waits for evidence, and you know that the other machine is off. If that machine still
-    /// runs, both own the address and the data. Pull its power first. The order has no effect on a
-    /// node whose heartbeats arrive.
+    /// The cluster then needs no other evidence. Use it only if a surviving node reports that it
+    /// has no quorum or waits for evidence, and you know that the other machine is off. If that
+    /// machine still runs, both nodes own the VIP and the data (split brain). Pull its power first.
+    /// The command has no effect on a node whose heartbeats arrive.
     TakeoverAnyway {
         /// Do not ask for confirmation.
         #[arg(long)]
@@ -259,7 +252,7 @@ pub(crate) enum Command {
     },
     /// Show a volume on all nodes; compare, grow or repair it.
     Volume(crate::volume::Asked),
-    /// Forget a group's failures on every node, so that all nodes may run it again.
+    /// Clear a group's failure counts and bans, so that all nodes may run it again.
     ///
     /// If the group could not be stopped and the cluster file says `on_stop_failure = "block"`, its
     /// node tries the stop again. Fix the cause first.
@@ -267,7 +260,7 @@ pub(crate) enum Command {
         /// The group's name in the cluster file.
         group: String,
     },
-    /// Make a group's services read their files again, without closing connections.
+    /// Make a group's services reload their files, without closing connections.
     ///
     /// Asks every node that is named. Those that run the group send its services their
     /// `reload_signal`. The effect depends on the program: nginx and Apache httpd start new
@@ -283,17 +276,17 @@ pub(crate) enum Command {
         /// The kind of failure.
         kind: DrillKind,
     },
-    /// Stop everything on a node in order, then power it off or reboot it.
+    /// Shut a node down gracefully, then power it off or reboot it.
     ///
     /// Name exactly one node with --node.
     Halt(Halt),
-    /// Switch a node's machine off or on through its management controller.
+    /// Power a node off or on through its BMC (fencing, STONITH).
     ///
-    /// Talks to the controllers that the cluster file names, not to a node, so it also works when
-    /// every node is dead. `status` tries out whether they answer. Without --yes, it asks before it
-    /// switches a machine off.
+    /// Talks to the BMCs that the cluster file names, not to a node, so it also works when every
+    /// node is dead. `status` tests whether they answer. Without --yes, it asks before it powers a
+    /// machine off.
     Fence(Fence),
-    /// Check a cluster file: every error, where it is, why, and what to write instead.
+    /// Validate a cluster file, and print each error with its place, reason and remedy.
     ///
     /// An image build makes the same checks. Needs no node.
     Check {
@@ -307,11 +300,11 @@ pub(crate) enum Command {
     },
     /// Simulate a cluster: where groups start, and what happens after events.
     ///
-    /// Uses the same placement code as the nodes. At first every node is healthy and every group is
-    /// where it starts; with `--running`, everything is as in the running cluster. Then the events
-    /// happen in the order in which you type them. For each, the command prints every action in its
-    /// order, with the cause and the arguments for and against the nodes. Changes nothing anywhere.
-    /// Needs no node without `--running`.
+    /// Uses the same placement code as the nodes. Initially every node is healthy and every group
+    /// is where it starts; with `--running`, everything is as in the running cluster. Then the
+    /// events happen in the order in which you type them. For each, the command prints every action
+    /// in its order, with the cause and the arguments for and against the nodes. Changes nothing
+    /// anywhere. Needs no node without `--running`.
     #[command(after_help = SIMULATE)]
     Simulate(Simulate),
     /// Show the differences between two cluster files, or between one and the running cluster.
@@ -335,8 +328,9 @@ pub(crate) enum Command {
     Apply(Apply),
     /// Build the boot image of a cluster from its cluster file.
     ///
-    /// `kodo.img` boots from a disk, a USB stick or a CD. The build also writes files for network
-    /// boot and hypervisors. Needs a Debian host, for the kernel and the services' packages.
+    /// `kodo.img` boots from a disk, a USB drive, or as an ISO. The build also writes files for
+    /// network boot and hypervisors. Needs a Debian host, for the kernel and the services'
+    /// packages.
     Image(Installing<image::Args>),
     /// Run a cluster in QEMU on this host: no root, no bridges, virtual cables to pull.
     ///
@@ -344,13 +338,12 @@ pub(crate) enum Command {
     /// commands). With COMMAND, sends it to the lab that runs in this directory: `kodo lab status`.
     /// `kodo lab run SCRIPT` runs a script from a cold start.
     Lab(Installing<lab::Args>),
-    /// Give the nodes a new image, one after the other, while the cluster serves.
+    /// Rolling upgrade: install a new image on one node at a time, without an outage.
     ///
-    /// For nodes that started from a kodo.img, or with --served over the network. Each node named
-    /// by --node gets the image into the slot that it does not run from, hands over its groups, and
-    /// boots the image. When the node is well again, the next one follows. If it does not become
-    /// well, it returns to its old image, and the update ends. A node keeps the new image for good
-    /// when its next start goes well too.
+    /// For nodes that booted from a kodo.img or, with --served, from the network. Each node named
+    /// by --node writes the image to its inactive A/B slot, hands its groups over, and reboots.
+    /// When it is healthy, the next node follows. Otherwise it rolls back to its old image, and the
+    /// update stops.
     Update(Update),
     /// Store the cluster's keys in the firmware of machines.
     ///
@@ -358,15 +351,15 @@ pub(crate) enum Command {
     /// UEFI, and name it by --node: it writes the keys into its firmware. From then on, the image
     /// that it loads over the network contains no key. Repeat this when the keys have changed.
     Enrol,
-    /// List the network cards and disks that nodes have drivers for, and those of the nodes named.
+    /// List the supported NICs and disk controllers, and those in the nodes named by --node.
     Hw,
-    /// Boot nodes over the network, from the files that an image build wrote.
+    /// Boot nodes over the network (PXE), from the files that an image build wrote.
     ///
-    /// For machines without a disk, by BIOS and by UEFI. Runs until you end it. Needs root for the
-    /// ports of DHCP, TFTP and HTTP. Says which machine boots, and which settings another DHCP
+    /// For machines without a disk, by BIOS and by UEFI. Runs until interrupted. Needs root for the
+    /// ports of DHCP, TFTP and HTTP. Prints which machine boots, and which settings another DHCP
     /// server would need instead.
     BootServer(BootServer),
-    /// Run a witness: when a cluster splits, it decides which part may go on.
+    /// Run a witness (quorum server): its vote decides a network partition.
     ///
     /// For a third machine that shares neither power feed nor switch with the nodes. Keeps no state
     /// and runs until it is killed. Run exactly one for a cluster, and restart it when its machine
@@ -375,15 +368,15 @@ pub(crate) enum Command {
     /// Convert the configuration of Heartbeat, Pacemaker or keepalived to a cluster file.
     ///
     /// Recognises each file by its content: ha.cf, haresources, authkeys, cib.xml, crm.txt,
-    /// keepalived.conf. The new file says REPLACE where the old files lack a value. At its end it
+    /// keepalived.conf. Values that the old files lack are marked REPLACE. At its end it
     /// lists everything that was not converted, with the line and the reason.
     #[command(after_help = IMPORT)]
     Import(Import),
-    /// Test a null-modem line before heartbeats depend on it.
+    /// Test a serial link (null-modem cable) before heartbeats depend on it.
     ///
-    /// For a laptop with a serial port or USB adapter at one end of the line. If a second laptop
+    /// For a laptop with a serial port or USB adapter at one end of the cable. If a second laptop
     /// runs the same command at the other end, both directions are measured. If a kodo node sends
-    /// its heartbeats there, only that direction is. Exits with 0 when the line is sound, 1 when it
+    /// its heartbeats there, only that direction is. Exits with 0 when the link is good, 1 when it
     /// is not, and 2 when nothing arrives.
     Cable(Cable),
     /// Create a cluster key, or an operator's token. Needs no node.
@@ -409,7 +402,7 @@ pub(crate) struct Apply {
     /// Do not ask for confirmation.
     #[arg(long)]
     pub(crate) yes: bool,
-    /// Go on without this node, which does not answer; may be given several times.
+    /// Continue without this node, which does not answer; may be given several times.
     #[arg(long, value_name = "NODE")]
     pub(crate) without: Vec<String>,
 }
@@ -419,11 +412,11 @@ pub(crate) struct Apply {
 pub(crate) struct Update {
     /// The new kodo.img.
     pub(crate) image: PathBuf,
-    /// The nodes start over the network, from the files in this directory, which `kodo boot-server`
+    /// The nodes boot from the network, from the files in this directory, which `kodo boot-server`
     /// serves on this host.
     #[arg(long, value_name = "DIR")]
     pub(crate) served: Option<PathBuf>,
-    /// Go on even if other nodes are missing, so that no node serves while one restarts.
+    /// Continue even if no other node can serve while a node reboots.
     #[arg(long)]
     pub(crate) accept_outage: bool,
 }
@@ -491,13 +484,13 @@ pub(crate) enum Explain {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Switch {
-    /// From now on.
+    /// Begin maintenance.
     On,
-    /// No longer.
+    /// End maintenance.
     Off,
 }
 
-/// The step after an orderly leave.
+/// The step after a graceful shutdown.
 #[derive(Clone, Copy, Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Halt {

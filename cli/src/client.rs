@@ -71,11 +71,12 @@ impl fmt::Display for Failure {
             ),
             Failure::Foreign(node, what) => write!(
                 f,
-                "{node} answered something else: {what}\n  try: is that the admin API of a kodo node?"
+                "{node} sent an unexpected response: {what}\n  try: is that the admin API of a kodo node?"
             ),
             Failure::Uncertain(node, why) => write!(
                 f,
-                "{node} was asked and did not confirm: {why}\n  try: kodo status, to see whether it was done"
+                "{node} received the command but did not confirm it: {why}\n  try: kodo status, \
+                 to see whether it was done"
             ),
         }
     }

@@ -53,7 +53,7 @@ pub(crate) fn wait(client: &Client, node: &str, timeout: Duration) -> Result<(),
         Ok(Ok(whereto)) => {
             return print(&format!(
                 "{node} holds nothing any more, after {} s{}\n\
-                 it can be switched off; `kodo online {node}` when it is back\n",
+                 it can be powered off; `kodo online {node}` when it is back\n",
                 begun.elapsed().as_secs(),
                 whereto.unwrap_or_default()
             ));

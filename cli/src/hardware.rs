@@ -19,7 +19,7 @@ pub(crate) fn driven() -> String {
 pub(crate) fn found(status: &Status) -> String {
     if status.devices.is_empty() {
         return format!(
-            "{} does not say: it runs an older release, or has just started\n",
+            "{} reports no devices: it runs an older release, or has just booted\n",
             status.node
         );
     }
@@ -27,7 +27,7 @@ pub(crate) fn found(status: &Status) -> String {
     for device in &status.devices {
         // A node loads disk drivers only until it has found its own disk.
         let (what, none) = match device.kind {
-            DeviceKind::Network => ("network card", "no driver"),
+            DeviceKind::Network => ("NIC", "no driver"),
             DeviceKind::Disk => ("disk controller", "not in use"),
         };
         let driver = device.driver.as_deref().unwrap_or(none);

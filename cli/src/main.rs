@@ -21,6 +21,7 @@ mod served;
 mod show;
 mod simulate;
 mod simulation;
+mod table;
 mod terminal;
 mod update;
 mod volume;

@@ -57,7 +57,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             let on = switch == Switch::On;
             let said = match on {
                 true => "maintenance is on: nothing is started, stopped or moved",
-                false => "maintenance is over",
+                false => "maintenance is off",
             };
             order(&connect(access)?, &Order::Maintenance { on }, said)
         }
@@ -66,7 +66,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             order(&connect(access)?, &Order::Manage { group, on: true }, &said)
         }
         Command::Unmanage { group } => {
-            let said = format!("{group} is left alone: it is watched only");
+            let said = format!("{group} is unmanaged: it is only monitored");
             order(&connect(access)?, &Order::Manage { group, on: false }, &said)
         }
         Command::TakeoverAnyway { yes } => {
@@ -77,7 +77,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             order(&client, &Order::TakeoverAnyway, "taking over")
         }
         Command::Cleanup { group } => {
-            let said = format!("the failures of {group} are forgotten");
+            let said = format!("the failures of {group} are cleared");
             order(&connect(access)?, &Order::Cleanup { group }, &said)
         }
         Command::Reload { group } => reload(access, &group),
@@ -92,7 +92,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
                 true => HaltKind::Reboot,
                 false => HaltKind::PowerOff,
             };
-            order(&client, &Order::Halt { kind }, "the node leaves in order")
+            order(&client, &Order::Halt { kind }, "the node is shutting down gracefully")
         }
         Command::Fence(asked) => return fence::run(&asked),
         Command::Import(asked) => offline::import(&asked),
@@ -112,7 +112,9 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             }
         },
         Command::Apply(asked) if !asked.yes && !io::stdin().is_terminal() => Err(Error::Usage(
-            "apply wants --yes when nobody can be asked; `kodo diff` only looks".to_owned(),
+            "apply needs --yes when there is no terminal; `kodo diff` shows the changes without \
+             applying them"
+                .to_owned(),
         )),
         Command::Apply(asked) => apply::run(&asked, false, &authorities(access)?, &token(access)?),
         Command::Image(asked) => image::run(&asked.args, &tools(asked.no_install))
@@ -128,7 +130,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         }
         Command::Enrol => each(access)?.try_for_each(|(node, named)| {
             node.post::<()>(ENROL, b"")?;
-            print(&format!("{named} keeps the cluster's keys\n"))
+            print(&format!("{named} has stored the cluster's keys\n"))
         }),
         Command::Hw if access.node.is_empty() => print(&hardware::driven()),
         Command::Hw => {
@@ -141,7 +143,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             (Some(name), file) => offline::keygen_token(&name, file.as_deref()),
             (None, Some(file)) => offline::keygen(&file),
             (None, None) => {
-                Err(Error::Usage("keygen wants a file for the key, or --token NAME".to_owned()))
+                Err(Error::Usage("keygen needs a file for the key, or --token NAME".to_owned()))
             }
         },
     };
@@ -246,7 +248,7 @@ fn reload(access: &Access, group: &str) -> Result<(), Error> {
         match node.order(&order) {
             Ok(_) => {
                 told = true;
-                print(&format!("{group} reads its files again on {named}\n"))?;
+                print(&format!("{group} reloads its files on {named}\n"))?;
             }
             Err(failure @ Failure::Refused(..)) => refused = Some(failure),
             Err(failure) => silent = Some(failure),
@@ -260,7 +262,7 @@ fn reload(access: &Access, group: &str) -> Result<(), Error> {
 
 fn confirm_takeover() -> Result<(), Error> {
     let why = if !io::stdin().is_terminal() {
-        "takeover-anyway wants --yes when nobody can be asked"
+        "takeover-anyway needs --yes when there is no terminal"
     } else if agrees(
         "If the silent node still runs, both nodes will own the address and the data.\n\
          Is its power off?",
@@ -301,7 +303,8 @@ fn authorities(access: &Access) -> Result<Vec<Authority>, Error> {
 /// For orders that affect the node that is asked. The operator must name exactly one.
 fn connect_to_one(access: &Access) -> Result<Client, Error> {
     if access.node.len() > 1 {
-        let why = "this befalls the node that is asked: name exactly one with --node ADDR";
+        let why =
+            "this command acts on the node that it is sent to: name exactly one with --node ADDR";
         return Err(Error::Usage(why.to_owned()));
     }
     connect(access)
@@ -323,7 +326,7 @@ fn token(access: &Access) -> Result<String, Error> {
         }
     };
     let sound = !token.is_empty() && token.chars().all(|c| c.is_ascii_graphic() || c == ' ');
-    sound.then_some(token).ok_or_else(|| {
-        Error::Usage("the token is empty or has characters that no token has".to_owned())
-    })
+    sound
+        .then_some(token)
+        .ok_or_else(|| Error::Usage("the token is empty or contains invalid characters".to_owned()))
 }

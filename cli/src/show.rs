@@ -12,6 +12,8 @@ use kodo_api::{
     Status, Witness, WitnessWord,
 };
 
+pub(crate) use crate::table::table;
+
 /// Groups, nodes, paths and alerts.
 pub(crate) fn status(status: &Status) -> String {
     let mut out = String::new();
@@ -51,6 +53,7 @@ pub(crate) fn status(status: &Status) -> String {
 
 fn facts(status: &Status) -> String {
     let mut out = String::new();
+    let _ = writeln!(out, "release: {}", status.release);
     if let Some(view) = &status.view {
         let _ = writeln!(out, "view {}: {}", view.epoch, view.members.join(", "));
     }
@@ -103,7 +106,7 @@ fn witness(witness: &Witness) -> String {
         _ => "",
     };
     let holder = witness.holder.as_deref().unwrap_or("nobody");
-    format!("{address}, answers for {since}{word}, speaks for {holder}")
+    format!("{address}, reachable for {since}{word}, votes for {holder}")
 }
 
 fn group_row(status: &Status, group: &Group) -> Vec<String> {
@@ -163,16 +166,16 @@ fn group_row(status: &Status, group: &Group) -> Vec<String> {
         remarks.push(format!("CANNOT BE STOPPED on {node}"));
     }
     if !group.managed {
-        remarks.push("NOT MANAGED by order".to_owned());
+        remarks.push("UNMANAGED".to_owned());
     }
     if let Some(facts) = &group.placement {
         if !facts.banned.is_empty() {
-            remarks.push(format!("BARRED from {}", facts.banned.join(", ")));
+            remarks.push(format!("BANNED from {}", facts.banned.join(", ")));
         }
         if let Some(wish) = &facts.prefer {
             remarks.push(match wish.once && !wish.pending {
                 true => format!("moved to {} once", wish.node),
-                false => format!("wanted on {} by order", wish.node),
+                false => format!("preferred on {} (operator)", wish.node),
             });
         }
     }
@@ -190,19 +193,19 @@ fn node_row(status: &Status, node: &Node) -> Vec<String> {
     let role = match node.role {
         ClusterRole::Active => "active",
         ClusterRole::Standby => "standby",
-        ClusterRole::Observer => "OBSERVER (fresh from boot)",
-        ClusterRole::Refused => "REFUSED (identity taken)",
+        ClusterRole::Observer => "OBSERVER (not a member yet)",
+        ClusterRole::Refused => "REFUSED (duplicate identity)",
         ClusterRole::Dead => "DEAD",
         ClusterRole::Unknown => "UNKNOWN",
     };
     let heard = match node.silent_ms {
-        _ if node.name == status.node => "answers you".to_owned(),
-        Some(silent) => format!("heard {} ago", span(silent)),
-        None => "never heard".to_owned(),
+        _ if node.name == status.node => "queried node".to_owned(),
+        Some(silent) => format!("last heartbeat {} ago", span(silent)),
+        None => "no heartbeat yet".to_owned(),
     };
     let mut remarks = Vec::new();
     if node.standby {
-        remarks.push("ON STANDBY by order");
+        remarks.push("ON STANDBY (operator)");
     }
     if node.quarantined {
         remarks.push("IN QUARANTINE");
@@ -214,9 +217,12 @@ fn node_row(status: &Status, node: &Node) -> Vec<String> {
     }
     match node.disk {
         Disk::None | Disk::Unknown => {}
-        Disk::Kept => remarks.push("orders kept on disk"),
-        Disk::Writing => remarks.push("orders on their way to disk"),
+        Disk::Kept => remarks.push("settings saved"),
+        Disk::Writing => remarks.push("saving settings"),
         Disk::Failing => remarks.push("STATE PARTITION FAILS"),
+    }
+    if node.release.as_ref().is_some_and(|theirs| *theirs != status.release) {
+        remarks.push("OTHER RELEASE");
     }
     if !node.same_file {
         remarks.push("OTHER CLUSTER FILE");
@@ -245,7 +251,7 @@ fn rejected(status: &Status) -> String {
         (c.malformed, "malformed"),
         (c.replayed, "replayed"),
         (c.stale, "stale"),
-        (c.twin, "of a twin"),
+        (c.twin, "from a duplicate node"),
         (c.noise, "bytes of noise"),
         (c.unsent, "unsent"),
     ])
@@ -255,28 +261,6 @@ fn rejected(status: &Status) -> String {
 pub(crate) fn counted<N: Copy + Default + Display + PartialEq>(counts: &[(N, &str)]) -> String {
     let some = counts.iter().filter(|(count, _)| *count != N::default());
     some.map(|(count, what)| format!("{count} {what}")).join(", ")
-}
-
-/// Rows of cells, each column as wide as its widest cell.
-pub(crate) fn table(rows: impl Iterator<Item = Vec<String>>) -> String {
-    let mut out = String::new();
-    let rows: Vec<Vec<String>> = rows.collect();
-    let mut widths = vec![0; rows.iter().map(Vec::len).max().unwrap_or(0)];
-    for row in &rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = cell.chars().count().max(*width);
-        }
-    }
-    for row in &rows {
-        let mut line = String::from(" ");
-        for (cell, width) in row.iter().zip(&widths) {
-            if *width > 0 {
-                let _ = write!(line, " {cell:width$}  ");
-            }
-        }
-        let _ = writeln!(out, "{}", line.trim_end());
-    }
-    out
 }
 
 /// One line of the log, as on the node's console.
@@ -344,18 +328,32 @@ GROUPS
   www   on node1   started   web, vip
 
 NODES
-  node1   active    answers you
-  node2   standby   heard 120 ms ago
+  node1   active    queried node
+  node2   standby   last heartbeat 120 ms ago
 
 PATHS
   to node2   crossover up   lan up   serial up
 
+release: 0.1.0
 view 3: node1, node2
 watchdog: i6300esb, 5 s
 gate: kernel
 last event: www: started on node1
 ";
         check(healthy(), expected);
+    }
+
+    #[test]
+    fn a_node_with_another_release_is_named() {
+        let mut value = healthy();
+        value["release"] = json!("0.2.0+aa");
+        value["nodes"][0]["release"] = json!("0.2.0+aa");
+        value["nodes"][1]["release"] = json!("0.1.0");
+        let mut read: Status = serde_json::from_value(value).unwrap();
+        kodo_api::judge(&mut read);
+        let shown = status(&read);
+        assert_eq!(shown.matches("OTHER RELEASE").count(), 1, "{shown}");
+        assert!(shown.contains("note: node2 runs kodo 0.1.0, and node1 runs 0.2.0+aa"), "{shown}");
     }
 
     #[test]
@@ -382,11 +380,11 @@ last event: www: started on node1
         for (value, expected) in [
             (
                 witness(true, json!(180_000), "taken", json!("node2")),
-                "witness: 192.168.0.5, answers for 3 min, speaks for node2",
+                "witness: 192.168.0.5, reachable for 3 min, votes for node2",
             ),
             (
                 witness(true, json!(1_000), "holding-off", json!(null)),
-                "witness: 192.168.0.5, answers for 1 s, HOLDING OFF after its start, speaks for nobody",
+                "witness: 192.168.0.5, reachable for 1 s, HOLDING OFF after its start, votes for nobody",
             ),
             (
                 witness(false, json!(12_000), "idle", json!(null)),
@@ -418,12 +416,13 @@ GROUPS
   www   on node1
 
 NODES
-  node1   active    heard 80 ms ago
-  node2   standby   answers you
+  node1   active    last heartbeat 80 ms ago
+  node2   standby   queried node
 
 PATHS
   to node1   crossover up
 
+release: 0.1.0
 view 3: node1, node2
 watchdog: i6300esb, 5 s
 gate: kernel
@@ -454,12 +453,13 @@ GROUPS
   www   on node1   started   web, vip   2 failures on node1
 
 NODES
-  node1   active   answers you
-  node2   DEAD     heard 12 s ago   ON STANDBY by order
+  node1   active   queried node
+  node2   DEAD     last heartbeat 12 s ago   ON STANDBY (operator)
 
 PATHS
   to node2   crossover DOWN   lan DOWN   serial DOWN
 
+release: 0.1.0
 view 4: node1
 watchdog: i6300esb, 5 s
 gate: kernel
@@ -477,7 +477,7 @@ ALERTS
     fn everything_is_wrong() {
         let mut value = healthy();
         value["health"] = json!("degraded");
-        value["concerns"] = json!(["www runs nowhere", "node2 was never heard"]);
+        value["concerns"] = json!(["www runs nowhere", "node2 was no heartbeat yet"]);
         value["view"] = json!(null);
         value["watchdog"] = json!(null);
         value["last_event"] = json!("");
@@ -496,17 +496,18 @@ GROUPS
   www   NOWHERE   BLOCKED on node1
 
 NODES
-  node1   OBSERVER (fresh from boot)   answers you
-  node2   DEAD                         never heard   OTHER CLUSTER FILE
+  node1   OBSERVER (not a member yet)   queried node
+  node2   DEAD                          no heartbeat yet   OTHER CLUSTER FILE
 
 PATHS
   to node2   crossover ONE WAY   lan UNKNOWN   serial up
 
+release: 0.1.0
 gate: none
 
 ALERTS
   www runs nowhere
-  node2 was never heard
+  node2 has sent no heartbeat yet
 ";
         value["gate"] = json!("none");
         check(value, expected);
@@ -559,15 +560,15 @@ MAINTENANCE: nothing is started, stopped or moved
 GROUPS
   dns    on node1, node2          started   web, vip
   ntp    on node2 (ONLY 1 of 2)                        WAITS for dns on node1
-  www    on node1                 started   web, vip   NOT MANAGED by order, BARRED from node2, wanted on node2 by order, 1 failure on node1
+  www    on node1                 started   web, vip   UNMANAGED, BANNED from node2, preferred on node2 (operator), 1 failure on node1
   db     NOWHERE                                       WAITS for www on node1
   mail   on node2                                      CANNOT BE STOPPED on node2
   one    on node1                 started   dns role   dns is ready on node1 (5), node2 (0)
   two    NOWHERE                                       NO INSTANCE of dns is ready
 
 NODES
-  node1   active    answers you        orders kept on disk
-  node2   standby   heard 120 ms ago   IN QUARANTINE, HEALTH RED, STATE PARTITION FAILS
+  node1   active    queried node                settings saved
+  node2   standby   last heartbeat 120 ms ago   IN QUARANTINE, HEALTH RED, STATE PARTITION FAILS
 ";
         let shown = status(&read);
         assert!(shown.starts_with(expected), "shown:\n{shown}");
@@ -584,7 +585,7 @@ NODES
             });
             status(&serde_json::from_value(value).unwrap())
         };
-        assert!(remark(true).contains("   wanted on node1 by order\n"));
+        assert!(remark(true).contains("   preferred on node1 (operator)\n"));
         assert!(remark(false).contains("   moved to node1 once\n"));
     }
 

@@ -97,7 +97,9 @@ fn serve(mut stream: TcpStream, state: &mut State) {
     let admin = state.running.admin.as_ref().unwrap();
     let known = admin.tokens.iter().any(|known| known.sha256 == token);
     let (status, answer) = match path.as_str() {
-        _ if !known => (401, r#"{"error":"this token is not known here","hint":""}"#.to_owned()),
+        _ if !known => {
+            (401, r#"{"error":"this token is not known to this node","hint":""}"#.to_owned())
+        }
         "/v1/status" => (200, told(state)),
         "/v1/file" | "/v1/file/diff" => file(state, &body, path == "/v1/file"),
         "/v1/file/adopt" => {

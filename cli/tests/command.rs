@@ -135,7 +135,7 @@ fn every_node_is_asked_to_reload_and_one_that_does_is_enough() {
     let nodes = [Node::new(&[ELSEWHERE, ELSEWHERE]), Node::new(&[(200, DONE), ELSEWHERE])];
     let all = format!("{},{}", nodes[0].address, nodes[1].address);
     let output = kodo(&all, &["reload", "www"]);
-    let told = format!("www reads its files again on {}\n", nodes[1].address);
+    let told = format!("www reloads its files on {}\n", nodes[1].address);
     assert_eq!((code(&output), out(&output)), (0, told), "{}", err(&output));
     let asked = ("POST /v1/reload HTTP/1.1".to_owned(), r#"{"group":"www"}"#.to_owned());
     assert_eq!(nodes.each_ref().map(Node::was_asked), [asked.clone(), asked]);
@@ -258,7 +258,7 @@ fn drain_waits_until_the_node_is_empty() {
         out(&output),
         "node1 is on standby (2 of 2 nodes know)\n\
          node1 holds nothing any more, after 1 s: www on node2\n\
-         it can be switched off; `kodo online node1` when it is back\n"
+         it can be powered off; `kodo online node1` when it is back\n"
     );
     let asked = node.was_asked();
     assert_eq!(
@@ -311,10 +311,11 @@ fn refusals_are_repeated_with_their_hint() {
 
 #[test]
 fn an_unknown_token_is_not_a_refusal() {
-    let node = Node::new(&[(401, r#"{"error": "this token is not known here", "hint": "ask"}"#)]);
+    let node =
+        Node::new(&[(401, r#"{"error": "this token is not known to this node", "hint": "ask"}"#)]);
     let output = kodo(&node.address, &["status"]);
     assert_eq!(code(&output), 2);
-    assert!(err(&output).contains("this token is not known here"));
+    assert!(err(&output).contains("this token is not known to this node"));
 }
 
 #[test]

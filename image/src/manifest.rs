@@ -10,6 +10,8 @@ use sha2::{Digest, Sha256};
 #[derive(Debug, Serialize)]
 pub(crate) struct Contents<'a> {
     schema: u32,
+    /// Version and build of the node's program.
+    release: Option<&'a str>,
     kernel: &'a kernel::Origin,
     kernel_release: &'a str,
     services: Vec<Service<'a>>,
@@ -46,12 +48,16 @@ struct Content<'a> {
 impl<'a> Contents<'a> {
     pub(crate) fn of(kernel: &'a Kernel, trees: &[&'a Tree], roots: &'a [root::Built]) -> Self {
         let mut files = Vec::new();
+        let mut release = None;
         for (path, entry) in trees.iter().flat_map(|tree| tree.entries()) {
             let (link, content) = match &entry.node {
                 Node::File(content) => (None, Some(content)),
                 Node::Symlink(target) => (Some(target.as_str()), None),
                 Node::Directory | Node::Fifo | Node::CharDevice { .. } => continue,
             };
+            if let (Some(program), true) = (content, path == "init") {
+                release = kodo_program::release::of_program(program);
+            }
             files.push(Content {
                 path: format!("/{path}"),
                 mode: format!("{:04o}", entry.mode),
@@ -63,6 +69,7 @@ impl<'a> Contents<'a> {
         }
         Self {
             schema: 1,
+            release,
             kernel: &kernel.origin,
             kernel_release: &kernel.release,
             services: roots.iter().map(service).collect(),

@@ -45,7 +45,9 @@ const IDENTITY: Duration = Duration::from_secs(30);
 
 /// Boots and runs the decision loop. Never returns. `start` is the time of the first instruction.
 pub(crate) fn run(start: Duration) -> ! {
-    let mut notes = Vec::new();
+    // The image builder finds the release by this text, so it must be in the program as a whole.
+    let marked = std::hint::black_box(concat!("\0", env!("KODO_RELEASE_MARK"), "\0"));
+    let mut notes = vec![(Level::Info, marked.trim_matches('\0').to_owned())];
     kodo_sys::memory::keep_heap();
     kernel::mount_all(&mut notes);
     last_words::prepare();
@@ -106,10 +108,10 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Result<(Pid1, Early
     dev.send(&dev_setup)
         .and_then(|()| net.send(&ToNet::Gate(plan.duties.vips.clone())))
         .and_then(|()| svc.send(&ToSvc::Setup(plan.duties.services.clone())))
-        .map_err(|error| format!("a helper takes no setup: {error}"))?;
+        .map_err(|error| format!("a helper did not accept its setup: {error}"))?;
     let running = Running { bundle, config: config.clone(), starts };
-    let running =
-        reader::memory(&running).map_err(|error| format!("the running file is not kept: {error}"));
+    let running = reader::memory(&running)
+        .map_err(|error| format!("cannot keep the running cluster file in memory: {error}"));
     let active = active(&cluster, config.engine.file_hash);
     let configured = clock::boottime();
 
@@ -125,7 +127,8 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Result<(Pid1, Early
     notes.push((
         Level::Info,
         format!(
-            "boot: {} of cluster {}; PID 1 began {} ms after the kernel; {} ms to decide (mounts and helpers {}, cluster file {}, memory {})",
+            "boot: {} of cluster {}; PID 1 began {} ms after the kernel; {} ms to decide (mounts \
+             and helpers {}, cluster file {}, memory {})",
             plan.node,
             cluster.name,
             start.as_millis(),
@@ -250,7 +253,9 @@ fn hold_answers() -> Option<(Level, String)> {
         }
         Err(error) => Some((
             Level::Warn,
-            format!("UDP port {WITNESS_PORT}, to which the witness answers, is not ours: {error}"),
+            format!(
+                "UDP port {WITNESS_PORT}, to which the witness replies, cannot be reserved: {error}"
+            ),
         )),
     }
 }

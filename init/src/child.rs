@@ -51,6 +51,7 @@ fn admin_config(setup: AdminSetup) -> Result<admin::AdminConfig, String> {
     };
     Ok(admin::AdminConfig {
         others: admin::Others { nodes: setup.others, tokens: setup.member_tokens },
+        release: crate::RELEASE.to_owned(),
         port: setup.port,
         addresses: setup.addresses,
         tokens: setup.tokens.into_iter().map(token).collect::<Result<_, String>>()?,

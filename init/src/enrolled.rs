@@ -22,7 +22,7 @@ fn variable(secret: Secret) -> Option<&'static str> {
 /// Makes the firmware's variables accessible, which needs a kernel module.
 fn reach() -> Result<(), String> {
     if !Path::new("/sys/firmware/efi").exists() {
-        return Err("this machine was not started by UEFI, and keeps no keys".to_owned());
+        return Err("this machine did not boot by UEFI, so it cannot store keys".to_owned());
     }
     let mut index = Index::of_this_kernel();
     let there = index.load_with_dependencies("efivarfs");
@@ -33,11 +33,11 @@ fn reach() -> Result<(), String> {
 }
 
 pub(crate) fn read(secret: Secret) -> Result<String, String> {
-    let name = variable(secret).ok_or("no machine keeps this")?;
+    let name = variable(secret).ok_or("this secret cannot be enrolled")?;
     reach()?;
     let kept = efi::read(name).map_err(|error| {
         format!(
-            "this machine does not keep it ({error}): start it once from kodo.img, and type `kodo enrol` then"
+            "it is not enrolled on this machine ({error}): boot it once from kodo.img, then run `kodo enrol`"
         )
     })?;
     String::from_utf8(kept).map_err(|error| format!("{name} of the firmware: {error}"))
@@ -45,7 +45,7 @@ pub(crate) fn read(secret: Secret) -> Result<String, String> {
 
 /// Stores the keys of the running cluster file in the firmware.
 pub(crate) fn keep(running: Option<OwnedFd>) -> Outcome {
-    let running = reader::bundle(running.ok_or("the running file did not come along")?)?;
+    let running = reader::bundle(running.ok_or("the running cluster file was not attached")?)?;
     reach()?;
     let secrets = [Secret::Key, Secret::Witness].into_iter();
     for (secret, text) in secrets.zip(running.key_files()) {

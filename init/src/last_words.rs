@@ -18,7 +18,7 @@ pub(crate) fn prepare() {
         let _ = KMSG.set(kmsg);
     }
     std::panic::set_hook(Box::new(|info| {
-        let text = info.payload_as_str().unwrap_or("a bug without words");
+        let text = info.payload_as_str().unwrap_or("a panic without a message");
         match info.location() {
             Some(place) => {
                 say(format_args!("PID 1 panicked at {}:{}: {text}", place.file(), place.line()));
@@ -63,7 +63,7 @@ pub(crate) fn give_up(text: &str) -> ! {
     for line in text.lines() {
         say(format_args!("{line}"));
     }
-    say(format_args!("this node cannot run; it restarts in 30 seconds"));
+    say(format_args!("this node cannot run; it reboots in 30 seconds"));
     kodo_sys::clock::sleep(std::time::Duration::from_secs(30));
     let _ = kodo_sys::machine::reset();
     std::process::abort()

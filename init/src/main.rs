@@ -22,6 +22,9 @@ mod wire;
 
 use std::process::ExitCode;
 
+/// Version and build of this program.
+const RELEASE: &str = env!("KODO_RELEASE");
+
 /// The result of a process that only reports why it failed.
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 

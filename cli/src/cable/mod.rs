@@ -148,12 +148,12 @@ fn doing(trial: &Trial) -> String {
     let tally = trial.tally();
     match trial.other() {
         Other::Silence => {
-            "nothing heard yet: start `kodo cable` at the other end, or plug it into a node"
+            "nothing received yet: start `kodo cable` at the other end, or plug it into a node"
                 .to_owned()
         }
         Other::Babble(_) => "bytes arrive, and no frame yet".to_owned(),
         _ => format!(
-            "measuring: {} frames heard, {} lost, {} damaged",
+            "measuring: {} frames received, {} lost, {} damaged",
             tally.heard, tally.lost, tally.damaged
         ),
     }

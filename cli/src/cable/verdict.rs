@@ -202,38 +202,39 @@ impl Report {
     fn words(&self) -> (&'static str, &'static str) {
         let wired = self.handshake.is_some_and(|on| on.cts || on.dsr || on.dcd);
         match self.verdict {
-            Verdict::Sound => ("the line is sound in both directions", ""),
+            Verdict::Sound => ("the link is good in both directions", ""),
             Verdict::SoundFromNode => (
-                "the line is sound from the node to here; the way to the node was not tried",
+                "the link is good from the node to here; the other direction was not tested",
                 "a second laptop with `kodo cable` in the node's place, to try both directions",
             ),
             Verdict::Noisy => (
-                "do not trust this line: frames are lost or damaged",
+                "do not use this link: frames are lost or damaged",
                 "fasten both plugs, a shorter or shielded cable, a lower --baud at both ends",
             ),
             Verdict::OneWay => (
-                "do not trust this line: the other end hears nothing of this one",
+                "do not use this link: the other end receives nothing from this one",
                 "another cable; the wire from TxD here to RxD there is broken",
             ),
             Verdict::Loop => (
-                "this end hears itself: nothing is known of the line",
-                "remove the loopback plug, or put a null-modem cable in the place of this one",
+                "this end receives its own frames, so the link was not tested",
+                "remove the loopback plug, or put a null-modem cable instead of this one",
             ),
             Verdict::NoFrames => (
                 "bytes arrive, but neither heartbeats nor another `kodo cable`",
                 "the same --baud at both ends; no console or login on the other end's port",
             ),
             Verdict::OtherCluster => (
-                "the line is sound from the node to here, but the node is of another cluster",
+                "the link is good from the node to here, but the node belongs to another cluster",
                 "look where the cable ends, and whether the node runs an image of this file",
             ),
             Verdict::Silent if wired => (
-                "nothing arrives, though something is plugged in and switched on",
+                "nothing arrives, although a powered device is connected",
                 "start `kodo cable` at the other end too; then a null-modem cable, which crosses RxD and TxD",
             ),
             Verdict::Silent => (
                 "nothing arrives",
-                "start `kodo cable` at the other end too; then the plugs, the device's name and a null-modem cable",
+                "start `kodo cable` at the other end too; then the plugs, the device's name and \
+                 a null-modem cable",
             ),
         }
     }

@@ -1,6 +1,8 @@
 //! Compiles the product's programs. They are statically linked: the image needs no library, and the
 //! command runs on any Linux host. The image builder uses this crate, and so does the build script
-//! that embeds the node's program in a released `kodo`. So it depends on the standard library only.
+//! that embeds the node's program in a released `kodo`. So it has few dependencies.
+
+pub mod release;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

@@ -413,6 +413,7 @@ fn an_address_that_is_not_there_yet_is_waited_for() {
     // 192.0.2.1 belongs to no machine; the other address is served all the same.
     let (child, pid1) = pair();
     let config = AdminConfig {
+        release: "0.2.0+test".to_owned(),
         port: PORT,
         addresses: vec!["192.0.2.1".parse().unwrap(), "127.255.0.1".parse().unwrap()],
         tokens: Vec::new(),
@@ -547,6 +548,7 @@ fn an_update_that_a_node_missed_comes_from_another_one() {
     assert_eq!(ahead.get("/v1/active").0, 401);
     let asked = ahead.call("GET", "/v1/active", Some("of the cluster"), "");
     assert_eq!((asked.0, &asked.1["number"]), (200, &json!(5)));
+    assert_eq!(asked.1["release"], "0.2.0+test");
     assert_eq!(ahead.call("GET", "/v1/status", Some("of the cluster"), "").0, 401);
 }
 

@@ -35,6 +35,7 @@ fn status_of_a_healthy_pair() {
             "schema": 1,
             "cluster": "web",
             "node": "node1",
+            "release": "",
             "uptime_ms": 754_321,
             "file": "0123456789abcdef",
             "active": null,
@@ -59,11 +60,13 @@ fn status_of_a_healthy_pair() {
                  "quarantine_waived": false, "health": "green",
                  "disk": "none",
                  "carries": true, "boot": "0123456789abcdef",
+                 "release": null,
                  "silent_ms": null, "same_file": true, "other_files": [], "placement": facts, "paths": []},
                 {"name": "node2", "role": "standby", "standby": false, "quarantined": false,
                  "quarantine_waived": false, "health": "green",
                  "disk": "none",
                  "carries": false, "boot": "fedcba9876543210",
+                 "release": null,
                  "silent_ms": 120, "same_file": true, "other_files": [], "placement": facts,
                  "paths": [path("crossover"), path("lan"), path("serial")]},
             ],
@@ -147,19 +150,19 @@ fn every_fault_is_a_concern_and_says_where() {
     type Break = fn(&mut Status);
     let cases: [(&str, Break); 40] = [
         (
-            "node1 is in no view and decides nothing: fresh from boot, or left out by the others",
+            "node1 is not a cluster member: it has just booted, has no quorum, or was excluded by the others",
             |s| {
                 s.view = None;
             },
         ),
         (
-            "maintenance is on: nothing is started, stopped or moved, and nothing taken over, \
+            "maintenance is on: nothing is started, stopped, moved or failed over, \
              until `kodo maintenance off`",
             |s| s.maintenance = true,
         ),
         ("www runs nowhere", |s| s.groups[0].holder = None),
         (
-            "www could not be stopped on node1: nobody touches it there until `kodo cleanup www`",
+            "www could not be stopped on node1: it stays blocked there until `kodo cleanup www`",
             |s| {
                 s.groups[0].state = GroupState::Blocked;
                 s.groups[0].sees.banned = NodeSet::only(NodeId(0));
@@ -171,7 +174,7 @@ fn every_fault_is_a_concern_and_says_where() {
             s.groups[0].waits_for = Some("db".try_into().unwrap());
         }),
         (
-            "www is not managed: it is watched only, and nobody takes it over, until `kodo manage www`",
+            "www is not managed: it is only monitored, and does not fail over, until `kodo manage www`",
             |s| s.groups[0].managed = false,
         ),
         ("www runs nowhere", |s| {
@@ -184,25 +187,25 @@ fn every_fault_is_a_concern_and_says_where() {
             s.groups[0].clones = Some(2);
         }),
         (
-            "node2 is in quarantine: it died too often, and takes nothing until `kodo online node2`",
+            "node2 is in quarantine: it failed too often, and takes nothing until `kodo online node2`",
             |s| {
                 s.nodes[1].quarantined = true;
                 s.sees.quarantined = NodeSet::only(NodeId(1));
             },
         ),
         (
-            "node1 is in quarantine: it died too often, and runs groups only as long as no other \
+            "node1 is in quarantine: it failed too often, and runs groups only as long as no other \
              node can, until `kodo online node1`",
             |s| s.nodes[0].quarantined = true,
         ),
         (
-            "another host, 52:54:00:00:09:01, answers for 192.168.0.33: clients may reach that host \
-             in the place of www; switch it off or give it another address",
+            "another host, 52:54:00:00:09:01, answers for 192.168.0.33: clients may reach that \
+             host instead of www; power it off or give it another address",
             steal,
         ),
         (
             "another host, 52:54:00:00:09:01, answers for 192.168.0.33: node1 cannot serve www; \
-             switch it off or give it another address",
+             power it off or give it another address",
             |s| {
                 steal(s);
                 s.groups[0].holder = Some("node2".try_into().unwrap());
@@ -216,7 +219,7 @@ fn every_fault_is_a_concern_and_says_where() {
             |s| bar(s, Bar::Address),
         ),
         (
-            "www may not run on node1 at present: it failed there; see to the cause, then \
+            "www may not run on node1 at present: it failed there; fix the cause, then \
              `kodo cleanup www`, or wait 540 s",
             |s| bar(s, Bar::Failed(Now::from_secs(540))),
         ),
@@ -228,15 +231,18 @@ fn every_fault_is_a_concern_and_says_where() {
         ("www may not run on node2 at present: the status of node2 says why", |s| {
             s.groups[0].sees.banned = NodeSet::only(NodeId(1));
         }),
-        ("node2 is strained: its own status says why", |s| {
+        ("node2 is degraded: its own status says why", |s| {
             s.nodes[1].health = Health::Yellow;
         }),
-        ("node1 is ill: coretemp Package id 0 has 97 C, its limit is 95 C (crit 100 C)", |s| {
-            s.nodes[0].health = Health::Red;
-            let why = "coretemp Package id 0 has 97 C, its limit is 95 C (crit 100 C)";
-            s.illness = why.try_into().unwrap();
-        }),
-        ("node2's state partition does not answer: it keeps no orders through a power loss", |s| {
+        (
+            "node1 is unhealthy: coretemp Package id 0 has 97 C, its limit is 95 C (crit 100 C)",
+            |s| {
+                s.nodes[0].health = Health::Red;
+                let why = "coretemp Package id 0 has 97 C, its limit is 95 C (crit 100 C)";
+                s.illness = why.try_into().unwrap();
+            },
+        ),
+        ("node2's state partition does not answer: it cannot save operator settings", |s| {
             s.nodes[1].disk = DiskStatus::Failing;
         }),
         ("www is stopping on node1", |s| {
@@ -247,20 +253,23 @@ fn every_fault_is_a_concern_and_says_where() {
             s.nodes[1].silent = Some(Now::from_millis(12_345));
             s.nodes[1].paths[0].state = PathState::Down; // follows from the silence
         }),
-        ("node2 was never heard", |s| {
+        ("node2 has sent no heartbeat yet", |s| {
             s.nodes[1].role = NodeRole::Dead;
             s.nodes[1].silent = None;
         }),
-        ("node2 is not a member: fresh from boot, or not heard by every member", |s| {
-            s.nodes[1].role = NodeRole::Observer;
-        }),
-        ("node2 is refused: another machine carries its identity", |s| {
+        (
+            "node2 is not a member: it has just booted, or not every member receives its heartbeats",
+            |s| {
+                s.nodes[1].role = NodeRole::Observer;
+            },
+        ),
+        ("node2 is refused: another machine has the same identity", |s| {
             s.nodes[1].role = NodeRole::Refused;
         }),
-        ("node2 was put on standby and takes nothing over until `kodo online node2`", |s| {
+        ("node2 was put on standby and runs no groups until `kodo online node2`", |s| {
             s.nodes[1].standby = true;
         }),
-        ("node2 runs another cluster file: groups are not moved by hand", |s| {
+        ("node2 runs another cluster file: manual moves are refused", |s| {
             s.nodes[1].same_file = false;
         }),
         ("path crossover to node2 is down", |s| {
@@ -272,7 +281,7 @@ fn every_fault_is_a_concern_and_says_where() {
         ("node1 does not reach the public network", |s| {
             s.reachable = false;
         }),
-        ("node1 has no watchdog: stuck, it would stay stuck", |s| {
+        ("node1 has no watchdog: if it hangs, nothing resets it", |s| {
             s.watchdog = None;
         }),
         ("node1 has no usable copy of data: see its log", |s| {
@@ -303,19 +312,23 @@ fn every_fault_is_a_concern_and_says_where() {
             },
         ),
         (
-            "the witness 192.168.0.5 has not answered for 12 s: half a cluster cannot go on alone",
+            "the witness 192.168.0.5 has not answered for 12 s: if half of the nodes fail, the \
+             rest has no quorum",
             |s| {
                 s.witness = Some(witness(false, Some(12_345), WitnessWord::Idle));
             },
         ),
-        ("the witness 192.168.0.5 has not answered yet: half a cluster cannot go on alone", |s| {
-            s.witness = Some(witness(false, None, WitnessWord::None));
-        }),
-        ("the witness 192.168.0.5 has just started and speaks for nobody yet", |s| {
+        (
+            "the witness 192.168.0.5 has not answered yet: if half of the nodes fail, the rest has no quorum",
+            |s| {
+                s.witness = Some(witness(false, None, WitnessWord::None));
+            },
+        ),
+        ("the witness 192.168.0.5 has just started and does not vote yet", |s| {
             s.witness = Some(witness(true, Some(100), WitnessWord::HoldingOff));
         }),
         (
-            "the witness 192.168.0.5 never speaks for this cluster: its --hold-off is too short",
+            "the witness 192.168.0.5 never votes for this cluster: its --hold-off is too short",
             |s| {
                 s.witness = Some(witness(true, Some(100), WitnessWord::WaitTooLong));
             },
@@ -363,7 +376,7 @@ fn attacks_and_a_missing_gate_are_notes_not_degradation() {
     assert_eq!(seen.health, api::Health::Healthy);
     let notes = [
         "www failed 1 time on node1",
-        "node1 has no gate: stuck, it answers for its addresses until its watchdog fires",
+        "node1 has no gate: if it hangs, it answers for its VIPs until its watchdog fires",
         "node1 rejected 7 heartbeats signed with a wrong key",
     ];
     assert_eq!(seen.notes, notes);

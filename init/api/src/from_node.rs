@@ -23,6 +23,7 @@ impl From<&status::Status> for Status {
             schema: 1,
             cluster: node.cluster.to_string(),
             node: node.node.to_string(),
+            release: String::new(),
             uptime_ms: ms(node.uptime),
             file: super::hash(node.file),
             role: node.role.into(),
@@ -133,6 +134,7 @@ fn node(status: &status::Status, node: &status::NodeStatus, id: NodeId) -> Node 
         carries: node.carries,
         boot: node.boot.map(|boot| format!("{boot:016x}")),
         silent_ms: node.silent.map(ms),
+        release: None,
         same_file: node.same_file,
         other_files: Vec::new(),
         placement: Some(NodeFacts {

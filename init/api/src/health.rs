@@ -15,24 +15,24 @@ pub fn judge(status: &mut Status) {
     let own = &status.node;
     if status.view.is_none() {
         concerns.push(format!(
-            "{own} is in no view and decides nothing: fresh from boot, or left out by the others"
+            "{own} is not a cluster member: it has just booted, has no quorum, or was excluded by the others"
         ));
     }
     if status.maintenance {
-        let what = "nothing is started, stopped or moved, and nothing taken over";
+        let what = "nothing is started, stopped, moved or failed over";
         concerns.push(format!("maintenance is on: {what}, until `kodo maintenance off`"));
     }
     for group in &status.groups {
-        judge_group(status, group, &mut concerns, &mut notes);
+        check_group(status, group, &mut concerns, &mut notes);
     }
     for node in &status.nodes {
-        judge_node(status, node, &mut concerns);
+        check_node(status, node, &mut concerns);
     }
     if !status.reachable {
         concerns.push(format!("{own} does not reach the public network"));
     }
     if status.watchdog.is_none() {
-        concerns.push(format!("{own} has no watchdog: stuck, it would stay stuck"));
+        concerns.push(format!("{own} has no watchdog: if it hangs, nothing resets it"));
     }
     concerns.extend(status.volumes.iter().filter_map(|volume| volume.concern(own)));
     concerns.extend(status.witness.as_ref().and_then(witness));
@@ -45,14 +45,20 @@ pub fn judge(status: &mut Status) {
     }));
     if status.gate == Gate::None {
         notes.push(format!(
-            "{own} has no gate: stuck, it answers for its addresses until its watchdog fires"
+            "{own} has no gate: if it hangs, it answers for its VIPs until its watchdog fires"
         ));
+    }
+    for node in &status.nodes {
+        if let Some(theirs) = node.release.as_ref().filter(|theirs| **theirs != status.release) {
+            let (name, ours) = (&node.name, &status.release);
+            notes.push(format!("{name} runs kodo {theirs}, and {own} runs {ours}"));
+        }
     }
     let counters = &status.counters;
     let attacks = [
         (counters.forged, "signed with a wrong key"),
-        (counters.replayed, "old ones sent again"),
-        (counters.twin, "from a second machine with one identity"),
+        (counters.replayed, "that were replayed"),
+        (counters.twin, "from a duplicate node"),
     ];
     let attacks = attacks.iter().filter(|(count, _)| *count > 0);
     notes.extend(attacks.map(|(count, what)| format!("{own} rejected {count} heartbeats {what}")));
@@ -70,21 +76,21 @@ fn witness(witness: &Witness) -> Option<String> {
         let since =
             witness.since_ms.map_or("yet".to_owned(), |since| format!("for {}", seconds(since)));
         return Some(format!(
-            "the witness {address} has not answered {since}: half a cluster cannot go on alone"
+            "the witness {address} has not answered {since}: if half of the nodes fail, the rest has no quorum"
         ));
     }
     match witness.word {
         WitnessWord::HoldingOff => {
-            Some(format!("the witness {address} has just started and speaks for nobody yet"))
+            Some(format!("the witness {address} has just started and does not vote yet"))
         }
         WitnessWord::WaitTooLong => Some(format!(
-            "the witness {address} never speaks for this cluster: its --hold-off is too short"
+            "the witness {address} never votes for this cluster: its --hold-off is too short"
         )),
         _ => None,
     }
 }
 
-fn judge_group(
+fn check_group(
     status: &Status,
     group: &Group,
     concerns: &mut Vec<String>,
@@ -93,17 +99,17 @@ fn judge_group(
     let name = &group.name;
     let conflicts = status.address_conflicts.iter();
     let conflicts = conflicts.filter(|conflict| conflict.group == *name);
-    concerns.extend(conflicts.map(|conflict| stranger(status, group, conflict)));
+    concerns.extend(conflicts.map(|conflict| address_conflict(status, group, conflict)));
     concerns.extend(place(status, group));
     if !group.managed {
         concerns.push(format!(
-            "{name} is not managed: it is watched only, and nobody takes it over, until \
+            "{name} is not managed: it is only monitored, and does not fail over, until \
              `kodo manage {name}`"
         ));
     }
     if let Some(node) = &group.stuck_on {
         concerns.push(format!(
-            "{name} could not be stopped on {node}: nobody touches it there until \
+            "{name} could not be stopped on {node}: it stays blocked there until \
              `kodo cleanup {name}`"
         ));
     }
@@ -118,18 +124,18 @@ fn judge_group(
 }
 
 /// The sentence about a machine outside the cluster that answers for an address of a group.
-fn stranger(status: &Status, group: &Group, conflict: &AddressConflict) -> String {
+fn address_conflict(status: &Status, group: &Group, conflict: &AddressConflict) -> String {
     let AddressConflict { address, mac, .. } = conflict;
     let (name, node) = (&group.name, &status.node);
     let so = match group.holder.as_ref() == Some(node) {
         true if group.state == GroupState::Started => {
-            format!("clients may reach that host in the place of {name}")
+            format!("clients may reach that host instead of {name}")
         }
         true => format!("{name} waits for it on {node}"),
         false => format!("{node} cannot serve {name}"),
     };
     format!(
-        "another host, {mac}, answers for {address}: {so}; switch it off or give it another address"
+        "another host, {mac}, answers for {address}: {so}; power it off or give it another address"
     )
 }
 
@@ -146,15 +152,13 @@ fn barred(status: &Status, group: &Group, node: &str) -> Option<String> {
             "another host had its address until a moment ago".to_owned()
         }
         Some((BarCause::Failure, left)) => format!(
-            "it failed there; see to the cause, then `kodo cleanup {name}`, or wait {}",
+            "it failed there; fix the cause, then `kodo cleanup {name}`, or wait {}",
             seconds(left.unwrap_or(0))
         ),
         Some((BarCause::Watchdog, _)) => {
             "it is guarded, and the watchdog there fires too late, or there is none".to_owned()
         }
-        Some((BarCause::Copy, _)) => {
-            "its data there is missing, or may be older than that of the other node".to_owned()
-        }
+        Some((BarCause::Copy, _)) => "the replica there is missing, or may be outdated".to_owned(),
         Some((BarCause::Unknown, _)) | None => format!("the status of {node} says why"),
     };
     Some(format!("{name} may not run on {node} at present: {why}"))
@@ -185,18 +189,18 @@ fn place(status: &Status, group: &Group) -> Option<String> {
     }
 }
 
-fn judge_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
+fn check_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
     let (name, own) = (&node.name, &status.node);
     let mut is = |what: &str| concerns.push(format!("{name} {what}"));
     match (node.role, node.silent_ms) {
-        (ClusterRole::Dead, None) => is("was never heard"),
+        (ClusterRole::Dead, None) => is("has sent no heartbeat yet"),
         (ClusterRole::Dead, Some(silent)) => {
             is(&format!("is dead: silent for {}", seconds(silent)));
         }
         (ClusterRole::Observer, _) => {
-            is("is not a member: fresh from boot, or not heard by every member");
+            is("is not a member: it has just booted, or not every member receives its heartbeats");
         }
-        (ClusterRole::Refused, _) => is("is refused: another machine carries its identity"),
+        (ClusterRole::Refused, _) => is("is refused: another machine has the same identity"),
         (ClusterRole::Active | ClusterRole::Standby | ClusterRole::Unknown, _) => {}
     }
     if node.quarantined {
@@ -204,7 +208,7 @@ fn judge_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
             true => "runs groups only as long as no other node can,",
             false => "takes nothing",
         };
-        is(&format!("is in quarantine: it died too often, and {so} until `kodo online {name}`"));
+        is(&format!("is in quarantine: it failed too often, and {so} until `kodo online {name}`"));
     }
     // Heartbeats carry only the colour, not the reason.
     let why = match name == own && !status.illness.is_empty() {
@@ -213,17 +217,17 @@ fn judge_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
     };
     match node.health {
         NodeHealth::Green | NodeHealth::Unknown => {}
-        NodeHealth::Yellow => is(&format!("is strained: {why}")),
-        NodeHealth::Red => is(&format!("is ill: {why}")),
+        NodeHealth::Yellow => is(&format!("is degraded: {why}")),
+        NodeHealth::Red => is(&format!("is unhealthy: {why}")),
     }
     if node.disk == Disk::Failing {
         concerns.push(format!(
-            "{name}'s state partition does not answer: it keeps no orders through a power loss"
+            "{name}'s state partition does not answer: it cannot save operator settings"
         ));
     }
     if node.standby {
         concerns.push(format!(
-            "{name} was put on standby and takes nothing over until `kodo online {name}`"
+            "{name} was put on standby and runs no groups until `kodo online {name}`"
         ));
     }
     if !node.other_files.is_empty() {
@@ -233,7 +237,7 @@ fn judge_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
         ));
     }
     if !node.same_file {
-        concerns.push(format!("{name} runs another cluster file: groups are not moved by hand"));
+        concerns.push(format!("{name} runs another cluster file: manual moves are refused"));
     }
     if node.role == ClusterRole::Dead || name == own {
         return;

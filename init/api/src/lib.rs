@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 pub const STATUS: &str = "/v1/status";
 /// `GET`: a page of the node's [`Log`], from line `?from=N`.
 pub const LOG: &str = "/v1/log";
-/// `GET`: the [`Active`] configuration of the node. For other nodes.
+/// `GET`: the node's [`PeerReport`]. For other nodes.
 pub const ACTIVE: &str = "/v1/active";
 /// `GET`: the sealed update that led to the active configuration. For other nodes.
 pub const ACTIVE_UPDATE: &str = "/v1/active/update";
@@ -49,6 +49,9 @@ pub struct Status {
     pub cluster: String,
     /// Name of the node that answers.
     pub node: String,
+    /// Version and build of kodo on that node.
+    #[serde(default = "first_release")]
+    pub release: String,
     /// Time since the node booted.
     pub uptime_ms: u64,
     /// Hash of the cluster file that the node runs.
@@ -116,6 +119,22 @@ pub struct Status {
     /// The newest alert.
     #[serde(default)]
     pub last_alert: Option<PastAlert>,
+}
+
+/// The version of all nodes that do not report one.
+fn first_release() -> String {
+    "0.1.0".to_owned()
+}
+
+/// `GET /v1/active`: what a node reports about itself to the other nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerReport {
+    /// Its active configuration.
+    #[serde(flatten)]
+    pub active: Active,
+    /// Version and build of kodo on it.
+    #[serde(default = "first_release")]
+    pub release: String,
 }
 
 /// The active configuration of a node: its cluster file, and the files that its services serve.
@@ -397,6 +416,9 @@ pub struct Node {
     pub boot: Option<String>,
     /// Time since its last fresh heartbeat.
     pub silent_ms: Option<u64>,
+    /// Version and build of kodo on it; `null` while its API does not answer.
+    #[serde(default)]
+    pub release: Option<String>,
     /// False when it runs another cluster file.
     pub same_file: bool,
     /// Services for which it has other files than the node that answers.

@@ -34,7 +34,7 @@ pub enum Order {
     TakeoverAnyway,
     /// Break the node that answers, on purpose.
     Drill { kind: DrillKind },
-    /// The node that answers leaves in order, and then powers off or reboots.
+    /// The node that answers shuts down gracefully, and then powers off or reboots.
     Halt { kind: HaltKind },
     /// All members switch to the cluster file with this hash. Each of them has staged it.
     #[serde(rename = "file/adopt")]
@@ -110,7 +110,7 @@ pub enum DrillKind {
     ServiceKill,
     /// Panic the kernel. The node resets itself, and another node takes over.
     KernelPanic,
-    /// Make PID 1 spin for ever. The hardware watchdog resets the node.
+    /// Make PID 1 spin forever. The hardware watchdog resets the node.
     Pid1Stuck,
     /// Abort PID 1. The kernel panics and resets the node.
     Pid1Dies,

@@ -185,7 +185,7 @@ impl Pid1 {
                 // If the svc helper takes no requests, its own overdue answers are reported.
                 let _ = self.svc.send(&ToSvc::KillChild(child));
                 if hangs {
-                    let text = format!("{} child: it hangs, and is killed", child.name());
+                    let text = format!("{} process: it hangs, and is killed", child.name());
                     self.note(Level::Warn, &text);
                 }
             }
@@ -297,7 +297,7 @@ impl Pid1 {
             crate::last_words::say(format_args!("console child: {why}"));
         }
         let text =
-            format!("{} child: {why}; it starts again in {} ms", child.name(), pause.as_millis());
+            format!("{} process: {why}; restarting it in {} ms", child.name(), pause.as_millis());
         self.note(Level::Warn, &text);
     }
 

@@ -38,7 +38,7 @@ impl Pid1 {
         match heard {
             Heard::Message(message, descriptor) => return Some((message, descriptor)),
             Heard::Nonsense => {
-                self.note(Level::Alert, &format!("the {name} helper spoke nonsense"));
+                self.note(Level::Alert, &format!("the {name} helper sent an invalid message"));
             }
             Heard::Nothing => {}
             Heard::Gone => self.helper_lost(name),
@@ -73,7 +73,7 @@ impl Pid1 {
             }
             FromNet::Ready { port, index, mac, carrier, detail } => {
                 let Some(socket) = descriptor else {
-                    return self.note(Level::Alert, "the net helper spoke nonsense");
+                    return self.note(Level::Alert, "the net helper sent an invalid message");
                 };
                 let plan = self.plan.ports.get(usize::from(port.0));
                 let role = plan.map_or("", |plan| plan.role);
@@ -159,7 +159,7 @@ impl Pid1 {
                 let name = setup.map_or("?", |setup| setup.name.as_str());
                 let text = match dropped {
                     0 => format!("{name} says: {line}"),
-                    _ => format!("{name} says ({dropped} lines before this were too many): {line}"),
+                    _ => format!("{name} says ({dropped} earlier lines dropped): {line}"),
                 };
                 self.note(Level::Info, &text);
             }
@@ -178,7 +178,7 @@ impl Pid1 {
     fn devices_found(&mut self, devices: Vec<Device>) {
         let dark = |device: &&Device| device.kind == DeviceKind::Network && device.driver.is_none();
         for Device { id, place, .. } in devices.iter().filter(dark) {
-            let text = format!("the network card {id} at {place} has no driver in this image");
+            let text = format!("the NIC {id} at {place} has no driver in this image");
             self.note(Level::Warn, &text);
         }
         self.devices = devices;
@@ -197,7 +197,7 @@ impl Pid1 {
     pub(super) fn enrol(&self, token: Token) {
         let asked = self.reload.running().and_then(|running| {
             let sent = self.dev.send_with(&ToDev::Enrol(token), Some(running));
-            sent.map_err(|error| format!("the dev helper does not listen: {error}"))
+            sent.map_err(|error| format!("the dev helper does not accept requests: {error}"))
         });
         if let Err(why) = asked {
             self.answer_done(token, Err(why));
@@ -219,8 +219,7 @@ impl Pid1 {
                     self.note(Level::Alert, &text);
                 }
                 if name == SOFTDOG {
-                    let text =
-                        "the watchdog is the kernel's own timer: it cannot reset a dead kernel";
+                    let text = "the watchdog is a software watchdog (softdog): it cannot reset a dead kernel";
                     self.note(Level::Warn, text);
                 }
                 self.watchdog = Some(if through_helper {

@@ -92,14 +92,14 @@ impl Pid1 {
     /// The net helper has loaded the gate.
     pub(super) fn gate_ready(&mut self, slots: Option<OwnedFd>) {
         let Some(slots) = slots else {
-            return self.no_gate("its slots did not come along");
+            return self.no_gate("its map was not attached");
         };
         match Slots::map(slots.as_fd()) {
             Ok(slots) => {
                 self.gate.open(slots);
                 self.give(Input::Gate(true));
             }
-            Err(error) => self.no_gate(&format!("its slots cannot be mapped: {error}")),
+            Err(error) => self.no_gate(&format!("its map cannot be mapped into memory: {error}")),
         }
     }
 
@@ -111,7 +111,7 @@ impl Pid1 {
         self.give(Input::Gate(false));
         self.note(
             Level::Alert,
-            &format!("no kernel gate: {why}; stuck, this node answers for its addresses until its watchdog fires"),
+            &format!("no kernel gate: {why}; if this node hangs, it answers for its VIPs until its watchdog fires"),
         );
     }
 }

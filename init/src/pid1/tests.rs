@@ -469,7 +469,7 @@ fn a_child_that_owes_an_answer_and_says_nothing_is_killed() {
     let killed = next(&bench.svc);
     assert!(matches!(killed, Some((ToSvc::KillChild(Child::Probe), None))));
     assert!(next::<ToSvc>(&bench.svc).is_none(), "who answers lives");
-    assert_eq!(bench.lines().last().unwrap(), "probe child: it hangs, and is killed");
+    assert_eq!(bench.lines().last().unwrap(), "probe process: it hangs, and is killed");
 }
 
 /// The file, with a controller for the other node.

@@ -14,7 +14,7 @@
 //! | `POST /v1/reload` | `{"group": "www"}` | `Done`, for the answering node alone |
 //! | `POST /v1/drill` | `{"kind": "service-kill"}` | `Done` |
 //! | `POST /v1/halt` | `{"kind": "power-off"}` | `Done` |
-//! | `GET /v1/active` | | [`api::Active`](kodo_api::Active); for other nodes |
+//! | `GET /v1/active` | | [`api::PeerReport`](kodo_api::PeerReport); for other nodes |
 //! | `GET /v1/active/update` | | the sealed update that led to it; for other nodes |
 //! | `POST /v1/file` | a sealed update, to be staged | [`api::FileRead`](kodo_api::FileRead) |
 //! | `POST /v1/file/diff` | a sealed update, only to be compared with the running file | `FileRead` |
@@ -59,6 +59,8 @@ pub use others::Others;
 /// Configuration of the admin child.
 #[derive(Clone, Debug)]
 pub struct AdminConfig {
+    /// Version and build of kodo on this node.
+    pub release: String,
     /// TCP port; 5580 unless the cluster file says otherwise.
     pub port: u16,
     /// The node's static LAN addresses. The child waits for addresses that do not exist yet.

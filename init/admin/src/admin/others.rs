@@ -12,7 +12,7 @@ use axum::http::{Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Collected, Empty, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use kodo_api::{self as api, Active, FileRefused};
+use kodo_api::{self as api, Active, FileRefused, PeerReport};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
@@ -30,13 +30,24 @@ pub struct Others {
 }
 
 /// For each other node that answers: this node's active configuration when it asked, and the other
-/// node's.
+/// node's report.
 #[derive(Debug, Default)]
-pub(super) struct Heard(Mutex<BTreeMap<Name, (Option<Active>, Active)>>);
+pub(super) struct Heard(Mutex<BTreeMap<Name, (Option<Active>, PeerReport)>>);
 
 impl Heard {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<Name, (Option<Active>, Active)>> {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<Name, (Option<Active>, PeerReport)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds to a status this node's release, and those of the nodes that answer.
+    pub(super) fn add_releases(&self, status: &mut api::Status, own: &str) {
+        let heard = self.all();
+        own.clone_into(&mut status.release);
+        for node in &mut status.nodes {
+            let theirs = heard.iter().find(|(name, _)| **name == *node.name);
+            let theirs = theirs.map(|(_, (_, report))| report.release.clone());
+            node.release = if node.name == status.node { Some(own.to_owned()) } else { theirs };
+        }
     }
 
     /// Adds to a status this node's active configuration, and the nodes that have other files.
@@ -45,7 +56,7 @@ impl Heard {
         for node in &mut status.nodes {
             let theirs = heard.iter().find(|(name, _)| **name == *node.name);
             // An older answer does not account for an update applied since.
-            if let Some((_, (Some(ours), theirs))) = theirs
+            if let Some((_, (Some(ours), PeerReport { active: theirs, .. }))) = theirs
                 && *ours == active
                 && theirs.file == active.file
             {
@@ -81,10 +92,10 @@ pub(super) async fn listen(app: Arc<App>) {
             };
             let active = async || {
                 let answer = ask(api::ACTIVE, limits::OTHER_TIMEOUT, limits::ACTIVE).await?;
-                serde_json::from_slice::<Active>(&answer).ok()
+                serde_json::from_slice::<PeerReport>(&answer).ok()
             };
             let handed = |token| ToNode::Handed { token, node: name.clone() };
-            let missed = |theirs: &Active| {
+            let missed = |PeerReport { active: theirs, .. }: &PeerReport| {
                 let ours = &node.told().active;
                 ours.as_ref().is_some_and(|ours| ours.misses(theirs))
                     && refused.as_ref() != Some(theirs)
@@ -100,7 +111,7 @@ pub(super) async fn listen(app: Arc<App>) {
                     ask(api::ACTIVE_UPDATE, limits::UPDATE_TIMEOUT, limits::FILE).await
                 && let Ok(Err(FileRefused::Wrong(_))) = node.file(handed, &update).await
             {
-                refused = Some(theirs.clone());
+                refused = Some(theirs.active.clone());
             }
             match theirs {
                 Some(theirs) => {

@@ -64,18 +64,18 @@ function group(g, status) {
     : [[status.node + ": " + g.state, g.state === "blocked" ? "warn" : "quiet"]];
   if (g.promotes) {
     const fit = g.promotion.map((f) => f.node + " (" + f.score + ")").join(", ");
-    rows.push(["promotes " + g.promotes + ": " + (fit || "no instance is fit"), fit ? "quiet" : "warn"]);
+    rows.push(["promotes " + g.promotes + ": " + (fit || "no instance is ready"), fit ? "quiet" : "warn"]);
   }
   if (g.waits_for) rows.push([status.node + " waits for " + g.waits_for, "warn"]);
   if (g.stuck_on) rows.push(["cannot be stopped on " + g.stuck_on, "bad"]);
-  if (!g.managed) rows.push(["not managed: watched only", "warn"]);
+  if (!g.managed) rows.push(["unmanaged: only monitored", "warn"]);
   if (g.failures) rows.push([g.failures + " failures on " + status.node, "warn"]);
   return card(g.name, kind, line, rows);
 }
 
 function volume(v, status) {
   const progress = (what, p) => [what + ": " + p.done + " %" + (p.left_ms === null ? "" : ", " + span(p.left_ms) + " left"), "warn"];
-  const copy = { "in-sync": v.kind === "shared" ? "reachable" : "in sync", alone: "the only current copy", unsure: "may be old" };
+  const copy = { "in-sync": v.kind === "shared" ? "reachable" : "in sync", alone: "the only current replica", unsure: "may be old" };
   const line = v.diverged ? "diverged" : copy[v.copy] || "not usable";
   const rows = [[v.kind + ", " + Math.ceil(v.size / 2 ** 20) + " MiB" + (v.mounted ? ", in use" : ""), "quiet"]];
   if (v.resync) rows.push(progress("resync", v.resync));
@@ -84,14 +84,14 @@ function volume(v, status) {
 }
 
 function machine(n, status) {
-  const role = n.role + (n.standby ? ", on standby by order" : "") + (n.quarantined ? ", in quarantine" : "")
+  const role = n.role + (n.standby ? ", on standby (operator)" : "") + (n.quarantined ? ", in quarantine" : "")
     + (n.health === "yellow" || n.health === "red" ? ", health " + n.health : "");
   const dead = n.role === "dead" || n.role === "refused";
   const kind = dead ? "bad" : n.standby || n.quarantined || n.role === "observer" || !n.same_file ? "warn" : "good";
   const rows = n.paths.map((p) => ["path " + p.name + ": " + p.state, p.state === "up" ? "" : "warn"]);
   if (n.name === status.node) rows.push(["this node", "quiet"]);
   else if (n.silent_ms === null) rows.push(["never heard", "warn"]);
-  else rows.push(["heard " + span(n.silent_ms) + " ago", "quiet"]);
+  else rows.push(["last heartbeat " + span(n.silent_ms) + " ago", "quiet"]);
   if (n.disk && n.disk !== "none") rows.push(["state partition: " + n.disk, n.disk === "failing" ? "warn" : "quiet"]);
   if (!n.same_file) rows.push(["runs another cluster file", "warn"]);
   return card(n.name, kind, role, rows);
@@ -115,7 +115,7 @@ function show(status) {
   $("watchdog").textContent += ", gate " + status.gate;
   const w = status.witness;
   $("witness").textContent = w ? "witness " + w.address + (w.reachable ? ": answers" : ": does not answer")
-    + (w.holder ? ", speaks for " + w.holder : "") : "";
+    + (w.holder ? ", votes for " + w.holder : "") : "";
   $("counters").textContent = "rejected since boot: " + Object.entries(status.counters)
     .map(([name, count]) => count + " " + name).join(", ");
 }

@@ -46,7 +46,7 @@ impl Failure {
     pub(super) fn mismatched() -> Failure {
         Failure::new(
             StatusCode::INTERNAL_SERVER_ERROR,
-            "the node gave an answer of another kind",
+            "the node sent an unexpected response",
             "this is a bug: please report it with the node's log",
         )
     }
@@ -63,8 +63,8 @@ impl From<NoAnswer> for Failure {
             NoAnswer::Silent => Failure::new(
                 StatusCode::GATEWAY_TIMEOUT,
                 "the node's decision loop did not answer within 2 s",
-                "a command may have been done all the same: look at the status of the other node \
-                 first; a loop that stays stuck is reset by the watchdog",
+                "the command may still have been executed: check the status on another node \
+                 first; the watchdog resets a node that stays stuck",
             ),
         }
     }

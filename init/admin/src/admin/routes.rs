@@ -209,6 +209,7 @@ async fn status(State(app): Shared, _: Operator) -> Answer<api::Status> {
     match app.node.ask(Ask::Status).await? {
         Reply::Status(status) => {
             let mut status = api::Status::from(&status);
+            app.heard.add_releases(&mut status, &app.config.release);
             let told = app.node.told().clone();
             if let Some(active) = told.active {
                 app.heard.complete(&mut status, active);
@@ -221,9 +222,9 @@ async fn status(State(app): Shared, _: Operator) -> Answer<api::Status> {
     }
 }
 
-async fn active(State(app): Shared, _: Member) -> Answer<api::Active> {
-    let active = app.node.told().active.clone();
-    active.map(Json).ok_or_else(|| NoAnswer::Silent.into())
+async fn active(State(app): Shared, _: Member) -> Answer<api::PeerReport> {
+    let active = app.node.told().active.clone().ok_or(NoAnswer::Silent)?;
+    Ok(Json(api::PeerReport { active, release: app.config.release.clone() }))
 }
 
 async fn update(State(app): Shared, _: Member) -> Result<Bytes, Failure> {
@@ -278,7 +279,7 @@ async fn order(
 fn misshapen(error: &serde_json::Error) -> Failure {
     Failure::new(
         StatusCode::BAD_REQUEST,
-        format!("the body is not the JSON that this wants: {error}"),
+        format!("the body is not the JSON that this endpoint expects: {error}"),
         "see the table of endpoints in the documentation of the admin API",
     )
 }
@@ -343,10 +344,10 @@ async fn start_image(State(app): Shared, _: Operator) -> Answer<()> {
     done(app.node.have_done(message, None).await?, IMAGE_STAYS)
 }
 
-const IMAGE_STAYS: &str = "the running image goes on; `kodo update` sends one whole";
+const IMAGE_STAYS: &str = "the running image is unchanged; `kodo update` sends a complete image";
 
 async fn enrol(State(app): Shared, _: Operator) -> Answer<()> {
-    let hint = "without it this machine starts from its own disk or stick, or from files with the keys in them";
+    let hint = "without enrolled keys, this machine must boot from its own disk or USB drive, or from files that contain the keys";
     done(app.node.have_done(ToNode::Enrol, None).await?, hint)
 }
 
@@ -358,7 +359,7 @@ fn done(result: Result<(), String>, hint: &str) -> Answer<()> {
 async fn not_found() -> Failure {
     Failure::new(
         StatusCode::NOT_FOUND,
-        "there is nothing here",
+        "no such endpoint",
         "the API is under /v1: status, log, standby, move, maintenance, manage, takeover-anyway, \
          cleanup, reload, drill, halt, file, file/diff, file/adopt, image, image/start, enrol, volume",
     )
@@ -367,8 +368,8 @@ async fn not_found() -> Failure {
 async fn wrong_method() -> Failure {
     Failure::new(
         StatusCode::METHOD_NOT_ALLOWED,
-        "that is not done with this method",
-        "GET to look (status, log), POST to act (everything else)",
+        "this endpoint does not support this method",
+        "use GET for status and log, and POST for commands",
     )
 }
 
@@ -417,8 +418,8 @@ impl App {
         sleep(limits::WRONG_TOKEN).await;
         Err(Failure::new(
             StatusCode::UNAUTHORIZED,
-            "this token is not known here",
-            "it knows those of the cluster file that it runs",
+            "this token is not known to this node",
+            "a node accepts the tokens of the cluster file that it runs",
         ))
     }
 }

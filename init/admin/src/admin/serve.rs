@@ -68,7 +68,7 @@ async fn bind(address: SocketAddr) -> TcpListener {
                 return listener;
             }
             Err(error) if tries == limits::BIND_TRIES => {
-                tell(&format!("cannot serve {address}: {error}; trying on"));
+                tell(&format!("cannot serve {address}: {error}; retrying"));
             }
             Err(_) => {}
         }

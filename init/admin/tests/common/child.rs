@@ -54,6 +54,7 @@ impl Child {
             sha256: Sha256::digest(secret).into(),
         };
         let config = AdminConfig {
+            release: "0.2.0+test".to_owned(),
             port: PORT,
             addresses: vec![IpAddr::V4(ip)],
             tokens: vec![token("anna", "another token"), token("ben", SECRET)],

@@ -46,8 +46,8 @@ fn a_hot_node_loses_its_group() {
     let reading = "acpitz has 97 C, its limit is 95 C";
     story.says(&active, reading, hot, SOON);
     for (asked, text) in [
-        (&active, format!("{active} is ill: {reading} (hot 95 C)")),
-        (&heir, format!("{active} is ill: its own status says why")),
+        (&active, format!("{active} is unhealthy: {reading} (hot 95 C)")),
+        (&heir, format!("{active} is unhealthy: its own status says why")),
     ] {
         story.status(asked, &text, SOON, |status| concern(status, &text));
     }
