@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::argv::nic_id;
 use super::qmp::{self, Said};
+use super::reset::Moment;
 use super::{Machine, MachineState, Message};
 use crate::core::Core;
 use crate::error::{Context, Result, thread};
@@ -22,9 +23,6 @@ use crate::journal::Event;
 
 /// Timeout for QEMU's answers while the machine is switched on.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-
-/// After a reset the firmware resets the machine once more. Both count as one reset.
-const ONE_RESET: Duration = Duration::from_millis(500);
 
 /// A QEMU that closed its control channel ends within this time.
 const ENDS_WITHIN: Duration = Duration::from_secs(2);
@@ -47,7 +45,7 @@ struct Actor<'a> {
     messages: &'a Receiver<Message>,
     running: Option<Running>,
     generations: u64,
-    last_reset: Option<Instant>,
+    last_reset: Option<Moment>,
 }
 
 /// Serves one machine until [`Message::Quit`].
@@ -84,6 +82,7 @@ pub(crate) fn serve(core: &Core, machine: &Machine, messages: &Receiver<Message>
 
 impl Actor<'_> {
     fn on(&mut self) -> Result<()> {
+        self.last_reset = None;
         let (machine, core) = (self.machine, self.core);
         let (child, control) = machine.launch(&core.options)?;
         let hear = control.try_clone();
@@ -236,20 +235,20 @@ impl Actor<'_> {
                     let _ = done.send(result.map_err(|reason| machine.fail(refused(reason))));
                 }
             }
-            Said::Event { name, data } => self.event(&name, &data),
+            Said::Event { name, data, at } => self.event(&name, &data, at),
             Said::Other => {}
         }
     }
 
-    fn event(&mut self, name: &str, data: &Value) {
+    fn event(&mut self, name: &str, data: &Value, at: Duration) {
         let node = self.machine.ends.node.clone();
         let word = |key: &str| data[key].as_str().unwrap_or("unknown").to_owned();
         match name {
             "RESET" => {
-                let now = Instant::now();
+                let now = Moment::new(at, self.running.as_ref().map(|qemu| qemu.child.id()));
                 let before = self.last_reset.replace(now);
                 let why = word("reason");
-                if why == "guest-reset" && before.is_some_and(|before| now - before < ONE_RESET) {
+                if why == "guest-reset" && before.is_some_and(|before| now.completes(before)) {
                     return;
                 }
                 self.machine.state.lock().boots += 1;

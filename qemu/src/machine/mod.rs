@@ -10,6 +10,7 @@ pub(crate) mod argv;
 pub(crate) mod disk;
 mod launch;
 mod qmp;
+mod reset;
 pub(crate) mod thermometer;
 
 use std::os::unix::net::UnixListener;

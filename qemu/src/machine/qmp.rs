@@ -4,6 +4,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -12,8 +13,8 @@ use serde_json::{Value, json};
 pub(super) enum Said {
     /// The answer to a request: its result, or the error.
     Answer(u64, Result<Value, String>),
-    /// An event.
-    Event { name: String, data: Value },
+    /// An event, and when it happened by the wall clock.
+    Event { name: String, data: Value, at: Duration },
     /// The greeting, or a kind of message that this reader does not know.
     Other,
 }
@@ -21,7 +22,9 @@ pub(super) enum Said {
 /// Parses a message.
 pub(super) fn read(message: &Value) -> Said {
     if let Some(name) = message["event"].as_str() {
-        return Said::Event { name: name.to_owned(), data: message["data"].clone() };
+        let part = |unit: &str| message["timestamp"][unit].as_u64().unwrap_or(0);
+        let at = Duration::from_secs(part("seconds")) + Duration::from_micros(part("microseconds"));
+        return Said::Event { name: name.to_owned(), data: message["data"].clone(), at };
     }
     let Some(id) = message["id"].as_u64() else {
         return Said::Other;
@@ -68,8 +71,9 @@ mod tests {
         assert_eq!(of(r#"{"return": {}, "id": 7}"#), answer);
         let refused = of(r#"{"error": {"class": "GenericError", "desc": "no such NIC"}, "id": 8}"#);
         assert_eq!(refused, Said::Answer(8, Err("no such NIC".to_owned())));
-        let event = of(r#"{"timestamp": {}, "event": "RESET", "data": {"guest": true}}"#);
+        let event =
+            of(r#"{"timestamp": {"seconds": 2}, "event": "RESET", "data": {"guest": true}}"#);
         let (name, data) = ("RESET".to_owned(), json!({"guest": true}));
-        assert_eq!(event, Said::Event { name, data });
+        assert_eq!(event, Said::Event { name, data, at: Duration::from_secs(2) });
     }
 }

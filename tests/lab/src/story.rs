@@ -30,6 +30,9 @@ const QUIET: Duration = Duration::from_millis(200);
 /// Time for requests to end and for the traffic to stop.
 const END: Duration = Duration::from_secs(10);
 
+/// The nice value of the lab and its machines.
+const PRIORITY: i32 = -15;
+
 /// Memory of each machine. It is small, because a busy host has little room for larger clusters.
 const SMALL_MB: u32 = 96;
 
@@ -142,6 +145,10 @@ impl Story {
     }
 
     fn with(cluster: Cluster, boot: Boot, mut options: Options) -> Story {
+        // Scenarios assert on time: leases, and how long a client waits. Emulated machines miss
+        // those limits if other programs of the host take their processors. The lab's threads and
+        // QEMU inherit this priority. Only root may raise it.
+        let _ = rustix::process::setpriority_process(None, PRIORITY);
         options.token = Some(TOKEN.to_owned());
         let lab = Lab::with(boot, options).expect("a lab");
         let story = Story {
