@@ -3,6 +3,7 @@
 //!
 //! Owns their output: times, and the messages of failed programs.
 
+use crate::tally::Tally;
 use crate::{Result, workspace};
 use kodo_program::cargo;
 use serde::Deserialize;
@@ -54,7 +55,7 @@ struct Profile {
 pub(crate) fn build() -> Result<Vec<Binary>> {
     let start = Instant::now();
     let output = cargo()
-        .args(["test", "--workspace", "--no-run"])
+        .args(["test", "--locked", "--workspace", "--no-run"])
         .args(["--message-format", "json-render-diagnostics"])
         .current_dir(workspace())
         .stderr(Stdio::inherit())
@@ -88,14 +89,17 @@ pub(crate) fn build() -> Result<Vec<Binary>> {
 
 impl Binary {
     /// Runs it as `cargo test` does. Returns whether it passed.
-    pub(crate) fn run(&self, words: &[&str], show: Show) -> Result<bool> {
+    pub(crate) fn run(&self, words: &[&str], show: Show, tally: &mut Tally) -> Result<bool> {
         let start = Instant::now();
+        let skips = tempfile::NamedTempFile::new()?;
+        let mut accepted = true;
         let mut child = Command::new(&self.program)
             .args(words)
             .current_dir(&self.directory)
             .env("CARGO_MANIFEST_DIR", &self.directory)
             // Cargo has built it for its own tests, beside the directory of the test programs.
-            .env(kodo_tests_lab::COMMAND, self.program.with_file_name("../kodo"))
+            .env(kodo_program::COMMAND_PROGRAM, self.program.with_file_name("../kodo"))
+            .env(kodo_tests_skip::REPORT, skips.path())
             .stdout(Stdio::piped())
             .spawn()?;
         let mut tests = 0;
@@ -121,9 +125,24 @@ impl Binary {
             let verdict = text.strip_prefix("test ").and_then(|test| test.rsplit_once(" ... "));
             match verdict {
                 Some((test, result @ ("ok" | "FAILED"))) => {
-                    tests += 1;
+                    let skips = std::fs::read_to_string(skips.path())?;
+                    let mut skips = skips.lines().filter_map(|line| line.split_once('\t'));
+                    let verdict = match (result, skips.find(|(name, _)| *name == test)) {
+                        ("ok", None) => {
+                            (tests, tally.passed) = (tests + 1, tally.passed + 1);
+                            Verdict::Passed
+                        }
+                        ("ok", Some((_, reason))) => {
+                            accepted &= tally.skip(format!("{}: {test}", self.name), reason);
+                            Verdict::Skipped
+                        }
+                        _ => {
+                            (tests, tally.failed) = (tests + 1, tally.failed + 1);
+                            Verdict::Failed
+                        }
+                    };
                     if show == Show::EachTest {
-                        println!("{}", row(last.elapsed(), result == "ok", test));
+                        println!("{}", row(last.elapsed(), verdict, test));
                     }
                     last = Instant::now();
                 }
@@ -131,7 +150,7 @@ impl Binary {
                 None => output.push(text.into_owned()),
             }
         }
-        let passed = child.wait()?.success();
+        let passed = child.wait()?.success() && accepted;
         if show == Show::Program && tests > 0 || !passed {
             let what = format!("{}: {tests} tests", self.name);
             println!("{}", row(start.elapsed(), passed, &what));
@@ -143,8 +162,26 @@ impl Binary {
     }
 }
 
+/// The result of a test, a test program or a part.
+#[derive(Clone, Copy)]
+pub(crate) enum Verdict {
+    Passed,
+    Skipped,
+    Failed,
+}
+
+impl From<bool> for Verdict {
+    fn from(passed: bool) -> Verdict {
+        if passed { Verdict::Passed } else { Verdict::Failed }
+    }
+}
+
 /// A line of the tables with results.
-pub(crate) fn row(time: Duration, passed: bool, what: &str) -> String {
-    let verdict = if passed { "passed" } else { "FAILED" };
-    format!("{:>7.1} s  {verdict}  {what}", time.as_secs_f32())
+pub(crate) fn row(time: Duration, verdict: impl Into<Verdict>, what: &str) -> String {
+    let verdict = match verdict.into() {
+        Verdict::Passed => "passed",
+        Verdict::Skipped => "skipped",
+        Verdict::Failed => "FAILED",
+    };
+    format!("{:>7.1} s  {verdict:7} {what}", time.as_secs_f32())
 }

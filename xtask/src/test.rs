@@ -2,6 +2,7 @@
 //! after a failure.
 
 use crate::binaries::{Binary, Show};
+use crate::tally::Tally;
 use crate::{Result, binaries, prepare, workspace};
 use clap::builder::PossibleValuesParser;
 use kodo_host_tools::{Need, Tools};
@@ -64,7 +65,9 @@ const SIMULATION: &str = "tests/sim scenarios";
 const MODEL: &str = "tests/model quick";
 const LAB: &str = "tests/lab scenarios";
 
-const LINTS: &str = "clippy --quiet --workspace --all-targets -- -D warnings";
+const LINTS: &str = "clippy --quiet --locked --workspace --all-targets -- -D warnings";
+/// The binaries `init` and `kodo` are documented too. `RUSTDOCFLAGS` makes warnings errors.
+const DOCS: &str = "doc --quiet --locked --workspace --no-deps";
 /// One test at a time, because two pairs of emulated machines would slow each other's clocks.
 const ALONE: &str = "--test-threads=1";
 
@@ -72,6 +75,7 @@ const ALONE: &str = "--test-threads=1";
 const PARTS: &[Part] = &[
     part("format", Needs::Little, Work::Cargo("fmt --all --check")),
     part("lints", Needs::Little, Work::Cargo(LINTS)),
+    part("docs", Needs::Little, Work::Cargo(DOCS)),
     part("units", Needs::Little, Work::Units),
     part("simulation", Needs::Little, Work::Program(SIMULATION, &[])),
     part("model", Needs::Little, Work::Program(MODEL, &[])),
@@ -117,10 +121,11 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         }
     };
     let mut done = Vec::new();
+    let mut tally = Tally::for_this_host();
     for part in parts {
         println!("== {}", part.name);
         let start = Instant::now();
-        let passed = part.run(tools, &programs, meanwhile).unwrap_or_else(|error| {
+        let passed = part.run(tools, &programs, &mut tally, meanwhile).unwrap_or_else(|error| {
             println!("{error}");
             false
         });
@@ -129,6 +134,9 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
     println!("== parts");
     for (name, time, passed) in &done {
         println!("{}", binaries::row(*time, *passed, name));
+    }
+    if programs.get().is_some() {
+        println!("{}", tally.summary());
     }
     done.retain(|(_, _, passed)| !passed);
     let failed: Vec<&str> = done.iter().map(|(name, ..)| *name).collect();
@@ -153,6 +161,7 @@ impl Part {
         &self,
         tools: &Tools,
         programs: &OnceCell<Vec<Binary>>,
+        tally: &mut Tally,
         meanwhile: impl FnOnce(),
     ) -> Result<bool> {
         let all = || -> Result<&Vec<Binary>> {
@@ -169,7 +178,9 @@ impl Part {
         };
         match self.work {
             Work::Image => prepare(tools).map(|()| true),
-            Work::Cargo(words) => succeeds(cargo().args(words.split(' '))),
+            Work::Cargo(words) => {
+                succeeds(cargo().args(words.split(' ')).env("RUSTDOCFLAGS", "-D warnings"))
+            }
             Work::Xtask(words) => {
                 succeeds(Command::new(std::env::current_exe()?).args(words.split(' ')))
             }
@@ -179,7 +190,7 @@ impl Part {
                 meanwhile();
                 for binary in all {
                     if ![SIMULATION, MODEL, LAB].contains(&binary.name.as_str()) {
-                        passed &= binary.run(&[], Show::Program)?;
+                        passed &= binary.run(&[], Show::Program, tally)?;
                     }
                 }
                 Ok(passed)
@@ -187,7 +198,7 @@ impl Part {
             Work::Program(name, words) => {
                 let found = all()?.iter().find(|binary| binary.name == name);
                 let binary = found.ok_or_else(|| format!("there is no test program {name}"))?;
-                binary.run(words, Show::EachTest)
+                binary.run(words, Show::EachTest, tally)
             }
         }
     }

@@ -19,6 +19,9 @@ const FLAGS: &str = "-Ctarget-feature=+crt-static";
 /// empty, `kodo` embeds none.
 pub const NODE_PROGRAM: &str = "KODO_NODE_PROGRAM";
 
+/// Variable with the path of a `kodo` that is compiled already, for the lab's scenarios.
+pub const COMMAND_PROGRAM: &str = "KODO_COMMAND";
+
 /// How far the compiler optimises a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effort {
@@ -51,7 +54,7 @@ pub fn compile(workspace: &Path, program: &Program, effort: Effort, target: &Pat
     let mut command = cargo();
     command
         .current_dir(workspace)
-        .args(["build", "--quiet"])
+        .args(["build", "--quiet", "--locked"])
         .args(["--package", program.package, "--bin", program.bin])
         .args(["--profile", effort.profile(), "--target", TARGET])
         .arg("--target-dir")

@@ -561,10 +561,12 @@ fn the_gate_follows_the_node_and_closes_with_it() {
         return;
     }
     let vips = ["192.168.0.33", "fd00::33"].map(|vip| vip.parse::<IpAddr>().unwrap());
-    let Ok(kernel) = Gate::load(&vips) else {
-        kodo_tests_skip::skip("this kernel has no gate");
-        return;
-    };
+    if let Err(error) = kodo_sys::gate::kernel_support() {
+        return kodo_tests_skip::skip(&format!(
+            "this kernel has no BPF hooks on NICs (tcx): {error}"
+        ));
+    }
+    let kernel = Gate::load(&vips).unwrap();
     let mut bench = Bench::new();
     bench.pid1.plan.duties.vips = vips.to_vec();
     bench.pid1.gate = super::Gate::new(&bench.pid1.plan);

@@ -156,7 +156,7 @@ pub(crate) fn load(program: &[Instruction]) -> Result<OwnedFd> {
     };
     let error = match bpf(PROG_LOAD, &mut load) {
         Ok(descriptor) => return Ok(owned(descriptor)),
-        Err(error) if error.raw_os_error() == Some(libc::EACCES) => error,
+        Err(error) if matches!(error.raw_os_error(), Some(libc::EACCES | libc::EINVAL)) => error,
         Err(error) => return Err(error),
     };
     // The verifier refused it. Try again with a log, to get the reason.

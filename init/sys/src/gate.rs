@@ -77,10 +77,22 @@ fn entries(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
+/// Checks that the kernel can load and attach a program of the gate's kind. The trial program is
+/// empty, so an error in the gate's own programs is never taken for missing support.
+pub fn kernel_support() -> Result<()> {
+    let mut code = bpf::code::Code::default();
+    code.answer(0);
+    let empty = bpf::load(&code.finish())?;
+    // No NIC has this index. A kernel that knows the hook gets as far as looking for the NIC.
+    match bpf::attach(empty.as_fd(), i32::MAX.cast_unsigned(), Hook::Ingress) {
+        Err(error) if crate::errno(&error) != libc::ENODEV => Err(error),
+        _ => Ok(()),
+    }
+}
+
 impl Gate {
     /// Loads a gate for these VIPs, all closed. The slot of a VIP is its position in the list.
-    /// Fails with `ENOSYS` or `EINVAL` if the kernel does not support such programs, and with
-    /// `E2BIG` for more than [`VIPS`].
+    /// Fails without [`kernel_support`], and with `E2BIG` for more than [`VIPS`].
     pub fn load(vips: &[IpAddr]) -> Result<Gate> {
         if vips.len() > VIPS {
             return Err(Error::from_raw_os_error(libc::E2BIG));

@@ -264,7 +264,7 @@ fn a_program_serves() {
 #[test]
 fn a_container_image_serves() {
     if Command::new("umoci").arg("--version").output().is_err() {
-        kodo_tests_skip::skip("this needs umoci");
+        kodo_tests_skip::skip("needs umoci");
         return;
     }
     let service = "oci = \"image.tar\"\nwritable = [\"/run/nginx\"]\n";

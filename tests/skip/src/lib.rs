@@ -27,6 +27,19 @@ pub fn skip(reason: &str) {
     .expect("the report of skipped tests is writable");
 }
 
+/// Runs a part of a test in a thread of its own, for example in another network namespace. The
+/// thread has the test's name, so it can call [`skip`].
+///
+/// # Panics
+/// If `part` panics.
+pub fn in_thread(part: impl FnOnce() + Send + 'static) {
+    let name = std::thread::current().name().unwrap_or("unnamed").to_owned();
+    let thread = std::thread::Builder::new().name(name).spawn(part).expect("a thread");
+    if let Err(panic) = thread.join() {
+        std::panic::resume_unwind(panic);
+    }
+}
+
 /// Whether this process runs as root. If not, reports the calling test as skipped.
 #[must_use]
 pub fn require_root() -> bool {

@@ -145,7 +145,7 @@ fn hunt(home: &Path, tree: &Path, canary: &Canary, hunter: Hunter, jobs: usize) 
     let (package, example, profile, args) = match hunter {
         Hunter::Simulator => {
             let args = vec![canary.killer.clone(), "1".into(), canary.seeds.to_string(), jobs];
-            ("kodo-tests-sim", "sweep", "dev", args)
+            ("kodo-tests-sim", "sweep", "test", args)
         }
         Hunter::Checker => {
             let args = canary.model.clone().into_iter().chain([jobs]).collect();

@@ -13,11 +13,10 @@ fn in_new_network(test: fn(&mut Route)) {
     if !kodo_tests_skip::require_root() {
         return;
     }
-    let thread = std::thread::spawn(move || {
+    kodo_tests_skip::in_thread(move || {
         kodo_sys::process::new_network().unwrap();
         test(&mut Route::open(PATIENCE).unwrap());
     });
-    thread.join().unwrap();
 }
 
 fn lo(addresses: &[(&str, u8)], gateways: &[&str]) -> PortSetup {
@@ -148,6 +147,11 @@ fn every_request_is_answered() {
 #[test]
 fn a_public_port_has_its_gate_before_its_addresses() {
     in_new_network(|route| {
+        if let Err(error) = kodo_sys::gate::kernel_support() {
+            return kodo_tests_skip::skip(&format!(
+                "this kernel has no BPF hooks on NICs (tcx): {error}"
+            ));
+        }
         let (ours, theirs) = kodo_sys::seqpacket::pair().unwrap();
         let (mut helper, mut pid1) = (Link::new(theirs), Link::new(ours));
         let mut gates = Gates::default();
@@ -156,8 +160,7 @@ fn a_public_port_has_its_gate_before_its_addresses() {
         let mut hear = || pid1.receive::<FromNet>().unwrap().unwrap();
         ask(ToNet::Gate(vec![vip]));
         let (FromNet::Gate, Some(deadlines)) = hear() else {
-            kodo_tests_skip::skip("this kernel has no gate");
-            return;
+            panic!("the gate does not load");
         };
         let deadlines = Slots::map(deadlines.as_fd()).unwrap();
         // The loopback stands for the port. Packets to itself pass the gate too.
@@ -178,10 +181,8 @@ fn a_public_port_has_its_gate_before_its_addresses() {
         for (set_up, gate) in [(true, true), (true, true), (false, false)] {
             if set_up {
                 ask(ToNet::Port(lo(&[("192.168.0.33", 32)], &[])));
-                if matches!(hear(), (FromNet::NoGate(_), _)) {
-                    kodo_tests_skip::skip("this kernel attaches no gate");
-                    return;
-                }
+                let (answer, _) = hear();
+                assert!(!matches!(answer, FromNet::NoGate(_)), "{answer:?}");
             } else {
                 ask(ToNet::Ungate);
             }

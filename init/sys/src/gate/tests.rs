@@ -14,17 +14,13 @@ fn gate(vips: &[IpAddr]) -> Option<(Gate, Slots)> {
     if !kodo_tests_skip::require_root() {
         return None;
     }
-    match Gate::load(vips) {
-        Ok(gate) => {
-            let deadlines = Slots::map(gate.slots()).unwrap();
-            Some((gate, deadlines))
-        }
-        Err(error) if matches!(crate::errno(&error), libc::ENOSYS | libc::EINVAL | libc::EPERM) => {
-            kodo_tests_skip::skip(&format!("this kernel has no gate: {error}"));
-            None
-        }
-        Err(error) => panic!("{error}"),
+    if let Err(error) = kernel_support() {
+        kodo_tests_skip::skip(&format!("this kernel has no BPF hooks on NICs (tcx): {error}"));
+        return None;
     }
+    let gate = Gate::load(vips).unwrap();
+    let deadlines = Slots::map(gate.slots()).unwrap();
+    Some((gate, deadlines))
 }
 
 fn vips() -> [IpAddr; 2] {
@@ -173,9 +169,7 @@ fn frames_of_every_length_are_judged() {
 #[test]
 fn on_a_wire_short_frames_hurt_nobody() {
     on_a_wire(|gate, _deadlines, cable| {
-        let Ok(_attached) = gate.attach(cable.nic()) else {
-            return;
-        };
+        let _attached = gate.attach(cable.nic()).unwrap();
         for (_, frame, _) in speaks() {
             for frame in [frame.clone(), tagged(&frame, &[0x8100, 0x88a8])] {
                 for len in 14..frame.len() {
@@ -199,7 +193,7 @@ fn more_vips_than_slots_are_refused() {
 /// other end of the cable.
 fn on_a_wire(test: impl FnOnce(&Gate, &Slots, &Cable) + Send + 'static) {
     // In a thread, because the other tests need their network.
-    let thread = std::thread::spawn(|| {
+    kodo_tests_skip::in_thread(|| {
         let Some((gate, deadlines)) = gate(&vips()) else {
             return;
         };
@@ -209,7 +203,6 @@ fn on_a_wire(test: impl FnOnce(&Gate, &Slots, &Cable) + Send + 'static) {
         };
         test(&gate, &deadlines, &cable);
     });
-    thread.join().unwrap();
 }
 
 /// Sends every kind of question about an address. Returns the kinds that were answered.
@@ -232,10 +225,7 @@ fn on_a_wire_a_vip_is_silent_from_its_deadline_on() {
         // Fills the client's neighbour entry, and checks that the machine answers at all.
         assert_eq!(answers(cable, STATIC4, STATIC6), ALL, "no gate");
         assert_eq!(answers(cable, VIP4, VIP6), ALL, "no gate");
-        let Ok(attached) = gate.attach(cable.nic()) else {
-            kodo_tests_skip::skip("this kernel attaches no gate");
-            return;
-        };
+        let attached = gate.attach(cable.nic()).unwrap();
         assert!(answers(cable, VIP4, VIP6).is_empty(), "closed at first");
         let open = |time| {
             for slot in [0, 1] {
@@ -260,10 +250,7 @@ fn on_a_wire_a_vip_is_silent_from_its_deadline_on() {
 #[test]
 fn on_a_wire_nothing_leaves_from_a_closed_vip() {
     on_a_wire(|gate, deadlines, cable| {
-        let Ok(_attached) = gate.attach(cable.nic()) else {
-            kodo_tests_skip::skip("this kernel attaches no gate");
-            return;
-        };
+        let _attached = gate.attach(cable.nic()).unwrap();
         // Frames that the machine sends unasked: from a service's socket and from PID 1's.
         let service = std::net::UdpSocket::bind((VIP4, 0)).unwrap();
         let pid1 = cable.pid1();
@@ -300,10 +287,7 @@ const OTHER: [u8; 6] = [2, 0, 0, 0, 0, 2];
 #[test]
 fn on_a_wire_a_vip_changes_hands() {
     on_a_wire(|gate, slots, cable| {
-        let Ok(_attached) = gate.attach(cable.nic()) else {
-            kodo_tests_skip::skip("this kernel attaches no gate");
-            return;
-        };
+        let _attached = gate.attach(cable.nic()).unwrap();
         let later = clock::boottime() + Duration::from_secs(60);
         let set = |open: bool, neighbour, shared: bool| {
             let until = |yes| if yes { later } else { Duration::ZERO };
@@ -365,9 +349,7 @@ fn on_a_wire_a_vip_changes_hands() {
 #[test]
 fn pid_1_hears_questions_about_a_closed_vip() {
     on_a_wire(|gate, _deadlines, cable| {
-        let Ok(_attached) = gate.attach(cable.nic()) else {
-            return;
-        };
+        let _attached = gate.attach(cable.nic()).unwrap();
         let pid1 = cable.pid1();
         cable.send(&arp(true, CLIENT4, VIP4));
         cable.send(&arp(true, VIP4, VIP4));
