@@ -175,11 +175,11 @@ impl fmt::Display for Event {
                 }
             }
             Self::Owners { vip, owners } => match owners.as_slice() {
-                [] => write!(f, "wire      nobody speaks for {vip} any more"),
-                [one] => write!(f, "wire      {one} speaks for {vip}"),
+                [] => write!(f, "wire      no node answers for {vip} any more"),
+                [one] => write!(f, "wire      {one} answers for {vip}"),
                 several => {
                     let all = several.join(" and ");
-                    write!(f, "wire      {all} speak for {vip} AT ONCE")
+                    write!(f, "wire      {all} answer for {vip} AT ONCE")
                 }
             },
         }

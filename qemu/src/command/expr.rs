@@ -136,7 +136,7 @@ fn term(words: &[String]) -> Result<Term> {
         ">" => How::More,
         ">=" => How::MoreOrEqual,
         other => {
-            let why = format!("`{other}` is no comparison: say = != < <= > or >=");
+            let why = format!("`{other}` is not a comparison: write = != < <= > or >=");
             return Err(Error::Command(why));
         }
     };
@@ -257,7 +257,7 @@ impl Asked<'_> {
                 match self.status(node)? {
                     None => word("silent"),
                     Some(status) => in_status(&status, rest).ok_or_else(|| {
-                        Error::Command(format!("{node} says nothing about `{}`", rest.join(".")))
+                        Error::Command(format!("{node} reports nothing about `{}`", rest.join(".")))
                     })?,
                 }
             }

@@ -6,29 +6,26 @@ use strsim::levenshtein;
 pub(crate) const COMMANDS: &[(&str, &str)] = &[
     ("status", "nodes, paths, VIP, client and faults at a glance"),
     ("cables", "cables with their faults and counters"),
-    ("power on|off|reset|button NODE|all", "a machine's switches; `button` asks it to shut down"),
+    ("power on|off|reset|button NODE|all", "a machine's power; `button` asks it to shut down"),
     ("reset NODE", "press the reset button"),
     ("nmi NODE", "send a non-maskable interrupt"),
-    (
-        "pause NODE",
-        "stop a machine with its clocks, as hypervisors do; `resume NODE` lets it go on",
-    ),
-    ("resume NODE", "let a paused machine go on"),
-    ("stall NODE", "stop a machine while time goes on for it; `unstall NODE` lets it go on"),
-    ("unstall NODE", "let a stalled machine go on"),
+    ("pause NODE", "stop a machine with its clocks, as hypervisors do; `resume NODE` resumes it"),
+    ("resume NODE", "resume a paused machine"),
+    ("stall NODE", "stop a machine while time goes on for it; `unstall NODE` resumes it"),
+    ("unstall NODE", "resume a stalled machine"),
     ("faildisk NODE", "a machine's disk answers with errors, until `power off NODE`"),
-    ("hangdisk NODE", "a machine's disk stops answering; `unhangdisk NODE` lets it go on"),
+    ("hangdisk NODE", "a machine's disk stops answering; `unhangdisk NODE` resumes it"),
     ("unhangdisk NODE", "let a hanging disk answer again"),
     (
         "heat NODE DEGREES",
-        "a machine's temperature in C: hot at 95, and at 100 its system may switch it off",
+        "a machine's temperature in C: hot at 95, and at 100 its kernel may power it off",
     ),
     ("cut CABLE", "pull a cable: the carrier falls at both ends"),
     ("drop CABLE [from|to END]", "nothing passes, but the carrier stays"),
     ("oneway CABLE END", "nothing that END sends passes"),
     (
         "loss CABLE CHANCE [from|to END]",
-        "lose frames (on a serial line: bytes): `loss crossover 30%`",
+        "lose frames (on a serial link: bytes): `loss crossover 30%`",
     ),
     ("delay CABLE TIME [JITTER] [from|to END]", "frames come late: `delay crossover 50ms 20ms`"),
     ("dup CABLE CHANCE [from|to END]", "frames come twice"),
@@ -38,15 +35,12 @@ pub(crate) const COMMANDS: &[(&str, &str)] = &[
         "filter CABLE TYPE…|none [from|to END]",
         "EtherTypes that do not pass: `filter lan-node1 kodo`",
     ),
-    ("noise CABLE RATE [from|to END]", "random bytes a second on a serial line"),
+    ("noise CABLE RATE [from|to END]", "random bytes a second on a serial link"),
     (
         "part A [->] B [on SWITCH]",
-        "two machines or hosts do not hear each other; with -> (or `to`) B does not hear A",
+        "network partition between two hosts; with -> (or `to`) only frames from A to B are lost",
     ),
-    (
-        "heal CABLE|A [->] B|all",
-        "put a cable back and end its faults; let two hear each other again",
-    ),
+    ("heal CABLE|A [->] B|all", "put a cable back and end its faults; end a partition"),
     (
         "stranger NAME ADDRESS",
         "put a host that answers for ADDRESS on the LAN; its cable is lan-NAME",
@@ -55,7 +49,7 @@ pub(crate) const COMMANDS: &[(&str, &str)] = &[
         "move GROUP NODE [once]",
         "ask the cluster to move a group, and to prefer NODE from then on; with `once` not that",
     ),
-    ("maintenance on|off", "ask the cluster to touch nothing, or to act again"),
+    ("maintenance on|off", "turn maintenance mode on or off"),
     ("unmanage GROUP", "ask the cluster to leave a group alone; `manage GROUP` ends it"),
     ("manage GROUP", "ask the cluster to act on a group again"),
     ("standby NODE", "ask the cluster to keep a node free; `online NODE` ends it"),
@@ -65,7 +59,7 @@ pub(crate) const COMMANDS: &[(&str, &str)] = &[
         "drill NODE KIND",
         "break a node from inside: service-kill, kernel-panic, pid1-stuck, pid1-dies",
     ),
-    ("halt NODE power-off|reboot", "let a node leave in order"),
+    ("halt NODE power-off|reboot", "shut a node down gracefully"),
     ("watch NODE|off", "show a machine's console as it prints"),
     ("console NODE [LINES]", "the end of a machine's console"),
     ("type NODE TEXT", "type a line on a machine's console"),
@@ -81,32 +75,32 @@ pub(crate) const COMMANDS: &[(&str, &str)] = &[
     ("note TEXT", "put a remark into the timeline"),
     ("save", "write timeline and captures to the lab's directory"),
     ("help [COMMAND|expr]", "this list, or more about one"),
-    ("quit", "switch everything off and end the lab"),
+    ("quit", "power everything off and exit"),
 ];
 
 const EXPR: &str = "\
 An EXPR is one or several comparisons joined by `and`; = != < <= > >= compare.
   client = NODE|none|any       who answers the client behind the VIP
-  vip = NODE|none|A+B          who speaks for the first VIP on the wire (vip.ADDRESS: another)
+  vip = NODE|none|A+B          who answers for the first VIP on the wire (vip.ADDRESS: another)
   NODE.power = on|off|paused|stalled
   NODE.boots >= 2              times it began to boot
   NODE.role = active|standby|observer|refused|silent
   NODE.health = healthy|degraded|silent
   NODE.path.PATH = up|one-way|down   a heartbeat path (lan, crossover, serial), at its worst
                                where it leads to several nodes; NODE.path.PATH.PEER: to this one
-  NODE.holder.GROUP = NODE|none      who holds a group, as this node says
-  NODE.runs.GROUP = A+B|none         where all of a group runs, as this node says
+  NODE.holder.GROUP = NODE|none      a group's active node, as this node reports
+  NODE.runs.GROUP = A+B|none         where all of a group runs, as this node reports
   NODE.waits.GROUP = FIRST|none      what a group waits for on this node
   NODE.maintenance = true|false      also NODE.managed.GROUP, NODE.quarantined.PEER
   NODE.failures.GROUP = 0      failures counted on this node
   NODE.witness.word = granted  idle, granted, taken, holding-off; also .reachable, .holder
   NODE.counter.NAME >= 1       forged, malformed, replayed, stale, twin, noise, unsent
-  NODE.seen.PEER = dead        a peer's role as this node says
+  NODE.seen.PEER = dead        a peer's role as this node reports
   CABLE.carrier = up|down
   outage <= 3s                 longest outage since the mark; gap: longest time between answers
   failures = 0                 requests without a good answer since the mark
   overlap = 0                  longest time with two owners of a VIP since the mark
-  owners = 1                   nodes that speak for the first VIP now
+  owners = 1                   nodes that answer for the first VIP now
   log NODE|any \"TEXT\"          a console line since the mark contains TEXT
   log NODE|any absent \"TEXT\"   no such line
 ";

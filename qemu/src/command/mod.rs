@@ -295,7 +295,7 @@ impl<'a> Words<'a> {
     fn fault(&mut self) -> Result<Command> {
         let cable = self.owned("a cable")?;
         if self.verb == "oneway" {
-            let from = self.owned("the end that is not heard any more")?;
+            let from = self.owned("the end whose frames are lost")?;
             return Ok(Command::Fault(cable, Fault::Drop, Direction::From(from)));
         }
         let fault = match self.verb {
@@ -341,7 +341,7 @@ impl<'a> Words<'a> {
         let wanted = "a second station, or `->` and one";
         Ok(match self.word(wanted)? {
             // `to` exists because a shell would treat `>` as a redirection.
-            "->" | "to" => Parting::one_way(from, self.word("a station that is not to hear")?),
+            "->" | "to" => Parting::one_way(from, self.word("the host that receives nothing")?),
             to => Parting::between(from, to),
         })
     }
@@ -422,7 +422,7 @@ impl<'a> Words<'a> {
     }
 
     fn bad(&self, word: &str, wanted: &str) -> Error {
-        Error::Command(format!("`{}` wants {wanted}, not `{word}`", self.verb))
+        Error::Command(format!("`{}` needs {wanted}, not `{word}`", self.verb))
     }
 }
 

@@ -109,7 +109,7 @@ fn launch(
     let Some((at, output)) = first else {
         let _ = child.kill();
         let _ = child.wait();
-        let why = "the witness did not say where it listens; what it said stands above";
+        let why = "the witness did not print its address; its output is above";
         return Err(Error::Command(why.to_owned()));
     };
     let core = Arc::downgrade(core);

@@ -34,7 +34,7 @@ impl FromStr for Accel {
         match text {
             "tcg" => Ok(Self::Tcg),
             "kvm" => Ok(Self::Kvm),
-            other => Err(format!("`{other}` is no accelerator: say tcg or kvm")),
+            other => Err(format!("`{other}` is not an accelerator: write tcg or kvm")),
         }
     }
 }

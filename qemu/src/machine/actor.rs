@@ -60,7 +60,7 @@ pub(crate) fn serve(core: &Core, machine: &Machine, messages: &Receiver<Message>
                     None => actor.on(),
                 };
                 if result.is_err() {
-                    actor.off("could not be switched on");
+                    actor.off("could not be powered on");
                 }
                 let _ = done.send(result);
             }

@@ -39,7 +39,7 @@ impl std::str::FromStr for NicModel {
             "virtio" | "virtio-net" => Ok(Self::VirtioNet),
             "e1000" => Ok(Self::E1000),
             "e1000e" => Ok(Self::E1000e),
-            other => Err(format!("`{other}` is no network card: say virtio, e1000 or e1000e")),
+            other => Err(format!("`{other}` is not a NIC model: write virtio, e1000 or e1000e")),
         }
     }
 }

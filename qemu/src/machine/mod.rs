@@ -131,11 +131,11 @@ impl Machine {
     }
 
     pub(crate) fn power_on(&self) -> Result<()> {
-        self.ask(ON_WITHIN, "be switched on", Message::On)?
+        self.ask(ON_WITHIN, "be powered on", Message::On)?
     }
 
     pub(crate) fn power_off(&self, why: &'static str) -> Result<()> {
-        self.ask(WITHIN, "be switched off", |done| Message::Off(why, done))?
+        self.ask(WITHIN, "be powered off", |done| Message::Off(why, done))?
     }
 
     /// Sends a command to QEMU and waits for the answer.
