@@ -36,6 +36,10 @@ const UNPACKED: &str = "  unpacked, in the node's RAM";
 const KERNEL_MEMORY: u64 = 64_000_000;
 /// The same with the kernel that is compiled with our own options.
 const TUNED_MEMORY: u64 = 40_000_000;
+/// Memory that UEFI firmware keeps for itself while it loads an image, in bytes.
+const UEFI_MEMORY: u64 = 48_000_000;
+/// Copies of an image that UEFI holds besides the kernel's: GRUB's, the loaded program, the stub's.
+const UEFI_COPIES: u64 = 3;
 
 /// A build request.
 #[derive(Clone, Debug)]
@@ -78,6 +82,9 @@ pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> R
     let mut manifest = Manifest::parse(MANIFEST)?;
     let disks = std::mem::take(&mut manifest.disks);
     manifest.modules.extend(request.plan.modules.iter().cloned());
+    if request.plan.has_usb_serial() {
+        manifest.modules.append(&mut manifest.usb_serial);
+    }
     let mut nodes = request.plan.nodes.iter();
     let stateful = nodes
         .any(|node| node.state_partition.is_some() || node.heartbeat_partition.is_some())
@@ -96,7 +103,7 @@ pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> R
         if !stateful {
             manifest.modules.extend(disks);
         }
-        let what = "gather those of kodo.img";
+        let what = "gather kernel modules for kodo.img";
         let tree;
         (tree, lacks) = modules_tree(what, &kernel, &manifest, &offers, cache, progress)?;
         on_disk = Some(tree);
@@ -193,7 +200,7 @@ pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> R
         report.push(Line::new("programs for volumes, packed", bytes(&packed[2 + services.len()])));
         report.push(Line::new(UNPACKED, tree.size()));
     }
-    report.extend(disk.map(|size| Line::new(name::DISK, size)));
+    report.extend(disk.map(|size| Line::new("kodo.img (sparse), the smallest disk for it", size)));
     let kernel_memory = match request.kernel {
         kernel::Source::Tuned => TUNED_MEMORY,
         kernel::Source::Apt | kernel::Source::Deb(_) => KERNEL_MEMORY,
@@ -201,9 +208,18 @@ pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> R
     // The kernel unpacks into a file system that may use half of the memory, and keeps the packed
     // form until it is done. With less memory, files at the end are missing (`Initramfs unpacking
     // failed`).
-    let unpacked: u64 = trees.iter().map(|tree| tree.size()).sum();
-    let memory = kernel_memory + size + 2 * unpacked;
-    report.push(Line::new("a node's memory, at least", memory));
+    let least = |packed: u64, trees: &[&Tree]| {
+        kernel_memory + packed + 2 * trees.iter().map(|tree| tree.size()).sum::<u64>()
+    };
+    let memory = least(size, &trees);
+    report.push(Line::new("minimum memory, booted from boot.json", memory));
+    if let Some(first) = &on_disk_packed {
+        let size = size - bytes(&packed[0]) + bytes(first);
+        let bios = least(size, &listed);
+        report.push(Line::new("minimum memory, kodo.img or PXE by BIOS", bios));
+        let uefi = bios + UEFI_MEMORY + UEFI_COPIES * (bzimage + size);
+        report.push(Line::new("minimum memory, kodo.img or PXE by UEFI", uefi));
+    }
     Ok(Built { boot: out(name::BOOT), report, memory })
 }
 
@@ -233,7 +249,7 @@ fn tell(request: &Request, lacks: &Lacks, progress: &mut dyn Progress) {
         };
         for node in request.plan.nodes.iter().filter(|node| !found(node)) {
             progress.note(&format!(
-                "{} cannot start from kodo.img: it finds its name by its `serial_number` or a network card's \
+                "{} cannot boot from kodo.img: a node identifies itself by its `serial_number` or a NIC's \
                  `mac`, and has neither in the cluster file",
                 node.name
             ));
@@ -244,7 +260,7 @@ fn tell(request: &Request, lacks: &Lacks, progress: &mut dyn Progress) {
     }
     if !lacks.drivers.is_empty() {
         let drivers = lacks.drivers.join(", ");
-        let next = "see `kodo hw`, and take Debian's for such machines";
+        let next = "see `kodo hw`, and use Debian's kernel for such machines";
         progress.note(&format!("this kernel has no {drivers}: {next}"));
     }
 }

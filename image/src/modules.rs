@@ -17,6 +17,7 @@ use crate::cache::read;
 use crate::error::{Error, Result};
 use crate::modinfo::{self, ModInfo, normal};
 use crate::packing::Packing;
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Read as _;
@@ -33,6 +34,8 @@ pub(crate) struct Manifest {
     pub(crate) disks: Vec<String>,
     /// Also wanted in `kodo.img`.
     pub(crate) servers: Vec<String>,
+    /// Also wanted if the cluster file names a USB serial port.
+    pub(crate) usb_serial: Vec<String>,
     /// Packages that may have the firmware.
     pub(crate) firmware: Vec<FirmwareRule>,
 }
@@ -62,6 +65,7 @@ impl Manifest {
             match *line.split_whitespace().collect::<Vec<_>>() {
                 [module] if group == "[disk]" => manifest.disks.push(normal(module)),
                 [module] if group == "[server]" => manifest.servers.push(normal(module)),
+                [module] if group == "[usb-serial]" => manifest.usb_serial.push(normal(module)),
                 [module] => manifest.modules.push(normal(module)),
                 ["firmware", package, prefix] => manifest
                     .firmware
@@ -110,13 +114,23 @@ pub(crate) struct Library {
     paths: BTreeMap<String, PathBuf>,
     builtin: BTreeMap<String, Vec<String>>,
     root: PathBuf,
+    /// The modules of [`ALGORITHMS`] by their aliases. Read on first use.
+    algorithms: OnceCell<BTreeMap<String, String>>,
 }
+
+/// The directory of the algorithms that soft dependencies name by an alias, such as `crc32c`. The
+/// faster variants below `arch` are left out: they fail to load on a CPU without their instructions.
+const ALGORITHMS: &str = "kernel/crypto";
 
 impl Library {
     /// Lists the modules of the tree that becomes `/lib/modules/<release>`.
     pub(crate) fn open(root: &Path) -> Result<Self> {
-        let mut library =
-            Self { paths: BTreeMap::new(), builtin: BTreeMap::new(), root: root.to_owned() };
+        let mut library = Self {
+            paths: BTreeMap::new(),
+            builtin: BTreeMap::new(),
+            root: root.to_owned(),
+            algorithms: OnceCell::new(),
+        };
         library.scan(&root.join("kernel"))?;
         for line in String::from_utf8_lossy(&read(&root.join("modules.builtin"))?).lines() {
             let module = module_name(line).map(|name| (name, Vec::new()));
@@ -168,6 +182,26 @@ impl Library {
         Ok(selection)
     }
 
+    /// The module that satisfies a soft dependency. `None` if it is built in, or does not exist.
+    fn provider<'a>(&'a self, name: &'a String) -> Result<Option<&'a String>> {
+        if self.paths.contains_key(name) {
+            return Ok(Some(name));
+        }
+        if self.builtin.contains_key(name) {
+            return Ok(None);
+        }
+        if let Some(known) = self.algorithms.get() {
+            return Ok(known.get(name));
+        }
+        let directory = self.root.join(ALGORITHMS);
+        let mut found = BTreeMap::new();
+        for (module, file) in self.paths.iter().filter(|(_, file)| file.starts_with(&directory)) {
+            let (_, info) = read_module(file)?;
+            found.extend(info.aliases.iter().map(|alias| (normal(alias), module.clone())));
+        }
+        Ok(self.algorithms.get_or_init(|| found).get(name))
+    }
+
     fn take(&self, name: &str, selection: &mut Selection, path: &mut Vec<String>) -> Result<()> {
         if selection.modules.contains_key(name) {
             return Ok(());
@@ -180,14 +214,14 @@ impl Library {
             let what = format!("module {} needs {name}", path.join(" needs "));
             return Err(Error::new(what).because("this kernel has no such module"));
         };
-        let elf = unpacked(file)?;
-        let info = modinfo::read(&elf).map_err(|error| Error::file("read", file, &error))?;
+        let (elf, info) = read_module(file)?;
         path.push(name.to_owned());
-        // A soft dependency may name an alias, or nothing that exists. It is optional.
-        let soft = info.pre.iter();
-        let soft = soft.filter(|name| self.paths.contains_key(*name));
+        let mut soft = Vec::new();
+        for name in &info.pre {
+            soft.extend(self.provider(name)?);
+        }
         let mut before = Vec::new();
-        for need in soft.chain(&info.depends) {
+        for need in soft.into_iter().chain(&info.depends) {
             if !self.paths.contains_key(need) && self.builtin.contains_key(need) {
                 continue;
             }
@@ -244,6 +278,12 @@ impl Selection {
     }
 }
 
+fn read_module(file: &Path) -> Result<(Vec<u8>, ModInfo)> {
+    let elf = unpacked(file)?;
+    let info = modinfo::read(&elf).map_err(|error| Error::file("read", file, &error))?;
+    Ok((elf, info))
+}
+
 /// `i2c_i801` for `drivers/i2c/busses/i2c-i801.ko.xz`; `None` if the file is not a module.
 fn module_name(path: &str) -> Option<String> {
     let file = path.rsplit('/').next()?;
@@ -278,6 +318,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("temporary directory");
         let kernel = dir.path().join("kernel/net");
         make_directory(&kernel).expect("kernel");
+        make_directory(&dir.path().join(ALGORITHMS)).expect("algorithms");
         for (name, text) in modules {
             let elf = module(text.as_bytes());
             let packed = zstd::encode_all(elf.as_slice(), 1).expect("zstd");
@@ -328,6 +369,18 @@ mod tests {
         ]);
         let selection = library.select(&names(&["r8169"])).expect("selects");
         assert_eq!(selection.modules["r8169"].before, ["libphy", "realtek"]);
+    }
+
+    #[test]
+    fn soft_dependency_by_alias_is_loaded_first() {
+        let (_dir, library) = library(&[
+            ("bnx2x", "depends=libcrc32c\0"),
+            ("libcrc32c", "depends=\0softdep=pre: crc32c\0"),
+            ("../crypto/crc32c_generic", "depends=\0alias=crc32c\0"),
+            ("../crypto/md4", "depends=\0alias=md4\0"),
+        ]);
+        let selection = library.select(&names(&["bnx2x"])).expect("selects");
+        assert_eq!(selection.modules["bnx2x"].before, ["crc32c_generic", "libcrc32c"]);
     }
 
     #[test]

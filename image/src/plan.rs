@@ -69,6 +69,11 @@ impl Plan {
         artefact::append(None, self.starts_others)
     }
 
+    /// Whether a heartbeat link uses a USB adapter.
+    pub(crate) fn has_usb_serial(&self) -> bool {
+        self.nodes.iter().any(|node| node.has_usb_serial)
+    }
+
     /// The names of the nodes' state partitions, and the default one, which a later cluster file
     /// may use.
     pub(crate) fn state_partitions(&self) -> BTreeSet<&str> {
@@ -93,6 +98,7 @@ pub(crate) struct Machine {
     pub(crate) volumes: Vec<String>,
     /// The node identifies itself by its serial number.
     pub(crate) has_serial_number: bool,
+    pub(crate) has_usb_serial: bool,
 }
 
 /// A file of the initramfs that comes from the cluster.
@@ -247,6 +253,7 @@ fn machine(cluster: &Cluster, node: usize) -> Machine {
         heartbeat_partition: own.heartbeat_partition.clone(),
         volumes: copies.filter_map(|(_, volume)| Some(volume.partition()?.name.clone())).collect(),
         has_serial_number: own.serial_number.is_some(),
+        has_usb_serial: own.serial.iter().any(|line| !line.device.starts_with("ttyS")),
     }
 }
 

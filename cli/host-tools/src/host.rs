@@ -36,6 +36,8 @@ pub enum Need {
     IpmiSim,
     /// The emulator's driver for iSCSI, for tests of shared disks.
     Iscsi,
+    /// sgdisk, which checks partition tables in tests.
+    Sgdisk,
     /// The client of PostgreSQL.
     Psql,
     /// `cargo fmt`.
@@ -60,6 +62,7 @@ impl Need {
             Self::Umoci => "umoci, which builds a test's container image",
             Self::IpmiSim => "ipmi_sim, which simulates a management controller",
             Self::Iscsi => "the driver with which the emulator reaches disks by iSCSI",
+            Self::Sgdisk => "sgdisk, which checks a test's partition tables",
             Self::Psql => "psql, which writes to a test's database",
             Self::Rustfmt => "cargo fmt",
             Self::Clippy => "cargo clippy",
@@ -88,6 +91,7 @@ impl Need {
             Self::Umoci => in_path("umoci").is_some(),
             Self::IpmiSim => in_path("ipmi_sim").is_some(),
             Self::Iscsi => Path::new("/usr/lib/x86_64-linux-gnu/qemu/block-iscsi.so").exists(),
+            Self::Sgdisk => in_path("sgdisk").is_some(),
             Self::Psql => in_path("psql").is_some(),
             Self::Rustfmt => cargo_knows("fmt"),
             Self::Clippy => cargo_knows("clippy"),
@@ -111,6 +115,7 @@ impl Need {
             Self::Umoci => Remedy::Packages("umoci"),
             Self::IpmiSim => Remedy::Packages("openipmi"),
             Self::Iscsi => Remedy::Packages("qemu-block-extra"),
+            Self::Sgdisk => Remedy::Packages("gdisk"),
             Self::Psql => Remedy::Packages("postgresql-client"),
             Self::Rustfmt => Remedy::Line("rustup component add rustfmt"),
             Self::Clippy => Remedy::Line("rustup component add clippy"),

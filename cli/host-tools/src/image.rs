@@ -5,7 +5,7 @@ use crate::target_disk::TargetDisk;
 use crate::{Host, Need, Result, Steps, Tools};
 use kodo_config::Severity;
 use kodo_image::cache::Cache;
-use kodo_image::disk::{Disk, Keys};
+use kodo_image::disk::{Disk, Keys, Sizes};
 use kodo_image::program::Programs;
 use kodo_image::progress::Progress;
 use kodo_image::{Built, Request, apt, artefact, kernel, plan, report};
@@ -20,13 +20,25 @@ pub struct Args {
     /// Directory for kernel, initramfs, boot.json and loader snippets
     #[arg(long, value_name = "DIR", required_unless_present = "to")]
     out: Option<PathBuf>,
-    /// Write kodo.img to this disk or USB stick; shows the device and asks first
+    /// Write kodo.img to this disk or USB drive, after a confirmation. Partitions of volumes are kept
     #[arg(long, value_name = "DEVICE", conflicts_with = "no_disk")]
     to: Option<PathBuf>,
     /// Do not ask before writing to the disk
     #[arg(long, requires = "to")]
     yes: bool,
-    /// Do not build kodo.img, which boots from a disk, a USB stick or a CD
+    /// Erase the partitions of volumes on the disk, too
+    #[arg(long, requires = "to")]
+    erase: bool,
+    /// Shrink the partitions so that kodo.img fits a medium of this size, such as 256M or 1G
+    #[arg(long, value_name = "SIZE", value_parser = size, conflicts_with = "no_disk")]
+    disk_size: Option<u64>,
+    /// Size of each A/B slot, which limits later updates [default: 512M]
+    #[arg(long, value_name = "SIZE", value_parser = size, conflicts_with = "no_disk")]
+    slot_size: Option<u64>,
+    /// Size of the state partition, which limits the files of `kodo apply` [default: 640M]
+    #[arg(long, value_name = "SIZE", value_parser = size, conflicts_with = "no_disk")]
+    state_size: Option<u64>,
+    /// Do not build kodo.img, which boots from a disk, a USB drive or a CD (ISO)
     #[arg(long)]
     no_disk: bool,
     /// Sign kodo.img for Secure Boot with the key in this directory; a missing key is created
@@ -36,14 +48,25 @@ pub struct Args {
     kernel: KernelChoice,
 }
 
+/// Parses `512M` or `2G`, in binary units.
+fn size(text: &str) -> std::result::Result<u64, String> {
+    let parse = |(unit, shift): (char, u32)| {
+        let number: u32 = text.strip_suffix([unit, unit.to_ascii_lowercase()])?.parse().ok()?;
+        (number > 0).then_some(u64::from(number) << shift)
+    };
+    let size = [('M', 20), ('G', 30)].into_iter().find_map(parse);
+    size.ok_or_else(|| "write a whole number and the unit M (MiB) or G (GiB), such as 512M".into())
+}
+
 /// Runs the command.
 pub fn run(args: &Args, tools: &Tools) -> Result {
-    let target = args.to.as_deref().map(TargetDisk::at).transpose()?;
+    let open = |path| TargetDisk::at(path, &plan::load(&args.cluster)?.0, args.erase);
+    let target = args.to.as_deref().map(open).transpose()?;
     if let Some(target) = target.as_ref().filter(|_| !args.yes) {
         target.confirm()?;
     }
     let source = args.kernel.source(&tools.host)?;
-    let disk = match disk(args, &tools.host) {
+    let disk = match disk(args, target.as_ref(), &tools.host) {
         Err(why) if args.secure_boot.is_none() && target.is_none() => {
             eprintln!("  kodo.img is left out: {why}");
             None
@@ -60,10 +83,18 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
             scratch.path()
         }
     };
+    let has_disk = disk.is_some();
     let built = build(&args.cluster, None, out, source, disk, tools)?;
     print!("{}", report::table(&built.report));
     if args.out.is_some() {
-        println!("boot any node from {}", built.boot.display());
+        if has_disk {
+            let image = out.join(artefact::name::DISK);
+            println!(
+                "{}: write it to each node's disk, or give it to `kodo update`",
+                image.display()
+            );
+        }
+        println!("{}: kernel, initramfs and command line for a hypervisor", built.boot.display());
     }
     if let Some(line) = built.report.iter().find(|line| !line.holds()) {
         return Err(format!("{} is over its budget", line.what.trim()).into());
@@ -75,7 +106,7 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
 }
 
 /// The settings for `kodo.img`. If the host cannot build it, the rest is built all the same.
-fn disk(args: &Args, host: &Host) -> Result<Option<Disk>> {
+fn disk(args: &Args, target: Option<&TargetDisk>, host: &Host) -> Result<Option<Disk>> {
     if args.no_disk {
         return Ok(None);
     }
@@ -83,12 +114,17 @@ fn disk(args: &Args, host: &Host) -> Result<Option<Disk>> {
     if args.kernel.is_given() {
         apt::candidates(&[])?;
     }
+    let sizes = Sizes {
+        slot: args.slot_size,
+        state: args.state_size,
+        total: args.disk_size.into_iter().chain(target.map(TargetDisk::room)).min(),
+    };
     let Some(directory) = &args.secure_boot else {
-        return Ok(Some(Disk::default()));
+        return Ok(Some(Disk { keys: None, sizes }));
     };
     host.require(&[Need::Openssl, Need::Sbsign])?;
     let keys = Some(Keys::of(directory)?);
-    Ok(Some(Disk { keys }))
+    Ok(Some(Disk { keys, sizes }))
 }
 
 /// Builds an image, with progress on standard error. Other commands use this too. A `text` takes the

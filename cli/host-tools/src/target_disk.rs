@@ -1,35 +1,36 @@
-//! Writes `kodo.img` to a disk or USB stick, after showing the device to the user.
+//! Writes `kodo.img` to a disk or USB drive, after showing the device to the user.
 
 use crate::Result;
-use kodo_image::progress::{Progress, Total};
+use kodo_image::disk::Target;
+use kodo_image::plan::Plan;
+use kodo_image::progress::Progress;
 use rustix::fs::{OFlags, major, minor};
-use std::fs::{File, OpenOptions};
-use std::io::{self, BufRead, IsTerminal, Read, Write};
+use std::fs::OpenOptions;
+use std::io::{self, BufRead, IsTerminal};
 use std::os::linux::fs::MetadataExt;
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-
-/// Size of a write. Each is synced, so the bar shows the data that is really on the disk.
-const PART: usize = 4 << 20;
 
 /// A whole disk. It stays open, because its name may belong to another disk at the time of the
 /// write.
 #[derive(Debug)]
 pub(crate) struct TargetDisk {
-    disk: File,
+    target: Target,
     path: PathBuf,
     model: String,
     size: u64,
 }
 
 impl TargetDisk {
-    /// Opens the disk without writing. Fails before the build if the user lacks permission.
-    pub(crate) fn at(path: &Path) -> Result<Self> {
+    /// Opens the disk without writing. Fails before the build if the user lacks permission. With
+    /// `erase`, no partition is kept.
+    pub(crate) fn at(path: &Path, plan: &Plan, erase: bool) -> Result<Self> {
         let refuse = |why: String| format!("{} is {why}", path.display());
-        let about = std::fs::metadata(path).map_err(|error| refuse(format!("no disk: {error}")))?;
+        let about =
+            std::fs::metadata(path).map_err(|error| refuse(format!("not a disk: {error}")))?;
         if !about.file_type().is_block_device() {
             return Err(refuse(
-                "no disk\n  next: `lsblk -d -o PATH,SIZE,MODEL` lists them; for a file copy kodo.img".into(),
+                "not a disk\n  next: `lsblk -d -o PATH,SIZE,MODEL` lists the disks; for a file, use --out".into(),
             )
             .into());
         }
@@ -48,12 +49,20 @@ impl TargetDisk {
         let words = [fact("device/vendor"), fact("device/model")].join(" ");
         let sectors: u64 = fact("size").parse().unwrap_or_default();
         let disk = OpenOptions::new()
+            .read(true)
             .write(true)
             // For a disk, `O_EXCL` means: only if nothing on it is mounted or otherwise in use.
             .custom_flags(OFlags::EXCL.bits().cast_signed())
             .open(path);
+        let disk = disk.map_err(|error| refused(path, &error))?;
+        let sector = fact("queue/logical_block_size").parse();
+        let sector = sector.map_err(|_| refuse("a disk of unknown sector size".into()))?;
+        let mut target = Target::new(disk, path, sector)?;
+        if !erase {
+            target.keep_data(plan)?;
+        }
         Ok(Self {
-            disk: disk.map_err(|error| refused(path, &error))?,
+            target,
             path: path.to_owned(),
             model: words.trim().to_owned(),
             // The kernel counts in units of 512 bytes, whatever the disk's own sector size is.
@@ -64,9 +73,12 @@ impl TargetDisk {
     /// Asks the user to confirm the disk.
     pub(crate) fn confirm(&self) -> Result {
         if !io::stdin().is_terminal() {
-            return Err("--to wants --yes when nobody can be asked".into());
+            return Err("--to needs --yes when standard input is not a terminal".into());
         }
-        eprint!("{self}\nEverything on it will be lost. Type yes: ");
+        match self.target.kept().as_str() {
+            "" => eprint!("{self}\nEverything on it will be lost. Type yes: "),
+            kept => eprint!("{self}\nKept: {kept}. Everything else on it will be lost. Type yes: "),
+        }
         let mut answer = String::new();
         io::stdin().lock().read_line(&mut answer)?;
         match answer.trim() {
@@ -75,29 +87,14 @@ impl TargetDisk {
         }
     }
 
+    /// Bytes at the start of the disk that `kodo.img` may use.
+    pub(crate) fn room(&self) -> u64 {
+        self.target.room()
+    }
+
     /// Writes the image.
-    pub(crate) fn write(mut self, image: &Path, progress: &mut dyn Progress) -> Result {
-        let mut image = File::open(image)?;
-        let size = image.metadata()?.len();
-        if size > self.size {
-            return Err(format!("{self}: too small for an image of {} MB", size / 1_000_000).into());
-        }
-        progress.begin(&format!("write {}", self.path.display()), Some(Total::Bytes(size)));
-        let mut part = vec![0; PART];
-        let mut done = 0;
-        loop {
-            let length = image.read(&mut part)?;
-            if length == 0 {
-                break;
-            }
-            let written = self.disk.write_all(&part[..length]);
-            let kept = written.and_then(|()| self.disk.sync_data());
-            kept.map_err(|error| refused(&self.path, &error))?;
-            done += length as u64;
-            progress.advance(done);
-        }
-        progress.end("it can be taken out");
-        Ok(())
+    pub(crate) fn write(self, image: &Path, progress: &mut dyn Progress) -> Result {
+        Ok(self.target.install(image, progress)?)
     }
 }
 

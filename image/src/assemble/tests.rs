@@ -50,6 +50,7 @@ fn machine(name: &str) -> Machine {
         heartbeat_partition: None,
         volumes: Vec::new(),
         has_serial_number: false,
+        has_usb_serial: false,
     }
 }
 

@@ -63,8 +63,8 @@ impl Volume {
         if used > count || count > MOST_CLUSTERS {
             let size = crate::report::size(used * per * SECTOR);
             return Err(Error::new("the image does not fit into a slot of kodo.img")
-                .because(format!("{size} is too much"))
-                .next("make the services' roots smaller"));
+                .because(format!("{size} is more than its file system can hold"))
+                .next("make the services' files or root file systems smaller"));
         }
         let table_bytes = usize::try_from(table * SECTOR).unwrap_or(usize::MAX);
         let next = clusters.next.iter();

@@ -1,4 +1,4 @@
-//! `kodo.img`: one image that boots as a disk, a USB stick and a CD, by BIOS and by UEFI.
+//! `kodo.img`: one image that boots as a disk, a USB drive and a CD, by BIOS and by UEFI.
 //!
 //! ```text
 //!  0         BIOS boot code, protective MBR, partition tables, volume of the CD
@@ -7,14 +7,17 @@
 //! 10 MiB  3  kodo-boot   `env`: the good slot, the next one, and how many tries it has left
 //! 11 MiB  4  kodo-a      a slot: the node's kernel, initramfs and command line as one program
 //!         5  kodo-b      the other slot, empty at first
-//!         6  kodo-state  operators' orders (`state_partition` of the cluster file)
+//!         6  kodo-state  operator settings and applied files
 //! ```
 //!
 //! An update writes the inactive slot and two bytes of `env`, nothing else. Each part has its own
-//! module: [`fat`], [`uki`], [`tables`], [`cd`], [`loaders`].
+//! module: [`fat`], [`uki`], [`tables`], [`cd`], [`loaders`]. [`layout`] chooses the sizes, and
+//! [`install`] writes the image to a real disk.
 
 mod cd;
 mod fat;
+mod install;
+mod layout;
 mod loaders;
 mod sign;
 mod tables;
@@ -35,18 +38,17 @@ use std::io::{Seek, SeekFrom, Write};
 use std::path::Path;
 use tables::{Kind, Partition};
 
+pub use install::Target;
+pub use layout::Sizes;
 use loaders::Loaders;
 pub use sign::Keys;
 
 const MIB: u64 = 1 << 20;
-/// Start of the first partition, and free space at the end for the backup tables.
+/// Start of the first partition.
 const MARGIN: u64 = MIB;
 const BIOS: u64 = MIB;
 const ESP: u64 = 8 * MIB;
 const ENV: u64 = MIB;
-const STATE: u64 = MIB;
-/// Smallest size of a slot, with room for a larger kernel.
-const SLOT: u64 = 24 * MIB;
 
 const GRUB: &[u8] = include_bytes!("grub.cfg");
 /// GRUB requires an environment block of exactly this size.
@@ -57,6 +59,8 @@ const SETTINGS: usize = 1024;
 pub struct Disk {
     /// The keys that sign it for Secure Boot, if any.
     pub keys: Option<Keys>,
+    /// The sizes of its partitions.
+    pub sizes: Sizes,
 }
 
 impl Disk {
@@ -81,7 +85,10 @@ impl Disk {
         let uki = uki::join(&loaders.stub, &append, &kernel, initrd)?;
         let bios = uki.bios(&append);
         let uki = signed(&uki.bytes)?;
-        let slot = (uki.len() as u64 * 3 / 2).next_multiple_of(MIB).max(SLOT);
+        // The file system is only as large as its files need, so it is valid in a slot of any disk.
+        let content = (uki.len() as u64 + MIB / 2).next_multiple_of(MIB);
+        let states = plan.state_partitions();
+        let layout::Layout { slot, state } = self.sizes.layout(content, states.len() as u64)?;
         let settings = settings();
         let env = [Entry::File(*b"ENV        ", &settings)];
         let image_files =
@@ -91,7 +98,7 @@ impl Disk {
             Volume::default(),
             self.esp(&signed(&loaders.shim)?, &signed(&loaders.grub)?)?,
             Volume::new("KODO-BOOT", ENV, &env)?,
-            Volume::new("KODO-A", slot, &image_files)?,
+            Volume::new("KODO-A", content, &image_files)?,
         ];
         Label::write(&mut volumes[3].bytes, image, &plan.signer);
 
@@ -102,9 +109,8 @@ impl Disk {
             Partition::new("kodo-a", Kind::Data, slot),
             Partition::new("kodo-b", Kind::Data, slot),
         ];
-        let state = plan.state_partitions().into_iter();
-        parts.extend(state.map(|name| Partition::new(name, Kind::Data, STATE)));
-        let end = tables::place(&mut parts, MARGIN) + MARGIN;
+        parts.extend(states.into_iter().map(|name| Partition::new(name, Kind::Data, state)));
+        let end = tables::place(&mut parts, MARGIN);
         let (bios, esp) = (parts[0].start, parts[1].start);
         assert_eq!(parts[3].start, PLACE, "`kodo update` looks there");
         let core = cd::core(&loaders.core, bios)?;
@@ -123,10 +129,11 @@ impl Disk {
             for (part, volume) in parts.iter().zip(&volumes) {
                 put(part.start, &volume.bytes)?;
             }
-            tables::write(&mut file, end, &parts).map_err(std::io::Error::other)
+            tables::write(&mut file, end, &parts, image).map_err(std::io::Error::other)
         };
         fill().map_err(|error| Error::file("write", &path, &error))?;
-        progress.end(&crate::report::size(end));
+        let [slot, state] = [slot, state].map(crate::report::size);
+        progress.end(&format!("slots of {slot}, state partition of {state}"));
         let append = format!("{} {SERVED}={image}", plan.network_append());
         let served = (&*kernel, served, &*append);
         self.write_network(out, served, &loaders, cache)?;

@@ -2,17 +2,19 @@
 //! sectors of 512 bytes, one for 4096. Firmware reads the second sector of the disk, so each kind
 //! finds its own table.
 
-use super::fixed;
+use super::{MIB, fixed};
 use gptman::{GPT, GPTHeader, GPTPartitionEntry};
 use std::fs::File;
 use std::io::{Seek, SeekFrom, Write};
 
-const ENTRIES: u32 = 128;
+pub(super) const ENTRIES: u32 = 128;
 const ENTRY: u32 = 128;
-const LIST: u64 = (ENTRIES * ENTRY) as u64;
+pub(super) const LIST: u64 = (ENTRIES * ENTRY) as u64;
 /// Distance of the partition list for small sectors from both ends of the disk. It leaves room for
 /// the other table and the CD's volume.
 const SMALL_LIST: u64 = 64 << 10;
+/// Space for the backup tables at the end of the image.
+const BACKUP: u64 = 2 * SMALL_LIST;
 
 /// Partition type.
 #[derive(Clone, Copy)]
@@ -47,16 +49,37 @@ impl Partition {
     }
 }
 
-/// Places the partitions one after the other. Returns the end of the last one.
+/// Places the partitions one after the other. Returns the size of the image.
+///
+/// The last partition grows up to the backup tables. Partitioning tools align to a mebibyte, so a
+/// partition that is added on a larger disk starts behind the image, and does not contain them.
 pub(super) fn place(parts: &mut [Partition], from: u64) -> u64 {
-    parts.iter_mut().fold(from, |at, part| {
+    if let Some(last) = parts.last_mut() {
+        last.size += MIB - BACKUP;
+    }
+    let end = parts.iter_mut().fold(from, |at, part| {
         part.start = at;
         at + part.size
-    })
+    });
+    end + BACKUP
 }
 
-/// Writes both tables with their backups, and the protective MBR. `end` is the file's size.
-pub(super) fn write(file: &mut File, end: u64, parts: &[Partition]) -> Result<(), gptman::Error> {
+/// Marks sixteen random bytes as a GUID of version 4 (RFC 9562, 5.4), in the byte order of a table.
+pub(super) fn guid(mut bytes: [u8; 16]) -> [u8; 16] {
+    bytes[7] = bytes[7] & 0x0f | 0x40;
+    bytes[8] = bytes[8] & 0x3f | 0x80;
+    bytes
+}
+
+/// Writes both tables with their backups, and the protective MBR. `end` is the file's size. The
+/// GUIDs are derived from the name of the image: builds are repeatable, and two images differ.
+pub(super) fn write(
+    file: &mut File,
+    end: u64,
+    parts: &[Partition],
+    image: &str,
+) -> Result<(), gptman::Error> {
+    let guid = |what: &str| guid(fixed(&format!("{image} {what}")));
     GPT::write_protective_mbr_into(file, 512)?;
     // Some BIOSes boot a disk only if an MBR entry is active, and UEFI ignores the disk if that is
     // the first entry. So the second entry is active, though it is empty.
@@ -68,7 +91,7 @@ pub(super) fn write(file: &mut File, end: u64, parts: &[Partition]) -> Result<()
     {
         let entry = |part: &Partition| GPTPartitionEntry {
             partition_type_guid: part.kind.guid(),
-            unique_partition_guid: fixed(&part.name),
+            unique_partition_guid: guid(&part.name),
             starting_lba: part.start / sector,
             ending_lba: (part.start + part.size) / sector - 1,
             attribute_bits: 0,
@@ -77,9 +100,9 @@ pub(super) fn write(file: &mut File, end: u64, parts: &[Partition]) -> Result<()
         let mut entries: Vec<GPTPartitionEntry> = parts.iter().map(entry).collect();
         entries.resize(ENTRIES as usize, GPTPartitionEntry::empty());
         let last = end / sector - 1;
-        let mut header = GPTHeader::new_from(file, sector, fixed("disk"))?;
+        let mut header = GPTHeader::new_from(file, sector, guid("disk"))?;
         header.first_usable_lba = after(SMALL_LIST) / sector;
-        header.last_usable_lba = (end - 2 * SMALL_LIST) / sector - 1;
+        header.last_usable_lba = (end - BACKUP) / sector - 1;
         for (own, other, list) in [(1, last, list), (last, 1, copy)] {
             header.primary_lba = own;
             header.backup_lba = other;

@@ -23,7 +23,8 @@ pub(crate) enum Kind {
 }
 
 /// Directories of disk drivers in the kernel.
-const DISKS: [&str; 5] = ["/block/", "/scsi/", "/ata/", "/nvme/", "/fusion/"];
+const DISKS: [&str; 7] =
+    ["/block/", "/scsi/", "/ata/", "/nvme/", "/fusion/", "/usb/storage/", "/mmc/"];
 
 #[derive(Debug, Default)]
 pub(crate) struct Index {
@@ -263,7 +264,7 @@ mod tests {
             "file virtio_net kernel/drivers/net/virtio_net.ko\ndep virtio_net failover net_failover\n\
              alias virtio:d00000001v* virtio_net\nfile i6300esb kernel/drivers/watchdog/i6300esb.ko\n\
              file sd_mod kernel/drivers/scsi/sd_mod.ko\nfile button drivers/acpi/button.ko\nalias acpi*:PNP0C0C:* button\n\
-             builtin af_packet\nnonsense\nalias short\n",
+             file uas kernel/drivers/usb/storage/uas.ko\nbuiltin af_packet\nnonsense\nalias short\n",
         );
         assert_eq!(
             index.modules_for("virtio:d00000001v00001AF4").collect::<Vec<_>>(),
@@ -276,8 +277,8 @@ mod tests {
         );
         assert!(index.has("i6300esb") && !index.has("af_packet"));
         assert_eq!(
-            ["i6300esb", "virtio_net", "button", "sd_mod"].map(|module| index.kind(module)),
-            [Kind::Watchdog, Kind::Network, Kind::Other, Kind::Disk]
+            ["i6300esb", "virtio_net", "button", "sd_mod", "uas"].map(|module| index.kind(module)),
+            [Kind::Watchdog, Kind::Network, Kind::Other, Kind::Disk, Kind::Disk]
         );
     }
 

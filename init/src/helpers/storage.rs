@@ -4,7 +4,9 @@ use std::fs;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
+use kodo_config::update::slot::{Label, PARAMETER};
 use kodo_sys::Result;
+use kodo_sys::disk::Disk;
 use kodo_sys::netlink::Events;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use serde::de::DeserializeOwned;
@@ -79,7 +81,7 @@ impl Storage {
     pub(super) fn require(&mut self, modules: &[&str]) {
         for module in modules {
             if let Err(error) = self.index.load_with_dependencies(module) {
-                self.troubles.push(format!("kernel module {module} does not load: {error}"));
+                self.troubles.push(format!("cannot load kernel module {module}: {error}"));
             }
         }
     }
@@ -123,7 +125,7 @@ impl Storage {
             if self.index.kind(module) == Kind::Disk
                 && let Err(error) = self.index.load_with_dependencies(module)
             {
-                let text = format!("disk driver {module} does not load: {error}");
+                let text = format!("cannot load disk driver {module}: {error}");
                 self.troubles.push(text);
             }
         }
@@ -139,9 +141,39 @@ pub(super) struct Partition {
     pub(super) disk: PathBuf,
 }
 
-/// The partitions with this name, sorted.
+impl Partition {
+    fn is_on_usb(&self) -> bool {
+        self.disk.iter().any(|part| part.as_encoded_bytes().starts_with(b"usb"))
+    }
+}
+
+/// The partitions with this name; those of internal disks come first. If the node booted from a
+/// `kodo.img`, USB drives with another image are ignored: they have partitions of the same names.
 pub(super) fn find(name: &str) -> Vec<Partition> {
-    find_in(Path::new(CLASS), name)
+    let command_line = fs::read_to_string("/proc/cmdline").unwrap_or_default();
+    let running = kernel::value(command_line.split_ascii_whitespace(), PARAMETER);
+    usable(Path::new(CLASS), name, running, |slot| {
+        let page = Disk::open(&Path::new("/dev").join(&slot.device)).ok()?.read(0).ok()?;
+        Some(Label::read(&page.0)?.image)
+    })
+}
+
+/// See [`find`]. `image_in` reads the name of the image in a slot.
+fn usable(
+    class: &Path,
+    name: &str,
+    running: Option<&str>,
+    image_in: impl Fn(&Partition) -> Option<String>,
+) -> Vec<Partition> {
+    let has_other_image = |disk: &Path| {
+        let slots = ["kodo-a", "kodo-b"].into_iter().flat_map(|slot| find_in(class, slot));
+        let slots: Vec<Partition> = slots.filter(|slot| slot.disk == disk).collect();
+        !slots.is_empty() && !slots.iter().any(|slot| image_in(slot).as_deref() == running)
+    };
+    let mut found = find_in(class, name);
+    found.retain(|it| !(running.is_some() && it.is_on_usb() && has_other_image(&it.disk)));
+    found.sort_by_key(Partition::is_on_usb);
+    found
 }
 
 fn find_in(class: &Path, name: &str) -> Vec<Partition> {
@@ -162,6 +194,32 @@ fn find_in(class: &Path, name: &str) -> Vec<Partition> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn usb_drives_come_last_and_one_with_another_image_is_ignored() {
+        let sys = tempfile::tempdir().unwrap();
+        let class = sys.path().join("class");
+        fs::create_dir(&class).unwrap();
+        for (disk, device, name) in [
+            ("usb1/sda", "sda4", "kodo-a"),
+            ("usb1/sda", "sda6", "kodo-state"),
+            ("usb2/sdb", "sdb5", "kodo-b"),
+            ("usb2/sdb", "sdb6", "kodo-state"),
+            ("virtio1/vda", "vda1", "kodo-state"),
+        ] {
+            let path = sys.path().join(disk).join(device);
+            fs::create_dir_all(&path).unwrap();
+            fs::write(path.join("uevent"), format!("DEVNAME={device}\nPARTNAME={name}\n")).unwrap();
+            std::os::unix::fs::symlink(path, class.join(device)).unwrap();
+        }
+        let found = |running| {
+            let image_in = |slot: &Partition| Some(format!("image of {}", slot.device));
+            let found = usable(&class, "kodo-state", running, image_in).into_iter();
+            found.map(|one| one.device).collect::<Vec<_>>()
+        };
+        assert_eq!(found(Some("image of sdb5")), ["vda1", "sdb6"]);
+        assert_eq!(found(None), ["vda1", "sda6", "sdb6"]);
+    }
 
     #[test]
     fn a_partition_is_found_by_its_name_in_the_gpt() {

@@ -193,7 +193,7 @@ impl Session {
             Switch::On => lab.power_on(node),
             Switch::Off => lab.power_off(node),
             Switch::Reset => lab.reset(node),
-            Switch::Button => lab.tell(node, "button", "system_powerdown"),
+            Switch::Button => lab.press_power_button(node),
             Switch::Nmi => lab.tell(node, "nmi", "inject-nmi"),
             Switch::Pause => lab.pause(node),
             Switch::Resume => lab.resume(node),

@@ -48,6 +48,11 @@ impl Lab {
         machine.power_off("no current")
     }
 
+    /// Presses a machine's ACPI power button, which asks it to shut down.
+    pub fn press_power_button(&self, node: &str) -> Result<()> {
+        self.tell(node, "button", "system_powerdown")
+    }
+
     /// Presses a machine's reset button.
     pub fn reset(&self, node: &str) -> Result<()> {
         self.tell(node, "reset", "system_reset")

@@ -10,7 +10,7 @@ use std::process::Command;
 use std::sync::{LazyLock, Mutex, PoisonError};
 
 use kodo_image::cache::Cache;
-use kodo_image::disk::{Disk, Keys};
+use kodo_image::disk::{Disk, Keys, Sizes};
 use kodo_image::kernel::Source;
 use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
@@ -98,6 +98,9 @@ sha256 = \"f1949bfbff34061457ffa7ce51d172d8a25882868e9ef2a472ff9bc525a098f3\"
 
 [cluster]
 ";
+
+/// Scenarios copy and read whole disks, so theirs are small.
+const SMALL_DISK: Sizes = Sizes { slot: None, state: None, total: Some(160 << 20) };
 
 /// How long a new witness grants nothing. The nodes of a scenario are as young as their witness, so
 /// grants that it forgot end after W.
@@ -203,7 +206,7 @@ fn disk_of(programs: fn() -> Programs, cluster: Cluster, name: &'static str) -> 
         let keys = Some(keys.unwrap_or_else(|error| panic!("{error}")));
         let text = format!("# {name}\n{}", text(cluster));
         let boot = make(programs(), name, &text, |request| {
-            request.disk = Some(Disk { keys });
+            request.disk = Some(Disk { keys, sizes: SMALL_DISK });
         });
         boot.with_file_name("kodo.img")
     };

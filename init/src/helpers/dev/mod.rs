@@ -51,8 +51,11 @@ const ENODEV: i32 = 19;
 const ENXIO: i32 = 6;
 
 /// Modules that no device alias selects. Each is loaded if the path before it exists.
-const UNASKED: [(&str, &str); 2] =
-    [("/proc", "af_packet"), ("/sys/firmware/efi/efivars", "efi_pstore")];
+const UNASKED: [(&str, &str); 3] = [
+    ("/proc", "af_packet"),
+    ("/sys/class/input", "evdev"),
+    ("/sys/firmware/efi/efivars", "efi_pstore"),
+];
 
 pub(crate) fn run() -> Result<()> {
     let pid1 = Link::inherit("kodo-dev")?;
@@ -252,7 +255,7 @@ impl Helper {
                 // The driver found no device.
                 Err(error) if matches!(kodo_sys::errno(&error), ENODEV | ENXIO) => {}
                 Err(error) => {
-                    self.trouble(&format!("module {name} does not load: {error}"))?;
+                    self.trouble(&format!("cannot load kernel module {name}: {error}"))?;
                     break;
                 }
             }

@@ -9,6 +9,7 @@ mod database;
 mod deaths;
 mod fencing;
 mod firmware;
+mod hardware;
 mod health;
 mod hostile;
 mod imported;

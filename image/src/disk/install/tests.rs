@@ -1,0 +1,124 @@
+//! Disks are sparse files. `sgdisk` checks their tables, and adds partitions as the manual says.
+
+use super::*;
+use crate::disk::tables::{self, Kind, Partition};
+use crate::progress::Silent;
+use std::process::Command;
+
+const DISK: u64 = 200 << 30;
+const STATES: [&str; 1] = ["kodo-state"];
+const ADD_VOLUME: [&str; 3] = ["--move-second-header", "--new=0:0:+1G", "--change-name=0:data"];
+
+struct Bench(tempfile::TempDir);
+
+impl Bench {
+    /// An empty disk. `None` if `sgdisk` is missing.
+    fn new() -> Option<Self> {
+        if Command::new("sgdisk").arg("--version").output().is_err() {
+            kodo_tests_skip::skip("sgdisk is not installed");
+            return None;
+        }
+        let bench = Self(tempfile::tempdir().unwrap());
+        File::create(bench.path("disk")).unwrap().set_len(DISK).unwrap();
+        Some(bench)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn open(&self) -> File {
+        File::options().read(true).write(true).open(self.path("disk")).unwrap()
+    }
+
+    /// An image with slots of this many mebibytes.
+    fn image(&self, slot: u64) -> PathBuf {
+        let path = self.path("kodo.img");
+        let mut file = crate::assemble::create_private(&path).unwrap();
+        let sizes = [1, 1, 1, slot, slot, 1];
+        let parts = OWN.iter().chain(&STATES).zip(sizes);
+        let mut parts: Vec<_> =
+            parts.map(|(name, size)| Partition::new(name, Kind::Data, size * MIB)).collect();
+        let end = tables::place(&mut parts, MARGIN);
+        file.set_len(end).unwrap();
+        file.write_all_at(b"boot code", 0).unwrap();
+        file.write_all_at(b"slot a", parts[3].start).unwrap();
+        tables::write(&mut file, end, &parts, "image").unwrap();
+        path
+    }
+
+    fn install(&self, slot: u64, data: &[&str]) -> Result<()> {
+        let mut target = Target::new(self.open(), &self.path("disk"), 512)?;
+        target.keep(data, &STATES)?;
+        target.install(&self.image(slot), &mut Silent)
+    }
+
+    fn sgdisk(&self, arguments: &[&str]) -> String {
+        let output =
+            Command::new("sgdisk").args(arguments).arg(self.path("disk")).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    }
+
+    fn assert_clean(&self) {
+        let report = self.sgdisk(&["--verify"]);
+        assert!(report.trim_start().starts_with("No problems found"), "{report}");
+    }
+
+    fn partition(&self, name: &str) -> Option<GPTPartitionEntry> {
+        let table = GPT::read_from(&mut self.open(), 512).unwrap();
+        table.iter().map(|(_, it)| it.clone()).find(|it| it.partition_name.as_str() == name)
+    }
+
+    fn start(&self, name: &str) -> u64 {
+        self.partition(name).unwrap().starting_lba * 512
+    }
+}
+
+#[test]
+fn table_fits_the_disk_and_has_new_guids() {
+    let Some(bench) = Bench::new() else { return };
+    bench.install(2, &[]).unwrap();
+    bench.assert_clean();
+    assert_eq!(read_at(&bench.open(), 0, 9).unwrap(), b"boot code");
+    assert_eq!(read_at(&bench.open(), bench.start("kodo-a"), 6).unwrap(), b"slot a");
+    let first = bench.partition("kodo-a").unwrap().unique_partition_guid;
+    bench.open().write_all_at(b"old", bench.start("kodo-b")).unwrap();
+    bench.install(2, &[]).unwrap();
+    assert_ne!(bench.partition("kodo-a").unwrap().unique_partition_guid, first);
+    assert_eq!(read_at(&bench.open(), bench.start("kodo-b"), 3).unwrap(), [0; 3]);
+}
+
+#[test]
+fn volume_on_the_boot_disk_is_kept_or_the_write_is_refused() {
+    let Some(bench) = Bench::new() else { return };
+    bench.install(4, &[]).unwrap();
+    bench.sgdisk(&ADD_VOLUME);
+    let volume = bench.partition("data");
+    bench.open().write_all_at(b"rows", bench.start("data")).unwrap();
+    for (slot, fits) in [(4, true), (5, false), (2, true)] {
+        assert_eq!(bench.install(slot, &[]).is_ok(), fits, "slots of {slot} MiB");
+        bench.assert_clean();
+        assert_eq!(bench.partition("data"), volume);
+        assert_eq!(read_at(&bench.open(), bench.start("data"), 4).unwrap(), b"rows");
+    }
+}
+
+#[test]
+fn other_disks_are_erased_unless_they_hold_a_volume() {
+    let Some(bench) = Bench::new() else { return };
+    bench.sgdisk(&["--new=0:0:+1G", "--change-name=0:data"]);
+    assert!(bench.install(2, &["data"]).is_err());
+    assert!(bench.partition("data").is_some());
+    bench.install(2, &[]).unwrap();
+    assert!(bench.partition("data").is_none());
+}
+
+#[test]
+fn partition_added_after_dd_is_empty() {
+    let Some(bench) = Bench::new() else { return };
+    bench.open().write_all_at(&std::fs::read(bench.image(2)).unwrap(), 0).unwrap();
+    bench.sgdisk(&ADD_VOLUME);
+    let start = read_at(&bench.open(), bench.start("data"), MIB).unwrap();
+    assert!(start.iter().all(|byte| *byte == 0));
+}
