@@ -106,7 +106,10 @@ impl Node {
         let members = members.into_iter().flat_map(|group| &group.members);
         let services =
             members.filter_map(|member| match self.config.resources.get(member.index()) {
-                Some(Target::Service(service)) => Some(ServiceIndex(service.0)),
+                // With `mode = "everywhere"` the group has only the service's role as a member.
+                Some(Target::Service(service) | Target::Role(service)) => {
+                    Some(ServiceIndex(service.0))
+                }
                 _ => None,
             });
         services.filter(|service| self.supervisor.reload(*service)).count()

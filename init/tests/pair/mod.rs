@@ -89,6 +89,8 @@ pub(crate) struct World {
     pub(crate) ends: Vec<(Duration, usize)>,
     /// For each ARP frame in the name of the VIP: its node, and whether that node's gate was open.
     pub(crate) claims: Vec<(usize, bool)>,
+    /// The nodes whose service was sent its reload signal.
+    pub(crate) reloads: Vec<usize>,
 }
 
 /// Runs `f`, which must not allocate.
@@ -126,6 +128,7 @@ impl World {
             gates: Vec::new(),
             ends: Vec::new(),
             claims: Vec::new(),
+            reloads: Vec::new(),
         }
     }
 
@@ -192,6 +195,7 @@ impl World {
             }
             Output::Gate(_, passage) => self.gates.push((self.now, n, passage)),
             Output::Log(LogLine { .. }) => self.lines += 1,
+            Output::Reload(_) => self.reloads.push(n),
             Output::Reset(fatal) => panic!("node {n} resets itself: {fatal:?}"),
             _ => {}
         }
