@@ -25,8 +25,10 @@ type Overlay = (&'static str, &'static [(&'static str, &'static [u8])]);
 
 const READY: &[Overlay] = overlay! {
     "apache": "etc/apache2/apache2.conf", "var/www/html/index.html";
+    "apache-tls": "srv/apache2.conf", "srv/html/index.html";
     "haproxy": "etc/haproxy/haproxy.cfg", "etc/haproxy/index.html";
     "nginx": "etc/nginx/nginx.conf", "var/www/html/index.html";
+    "nginx-tls": "srv/nginx.conf", "srv/html/index.html";
     "ocf-apache": "etc/apache2/apache2.conf", "etc/apache2/envvars", "var/www/html/index.html";
     "postgresql": "etc/passwd", "etc/postgresql/pg_hba.conf", "etc/postgresql/postgresql.conf",
         "usr/lib/ocf/resource.d/kodo/postgresql";

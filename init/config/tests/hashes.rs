@@ -28,3 +28,43 @@ fn an_unchanged_file_keeps_its_hash() {
     }
     assert_eq!(found, PINNED);
 }
+
+/// The example with the given recipe and further settings. A recipe in a directory has this text.
+fn with_recipe(recipe: &str, settings: &str, text: &str) -> Cluster {
+    let service = format!("recipe = \"{recipe}\"\n{settings}");
+    let file = include_str!("cases/brief.toml")
+        .replace("name = \"www-web\"", &format!("name = \"www-web\"\n{service}"));
+    let cluster = Cluster::parse("brief.toml", &file, &|_, _| Ok(text.to_owned()));
+    cluster.unwrap_or_else(|items| panic!("{recipe}: {}", items[0]))
+}
+
+/// A recipe in a directory is hashed by its content, as built-in ones were in the first releases.
+#[test]
+fn built_in_recipes_are_hashed_as_first_released() {
+    let hashed = Path::new(env!("CARGO_MANIFEST_DIR")).join("hashed-recipes");
+    for (name, _) in kodo_config::recipe::READY {
+        let script = match name {
+            "lsb" => "lsb = \"apache2\"",
+            "resource-d" => "resource_d = \"Delay\"",
+            _ => "",
+        };
+        let first = fs::read_to_string(hashed.join(format!("{name}.toml"))).unwrap();
+        let copied = with_recipe("./copy", script, &first);
+        assert_eq!(with_recipe(name, script, "").file_hash(), copied.file_hash(), "{name}");
+    }
+}
+
+#[test]
+fn service_runs_by_the_improved_recipe_and_own_settings_are_hashed() {
+    let check = |settings| {
+        let cluster = with_recipe("nginx", settings, "");
+        let root = cluster.services[0].kind.root().unwrap();
+        (root.check_arguments.clone().map(|all| all.join(" ")), cluster.file_hash())
+    };
+    let (inherited, hash) = check("");
+    assert_eq!(inherited.as_deref(), Some("-t -q"));
+    let (off, other) = check("check_arguments = []");
+    assert_eq!(off.as_deref(), Some(""));
+    assert_ne!(other, hash);
+    assert_eq!(check("command = \"/bin/wrapper\"").0, None);
+}

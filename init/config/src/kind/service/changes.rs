@@ -31,6 +31,7 @@ impl Named for Service {
             stop_timeout,
             backoff_min,
             backoff_max,
+            hashed: _,
         } = self;
         let (live, restart, images) = (Takes::Nothing, Takes::Restart, Takes::Images);
         let old_root = old.and_then(|old| old.kind.root());
@@ -117,6 +118,8 @@ fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
         before_start,
         before_stop,
         notifies,
+        check_arguments,
+        document_root: _,
     } = root;
     let (restart, images) = (Takes::Restart, Takes::Images);
     let origin = match origin.get_ref() {
@@ -156,6 +159,7 @@ fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
         ("seccomp", filter_takes, filter),
         ("command", restart, or_none(command)),
         ("arguments", restart, or_none(&arguments.as_ref().map(each))),
+        ("check_arguments", Takes::Nothing, or_none(&check_arguments.as_ref().map(each))),
         ("before_start", restart, each(before_start)),
         ("before_stop", restart, each(before_stop)),
         ("ready", restart, ready.to_string()),
@@ -204,6 +208,7 @@ mod tests {
             ("before_start = [\"/bin/b\"]", true),
             ("before_stop = [\"/bin/b\"]", true),
             ("files = \"site\"\nfiles_at = \"/site\"", true),
+            ("check_arguments = [\"-t\"]", false),
             ("memory = \"64M\"", false),
             ("pids = 64", false),
             ("cpu = 50", false),

@@ -95,6 +95,7 @@ pub(crate) fn kind(
     let mut paths: Vec<String> = writable.into_iter().map(Spanned::into_inner).collect();
     paths.sort();
     paths.dedup();
+    let has_agent = agent.is_some();
     let root = Root {
         origin,
         recipe: recipe.map(Spanned::into_inner),
@@ -102,6 +103,8 @@ pub(crate) fn kind(
         links: words.links,
         agent,
         files_at: words.files_at.map(Spanned::into_inner),
+        document_root: words.document_root,
+        check_arguments: words.check_arguments.filter(|_| !has_agent),
         command: command.map(Spanned::into_inner),
         arguments,
         environment: words.environment,
@@ -173,6 +176,7 @@ fn agent(
         ("before_stop", stop),
         ("before_start", start),
         ("ready", start),
+        ("check_arguments", "the agent is only called with the names of its actions"),
         ("reload_signal", "it is told everything by its actions"),
     ] {
         if let Some(place) = written(word) {

@@ -28,6 +28,7 @@ use toml::Spanned;
 
 use self::bounds::{Bounds, Signal};
 use self::probe::{Probe, ProbeKind};
+use self::recipe::{Edition, Recipe};
 use self::root::{Provider, Root};
 use self::words::Words;
 use super::{Resources, volume};
@@ -44,7 +45,7 @@ use crate::value::{Choice, Name, Text};
 
 /// The settings that only a `[[service]]` has. Those that a recipe can have as well are in
 /// [`words::Table`].
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Table {
     name: Text<Name>,
     kind: Option<Text<Kind>>,
@@ -87,6 +88,7 @@ impl Choice for Mode {
 
 /// A service process.
 #[derive(Clone, Debug, Serialize)]
+#[serde(remote = "Self")]
 pub struct Service {
     /// Its name.
     pub name: String,
@@ -116,6 +118,16 @@ pub struct Service {
     pub backoff_min: Duration,
     /// The longest pause before a restart in place.
     pub backoff_max: Duration,
+    /// With a built-in recipe: the same service by the [`Edition::Hashed`] of that recipe.
+    #[serde(skip)]
+    hashed: Option<Box<Service>>,
+}
+
+/// The form that enters [`crate::Cluster::file_hash`].
+impl Serialize for Service {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Service::serialize(self.hashed.as_deref().unwrap_or(self), serializer)
+    }
 }
 
 impl Service {
@@ -167,10 +179,14 @@ pub(crate) fn read(
             None => "port 80 is the default",
         };
         let port = written.unwrap_or(span);
-        let Some((service, name)) = service(sink, (entry, probe), load) else {
+        let entry = (entry, probe);
+        let Some((mut service, name)) = service(sink, entry.clone(), Edition::Current, load) else {
             all.complete = false;
             continue;
         };
+        if let Some(Root { recipe: Some(Recipe::Ready(_)), .. }) = service.kind.root() {
+            service.hashed = hashed(sink, entry, load);
+        }
         all.enter(sink, &name, Member::Service(all.services.len()));
         volume::port_free(sink, all, service.port, &port);
         if let Some(first) = ports.insert(service.port, port.clone()) {
@@ -184,9 +200,18 @@ pub(crate) fn read(
     }
 }
 
+/// The service by the [`Edition::Hashed`] of its recipe. `None` if its settings do not fit that
+/// edition: no release with that edition accepted the file then.
+fn hashed(sink: &Sink<'_>, entry: ServiceEntry, load: Loader<'_>) -> Option<Box<Service>> {
+    let mut unreported = Sink::new("", sink.whole());
+    let (service, _) = service(&mut unreported, entry, Edition::Hashed, load)?;
+    (!unreported.failed()).then(|| Box::new(service))
+}
+
 fn service(
     sink: &mut Sink<'_>,
     (entry, probe): ServiceEntry,
+    edition: Edition,
     load: Loader<'_>,
 ) -> Option<(Service, Spanned<Name>)> {
     let backoff = entry.place("backoff_min").or(entry.place("backoff_max"));
@@ -196,7 +221,7 @@ fn service(
     let name = take(sink, raw.name);
     let builtin = raw.kind.and_then(|kind| take(sink, kind));
     let named = raw.recipe.is_some();
-    let followed = raw.recipe.and_then(|named| recipe::follow(sink, &named, load));
+    let followed = raw.recipe.and_then(|named| recipe::follow(sink, &named, edition, load));
     // The recipe could not be read, so it is not known what the service runs.
     let unread = named && followed.is_none();
     let (recipe, base, advised) = match followed {
@@ -270,6 +295,7 @@ fn service(
         stop_timeout: stop_timeout?,
         backoff_min: backoff_min?,
         backoff_max: backoff_max?,
+        hashed: None,
     };
     Some((service, name))
 }
@@ -370,6 +396,11 @@ impl Service {
     /// If the hash changes, the service was redefined and must restart.
     pub(crate) fn spec_hash(&self) -> u32 {
         let files = self.files.as_ref().map(Spanned::get_ref);
-        spec_hash(&(&self.kind, self.port, files, self.promotable, self.everywhere))
+        let mut kind = self.kind.clone();
+        if let ServiceKind::Root(root) = &mut kind {
+            // The running service does not depend on it.
+            root.check_arguments = None;
+        }
+        spec_hash(&(&kind, self.port, files, self.promotable, self.everywhere))
     }
 }

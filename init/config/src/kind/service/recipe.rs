@@ -3,7 +3,8 @@
 //! A recipe is a directory with `recipe.toml`, whose keys are defaults of a `[[service]]`, and
 //! `overlay/`, whose files go into the service's root. Some recipes are built in. To make another
 //! one, copy a directory and name it by its path. This module finds the text of a recipe; the image
-//! builder owns the overlays.
+//! builder owns the overlays. A new built-in recipe also needs a copy of its `recipe.toml` in
+//! `hashed-recipes/`: see [`Edition::Hashed`].
 
 use toml::Spanned;
 
@@ -24,22 +25,43 @@ pub enum Recipe {
     Directory(String),
 }
 
-/// The built-in recipes: names and texts.
-pub const READY: [(&str, &str); 10] = [
-    ("apache", include_str!("../../../../../image/recipes/apache/recipe.toml")),
-    ("haproxy", include_str!("../../../../../image/recipes/haproxy/recipe.toml")),
-    ("lsb", include_str!("../../../../../image/recipes/lsb/recipe.toml")),
-    ("nginx", include_str!("../../../../../image/recipes/nginx/recipe.toml")),
-    ("ocf-apache", include_str!("../../../../../image/recipes/ocf-apache/recipe.toml")),
-    ("ocf-dummy", include_str!("../../../../../image/recipes/ocf-dummy/recipe.toml")),
-    ("ocf-stateful", include_str!("../../../../../image/recipes/ocf-stateful/recipe.toml")),
-    ("postgresql", include_str!("../../../../../image/recipes/postgresql/recipe.toml")),
-    (
-        "postgresql-volume",
-        include_str!("../../../../../image/recipes/postgresql-volume/recipe.toml"),
-    ),
-    ("resource-d", include_str!("../../../../../image/recipes/resource-d/recipe.toml")),
-];
+macro_rules! built_in {
+    ($($name:literal),+) => {
+        /// The built-in recipes: names and texts.
+        pub const READY: [(&str, &str); [$($name),+].len()] = [$(
+            ($name, include_str!(concat!("../../../../../image/recipes/", $name, "/recipe.toml")))
+        ),+];
+        /// The same recipes in their [`Edition::Hashed`].
+        const HASHED: [(&str, &str); READY.len()] =
+            [$(($name, include_str!(concat!("../../../hashed-recipes/", $name, ".toml")))),+];
+    };
+}
+
+built_in!(
+    "apache",
+    "apache-tls",
+    "haproxy",
+    "lsb",
+    "nginx",
+    "nginx-tls",
+    "ocf-apache",
+    "ocf-dummy",
+    "ocf-stateful",
+    "postgresql",
+    "postgresql-volume",
+    "resource-d"
+);
+
+/// Which text of a built-in recipe is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Edition {
+    /// The text by which services run.
+    Current,
+    /// The text of the recipe's first release, which never changes. [`crate::Cluster::file_hash`]
+    /// is computed with it, so a recipe can be improved, and nodes of two releases still agree that
+    /// they run the same cluster file.
+    Hashed,
+}
 
 const FILE: &str = "recipe.toml";
 
@@ -64,10 +86,11 @@ impl Recipe {
     }
 
     /// The text of the recipe, and the name of its file for messages.
-    pub(crate) fn text(&self, load: Loader<'_>) -> Result<(String, String), String> {
+    fn text(&self, edition: Edition, load: Loader<'_>) -> Result<(String, String), String> {
         match self {
             Self::Ready(name) => {
-                let ready = READY.iter().find(|(known, _)| known == name);
+                let all = if edition == Edition::Hashed { &HASHED } else { &READY };
+                let ready = all.iter().find(|(known, _)| known == name);
                 let text = ready.map_or("", |(_, text)| text);
                 Ok((text.to_owned(), format!("{name}/{FILE}")))
             }
@@ -101,6 +124,7 @@ pub(crate) struct Followed {
 pub(crate) fn follow(
     sink: &mut Sink<'_>,
     named: &Spanned<String>,
+    edition: Edition,
     load: Loader<'_>,
 ) -> Option<Followed> {
     let place = named.span();
@@ -111,7 +135,7 @@ pub(crate) fn follow(
             return None;
         }
     };
-    let (text, file) = match recipe.text(load) {
+    let (text, file) = match recipe.text(edition, load) {
         Ok(found) => found,
         Err(why) => {
             sink.error(
@@ -153,6 +177,10 @@ pub(crate) fn follow(
         };
         Spanned::new(place.clone(), origin)
     });
+    // Errors about these point at the line that names the recipe: their own places are in its text.
+    for path in words.command.iter_mut().chain(&mut words.files_at).chain(&mut words.writable) {
+        *path = Spanned::new(place.clone(), path.get_ref().clone());
+    }
     words.seccomp = words.seccomp.map(|seccomp| match seccomp {
         Seccomp::Profile(path) => Seccomp::Profile(here(path)),
         other => other,

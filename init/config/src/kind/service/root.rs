@@ -50,6 +50,13 @@ pub struct Root {
     pub before_stop: Vec<String>,
     /// Whether the service itself reports that it is up, as by `sd_notify(3)`.
     pub notifies: bool,
+    /// Arguments that are appended to [`Root::arguments`] to make the program test its files and
+    /// exit. An empty list turns the recipe's test off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check_arguments: Option<Vec<String>>,
+    /// The directory that the service publishes. Only commands on the operator's host use it.
+    #[serde(skip)]
+    pub document_root: Option<String>,
 }
 
 impl Root {

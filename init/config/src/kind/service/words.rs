@@ -17,7 +17,7 @@ use crate::value::{Choice, Parse, Text};
 
 /// The settings that a `[[service]]` and a recipe share. A recipe's setting applies if the service
 /// does not have it.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct Table {
     pub(crate) program: Option<Spanned<String>>,
     pub(crate) debian: Option<Spanned<Vec<Text<Package>>>>,
@@ -29,8 +29,10 @@ pub(crate) struct Table {
     pub(crate) resource_d: Option<Text<ResourceScript>>,
     pub(crate) parameters: Option<Spanned<BTreeMap<String, Spanned<String>>>>,
     pub(crate) files_at: Option<Text<Place>>,
+    pub(crate) document_root: Option<Text<Place>>,
     pub(crate) command: Option<Text<Place>>,
     pub(crate) arguments: Option<Spanned<Vec<Spanned<String>>>>,
+    pub(crate) check_arguments: Option<Spanned<Vec<Spanned<String>>>>,
     pub(crate) environment: Option<Spanned<BTreeMap<String, Spanned<String>>>>,
     pub(crate) directory: Option<Text<Place>>,
     pub(crate) writable: Option<Spanned<Vec<Text<Place>>>>,
@@ -77,8 +79,10 @@ pub(crate) struct Words {
     pub(crate) agent: Option<Spanned<AgentName>>,
     pub(crate) parameters: BTreeMap<String, String>,
     pub(crate) files_at: Option<Spanned<String>>,
+    pub(crate) document_root: Option<String>,
     pub(crate) command: Option<Spanned<String>>,
     pub(crate) arguments: Option<Vec<String>>,
+    pub(crate) check_arguments: Option<Vec<String>>,
     pub(crate) environment: BTreeMap<String, String>,
     pub(crate) directory: Option<String>,
     pub(crate) writable: Vec<Spanned<String>>,
@@ -107,6 +111,9 @@ impl Words {
     pub(crate) fn over(self, sink: &mut Sink<'_>, base: Self) -> Self {
         let both =
             |base: BTreeMap<_, _>, own| base.into_iter().chain::<BTreeMap<_, _>>(own).collect();
+        // The recipe's check fits neither another program nor files that `before_start` generates.
+        let starts_differently = self.command.is_some() || self.before_start.is_some();
+        let inherited_check = base.check_arguments.filter(|_| !starts_differently);
         Self {
             origin: joined(sink, self.origin, base.origin),
             keep: [base.keep, self.keep].concat(),
@@ -114,6 +121,8 @@ impl Words {
             agent: self.agent.or(base.agent),
             parameters: both(base.parameters, self.parameters),
             files_at: self.files_at.or(base.files_at),
+            document_root: self.document_root.or(base.document_root),
+            check_arguments: self.check_arguments.or(inherited_check),
             command: self.command.or(base.command),
             arguments: self.arguments.or(base.arguments),
             environment: both(base.environment, self.environment),
@@ -185,6 +194,8 @@ pub(crate) fn check(sink: &mut Sink<'_>, keys: &[(String, Range<usize>)], table:
         agent: agent(sink, table.ocf, table.lsb, table.resource_d),
         parameters: table.parameters.map(|all| parameters(sink, all)).unwrap_or_default(),
         files_at: take_place(sink, table.files_at),
+        document_root: take_place(sink, table.document_root).map(Spanned::into_inner),
+        check_arguments: table.check_arguments.map(|all| arguments(sink, all)),
         command,
         directory: take_place(sink, table.directory).map(Spanned::into_inner),
         arguments: table.arguments.map(|all| arguments(sink, all)),
