@@ -48,7 +48,9 @@ fn what_is_written_passes_the_check() {
     assert_eq!(output.status.code(), Some(0), "{left}");
     assert!(told.contains(&format!("kodo check {out}")), "{told}");
     assert!(left.contains("ha.cf:17: respawn: no programs are started"), "{left}");
-    assert_eq!(kodo(&["check", &out]).status.code(), Some(0));
+    let checked = kodo(&["check", &out]);
+    assert_eq!(checked.status.code(), Some(0));
+    assert!(said(&checked).0.contains("warning: this is the placeholder key of `kodo import`"));
 
     // An existing file is not overwritten.
     let output = kodo(&["import", &cf, &resources, "-o", &out]);

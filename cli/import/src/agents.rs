@@ -7,6 +7,31 @@ use super::draft::is_made_of;
 use super::reasons::reason;
 use super::time::Time;
 
+/// A recipe for a database on a volume.
+pub(crate) struct Database {
+    recipe: &'static str,
+    pub(crate) port: u16,
+    /// The environment variable with the first password of its administrator.
+    pub(crate) password: &'static str,
+}
+
+const POSTGRESQL: Database =
+    Database { recipe: "postgresql-volume", port: 5432, password: "POSTGRES_PASSWORD" };
+
+/// The start timeout of a database, unless the old files set one. A start may include a recovery.
+pub(crate) const DATABASE_START: Time = Time(180_000);
+
+pub(crate) fn database(recipe: &str) -> Option<Database> {
+    [POSTGRESQL].into_iter().find(|database| database.recipe == recipe)
+}
+
+/// Whether a program needs root and a server in the kernel, so that its script cannot work either.
+pub(crate) fn needs_root(agent: &str) -> bool {
+    let name = short(agent);
+    (name.starts_with("nfs") || name.starts_with("iscsi") || name.starts_with("lvm"))
+        && reason("agent", &name).is_some()
+}
+
 /// The recipe that runs the same program, if there is one.
 pub(crate) fn recipe(agent: &str) -> Option<&'static str> {
     let is_agent = agent.starts_with("ocf:");
@@ -17,31 +42,31 @@ pub(crate) fn recipe(agent: &str) -> Option<&'static str> {
         "apache" | "apache2" | "httpd" | "httpd2" => "apache",
         "nginx" => "nginx",
         "haproxy" => "haproxy",
+        "pgsql" | "postgres" => POSTGRESQL.recipe,
+        // Init scripts and units may have the version in their name.
+        name if name.split(['-', '@']).next() == Some("postgresql") => POSTGRESQL.recipe,
         _ => return None,
     })
 }
 
 /// The program's name: `apache` for `ocf:heartbeat:apache`, `/etc/init.d/apache` and
 /// `apache.service`.
-fn short(agent: &str) -> String {
+pub(crate) fn short(agent: &str) -> String {
     let name = agent.rsplit([':', '/']).next().unwrap_or(agent);
     name.trim_end_matches(".service").to_ascii_lowercase()
 }
 
 /// Why a resource without a recipe is not carried over. `script`: it is an init or resource script.
 pub(crate) fn no_place(agent: &str, script: bool) -> &'static str {
-    let name = match agent.starts_with("stonith") {
-        true => "stonith".to_owned(),
-        false => short(agent),
-    };
-    reason("agent", &name).unwrap_or(match script {
+    reason("agent", &short(agent)).unwrap_or(match script {
         true => {
-            "no recipe runs this program: name its script too, such as /etc/init.d/NAME, and it is carried over; or bring \
-             its package or container as a `[[service]]`, see image/examples/services.toml"
+            "no recipe runs this program: pass its script too, such as /etc/init.d/NAME, to \
+             import it as a service; or add its package or container as a `[[service]]` (see \
+             `kodo init --example services`)"
         }
         false => {
-            "no recipe runs this program: bring its package or container as a `[[service]]`; see \
-             image/examples/services.toml"
+            "no recipe runs this program: add its package or container as a `[[service]]` (see \
+             `kodo init --example services`)"
         }
     })
 }

@@ -13,17 +13,18 @@ pub(crate) fn read(draft: &mut Draft, file: &str, text: &str) {
             (Some("auth"), Some(id)) if id.parse::<u32>().is_ok() => draft.note(
                 &place,
                 &format!("auth {id}"),
-                "one method only, HMAC-SHA-256: make a key with `kodo keygen cluster.key`",
+                "kodo always uses HMAC-SHA-256; create a key with `kodo keygen cluster.key`",
             ),
             (Some(id), Some(method)) if id.parse::<u32>().is_ok() => {
                 let known = ["crc", "md5", "sha1"].into_iter().find(|m| *m == method);
                 draft.note(
                     &place,
                     &format!("{id} {}", known.unwrap_or("...")),
-                    "this key is not taken over: a cluster key is 32 random bytes; `kodo keygen cluster.key` makes one",
+                    "this key is not imported: a cluster key is 32 random bytes; create one \
+                     with `kodo keygen cluster.key`",
                 );
             }
-            _ => draft.note(&place, "a line", "not understood as a line of authkeys"),
+            _ => draft.note(&place, "a line", "not a valid line of authkeys"),
         }
     }
 }

@@ -7,12 +7,14 @@
 
 mod actions;
 mod crm;
+mod devices;
 mod element;
 mod resources;
 mod rules;
 mod templates;
+mod ties;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::agents::setting;
 use super::draft::{Draft, Fault, Place, Timing, Words, quoted, tidy};
@@ -20,7 +22,7 @@ use super::reasons::reason;
 use super::scripts::Scripts;
 use super::time::Time;
 use super::{corosync, hacf};
-pub(crate) use crm::knows;
+pub(crate) use crm::is_statement;
 use element::Element;
 
 /// The cluster file's largest score.
@@ -37,9 +39,9 @@ struct Reader<'a> {
     homes: BTreeMap<String, String>,
     /// From the id of a promotable resource to the group that promotes it.
     roles: BTreeMap<String, String>,
+    /// The ids of fence devices. Their constraints are not needed: a node never fences itself.
+    fences: BTreeSet<String>,
     symmetric: bool,
-    /// STONITH is on: a lost node is fenced before its resources start elsewhere.
-    fenced: bool,
     /// `rsc_defaults`, and cluster options that are settings of a group here.
     defaults: BTreeMap<String, String>,
     /// Settings that every group gets.
@@ -65,11 +67,11 @@ pub(crate) fn read(
         // Ignore the attributes of the root: they change with every update.
         let (known, other) = first.get_or_insert_with(|| (*file, root.clone()));
         if !other.says(&root) {
-            let what = "this is a second description of the resources, and";
+            let what = "this is a second CIB, and";
             return Err(Fault::new(
                 &Place::new(file, 1),
-                format!("{what} {known} says otherwise"),
-                "name one of them: the newer one, or the XML",
+                format!("{what} {known} differs"),
+                "pass only one of them: the newer one, or the XML",
             ));
         }
     }
@@ -87,7 +89,7 @@ pub(crate) fn read(
         true => (hacf::DEADTIME, hacf::NOT_GIVEN),
         false => (
             corosync::usual(root.all("node").len()),
-            "REPLACE: not below `token` and `consensus` of corosync.conf together; name that file too",
+            "REPLACE: at least `token` plus `consensus` of corosync.conf; pass that file too",
         ),
     };
     draft.timing.get_or_insert_with(|| Timing {
@@ -104,7 +106,7 @@ pub(crate) fn read(
         homes: BTreeMap::new(),
         roles: BTreeMap::new(),
         symmetric: true,
-        fenced: true,
+        fences: BTreeSet::new(),
         defaults: BTreeMap::new(),
         common: Vec::new(),
         timeout: None,
@@ -123,17 +125,30 @@ fn is_heartbeats(root: &Element) -> bool {
     !root.all("attributes").is_empty() || root.all("nvpair").into_iter().any(says)
 }
 
+/// Whether an element has content of a CIB. Other programs use the same names for their roots.
+fn is_part(root: &Element) -> bool {
+    let mut found = false;
+    root.walk(&mut |part| {
+        found |= part.is("primitive") || part.name.starts_with("rsc_");
+        found |= part.is("node") && part.attribute("uname").is_some();
+    });
+    found
+}
+
 /// The element that holds the cluster's configuration.
 fn configuration(root: Element) -> Result<Element, Fault> {
     let what = match root.name.as_str() {
-        "cib" | "configuration" | "resources" | "constraints" | "nodes" => return Ok(root),
+        "cib" => return Ok(root),
+        "configuration" | "resources" | "constraints" | "nodes" if is_part(&root) => {
+            return Ok(root);
+        }
         // Newer tools wrap their output in another element.
         _ if let Some(cib) = root.all("cib").first() => return Ok((*cib).clone()),
         "crm_mon" | "pacemaker-result" => "this is the cluster's status, not its configuration",
-        "cluster" => "this is cluster.conf of cman, which is not read here",
-        _ => "this XML is no CIB",
+        "cluster" => "this is cman's cluster.conf, which is not supported",
+        _ => "this XML is not a CIB",
     };
-    let next = "run `cibadmin -Q > cib.xml` on a node of the old cluster, and name that file";
+    let next = "run `cibadmin -Q > cib.xml` on a node of the old cluster, and pass that file";
     Err(Fault::new(&root.place, what, next))
 }
 
@@ -209,11 +224,14 @@ impl<'a> Reader<'a> {
         for option in options("op_defaults") {
             match pair(option) {
                 Some((name, value)) if name == "timeout" => self.timeout = Time::read(&value),
-                _ => self.note(option, "of the defaults of actions there is `timeout` only"),
+                _ => self.note(option, "`timeout` is the only supported operation default"),
             }
         }
-        children("resources").for_each(|resource| self.resource(resource));
-        children("constraints").for_each(|rule| self.rule(rule));
+        let [resources, rules] =
+            ["resources", "constraints"].map(|it| Vec::from_iter(children(it)));
+        resources.iter().for_each(|resource| self.resource(resource));
+        self.tie(&resources, &rules);
+        rules.iter().for_each(|rule| self.rule(rule));
         for section in children("configuration") {
             let why = reason("configuration", &section.name);
             if let (Some(first), Some(why)) = (section.children.first(), why) {
@@ -230,7 +248,7 @@ impl<'a> Reader<'a> {
         };
         let kind = node.attribute("type").unwrap_or("normal");
         if !matches!(kind, "normal" | "member" | "") {
-            let why = "it is no member of the cluster: it has no vote, and here nothing runs on it";
+            let why = "not imported: it is not a full cluster member and has no vote";
             self.draft.note(place, &format!("{kind} node {name}"), why);
             return Ok(());
         }
@@ -280,17 +298,20 @@ impl<'a> Reader<'a> {
             "node-health-strategy" if value == "none" => {}
             "node-health-strategy" if matches!(&*value, "migrate-on-red" | "only-green") => {
                 note(
-                    "carried over as `health` of each group: nodes read it themselves, no agent does",
+                    "imported as `health` of each group: nodes measure their own health, \
+                     without an agent",
                 );
                 self.common.push(("health", quoted(&value)));
             }
-            "stonith-enabled" if !yes(&value) => self.fenced = false,
+            "stonith-enabled" => self.draft.unfenced = !yes(&value),
             "maintenance-mode" if !yes(&value) => {}
-            known => note(reason("crm_config", known).unwrap_or("no such option here")),
+            known => {
+                note(reason("crm_config", known).unwrap_or("this cluster option has no equivalent"))
+            }
         }
     }
 }
 
-const ROOM: &str = "one number says what fits: `capacity` of nodes, `weight` of groups";
-const ATTRIBUTES: &str = "nodes have two attributes, which they read themselves: whether clients reach \
-                          them (carrier and `ping`, always), and their health (`health` of a group)";
+const ROOM: &str = "utilization is a single number: `capacity` of nodes, `weight` of groups";
+const ATTRIBUTES: &str = "node attributes are not supported; placement considers only connectivity (carrier and \
+     `ping`) and node health (`health` of a group)";

@@ -2,7 +2,7 @@
 
 use super::File;
 use super::draft::{Draft, Place, Timing};
-use super::text::numbered;
+use super::text::lines;
 use super::time::Time;
 
 /// Default token timeout in milliseconds, since Corosync 3.1. It was shorter before.
@@ -23,14 +23,19 @@ fn deadtime(token: u64, more: u64, consensus: Option<u64>, nodes: u64) -> Time {
     Time(token.saturating_add(consensus).max(1))
 }
 
-/// Whether a line belongs to this format and to no other.
-pub(crate) fn knows(line: &str) -> bool {
-    matches!(block(line), Some("totem" | "nodelist" | "quorum" | "service"))
+/// Whether this is Corosync's configuration. Other programs have `service` blocks too.
+pub(crate) fn is_corosync(text: &str) -> bool {
+    text.lines().any(|line| match block(line.trim()) {
+        Some("totem" | "nodelist") => true,
+        Some("quorum") => text.contains("corosync_votequorum"),
+        Some("service") => text.contains("pacemaker"),
+        _ => false,
+    })
 }
 
 /// The name of the block that a line opens.
 fn block(line: &str) -> Option<&str> {
-    line.strip_suffix('{').map(str::trim)
+    line.split('#').next()?.trim_end().strip_suffix('{').map(str::trim)
 }
 
 /// Reads the files of all nodes. The longest time is used.
@@ -39,7 +44,7 @@ pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) {
         let mut place = Place::new(file, 1);
         let (mut token, mut more, mut consensus) = (TOKEN, COEFFICIENT, None);
         let mut nodes = 0_u64;
-        for (at, line) in numbered(file, text) {
+        for (at, line) in lines(file, text) {
             if block(line) == Some("node") {
                 nodes += 1;
             }
@@ -57,7 +62,7 @@ pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) {
             draft.timing = Some(Timing {
                 keepalive: Time(1_000),
                 deadtime,
-                source: format!("{place}: `token` and `consensus`, one after the other"),
+                source: format!("{place}: `token` plus `consensus`"),
                 place: Some(place),
                 ..Timing::default()
             });

@@ -1,13 +1,18 @@
 //! The content of the old files in kodo's terms, before it is written as a cluster file.
 
+mod names;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
+use super::drbd::Resource;
+use super::fence::Fence;
+use super::storage::{Mirror, Volume};
 use super::time::Time;
+use names::{NAME_MAX, unused};
+pub(crate) use names::{is_host, is_made_of, listed, quoted, shorten, tidy};
 
-/// Longest name in a cluster file.
-const NAME_MAX: usize = kodo_engine::limits::NAME;
 /// Limit of notes, far more than a person reads. The last one says that there were more.
 const NOTES_MAX: usize = 5_000;
 /// Limit of characters in one note. It has room for a whole block of keepalived, with all its
@@ -105,6 +110,8 @@ pub(crate) struct Machine {
     pub(crate) written: String,
     /// Its own address, if the files have it.
     pub(crate) address: Option<IpAddr>,
+    /// Its address in DRBD's configuration.
+    pub(crate) replication: Option<IpAddr>,
     /// Identifies the machine if the files have no name for it.
     pub(crate) remark: Option<String>,
 }
@@ -141,19 +148,37 @@ pub(crate) struct Vip {
 pub(crate) enum Member {
     Vip(Vip),
     Service(Service),
+    Volume(Volume),
 }
 
 impl Member {
     pub(crate) fn vip(&self) -> Option<&Vip> {
         match self {
             Self::Vip(vip) => Some(vip),
-            Self::Service(_) => None,
+            _ => None,
+        }
+    }
+
+    pub(crate) fn volume(&self) -> Option<&Volume> {
+        match self {
+            Self::Volume(volume) => Some(volume),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn place(&self) -> &Place {
+        match self {
+            Self::Vip(Vip { place, .. })
+            | Self::Service(Service { place, .. })
+            | Self::Volume(Volume { place, .. }) => place,
         }
     }
 
     pub(crate) fn name(&self) -> &str {
         match self {
-            Self::Vip(Vip { name, .. }) | Self::Service(Service { name, .. }) => name,
+            Self::Vip(Vip { name, .. })
+            | Self::Service(Service { name, .. })
+            | Self::Volume(Volume { name, .. }) => name,
         }
     }
 }
@@ -191,6 +216,10 @@ pub(crate) struct Group {
 }
 
 impl Group {
+    pub(crate) fn volume(&self) -> Option<&Volume> {
+        self.members.iter().find_map(Member::volume)
+    }
+
     /// Sets a key, in place of an earlier value.
     pub(crate) fn say(&mut self, key: &'static str, value: String) {
         self.words.retain(|(known, _)| *known != key);
@@ -209,6 +238,13 @@ pub(crate) struct Table {
     pub(crate) keys: Words,
     /// The groups that it refers to. Without one of them the table is useless.
     pub(crate) groups: Vec<String>,
+}
+
+impl Table {
+    /// Whether a key has this string as its value.
+    pub(crate) fn has(&self, key: &str, value: &str) -> bool {
+        self.keys.iter().any(|(known, written)| *known == key && *written == quoted(value))
+    }
 }
 
 /// The old cluster's time until it declared a node dead, and related times.
@@ -240,6 +276,12 @@ pub(crate) struct Draft {
     pub(crate) serial: BTreeMap<String, Place>,
     pub(crate) baud: Option<u32>,
     pub(crate) watchdog: bool,
+    pub(crate) mirrors: Vec<Mirror>,
+    /// The resources in DRBD's own files.
+    pub(crate) drbd: Vec<Resource>,
+    pub(crate) fences: Vec<Fence>,
+    /// `stonith-enabled=false`: the old cluster did not use its fence devices.
+    pub(crate) unfenced: bool,
     pub(crate) notes: Vec<Note>,
     said: BTreeSet<Note>,
     names: BTreeSet<String>,
@@ -250,11 +292,6 @@ impl Draft {
     pub(crate) fn vips(&self) -> impl Iterator<Item = &Vip> {
         let members = self.groups.iter().flat_map(|group| &group.members);
         members.filter_map(Member::vip)
-    }
-
-    /// The same nodes with a single address to ping, and nothing else.
-    pub(crate) fn with_ping_alone(&self, address: IpAddr, place: &Place) -> Self {
-        Self { nodes: self.nodes.clone(), ping: vec![(address, place.clone())], ..Self::default() }
     }
 
     /// Reports an address or service that is missing in the new file, or will not work as before.
@@ -288,8 +325,8 @@ impl Draft {
             return;
         }
         let last = Note {
-            what: "this and what follows".to_owned(),
-            why: "too much to be named: divide the file".to_owned(),
+            what: "this and all later notes".to_owned(),
+            why: "too many notes to list: split the file".to_owned(),
             ..note.clone()
         };
         let is_last = self.notes.len() + 1 == NOTES_MAX;
@@ -320,16 +357,16 @@ impl Draft {
         if !is_host(written) {
             return Err(Fault::new(
                 place,
-                format!("`{}` is no name of a machine", shorten(written)),
-                "write the name that `uname -n` prints there",
+                format!("`{}` is not a host name", shorten(written)),
+                "write the name that `uname -n` prints on that machine",
             ));
         }
         let lower = written.to_lowercase();
         let taken = |name: &str| self.nodes.iter().any(|node| node.name == name);
         let name = unused(&tidy(&lower), taken);
         if name != lower {
-            let why = "names have no dots here and at most";
-            let why = format!("{why} {NAME_MAX} characters: it is `{name}`");
+            let why = "node names have no dots and at most";
+            let why = format!("{why} {NAME_MAX} characters: renamed to `{name}`");
             self.note(place, &format!("node {}", shorten(written)), &why);
         }
         if self.nodes.len() < NODES_MAX {
@@ -347,6 +384,7 @@ impl Draft {
             name: name.clone(),
             written: name.clone(),
             address,
+            replication: None,
             remark: Some(remark.to_owned()),
         });
         name
@@ -394,7 +432,15 @@ impl Draft {
         if self.tables.len() < KEPT_MAX {
             self.tables.push(table);
         } else {
-            self.dropped(&table.place, &table.was, "too many rules");
+            self.dropped(&table.place, &table.was, "too many constraints");
+        }
+    }
+
+    pub(crate) fn mirror(&mut self, mirror: Mirror) {
+        if self.mirrors.len() < KEPT_MAX {
+            self.mirrors.push(mirror);
+        } else {
+            self.lost(&mirror.place, &mirror.id, "too many DRBD resources");
         }
     }
 
@@ -403,61 +449,10 @@ impl Draft {
         match target.parse() {
             Ok(address) if self.ping.iter().any(|(known, _)| *known == address) => {}
             Ok(address) if self.ping.len() < KEPT_MAX => self.ping.push((address, place.clone())),
-            Ok(_) => self.note(place, &what, "too many addresses to ping"),
+            Ok(_) => self.note(place, &what, "too many ping targets"),
             Err(_) => self.note(place, &what, "`ping` takes numeric addresses only"),
         }
     }
-}
-
-/// The closest valid name for the cluster file.
-pub(crate) fn tidy(written: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-    let name = written.replace(|c| !plain(c), "-");
-    let name = name.trim_start_matches(['-', '_']);
-    match name.get(..name.len().min(NAME_MAX)) {
-        None | Some("") => "unnamed".to_owned(),
-        Some(name) => name.to_owned(),
-    }
-}
-
-/// The name itself, or with the first number appended that makes it unique.
-fn unused(name: &str, taken: impl Fn(&str) -> bool) -> String {
-    let mut unused = name.to_owned();
-    let mut count = 1_usize;
-    while taken(&unused) {
-        count += 1;
-        let tail = format!("-{count}");
-        unused = format!("{}{tail}", &name[..name.len().min(NAME_MAX - tail.len())]);
-    }
-    unused
-}
-
-/// A string in TOML.
-pub(crate) fn quoted(word: impl fmt::Display) -> String {
-    format!("\"{word}\"")
-}
-
-/// A list of strings in TOML.
-pub(crate) fn listed(words: impl IntoIterator<Item = impl fmt::Display>) -> String {
-    let words: Vec<String> = words.into_iter().map(quoted).collect();
-    words.join(", ")
-}
-
-/// Whether a word is a valid host name.
-pub(crate) fn is_host(word: &str) -> bool {
-    word.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && is_made_of(word, "-_.")
-        && word.parse::<IpAddr>().is_err()
-}
-
-/// Whether a word has only letters, digits and these characters.
-pub(crate) fn is_made_of(word: &str, more: &str) -> bool {
-    word.chars().all(|c| c.is_ascii_alphanumeric() || more.contains(c))
-}
-
-/// The beginning of a word, for messages.
-pub(crate) fn shorten(word: &str) -> String {
-    word.chars().take(NAME_MAX * 2).collect()
 }
 
 #[cfg(test)]
@@ -504,6 +499,6 @@ mod tests {
         }
         assert_eq!(draft.notes.len(), super::NOTES_MAX);
         let last = draft.notes.last().map(|last| last.why.as_str());
-        assert!(last.is_some_and(|why| why.starts_with("too much")));
+        assert!(last.is_some_and(|why| why.starts_with("too many")));
     }
 }

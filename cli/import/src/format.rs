@@ -1,11 +1,11 @@
-//! Detects the format of a file by its content. The file's name is used only if the content is not
-//! conclusive.
+//! Detects the format of a file. A format needs positive evidence: something in the content that
+//! only this format has, or content that fits together with the format's usual file name. A file
+//! without such evidence is refused.
 
 use super::agents::is_in;
 use super::draft::{Fault, Place, is_host};
-use super::haresources::address;
 use super::text::numbered;
-use super::{cib, corosync, hacf, haresources, scripts};
+use super::{cib, corosync, drbd, hacf, haresources, scripts};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -19,6 +19,8 @@ pub(crate) enum Format {
     Keepalived,
     /// `corosync.conf`, which a CIB needs for its timing.
     Corosync,
+    /// `drbd.conf`, or a file that it includes.
+    Drbd,
     /// An init script, or one of Heartbeat's resource scripts.
     Script,
 }
@@ -27,11 +29,16 @@ pub(crate) enum Format {
 const KEEPALIVED: &str = "global_defs vrrp_instance vrrp_script vrrp_sync_group vrrp_track_file \
                           vrrp_track_process virtual_server virtual_server_group virtual_ipaddress \
                           static_ipaddress static_routes net_namespace";
+/// Directives that identify `ha.cf`. Other programs have its other ones too, such as `logfile`.
+const HA_CF: &str = "node deadtime warntime initdead bcast ucast mcast ucast6 mcast6 udpport \
+                     auto_failback nice_failback stonith_host";
 
-const CIB: &str = "run `cibadmin -Q > cib.xml` on a node, and name that file";
+const CIB: &str = "run `cibadmin -Q > cib.xml` on a node, and pass that file";
+const ADDRESSES: &str = "pass haresources, the CIB or keepalived.conf, which define the VIPs";
 
-/// Unsupported files: how their lines begin, the name of the format, and the file to use instead.
-const OTHERS: [(&[&str], &str, &str); 5] = [
+/// Unsupported files: how their lines begin, what they are, and what to do. A beginning in lower
+/// case matches in any case.
+const OTHERS: [(&[&str], &str, &str); 8] = [
     (
         &[
             "Cluster Name:",
@@ -44,7 +51,7 @@ const OTHERS: [(&[&str], &str, &str); 5] = [
             "Colocation Constraints:",
         ],
         "this is the output of `pcs config`",
-        "run `pcs cluster cib > cib.xml` on a node, and name that file",
+        "run `pcs cluster cib > cib.xml` on a node, and pass that file",
     ),
     (
         &[
@@ -61,21 +68,33 @@ const OTHERS: [(&[&str], &str, &str); 5] = [
         "this is the cluster's status, not its configuration",
         CIB,
     ),
-    (&["pcs ", "crm configure ", "crm(live)"], "these are commands, not what came of them", CIB),
+    (&["pcs ", "crm configure ", "crm(live)"], "these are commands, not a configuration", CIB),
     (
         &["virtual=", "virtual =", "checktimeout=", "checktimeout ="],
         "this is ldirectord.cf: load balancing is not imported",
-        "name haresources or the CIB, which have the addresses",
+        ADDRESSES,
+    ),
+    (&["listenhttp"], "this is Pound's configuration: reverse proxies are not imported", ADDRESSES),
+    (
+        &["serial_no =", "service = lvs"],
+        "this is Piranha's lvs.cf: load balancing is not imported",
+        ADDRESSES,
+    ),
+    (
+        &["-a -t ", "-a -u ", "-a -f "],
+        "this is the output of `ipvsadm --save`: load balancing is not imported",
+        ADDRESSES,
     ),
     (
         &["schema = ", "[cluster]", "[[node]]"],
-        "this is a cluster file already",
+        "this is already a cluster file",
         "run `kodo check` on it",
     ),
 ];
 
 impl Format {
-    pub(crate) fn of(path: &str, text: &str) -> Result<Self, Fault> {
+    /// The format of a file. `nodes` are the names in the given `ha.cf` files.
+    pub(crate) fn of(path: &str, text: &str, nodes: &[&str]) -> Result<Self, Fault> {
         let refuse = |what, next| Err(Fault::new(&Place::new(path, 1), what, next));
         if text.trim_start().starts_with('<') {
             return Ok(Self::Cib);
@@ -84,74 +103,67 @@ impl Format {
             return Ok(Self::Script);
         }
         for (place, line) in numbered(path, text) {
+            let lower = line.to_ascii_lowercase();
             for (begins, what, next) in OTHERS {
-                if begins.iter().any(|begin| line.starts_with(begin)) {
+                if begins.iter().any(|begin| line.starts_with(begin) || lower.starts_with(begin)) {
                     return Err(Fault::new(&place, what, next));
                 }
             }
         }
-        if numbered(path, text).any(|(_, line)| corosync::knows(line)) {
-            return Ok(Self::Corosync);
-        }
-        let name = path.rsplit('/').next().unwrap_or(path);
+        let named = Self::named(path.rsplit('/').next().unwrap_or(path));
         let lines = text.lines().map(|line| line.split_whitespace().collect());
         let mut lines: Vec<Vec<&str>> = lines.collect();
         lines.retain(|words| !words.is_empty() && !words[0].starts_with(['#', '!']));
         if lines.is_empty() {
             // These may be empty if there is a CIB.
-            return match Self::named(name) {
+            return match named {
                 Some(format @ (Self::HaResources | Self::AuthKeys)) => Ok(format),
-                _ => refuse("the file says nothing", "name the file that is in use"),
+                _ => refuse("the file has no settings", "pass the file that is in use"),
             };
         }
-        let first = |known: &dyn Fn(&str) -> bool| {
-            let mut words = lines.iter().map(|words| words[0].to_ascii_lowercase());
-            words.any(|word| known(&word))
+        let count = |known: &dyn Fn(&str) -> bool| {
+            lines.iter().filter(|words| known(&words[0].to_ascii_lowercase())).count()
         };
-        let is_block = |word: &str| is_in(KEEPALIVED, word.trim_end_matches('{'));
-        if first(&is_block) {
-            return Ok(Self::Keepalived);
-        }
-        let is_node =
-            |words: &Vec<&str>| words[0] == "node" && words.len() > 2 && words[1].ends_with(':');
-        if first(&cib::knows) || lines.iter().any(is_node) {
-            return Ok(Self::Crm);
-        }
-        let is_key = |words: &Vec<&str>| match words[..] {
-            ["auth", number] => number.parse::<u32>().is_ok(),
-            [number, method, ..] => {
-                number.parse::<u32>().is_ok() && ["crc", "md5", "sha1"].contains(&method)
-            }
-            _ => false,
-        };
-        if lines.iter().any(is_key) {
-            return Ok(Self::AuthKeys);
-        }
-        let known = |words: &&Vec<&str>| hacf::knows(words[0]);
-        if 2 * lines.iter().filter(known).count() > lines.len() {
-            return Ok(Self::HaCf);
-        }
-        let is_resource = |word: &&str| word.contains("::") || address(word).is_some();
-        let groups = haresources::lines(path, text);
-        let mut resources = groups.iter().flat_map(|(_, words)| &words[1..]);
-        if groups.iter().all(|(_, words)| is_host(words[0])) && resources.any(is_resource) {
-            return Ok(Self::HaResources);
-        }
         // A keepalived.conf may consist of `include` lines only.
-        let includes = first(&|word| word.starts_with("include") || word.starts_with(['$', '@']));
-        match Self::named(name) {
-            Some(Self::Keepalived) if includes => Ok(Self::Keepalived),
-            // The file has only names, or mistakes that its reader explains.
-            Some(format @ (Self::HaResources | Self::HaCf)) => Ok(format),
-            _ => refuse(
-                "the content is that of no file that is read here",
-                "name ha.cf with haresources, cib.xml, the text of `crm configure show`, or every \
-                 node's keepalived.conf",
-            ),
-        }
+        let includes = count(&|word| word.starts_with("include") || word.starts_with(['$', '@']));
+        let keys = lines.iter().filter(|words| is_key(words)).count();
+        // No directive of ha.cf is an assignment or ends a statement.
+        let is_foreign = |words: &Vec<&str>| words.get(1) == Some(&"=") || words[0].ends_with(';');
+        let directives = if lines.iter().any(is_foreign) { 0 } else { count(&hacf::knows) };
+        let is_ha_cf = 2 * directives > lines.len() && count(&|word| is_in(HA_CF, word)) > 0;
+        let groups = haresources::lines(path, text);
+        let groups = || groups.iter().map(|(_, words)| &words[..]);
+        let is_group = |words: &[&str]| is_host(words[0]) && words.len() > 1;
+        let is_certain = |words: &[&str]| {
+            words[1..].iter().any(|word| haresources::is_distinctive(word))
+                || nodes.iter().any(|node| is_same_host(node, words[0]))
+        };
+        Ok(match named {
+            _ if corosync::is_corosync(text) => Self::Corosync,
+            _ if drbd::is_drbd(path, text) => Self::Drbd,
+            _ if count(&|word| is_in(KEEPALIVED, word.trim_end_matches('{'))) > 0 => {
+                Self::Keepalived
+            }
+            _ if lines.iter().any(|words| cib::is_statement(words)) => Self::Crm,
+            _ if 2 * keys > lines.len() => Self::AuthKeys,
+            _ if is_ha_cf => Self::HaCf,
+            _ if groups().all(is_group) && groups().any(is_certain) => Self::HaResources,
+            // The reader of each format explains the mistakes in the other lines.
+            Some(Self::Keepalived) if includes > 0 => Self::Keepalived,
+            Some(Self::AuthKeys) if keys > 0 => Self::AuthKeys,
+            Some(Self::HaCf) if directives > 0 => Self::HaCf,
+            Some(Self::HaResources) if groups().any(is_group) => Self::HaResources,
+            _ => {
+                return refuse(
+                    "the format of this file is not recognised",
+                    "pass ha.cf and haresources under these names, cib.xml, the output of `crm \
+                     configure show`, DRBD's *.res, or every node's keepalived.conf",
+                );
+            }
+        })
     }
 
-    /// Detects the format by the file name that the old program uses.
+    /// The format whose usual file name is part of this name.
     fn named(name: &str) -> Option<Self> {
         let names = [
             ("haresources", Self::HaResources),
@@ -159,7 +171,23 @@ impl Format {
             ("ha.cf", Self::HaCf),
             ("keepalived", Self::Keepalived),
         ];
+        let name = name.to_ascii_lowercase();
         let mut known = names.into_iter().filter(|(part, _)| name.contains(part));
         known.next().map(|(_, format)| format)
     }
+}
+
+/// Whether these words are a line of `authkeys`.
+fn is_key(words: &[&str]) -> bool {
+    match words {
+        ["auth", number, ..] => number.parse::<u32>().is_ok(),
+        [number, method, ..] => number.parse::<u32>().is_ok() && is_in("crc md5 sha1", method),
+        _ => false,
+    }
+}
+
+/// Whether two host names are equal, apart from letter case and domain.
+fn is_same_host(one: &str, other: &str) -> bool {
+    let host = |name: &str| name.split('.').next().map(str::to_lowercase);
+    host(one) == host(other)
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::agents::is_in;
 use super::draft::{Draft, Failback, Fault, Place, Timing};
+use super::fence;
 use super::reasons::reason;
 use super::text::lines;
 use super::time::Time;
@@ -14,7 +15,7 @@ pub(crate) const DEADTIME: Time = Time(30_000);
 
 /// Source of the times if there is no `ha.cf`.
 pub(crate) const NOT_GIVEN: &str =
-    "REPLACE: the times of ha.cf, which was not given; Heartbeat's own are these";
+    "REPLACE: ha.cf was not given, so these are Heartbeat's defaults";
 
 /// Settings in `ha.cf` that apply to `haresources`.
 #[derive(Debug, Default)]
@@ -38,19 +39,21 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
     let mut failback: Option<(Failback, Place)> = None;
     // The nodes of the first file with such a list.
     let mut list: Option<(BTreeSet<String>, &str)> = None;
+    let mut devices: Vec<(Vec<&str>, Place)> = Vec::new();
     for (file, text) in files {
         let mut media = BTreeSet::new();
         let mut nodes = BTreeSet::new();
         for (place, line) in lines(file, text) {
-            let mut words = line.split_whitespace();
+            let mut words = split(line);
             let Some(word) = words.next() else { continue };
             let word = word.to_ascii_lowercase();
             let rest: Vec<&str> = words.collect();
             let first = rest.first().copied().unwrap_or("");
             if let Some(at) = TIMES.iter().position(|key| *key == word) {
-                match Time::read(first) {
+                // The comma of `0,5` must not leave a time that is shorter than the intended one.
+                match Time::read(first).filter(|_| !line.contains(',')) {
                     Some(time) => slowest(draft, &mut times[at], time, place, &word),
-                    None => draft.note(&place, line, "not a duration of more than nothing"),
+                    None => draft.note(&place, line, "not a positive duration"),
                 }
                 continue;
             }
@@ -70,7 +73,8 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                         Some(on) => on != nice,
                         None if first.eq_ignore_ascii_case("legacy") => true,
                         None => {
-                            let why = "neither on nor off: groups return, as without the line";
+                            let why = "neither on nor off: imported as automatic failback, which is \
+                                 the default";
                             draft.note(&place, line, why);
                             true
                         }
@@ -78,8 +82,7 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                     let own = if on { Failback::Auto } else { Failback::Manual };
                     match &failback {
                         Some((known, there)) if *known != own => {
-                            let why =
-                                format!("{there} says otherwise, so groups stay where they are");
+                            let why = format!("{there} differs, so failback is manual");
                             draft.note(&place, line, &why);
                             failback = Some((Failback::Manual, place));
                         }
@@ -91,7 +94,12 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                 "bcast" => media.extend(rest.iter().map(|port| (*port).to_owned())),
                 "ucast" | "mcast" | "ucast6" | "mcast6" => {
                     media.insert(first.to_owned());
-                    draft.note(&place, line, "heartbeats are raw Ethernet frames on every port: no address, group or UDP port");
+                    draft.note(
+                        &place,
+                        line,
+                        "heartbeats are raw Ethernet frames on every NIC, without an address, \
+                         multicast group or UDP port",
+                    );
                 }
                 "serial" => {
                     for line in &rest {
@@ -108,20 +116,34 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                     for target in rest.iter().skip(1) {
                         draft.ping(target, &place);
                     }
-                    draft.note(&place, line, "its addresses stand in `ping`, one list for all: a node is cut off when none of them answers");
+                    draft.note(
+                        &place,
+                        line,
+                        "its addresses are added to the single `ping` list: a node is isolated \
+                         when none of them answers",
+                    );
                 }
                 "watchdog" => {
                     draft.watchdog = true;
-                    draft.note(&place, line, "carried over as `[watchdog]`: the hardware's timer; for the kernel's own write `softdog = true`");
+                    draft.note(
+                        &place,
+                        line,
+                        "imported as `[watchdog]`, which uses the hardware watchdog; for the \
+                         kernel's software watchdog set `softdog = true`",
+                    );
                 }
-                // Arguments of programs and devices may contain passwords, and so may unknown
-                // lines.
-                "respawn" if rest.is_empty() => {
-                    let why = "no programs are started beside the services";
-                    draft.note(&place, &word, why);
+                "stonith_host" => {
+                    // A password may contain a comma.
+                    devices.push((line.split_whitespace().skip(1).collect(), place));
                 }
+                "stonith" => {
+                    let why = "its parameters are in another file: write them as a `stonith_host` \
+                               line, or write a `[[node.fence]]` by hand";
+                    draft.lost(&place, &word, why);
+                }
+                // Arguments of programs may contain passwords, and so may unknown lines.
                 _ => {
-                    let why = reason("ha.cf", &word).unwrap_or("no such directive is known here");
+                    let why = reason("ha.cf", &word).unwrap_or("unknown directive");
                     draft.note(&place, &word, why);
                 }
             }
@@ -131,7 +153,8 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
             None => list = Some((nodes, *file)),
             Some((known, _)) if *known == nodes => {}
             Some((_, there)) => {
-                let why = format!("{there} lists other ones: the new file has all of them");
+                let why =
+                    format!("{there} lists different nodes: the cluster file has all of them");
                 draft.guessed(&Place::new(file, 1), "its nodes", &why);
             }
         }
@@ -140,9 +163,27 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
             draft.media = media;
         }
     }
+    // The nodes may be listed after their fence devices.
+    for (words, place) in devices {
+        fence::stonith_host(draft, &words, &place);
+    }
     settings.failback = failback.map_or(Failback::Auto, |(failback, _)| failback);
     timing(draft, times, files.is_empty());
     Ok(settings)
+}
+
+/// The words of a line. Heartbeat treats a comma like a space.
+fn split(line: &str) -> impl Iterator<Item = &str> {
+    line.split(|c: char| c.is_whitespace() || c == ',').filter(|word| !word.is_empty())
+}
+
+/// The names in the `node` lines of a file.
+pub(crate) fn nodes<'a>((file, text): (&str, &'a str)) -> Vec<&'a str> {
+    let names = |(_, line)| {
+        let mut words = split(line);
+        words.next()?.eq_ignore_ascii_case("node").then_some(words)
+    };
+    lines(file, text).filter_map(names).flatten().collect()
 }
 
 const TIMES: [&str; 4] = ["keepalive", "deadtime", "warntime", "initdead"];
@@ -159,7 +200,7 @@ fn slowest(
         && *other != time
     {
         let what = format!("{word} {time}");
-        let why = format!("{there} says {other}: the longer time is carried over");
+        let why = format!("{there} sets {other}: the longer time is imported");
         draft.note(&place, &what, &why);
     }
     if known.as_ref().is_none_or(|(other, _)| *other < time) {
@@ -172,7 +213,7 @@ fn timing(draft: &mut Draft, times: [Option<(Time, Place)>; 4], missing: bool) {
     let source = match &place {
         Some(place) => place.to_string(),
         None if missing => NOT_GIVEN.to_owned(),
-        None => "without a line Heartbeat's deadtime is 30s; shorter is possible".to_owned(),
+        None => "Heartbeat's default deadtime is 30s; a shorter one is possible".to_owned(),
     };
     let [keepalive, deadtime, warntime, initdead] = times.map(|time| time.map(|(time, _)| time));
     draft.timing = Some(Timing {

@@ -3,14 +3,19 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::agents::{no_place, recipe, setting};
+use super::agents::{DATABASE_START, database, is_in, no_place, recipe, setting};
 use super::draft::{Draft, Failback, Fault, Group, Member, Place, Service, Vip, is_host, shorten};
 use super::scripts::Scripts;
+use super::storage::{self, Mirror, Mount};
 use super::text;
+use super::time::Time;
+
+/// The timeout that a start or stop gets.
+const TIMEOUT: Time = Time(60_000);
 
 /// Why a host name cannot be a VIP.
 pub(crate) const NO_ADDRESS: &str =
-    "no numeric address; host names would need a name service while failing over";
+    "not a numeric address: a host name would make failover depend on DNS";
 
 /// Reads the files of all nodes, which must be equal.
 pub(crate) fn read(
@@ -26,11 +31,11 @@ pub(crate) fn read(
             let Some((node, members)) = words.split_first() else {
                 continue;
             };
-            if !is_host(node) {
+            if !is_host(node) || members.is_empty() && draft.find(node).is_none() {
                 return Err(Fault::new(
                     &place,
-                    "a line of haresources begins with the name of a node, and this one does not",
-                    "name the file that is in use, /etc/ha.d/haresources",
+                    "a line of haresources must be a node name followed by resources",
+                    "pass the file that is in use, /etc/ha.d/haresources",
                 ));
             }
             let node = draft.member(node, &place)?;
@@ -38,14 +43,15 @@ pub(crate) fn read(
             line.extend(members.iter().map(|word| (*word).to_owned()));
             if let Some(there) = known.get(&line) {
                 if there.file == place.file {
-                    let why = format!("{there} says the same");
+                    let why = format!("duplicate of {there}");
                     draft.note(&place, "this line", &why);
                 }
                 continue;
             }
             if files.len() > 1 && known.values().any(|there| there.file != place.file) {
-                let why = "the other file has no such line, though Heartbeat wants them to be the same on every node: \
-                           carried over, but for what the other one has already";
+                let why = "the other file has no such line, although Heartbeat requires identical \
+                     files on all nodes: imported, except for addresses that are already in \
+                     use";
                 draft.note(&place, &format!("the resources of {node}"), why);
             }
             let group = group(draft, scripts, &place, (&node, members), failback);
@@ -54,7 +60,7 @@ pub(crate) fn read(
         }
     }
     if let ([(file, _), ..], true) = (files, known.is_empty()) {
-        let why = "no line of it names a resource, so nothing runs: name the file that is in use";
+        let why = "the file defines no resource, so nothing runs: pass the file that is in use";
         draft.lost(&Place::new(file, 1), "haresources", why);
     }
     Ok(())
@@ -76,6 +82,7 @@ fn group(
     failback: Failback,
 ) -> Group {
     let mut members = Vec::new();
+    let name = draft.fresh(&format!("group-{node}"));
     for word in words {
         let (agent, rest) = word.split_once("::").unwrap_or((word, ""));
         let is_address = matches!(agent, "IPaddr" | "IPaddr2" | "IPv6addr");
@@ -101,13 +108,25 @@ fn group(
             }));
         } else if is_address {
             draft.lost(place, &shorten(word), NO_ADDRESS);
+        } else if storage::is_drbd(agent) {
+            draft.mirror(Mirror {
+                id: shorten(agent),
+                resource: parameters.first().map(|name| (*name).to_owned()),
+                group: Some(name.clone()),
+                place: place.clone(),
+            });
+        } else if storage::is_file_system(agent) {
+            let get = |at: usize| parameters.get(at).copied().unwrap_or("");
+            let mount = Mount { device: get(0), directory: get(1), kind: get(2), options: get(3) };
+            let id = mount.directory.rsplit('/').find(|part| !part.is_empty()).unwrap_or("data");
+            members.extend(mount.volume(draft, &format!("{id}-volume"), place).map(Member::Volume));
         } else if let Some(service) = scripts.service(draft, agent, ("", agent), &parameters, place)
         {
             members.push(patient(service));
         } else if let Some(recipe) = recipe(agent) {
             for parameter in parameters {
-                let why =
-                    "a parameter of its script: what stands in has a configuration of its own";
+                let why = "a parameter of the old script: the recipe that replaces it has its own \
+                     configuration";
                 draft.note(place, &setting(&shorten(agent), parameter), why);
             }
             members.push(patient(Service {
@@ -123,7 +142,7 @@ fn group(
         }
     }
     Group {
-        name: draft.fresh(&format!("group-{node}")),
+        name,
         place: place.clone(),
         members,
         prefer: vec![node.to_owned()],
@@ -134,10 +153,19 @@ fn group(
 
 /// A service with explicit timeouts for start and stop.
 fn patient(mut service: Service) -> Member {
-    let word = |key| (key, "\"60s\"   # Heartbeat waited without end".to_owned());
-    let words = ["start_timeout", "stop_timeout"].map(word);
-    service.words.extend(words);
+    let start = database(service.recipe).map_or(TIMEOUT, |_| DATABASE_START);
+    let word = |(key, time)| (key, format!("\"{time}\"   # Heartbeat had no timeout"));
+    service.words.extend([("start_timeout", start), ("stop_timeout", TIMEOUT)].map(word));
     Member::Service(service)
+}
+
+/// Whether a word is a resource that no other format has: one of Heartbeat's own scripts with a
+/// parameter, or an address with prefix length and interface.
+pub(crate) fn is_distinctive(word: &str) -> bool {
+    const SCRIPTS: &str = "IPaddr IPaddr2 IPv6addr Filesystem drbddisk LVM MailTo ldirectord";
+    let has_interface = word.split('/').nth(2).is_some_and(|port| !port.is_empty());
+    word.split_once("::").is_some_and(|(script, _)| is_in(SCRIPTS, script))
+        || has_interface && address(word).is_some_and(|(_, prefix)| prefix.is_some())
 }
 
 /// The interface of an alias such as `eth0:1`.

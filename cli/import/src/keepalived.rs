@@ -65,7 +65,7 @@ pub(crate) fn read(
             continue;
         }
         for (place, wanted) in &source.missing {
-            let why = "this file was not given: name it too";
+            let why = "this file was not given: pass it too";
             draft.lost(place, &format!("include {wanted}"), why);
         }
         let mut hosts: Vec<Option<String>> = source.hosts().into_iter().map(Some).collect();
@@ -79,7 +79,7 @@ pub(crate) fn read(
             if let Some(known) = views.iter().find(same) {
                 if !language::same(&known.blocks, &blocks) {
                     let what = format!("its lines for {}", host.unwrap_or_default());
-                    let why = format!("{} says otherwise, and is carried over", known.file);
+                    let why = format!("{} differs, and is the one imported", known.file);
                     draft.lost(&Place::new(file, 1), &what, &why);
                 }
                 continue;
@@ -107,13 +107,13 @@ pub(crate) fn read(
     if let Some((advert, place)) = slowest.map(|it| it.advert.clone()).max() {
         let source = match &place {
             Some(place) => place.to_string(),
-            None => "keepalived without a line".to_owned(),
+            None => "keepalived's default".to_owned(),
         };
         // A backup waits for three missed adverts, and up to one more interval.
         draft.timing.get_or_insert_with(|| Timing {
             keepalive: advert,
             deadtime: Time(advert.0.saturating_mul(4)),
-            source: format!("as slow as {source}: three missed adverts, and up to one more"),
+            source: format!("from {source}: three missed advertisements, plus up to one interval"),
             place,
             ..Timing::default()
         });
@@ -166,7 +166,8 @@ fn name(draft: &mut Draft, views: &mut [View]) -> Result<(), Fault> {
         if let Some(address) = address {
             what = format!("{what}, {address}");
         }
-        let why = "the keepalived.conf of this machine was not given: name that file too, or check its place in `prefer`";
+        let why = "the keepalived.conf of this machine was not given: pass that file too, or check \
+             the node's position in `prefer`";
         draft.guessed(&Place::new(&views[0].file, 1), &what, why);
     }
     draft.listed = Some(views[0].file.clone());
@@ -183,16 +184,16 @@ fn foreign(draft: &mut Draft, block: &Statement) {
             let inside = rest.block.get_or_insert_default();
             inside.retain(|line| line.word(0) != "router_id");
             if !inside.is_empty() {
-                let why = "mail, SNMP and tuning of keepalived's own";
+                let why = "keepalived's mail, SNMP and tuning settings have no equivalent";
                 draft.note(&block.place, &shown(&rest), why);
             }
         }
         "virtual_server" | "virtual_server_group" | "real_server" => {
-            let why = "no load balancing in the kernel (LVS)";
+            let why = "load balancing (LVS) is not imported";
             draft.lost(&block.place, &shown(block), why);
         }
         other => {
-            let why = reason("keepalived.conf", other).unwrap_or("nothing here is like it");
+            let why = reason("keepalived.conf", other).unwrap_or("this setting has no equivalent");
             draft.note(&block.place, &shown(block), why);
         }
     }

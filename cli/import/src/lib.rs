@@ -1,4 +1,4 @@
-//! Converts the files of Heartbeat, Pacemaker and keepalived to a cluster file.
+//! Converts the files of Heartbeat, Pacemaker, keepalived and DRBD to a cluster file.
 //!
 //! [`format`] detects each file's format. One module for each format reads all files of it into a
 //! [`Draft`], and [`write`](mod@write) makes the cluster file from that. The order of the files
@@ -13,12 +13,15 @@ mod authkeys;
 mod cib;
 mod corosync;
 mod draft;
+mod drbd;
+mod fence;
 mod format;
 mod hacf;
 mod haresources;
 mod keepalived;
 mod reasons;
 mod scripts;
+mod storage;
 mod text;
 mod time;
 mod write;
@@ -67,15 +70,18 @@ pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
             return Err(Fault::new(
                 &Place::new(path, 1),
                 "this is too large to be a configuration file",
-                "name the file itself, not an archive or a log",
+                "pass the file itself, not an archive or a log",
             ));
         }
         texts.push((path, text::decode(bytes)));
     }
     // The order on the command line must not matter.
     texts.sort();
+    let files = texts.iter().map(|(path, text)| (*path, text.as_str()));
+    let is_hacf = |(path, text): &File<'_>| matches!(Format::of(path, text, &[]), Ok(Format::HaCf));
+    let nodes: Vec<&str> = files.clone().filter(is_hacf).flat_map(hacf::nodes).collect();
     let files: Vec<(File<'_>, Result<Format, Fault>)> =
-        texts.iter().map(|(path, text)| ((*path, text.as_str()), Format::of(path, text))).collect();
+        files.map(|(path, text)| ((path, text), Format::of(path, text, &nodes))).collect();
     let of = |wanted: Option<Format>| -> Vec<File<'_>> {
         let files = files.iter();
         let files = files.filter(|(_, format)| format.as_ref().ok().copied() == wanted);
@@ -93,8 +99,8 @@ pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
     if let ([(path, _), ..], true) = (&corosync[..], cibs.concat().is_empty()) {
         return Err(Fault::new(
             &Place::new(path, 1),
-            "this is corosync.conf: it lists machines, and nothing that runs",
-            "run `cibadmin -Q > cib.xml` on a node, and name that file too",
+            "this is corosync.conf, which lists nodes but no resources",
+            "run `cibadmin -Q > cib.xml` on a node, and pass that file too",
         ));
     }
     corosync::read(&mut draft, &corosync);
@@ -103,12 +109,12 @@ pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
         (None, no_cib) => {
             match (&hacf[..], &haresources[..]) {
                 ([(path, _), ..], []) if no_cib => {
-                    let why = "this file was not given, and it says what runs: name it too";
+                    let why = "this file was not given, and it defines the resources: pass it too";
                     draft.lost(&Place::new(path, 1), "haresources", why);
                 }
                 ([], [(path, _), ..]) => {
-                    let why = "this file was not given: nodes, times and a return by itself (auto_failback) are \
-                               guesses, so name it too";
+                    let why = "this file was not given, so nodes, timing and auto_failback are \
+                         guessed: pass it too";
                     draft.guessed(&Place::new(path, 1), "ha.cf", why);
                 }
                 _ => {}
@@ -118,19 +124,21 @@ pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
         (Some(place), true) => {
             return Err(Fault::new(
                 &place,
-                "with this line Heartbeat reads no haresources: its resources are in the CIB",
-                "run `cibadmin -Q > cib.xml` on a node, and name that file too",
+                "with this line Heartbeat ignores haresources and takes its resources from the \
+                 CIB",
+                "run `cibadmin -Q > cib.xml` on a node, and pass that file too",
             ));
         }
         (Some(crm), false) => {
             for (path, _) in haresources {
-                let why = format!("Heartbeat does not read this file: {crm} turns the CIB on");
+                let why = format!("Heartbeat ignores this file, because {crm} enables the CIB");
                 draft.note(&Place::new(path, 1), "haresources", &why);
             }
         }
     }
     let keepalived = of(Some(Format::Keepalived));
     let included = keepalived::read(&mut draft, &keepalived, &of(None))?;
+    drbd::read(&mut draft, &of(Some(Format::Drbd)))?;
     let authkeys = of(Some(Format::AuthKeys));
     for ((path, _), format) in files {
         if !included.contains(path) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::File;
-use super::agents::{is_plain, is_word};
+use super::agents::{is_plain, is_word, needs_root};
 use super::draft::{Draft, Place, Service, Words, listed, quoted, shorten};
 
 /// The kind of a script.
@@ -48,7 +48,7 @@ impl Scripts {
             if let Some(other) = known.iter().find(|other| other.kind == kind) {
                 if other.text != *text {
                     let why =
-                        format!("{} says otherwise: every node runs the same one here", other.path);
+                        format!("{} differs: in kodo all nodes run the same script", other.path);
                     draft.note(&Place::new(path, 1), &shorten(name), &why);
                 }
                 continue;
@@ -89,6 +89,9 @@ impl Scripts {
         })?;
         let script = &mut scripts[at];
         script.used = true;
+        if needs_root(name) {
+            return None;
+        }
         let (recipe, key, home) = match kind {
             // Init scripts take no parameters. With parameters, it must be one of Heartbeat's own
             // scripts.
@@ -101,7 +104,7 @@ impl Scripts {
             let shows = |value: &str| is_word(value) && is_plain(value);
             let secret = parameters.iter().any(|value| !shows(value));
             let mark = match secret {
-                true => "   # REPLACE: what may be secret was not taken over",
+                true => "   # REPLACE: possible secrets were left out",
                 false => "",
             };
             let shown = parameters.iter().copied();
@@ -109,10 +112,11 @@ impl Scripts {
             words.push(("arguments", format!("[{}]{mark}", listed(shown))));
         }
         let package = name.to_lowercase();
-        let debian = format!("[\"{package}\"]   # REPLACE: the package that has {home}/{name}");
+        let debian =
+            format!("[\"{package}\"]   # REPLACE: the package that contains {home}/{name}");
         words.push(("debian", debian));
         if let Some(program) = &script.program {
-            let keep = format!("[\"{program}\"]   # REPLACE: with the files that it reads");
+            let keep = format!("[\"{program}\"]   # REPLACE: add the files that it reads");
             words.push(("keep", keep));
         }
         Some(Service {

@@ -10,8 +10,8 @@ pub(crate) fn decode(bytes: &[u8]) -> String {
         // UTF-16 without a mark: the files begin with ASCII, so every other byte is 0.
         [1..=255, 0, 1..=255, 0, ..] => utf16(bytes, u16::from_le_bytes),
         [0, 1..=255, 0, 1..=255, ..] => utf16(bytes, u16::from_be_bytes),
-        _ => str::from_utf8(bytes)
-            .map_or_else(|_| bytes.iter().map(|byte| char::from(*byte)).collect(), str::to_owned),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => str::from_utf8(rest)
+            .map_or_else(|_| rest.iter().map(|byte| char::from(*byte)).collect(), str::to_owned),
     };
     plain(&text.replace("\r\n", "\n").replace('\r', "\n"))
 }
@@ -29,7 +29,8 @@ fn plain(text: &str) -> String {
                 chars.find(|c| ('@'..='~').contains(c));
             }
             '\n' | '\t' => out.push(c),
-            '\u{feff}' => {}
+            // Invisible characters that come with text copied from web pages.
+            '\u{feff}' | '\u{200b}'..='\u{200f}' | '\u{2060}' => {}
             c if c.is_control() => {}
             c => out.push(c),
         }
@@ -96,6 +97,8 @@ mod tests {
             little,
             big,
             b"node a\r\nnode \xe9\r\n".to_vec(),
+            b"\xef\xbb\xbfnode a\nnode \xe9\n".to_vec(),
+            "node\u{200b} a\nnode \u{e9}\n".into(),
             b"node a\rnode \xe9\r".to_vec(),
             b"\x1b[1;36mnode\x1b[0m a\0\nnode \xe9\n".to_vec(),
         ] {

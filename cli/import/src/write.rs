@@ -6,20 +6,22 @@
 
 mod lan;
 mod notes;
+mod refused;
 mod render;
 mod timing;
+mod volumes;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use kodo_config::{Cluster, Severity};
 use kodo_engine::limits;
 use kodo_node::limits as node;
 
-use super::draft::{Draft, Fault, Group, Member, Note, Place, Words};
+use super::draft::{Draft, Fault, Group, Member, Note, Place};
 use lan::Lan;
+use refused::{refusal, validate};
 use render::render;
 
 /// Limit of addresses in `ping`.
@@ -56,7 +58,7 @@ impl FromStr for NodeOption {
 /// The operator's additions to the files.
 #[derive(Clone, Debug, Default)]
 pub struct Known {
-    /// Each node's own address and network cards.
+    /// Each node's own address and NICs.
     pub nodes: Vec<NodeOption>,
     /// The gateway of the LAN.
     pub gateway: Option<IpAddr>,
@@ -64,18 +66,19 @@ pub struct Known {
 
 /// The cluster file, and the draft with all notes.
 pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), Fault> {
+    volumes::name_peer(&mut draft);
     let known = &told(&mut draft, known)?;
     if draft.nodes.len() > limits::NODES {
         return Err(Fault::of_all(
             format!("more than {} nodes", limits::NODES),
-            "divide the cluster: that is the most that one has",
+            "split the cluster into smaller ones",
         ));
     }
     drop_empty(&mut draft);
     if draft.nodes.is_empty() && draft.groups.is_empty() {
         return Err(Fault::of_all(
-            "the files name no node and nothing to run",
-            "name ha.cf with haresources, or cib.xml, or every node's keepalived.conf",
+            "the files define no node and no resource",
+            "pass ha.cf with haresources, or cib.xml, or every node's keepalived.conf",
         ));
     }
     let from = draft.nodes.len();
@@ -83,19 +86,27 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
         draft.unnamed(from, None, "REPLACE: the old files do not name this machine");
     }
     let lan = &lan::choose(&mut draft, known)?;
+    draft.groups.iter_mut().for_each(prefer_by_score);
+    volumes::arrange(&mut draft);
     drop_empty(&mut draft);
     limit(&mut draft);
     addresses_last(&mut draft);
+    volumes::assign_addresses(&mut draft, lan);
     pingable(&mut draft, lan);
     distinct(&mut draft);
     let tables = std::mem::take(&mut draft.tables);
-    refused_pings(&mut draft, lan);
-    refused_words(&mut draft, lan);
-    refused_timing(&mut draft, lan);
+    refused::replication(&mut draft, lan);
+    refused::pings(&mut draft, lan);
+    refused::fences(&mut draft, lan);
+    refused::volumes(&mut draft, lan);
+    volumes::drop_diskless_databases(&mut draft);
+    drop_empty(&mut draft);
+    refused::settings(&mut draft, lan);
+    refused::timing(&mut draft, lan);
     if let Err(why) = validate(&draft, lan) {
         return Err(Fault::of_all(
-            format!("no sound cluster file comes of it: {why}"),
-            "correct that in the old files, or write the cluster file by hand: image/examples/web.toml",
+            format!("the result would not be a valid cluster file: {why}"),
+            "correct the old files, or start from an example with `kodo init`",
         ));
     }
     for table in tables {
@@ -130,90 +141,12 @@ fn told(draft: &mut Draft, known: &Known) -> Result<Known, Fault> {
 
 /// Removes a node's own address if it is also used elsewhere. A placeholder takes its place.
 fn distinct(draft: &mut Draft) {
-    let pings = draft.ping.iter().map(|(address, _)| *address);
+    let bmcs = draft.fences.iter().filter_map(|fence| fence.address.clone().ok());
+    let pings = draft.ping.iter().map(|(address, _)| *address).chain(bmcs);
     let mut taken: BTreeSet<IpAddr> = draft.vips().map(|vip| vip.address).chain(pings).collect();
     for node in &mut draft.nodes {
         node.address = node.address.filter(|own| taken.insert(*own));
     }
-}
-
-/// Removes ping addresses that the checker refuses, with a note.
-fn refused_pings(draft: &mut Draft, lan: &Lan<'_>) {
-    for (address, place) in std::mem::take(&mut draft.ping) {
-        match validate(&draft.with_ping_alone(address, &place), lan) {
-            Ok(()) => draft.ping.push((address, place)),
-            Err(why) => draft.note(&place, &format!("ping {address}"), &refusal(&why)),
-        }
-    }
-}
-
-/// Removes settings of groups that the checker refuses, with a note.
-fn refused_words(draft: &mut Draft, lan: &Lan<'_>) {
-    let timing = draft.timing.take();
-    if validate(draft, lan).is_err() {
-        let groups = draft.groups.iter_mut();
-        let words: Vec<Words> = groups.map(|it| std::mem::take(&mut it.words)).collect();
-        for (at, words) in words.into_iter().enumerate() {
-            for word in words {
-                draft.groups[at].words.push(word);
-                if let Err(why) = validate(draft, lan)
-                    && let Some((key, value)) = draft.groups[at].words.pop()
-                {
-                    let Group { name, place, .. } = &draft.groups[at];
-                    let (place, what) = (place.clone(), format!("{name}: {key} = {value}"));
-                    draft.note(&place, &what, &refusal(&why));
-                }
-            }
-        }
-    }
-    draft.timing = timing;
-}
-
-/// If the checker refuses the timing, removes slow serial lines or the old times, with a note.
-fn refused_timing(draft: &mut Draft, lan: &Lan<'_>) {
-    let timing = draft.timing.as_ref();
-    let timing = timing.map(|old| (old.deadtime, old.place.clone()));
-    if let Some((deadtime, Some(place))) = &timing
-        && *deadtime > timing::DEADTIME_MAX
-    {
-        let what = format!("a node counted as dead after {deadtime}");
-        let why = format!("the most here is {}: sooner than there", timing::DEADTIME_MAX);
-        draft.lost(place, &what, &why);
-    }
-    let Err(why) = validate(draft, lan) else { return };
-    let serial = std::mem::take(&mut draft.serial);
-    if validate(draft, lan).is_ok() {
-        for (line, place) in serial {
-            draft.note(&place, &format!("serial {line}"), &refusal(&why));
-        }
-        return;
-    }
-    draft.serial = serial;
-    draft.timing = None;
-    if let Some((deadtime, place)) = timing {
-        let first = || Place::new(draft.listed.as_deref().unwrap_or("the old files"), 1);
-        let place = place.unwrap_or_else(first);
-        let why = format!(
-            "`kodo check` refuses the old times together: {why}; without them a node counts as dead after \
-             500ms: see `kodo explain timing`"
-        );
-        draft.lost(&place, &format!("deadtime {deadtime}"), &why);
-    }
-}
-
-/// Runs the checker on the cluster file of a draft. Returns its first error.
-fn validate(draft: &Draft, lan: &Lan<'_>) -> Result<(), String> {
-    let no_files = |_, name: &str| Err(format!("{name} is not read"));
-    let parsed = Cluster::parse("cluster.toml", &render(draft, lan), &no_files);
-    parsed.map(drop).map_err(|items| {
-        let mut items = items.into_iter();
-        let error = items.find(|item| item.severity == Severity::Error);
-        error.map_or_else(String::new, |error| error.message)
-    })
-}
-
-fn refusal(why: &str) -> String {
-    format!("`kodo check` refuses it: {why}")
 }
 
 /// Removes duplicate addresses and empty groups, with a note.
@@ -221,14 +154,14 @@ fn drop_empty(draft: &mut Draft) {
     let mut known: BTreeMap<IpAddr, Place> = BTreeMap::new();
     lan::leave_out(draft, |vip| {
         if let Some(there) = known.get(&vip.address) {
-            return Some(format!("{there} has this address too, and is carried over"));
+            return Some(format!("duplicate of the address at {there}, which is imported"));
         }
         known.insert(vip.address, vip.place.clone());
         None
     });
     drop_groups(draft, |group| {
         let empty = group.members.is_empty() && group.promotes.is_none();
-        empty.then(|| "nothing in it was carried over".to_owned())
+        empty.then(|| "none of its members was imported".to_owned())
     });
 }
 
@@ -245,7 +178,7 @@ fn drop_groups(draft: &mut Draft, mut why: impl FnMut(&Group) -> Option<String>)
 /// Removes everything beyond the limits of a cluster, and everything that refers to removed groups,
 /// with a note.
 fn limit(draft: &mut Draft) {
-    let (mut vips, mut services) = (0, 0);
+    let (mut vips, mut services, mut volumes) = (0, 0, 0);
     let mut groups = std::mem::take(&mut draft.groups);
     for group in groups.iter_mut().take(limits::GROUPS) {
         let mut members = 0;
@@ -253,6 +186,7 @@ fn limit(draft: &mut Draft) {
             let (count, most, place) = match member {
                 Member::Vip(vip) => (&mut vips, node::VIPS, &vip.place),
                 Member::Service(service) => (&mut services, node::SERVICES, &service.place),
+                Member::Volume(volume) => (&mut volumes, node::VOLUMES, &volume.place),
             };
             let room = *count < most && members < limits::MEMBERS;
             if room {
@@ -260,9 +194,10 @@ fn limit(draft: &mut Draft) {
                 members += 1;
             } else {
                 let why = format!(
-                    "a cluster has at most {} VIPs and {} services, a group {} members",
+                    "a cluster has at most {} VIPs, {} services and {} volumes, a group {} members",
                     node::VIPS,
                     node::SERVICES,
+                    node::VOLUMES,
                     limits::MEMBERS
                 );
                 draft.lost(place, member.name(), &why);
@@ -285,14 +220,14 @@ fn limit(draft: &mut Draft) {
     let clones = names(draft);
     drop_groups(draft, |group| {
         let lost = group.promotes.as_ref().filter(|of| !clones.contains(*of));
-        lost.map(|_| "what it promotes was not carried over".to_owned())
+        lost.map(|_| "the clone that it promotes was not imported".to_owned())
     });
     let names = names(draft);
     for table in std::mem::take(&mut draft.tables) {
         if table.groups.iter().all(|group| names.contains(group)) {
             draft.tables.push(table);
         } else {
-            let why = "it names a group that was not carried over";
+            let why = "it refers to a group that was not imported";
             draft.note(&table.place, &table.was, why);
         }
     }
@@ -307,17 +242,22 @@ fn addresses_last(draft: &mut Draft) {
         if !group.members.is_sorted_by_key(is_vip) {
             group.members.sort_by_key(is_vip);
             let what = format!("the order in {}", group.name);
-            let why = "carried over with its addresses last: so clients are not refused while a service starts";
+            let why =
+                "the VIPs now start last, so that clients are not refused while a service starts";
             draft.note(&group.place, &what, why);
-        }
-        group.scored.sort_by_key(|(score, _)| Reverse(*score));
-        for (_, node) in std::mem::take(&mut group.scored) {
-            if !group.prefer.contains(&node) {
-                group.prefer.push(node);
-            }
         }
     }
     draft.groups = groups;
+}
+
+/// Turns the scores of the nodes that may run a group into its `prefer`.
+fn prefer_by_score(group: &mut Group) {
+    group.scored.sort_by_key(|(score, _)| Reverse(*score));
+    for (_, node) in std::mem::take(&mut group.scored) {
+        if !group.prefer.contains(&node) {
+            group.prefer.push(node);
+        }
+    }
 }
 
 /// Removes addresses that cannot be pinged from the LAN port, with a note.
@@ -325,9 +265,9 @@ fn pingable(draft: &mut Draft, lan: &Lan<'_>) {
     for (address, place) in std::mem::take(&mut draft.ping) {
         let family = |net: &lan::Net| net.is_v4() == address.is_ipv4();
         let why = if !lan.nets.iter().any(family) {
-            "the LAN ports have addresses of the other family only".to_owned()
+            "the LAN NICs have no address of this family".to_owned()
         } else if draft.ping.len() == PINGS {
-            format!("at most {PINGS} addresses are pinged")
+            format!("at most {PINGS} ping targets are supported")
         } else {
             draft.ping.push((address, place));
             continue;

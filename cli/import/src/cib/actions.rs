@@ -1,5 +1,6 @@
 //! Actions of a primitive: timeouts, monitor intervals, and the reaction to a failure.
 
+use super::super::agents::{DATABASE_START, database};
 use super::super::draft::Words;
 use super::super::time::Time;
 use super::element::Element;
@@ -18,9 +19,10 @@ impl<'a> Reader<'a> {
     pub(super) fn actions(
         &mut self,
         node: &'a Element,
-        agent: bool,
+        recipe: &str,
         group: &mut Words,
     ) -> (Words, Words) {
+        let agent = recipe.starts_with("ocf-") || matches!(recipe, "lsb" | "resource-d");
         let mut timeouts = [None, None];
         let mut probe: Option<(Time, Option<Time>, &'a Element)> = None;
         for op in self.ops(node) {
@@ -42,31 +44,40 @@ impl<'a> Reader<'a> {
                         _ => probe.replace((interval, timeout, op)).map(|old| old.2),
                     };
                     if let Some(other) = other {
-                        let why = "a service has one probe: the most frequent one is carried over";
+                        let why = "a service has one health check: the most frequent monitor is \
+                             imported";
                         self.note(other, why);
                     }
                 }
                 "monitor" => {
-                    self.note(op, "a page is asked for every second; see `[service.probe]`");
+                    self.note(op, "the recipe has its own health check; see `[service.probe]`");
                 }
-                _ => self.note(op, "this action is never called"),
+                _ => self.note(op, "kodo never calls this action"),
             }
             match (name, op.any(&["on-fail", "on_fail"])) {
                 (_, None | Some("restart")) | ("stop", Some("fence")) => {}
-                ("demote", _) => self.note(op, "what cannot be demoted is killed, and starts again unpromoted"),
+                ("demote", _) => self.note(
+                    op,
+                    "an instance that cannot be demoted is killed and restarted unpromoted",
+                ),
                 ("stop", Some("block")) => {
                     if !group.iter().any(|(key, _)| *key == "on_stop_failure") {
                         group.push(("on_stop_failure", quoted("block")));
                     }
                 }
-                (_, Some(what)) => self.note(op, &format!(
-                    "on-fail={what}: what fails is restarted, and its group leaves after `migration_threshold` failures"
-                )),
+                (_, Some(what)) => self.note(
+                    op,
+                    &format!(
+                        "on-fail={what} is not supported: a failed service is restarted, and its \
+                     group moves after `migration_threshold` failures"
+                    ),
+                ),
             }
         }
         // A built-in replacement of an agent has a shorter default timeout, so the old default is
         // written.
         let usual = (!agent).then_some(ACTION);
+        timeouts[0] = timeouts[0].or(database(recipe).map(|_| DATABASE_START));
         let [start, stop] = timeouts.map(|own| own.or(self.timeout).or(usual));
         let times = |times: [(&'static str, Option<Time>); 2]| -> Words {
             let times = times.into_iter();

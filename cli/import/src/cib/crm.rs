@@ -45,10 +45,27 @@ fn section(word: &str) -> Option<usize> {
     SECTIONS.iter().position(|(_, words)| is_in(words, word))
 }
 
-/// Whether a line with this first word belongs to `crm configure`, and to no other format that is
-/// read here.
-pub(crate) fn knows(word: &str) -> bool {
-    word == "xml" || word != "node" && section(word).is_some()
+/// Whether these words begin a statement of `crm configure`, and of no other format. Keywords such
+/// as `user`, `group` and `location` alone are not evidence.
+pub(crate) fn is_statement(words: &[&str]) -> bool {
+    let has_score = |word: &str| word.split_once(':').is_some_and(|(score, _)| is_score(score));
+    match (&*words[0].to_ascii_lowercase(), &words[1..]) {
+        ("primitive" | "rsc_template", [_, _, ..]) => true,
+        ("rsc_defaults" | "op_defaults" | "fencing_topology", _) => true,
+        ("property", [next, ..]) => next.contains('=') || next.ends_with(':') || *next == "\\",
+        ("node", [id, _, ..]) => id.ends_with(':') || id.starts_with("$id="),
+        ("xml", [next, ..]) => next.starts_with('<'),
+        ("location", [_, _, score, ..]) => has_score(score),
+        ("colocation" | "collocation" | "order", [_, score, ..]) => has_score(score),
+        _ => false,
+    }
+}
+
+/// Whether a word is a score, or the kind of an order.
+fn is_score(word: &str) -> bool {
+    const KNOWN: &str = "inf infinity mandatory advisory optional serialize";
+    let bare = word.trim_start_matches(['-', '+']).to_ascii_lowercase();
+    is_in(KNOWN, &bare) || bare.parse::<u32>().is_ok()
 }
 
 pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
@@ -61,7 +78,7 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
         return Err(Fault::new(
             place,
             format!("more than {STATEMENTS_MAX} statements"),
-            format!("write one cluster's configuration into the file: {SHOW}"),
+            format!("save the configuration of one cluster: {SHOW}"),
         ));
     }
     for (_, words) in &statements {
@@ -72,8 +89,8 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
         if word == "xml" {
             let raw: Vec<&str> = rest.iter().map(|word| word.text.as_str()).collect();
             let element = element::parse(file, &raw.join(" ")).map_err(|_| {
-                let next = "give the whole CIB as XML: `cibadmin -Q > cib.xml`";
-                Fault::new(&first.place, "the XML in this line is not sound", next)
+                let next = "pass the whole CIB as XML: `cibadmin -Q > cib.xml`";
+                Fault::new(&first.place, "the XML in this line is not well-formed", next)
             })?;
             let of_rules = element.name.starts_with("rsc_");
             let section = if of_rules { CONSTRAINTS } else { RESOURCES };
@@ -83,8 +100,8 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
         let Some(section) = section(&word) else {
             // The value may be secret.
             let word = shorten(word.split('=').next().unwrap_or(""));
-            let what = format!("`{word}` is no word of `crm configure`");
-            let next = format!("write the text anew: {SHOW}");
+            let what = format!("`{word}` is not a keyword of `crm configure`");
+            let next = format!("save the configuration again: {SHOW}");
             return Err(Fault::new(&first.place, what, next));
         };
         let element = match word.as_str() {
@@ -114,8 +131,8 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
             let id = Some(text.as_str());
             let Some(at) = resources.iter().position(|it| it.attribute("id") == id) else {
                 let text = shorten(text);
-                let what = format!("`{text}` is not defined in this text, or is in two groups");
-                let next = format!("write all of it into the file: {SHOW}");
+                let what = format!("`{text}` is not defined in this file, or is in two groups");
+                let next = format!("save the whole configuration: {SHOW}");
                 return Err(Fault::new(place, what, next));
             };
             element.children.push(resources.remove(at));
@@ -134,12 +151,16 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
 /// Splits a line into words. Quoted text is one word.
 fn split(line: &str, place: &Place) -> Vec<Word> {
     // In XML, quotes stay.
-    let is_xml = line.contains('<');
+    let is_xml = line.starts_with('<') || line.split_whitespace().next() == Some("xml");
     let mut words: Vec<String> = Vec::new();
     let mut word: Option<String> = None;
     let mut quote = None;
-    for c in line.chars() {
+    let mut chars = line.chars().peekable();
+    while let Some(c) = chars.next() {
         match quote {
+            Some(mark) if c == '\\' && chars.peek() == Some(&mark) => {
+                word.get_or_insert_default().extend(chars.next());
+            }
             Some(mark) if c == mark => quote = None,
             None if !is_xml && matches!(c, '"' | '\'') => {
                 quote = Some(c);
@@ -255,13 +276,12 @@ fn options(mut element: Element, words: &[Word]) -> Element {
 
 /// The score before the colon of `100:`, and the words after it.
 fn scored(words: &[Word]) -> (Option<String>, Vec<Word>) {
-    const KNOWN: &str = "inf infinity mandatory advisory optional serialize";
     let mut words = words.to_vec();
     let Some((score, behind)) = words.first().and_then(|word| word.text.split_once(':')) else {
         return (None, words);
     };
     let bare = score.trim_start_matches(['-', '+']).to_ascii_lowercase();
-    if !is_in(KNOWN, &bare) && bare.parse::<u32>().is_err() {
+    if !is_score(score) {
         return (None, words);
     }
     let score = match bare.as_str() {
@@ -343,11 +363,19 @@ fn rule(words: &[Word], place: &Place) -> Element {
 }
 
 /// Adds the two resources of a rule as attributes with these names, each with its role or action.
-/// Adds none if they are a set.
-fn with_both(element: Element, words: &[Word], names: [[&str; 2]; 2]) -> Element {
+/// Adds them as resource sets if there are more than two, or brackets.
+fn with_both(mut element: Element, words: &[Word], names: [[&str; 2]; 2]) -> Element {
     let named: Vec<_> = words.iter().filter(|word| word.pair().is_none()).collect();
     let in_set = |word: &&Word| word.text.starts_with(['(', '[', '{', '/']);
     if named.len() != 2 || named.iter().any(in_set) {
+        let bare = named.iter().map(|it| it.text.trim_matches(['(', ')', '[', ']', '{', '}']));
+        for word in bare.filter(|word| !word.is_empty()) {
+            let mut parts = word.splitn(2, ':');
+            let member = Element::new("resource_ref", &element.place).with("id", parts.next());
+            let mut set = Element::new("resource_set", &element.place).with("role", parts.next());
+            set.children.push(member);
+            element.children.push(set);
+        }
         return element;
     }
     let both = named.into_iter().zip(names);

@@ -85,7 +85,7 @@ impl Element {
 }
 
 pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
-    const NEXT: &str = "write the file anew: `cibadmin -Q > cib.xml`";
+    const NEXT: &str = "save the file again: `cibadmin -Q > cib.xml`";
     let options = ParsingOptions { nodes_limit: ELEMENTS_MAX, ..ParsingOptions::default() };
     // No text may precede an XML declaration, but real files begin with empty lines.
     let xml = text.trim_start();
@@ -97,10 +97,15 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
     };
     let document = Document::parse_with_options(xml, options).map_err(|error| {
         let line = usize::try_from(error.pos().row).unwrap_or(1) + lines.line - 1;
-        Fault::new(&Place::new(file, line), format!("not sound XML: {error}"), NEXT)
+        let error = match error {
+            // The name of the entity may be part of a password.
+            roxmltree::Error::UnknownEntityReference(..) => "unknown entity reference".to_owned(),
+            other => other.to_string(),
+        };
+        Fault::new(&Place::new(file, line), format!("the XML is not well-formed: {error}"), NEXT)
     })?;
     convert(document.root_element(), &mut lines, 0).ok_or_else(|| {
-        let what = "elements inside elements without end";
+        let what = "elements are nested too deeply";
         Fault::new(&Place::new(file, 1), what, NEXT)
     })
 }

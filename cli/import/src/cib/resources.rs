@@ -6,6 +6,7 @@ use super::super::agents::{is_in, is_secret, is_word, no_place, recipe, setting}
 use super::super::draft::{Failback, Group, Member, Service, Vip, Words, quoted};
 use super::super::haresources::{self, port_of};
 use super::super::reasons::reason;
+use super::super::storage::{is_drbd, is_file_system};
 use super::super::time::Time;
 use super::element::Element;
 use super::{Reader, SCORE_MAX, pair, score, yes};
@@ -18,19 +19,20 @@ const READ: &str =
     "resource-stickiness target-role promotable clone-max master-max master-node-max";
 /// Meta attributes of clones, each with the only value that is supported, and the reason.
 const CLONED: [(&str, &str, &str); 7] = [
-    ("clone-node-max", "1", "one instance on a node"),
-    ("globally-unique", "false", "an instance has no number"),
-    ("notify", "false", "an instance is not told of the others"),
+    ("clone-node-max", "1", "a node runs at most one instance"),
+    ("globally-unique", "false", "instances are not numbered"),
+    ("notify", "false", "instances are not notified about each other"),
     ("ordered", "false", "instances do not wait for each other"),
     ("interleave", "", INTERLEAVE),
-    ("promoted-max", "1", "one instance is promoted"),
-    ("promoted-node-max", "1", "one instance is promoted"),
+    ("promoted-max", "1", "exactly one instance is promoted"),
+    ("promoted-node-max", "1", "exactly one instance is promoted"),
 ];
-const INTERLEAVE: &str = "of a clone one running instance is enough for what needs it";
+const INTERLEAVE: &str =
+    "one running instance of a clone is enough for the groups that depend on it";
 /// Why a promotable resource must be carried over by hand.
-const ROLES: &str = "of agents with two roles one recipe is ready, \"ocf-stateful\": copy it for this one, and write a \
-                     service with `promotable`, a group with `clones` and one that `promotes` it; see \
-                     image/examples/promotable.toml";
+const ROLES: &str = "\"ocf-stateful\" is the only recipe that is imported as a promotable clone: copy it for \
+     this agent, then write a service with `promotable`, a group with `clones` and a group \
+     that `promotes` it (see `kodo init --example promotable`)";
 
 impl<'a> Reader<'a> {
     pub(super) fn resource(&mut self, node: &'a Element) {
@@ -44,11 +46,10 @@ impl<'a> Reader<'a> {
             // Templates have already been copied into their primitives.
             "template" => {}
             "bundle" => {
-                let why =
-                    "containers are services with `oci`, without a program that watches inside";
+                let why = "bundles are not imported: run the container as a service with `oci`";
                 self.lost(node, why);
             }
-            _ => self.lost(node, "no such resource here"),
+            _ => self.lost(node, "this type of resource is not supported"),
         }
     }
 
@@ -70,25 +71,33 @@ impl<'a> Reader<'a> {
     }
 
     fn switched_off(&mut self, node: &Element) {
-        let why = "target-role=Stopped: it was switched off, and everything in a cluster file runs";
+        let why = "target-role=Stopped: the resource was disabled, and a cluster file has no \
+             disabled resources";
         self.lost(node, why);
     }
 
     fn cloned(&mut self, node: &'a Element, id: &str) {
         let Some(inner) = node.inside(&["primitive", "group"]).next() else {
-            return self.lost(node, "there is nothing in it");
+            return self.lost(node, "the clone is empty");
         };
         if self.stopped(inner) {
             return self.switched_off(inner);
         }
+        if is_drbd(&agent_of(inner)) {
+            return self.mirror(inner);
+        }
+        if inner.attribute("class") == Some("stonith") {
+            self.fences.insert(id.to_owned());
+            return self.fence(inner, inner.attribute("id").unwrap_or(id));
+        }
         let words = self.meta(node);
         let promotable = !node.is("clone") || words.get("promotable").is_some_and(|word| yes(word));
         if promotable {
-            let agent = inner.attribute("type").unwrap_or("");
             if recipe(&agent_of(inner)) != Some("ocf-stateful") {
                 let why = match inner.is("group") {
-                    true => "one service has roles, not a group: write it out",
-                    false if agent.eq_ignore_ascii_case("drbd") => no_place(agent, false),
+                    true => {
+                        "only a single service can be promotable, not a group: write it by hand"
+                    }
                     false => ROLES,
                 };
                 let what = format!("{id} ({})", agent_of(inner));
@@ -123,7 +132,7 @@ impl<'a> Reader<'a> {
         let role = words.get("target-role").map(|role| role.to_lowercase());
         if let Some(role @ ("slave" | "unpromoted")) = role.as_deref() {
             let what = format!("{id}: target-role={role}");
-            let why = "nothing was promoted there, so no group promotes it here";
+            let why = "no instance was promoted, so no promoting group is written";
             return self.draft.lost(&node.place, &what, why);
         }
         let mut group = Group {
@@ -132,7 +141,7 @@ impl<'a> Reader<'a> {
             promotes: Some(clone),
             ..Group::default()
         };
-        if self.fenced {
+        if !self.draft.unfenced {
             group.words.push(("guarded", "true".to_owned()));
         }
         self.words(&[node], &[node], &mut group);
@@ -161,7 +170,7 @@ impl<'a> Reader<'a> {
         {
             // A group starts in order, so members after a stopped one did not run either.
             for (index, member) in primitives.split_off(off).into_iter().enumerate() {
-                let why = "it did not run: a member before it was switched off";
+                let why = "it was not running: an earlier member of its group is disabled";
                 match index {
                     0 => self.switched_off(member),
                     _ => self.lost(member, why),
@@ -175,7 +184,7 @@ impl<'a> Reader<'a> {
             if !std::ptr::eq(*primitive, node) {
                 for name in self.meta(primitive).keys() {
                     if !["resource-stickiness", "target-role"].contains(&name.as_str()) {
-                        let why = format!("{name}: a word of the whole group here");
+                        let why = format!("{name} is a setting of the whole group in kodo");
                         self.note(primitive, &why);
                     }
                 }
@@ -248,7 +257,7 @@ impl<'a> Reader<'a> {
             group.say(key, value);
         }
         let known = group.words.iter().any(|(key, _)| *key == "on_stop_failure");
-        if !self.fenced && !known {
+        if self.draft.unfenced && !known {
             // Without fencing, nothing could end a resource that failed to stop.
             group.say("on_stop_failure", quoted("block"));
         }
@@ -269,7 +278,8 @@ impl<'a> Reader<'a> {
                 known if is_in(READ, known) => {}
                 known if CLONED.iter().any(|(name, _, _)| *name == known) => {}
                 other => {
-                    let why = reason("meta_attributes", other).unwrap_or("no such word here");
+                    let why = reason("meta_attributes", other)
+                        .unwrap_or("this meta attribute has no equivalent");
                     let what = format!("{}: {}", group.name, setting(name, value));
                     self.draft.note(&group.place, &what, why);
                 }
@@ -291,15 +301,23 @@ impl<'a> Reader<'a> {
             return self.address(node, id, cloned);
         }
         let class = node.attribute("class").unwrap_or("");
+        if class == "stonith" {
+            self.fence(node, id);
+            return None;
+        }
+        if is_drbd(kind) {
+            self.mirror(node);
+            return None;
+        }
+        if is_file_system(kind) {
+            return self.file_system(node, id, cloned);
+        }
         let is_script = matches!(class, "lsb" | "service" | "heartbeat");
         if is_script && let Some(service) = self.script(node, id, kind, group) {
             return Some(Member::Service(service));
         }
         let Some(recipe) = recipe(&agent) else {
-            let why = match class {
-                "stonith" => no_place("stonith", false),
-                _ => no_place(kind, is_script),
-            };
+            let why = no_place(kind, is_script);
             self.lost(node, why);
             return None;
         };
@@ -313,28 +331,31 @@ impl<'a> Reader<'a> {
             if pair(set).is_some_and(|(name, _)| is_in(META, &name)) {
                 continue;
             }
-            if name == "port" {
+            if name == "port" || name == "pgport" {
                 port = value.parse().ok();
                 continue;
             }
             let word = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
                 && name.starts_with(|c: char| c.is_ascii_alphabetic());
             let why = if !is_agent {
-                "a parameter of its script: what stands in has a configuration of its own"
+                "a parameter of the old script: the recipe that replaces it has its own \
+                 configuration"
             } else if kind == "apache" || value.starts_with('/') {
-                "it fits the old machine's files: bring those with a copy of the recipe, then write it into `[service.parameters]`"
+                "it refers to files on the old machine: add them to a copy of the recipe, then \
+                 set it in `[service.parameters]`"
             } else if is_secret(name) {
-                "it may be secret: write it into `[service.parameters]` once this file is in a safe place"
+                "it may be a secret: set it in `[service.parameters]` once this file is stored \
+                 securely"
             } else if word && is_word(value) {
                 parameters.insert(name.to_owned(), value.to_owned());
                 continue;
             } else {
-                "write it into `[service.parameters]` by hand"
+                "set it in `[service.parameters]` by hand"
             };
             let what = format!("{id}: {}", setting(name, value));
             self.draft.note(&set.place, &what, why);
         }
-        let (words, probe) = self.actions(node, is_agent, group);
+        let (words, probe) = self.actions(node, recipe, group);
         Some(Member::Service(Service {
             name: self.draft.fresh(id),
             was: agent,
@@ -366,7 +387,7 @@ impl<'a> Reader<'a> {
         let parameters: Vec<&str> = parameters.into_iter().map(|(_, value)| value).collect();
         let (scripts, draft) = (&mut self.scripts, &mut self.draft);
         let mut service = scripts.service(draft, id, (class, kind), &parameters, &node.place)?;
-        let (words, probe) = self.actions(node, true, group);
+        let (words, probe) = self.actions(node, service.recipe, group);
         service.words.extend(words);
         service.probe = probe;
         Some(service)
@@ -374,7 +395,7 @@ impl<'a> Reader<'a> {
 
     fn address(&mut self, node: &'a Element, id: &str, cloned: bool) -> Option<Member> {
         if cloned {
-            let why = "a clone holds no VIP: its address would be on several nodes at once";
+            let why = "a clone cannot contain a VIP: the address would be on several nodes at once";
             self.lost(node, why);
             return None;
         }
@@ -385,8 +406,8 @@ impl<'a> Reader<'a> {
             };
             let known = ["ip", "ipv6addr", "cidr-netmask", "netmask", "nic"];
             if !known.contains(&name.as_str()) && !is_in(META, &name) {
-                let why =
-                    "the port of a VIP follows from its network, and taking it is always announced";
+                let why = "not needed: the network of a VIP selects its NIC, and a move is always \
+                     announced";
                 let what = format!("{id}: {}", setting(&name, &value));
                 self.draft.note(&set.place, &what, why);
             }
@@ -394,14 +415,14 @@ impl<'a> Reader<'a> {
         }
         let written = words.get("ip").or(words.get("ipv6addr"));
         let Some((address, prefix)) = written.and_then(|ip| haresources::address(ip)) else {
-            let why =
-                "it has no numeric `ip`: host names would need a name service while failing over";
+            let why = "it has no numeric `ip`: a host name would make failover depend on DNS";
             self.lost(node, why);
             return None;
         };
         for op in self.ops(node) {
             if op.attribute("name") == Some("monitor") {
-                let why = "a VIP is watched by the kernel, and by what the LAN says of it";
+                let why = "not needed: a VIP is monitored through the kernel and by address conflict \
+                     detection";
                 self.note(op, why);
             }
         }

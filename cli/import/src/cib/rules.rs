@@ -4,16 +4,18 @@
 
 use super::super::draft::{Place, Table, Words};
 use super::element::Element;
+use super::ties::{is_tie, operands};
 use super::{ATTRIBUTES, Reader, SCORE_MAX, quoted, score, yes};
 
-/// Prefixes of the ids of constraints left by `crm_resource --ban`, `--move` and their older forms.
-const LEFT_OVER: [&str; 3] = ["cli-ban-", "cli-prefer-", "cli-standby-"];
+/// Prefixes of the ids of constraints left by `crm_resource --ban`, `--move` and their older forms,
+/// and by DRBD's fence-peer handler.
+const LEFT_OVER: [&str; 4] = ["cli-ban-", "cli-prefer-", "cli-standby-", "drbd-fence-by-handler-"];
 
 /// Why a rule about connectivity is not needed.
 const ALWAYS: &str =
-    "always so: a node that reaches nothing in `ping` gives its groups to one that does";
+    "built in: a node that reaches no `ping` target hands its groups to a node that does";
 
-const NO_SCORE: &str = "without a score it did nothing there";
+const NO_SCORE: &str = "it has no score, so it had no effect";
 const NO_NUMBER: &str = "its score is not a number";
 
 /// The names of nodes in rules, for a CIB without a list of nodes.
@@ -37,17 +39,34 @@ impl<'a> Reader<'a> {
     pub(super) fn rule(&mut self, rule: &'a Element) {
         match rule.name.as_str() {
             "rsc_location" => self.location(rule),
+            "rsc_colocation" if is_tie(rule) && self.is_within_group(rule) => {}
+            "rsc_order" if self.is_within_group(rule) => {}
             "rsc_colocation" => self.colocation(rule),
             "rsc_order" => self.order(rule),
-            "rsc_ticket" => self.dropped(rule, "one site: no tickets"),
-            _ => self.dropped(rule, "no such rule here"),
+            "rsc_ticket" => self.dropped(rule, "tickets for multi-site clusters are not supported"),
+            _ => self.dropped(rule, "this type of constraint is not supported"),
         }
+    }
+
+    /// Whether all resources of a constraint belong to one group, which fulfils it.
+    fn is_within_group(&self, rule: &Element) -> bool {
+        let operands = operands(rule);
+        let mut homes = operands.iter().map(|(id, _)| self.homes.get(*id));
+        let first = homes.next().flatten();
+        // A clone and its promoted instance are different groups.
+        let is_other =
+            |(id, _): &(&str, &str)| self.roles.get(*id).is_some_and(|it| Some(it) != first);
+        first.is_some() && homes.all(|home| home == first) && !operands.iter().any(is_other)
     }
 
     /// The group for the resource in one of these attributes, in that role.
     fn home(&mut self, rule: &Element, names: &[&str], role: &str) -> Option<String> {
         let Some(id) = rule.any(names) else {
-            self.dropped(rule, "resource sets and patterns: name the pairs");
+            self.dropped(
+                rule,
+                "resource sets and patterns are not supported: write one constraint for each \
+                 pair",
+            );
             return None;
         };
         // The names of roles, in Pacemaker from 2.1 on and before, and the actions that lead to
@@ -56,18 +75,17 @@ impl<'a> Reader<'a> {
             "started" | "start" => &self.homes,
             "promoted" | "master" | "promote" => &self.roles,
             _ => {
-                let why = "only about what runs, and what is promoted";
-                self.dropped(rule, &format!("no rules about \"{role}\": {why}"));
+                let why = "only the roles Started and Promoted are supported";
+                self.dropped(rule, &format!("the constraint is about \"{role}\": {why}"));
                 return None;
             }
         };
         let home = homes.get(id).cloned();
-        if home.is_none() {
-            let why = match self.homes.contains_key(id) {
-                true => format!("{id} has no roles"),
-                false => format!("it names {id}, which was not carried over"),
-            };
-            self.note(rule, &why);
+        if home.is_none() && !self.fences.contains(id) {
+            match self.homes.contains_key(id) {
+                true => self.note(rule, &format!("{id} is not promotable")),
+                false => self.dropped(rule, &format!("it refers to {id}, which was not imported")),
+            }
         }
         home
     }
@@ -75,7 +93,11 @@ impl<'a> Reader<'a> {
     fn location(&mut self, rule: &'a Element) {
         let id = rule.attribute("id").unwrap_or("");
         if LEFT_OVER.iter().any(|begin| id.starts_with(begin)) {
-            self.note(rule, "left from a manual move; `kodo move` does that");
+            self.note(
+                rule,
+                "left over from a manual move or from DRBD's fence-peer handler; use `kodo \
+                 move` to move a group",
+            );
             return;
         }
         let whole = rule.attribute("role").unwrap_or("Started");
@@ -83,13 +105,13 @@ impl<'a> Reader<'a> {
             if let Some(group) = self.home(rule, &["rsc"], whole) {
                 match self.draft.find(node).map(|known| known.name.clone()) {
                     Some(node) => self.placed(rule, &group, &node, rule.attribute("score")),
-                    None => self.note(rule, "it names a node that is not among the nodes"),
+                    None => self.note(rule, "it refers to an unknown node"),
                 }
             }
             return;
         }
         if rule.inside(&["rule"]).next().is_none() {
-            self.note(rule, "it names neither a node with a score nor a rule");
+            self.note(rule, "it has neither a node with a score nor a rule");
         }
         for written in rule.inside(&["rule"]) {
             let inner = self.real(written);
@@ -107,7 +129,7 @@ impl<'a> Reader<'a> {
                 continue;
             };
             if !judged.iter().any(|(holds, _)| *holds) {
-                self.note(written, "it is true of no node");
+                self.note(written, "it matches no node");
             }
             for (_, node) in judged.iter().filter(|(holds, _)| *holds) {
                 self.placed(written, &group, node, inner.attribute("score"));
@@ -154,7 +176,11 @@ impl<'a> Reader<'a> {
         if !self.symmetric {
             // Only named nodes may run it. They go into `prefer`, in the order of their scores.
             if worth < 0 {
-                self.note(rule, "with symmetric-cluster=false: the node is not in `prefer`, so it never runs this");
+                self.note(
+                    rule,
+                    "with symmetric-cluster=false the node is not in `prefer`, so it never \
+                     runs this group",
+                );
             } else if let Some(group) = self.draft.groups.iter_mut().find(|g| g.name == group) {
                 group.only = true;
                 group.scored.push((worth, node.to_owned()));
@@ -167,7 +193,11 @@ impl<'a> Reader<'a> {
             i64::MAX => SCORE_MAX.to_string(),
             n => {
                 if n < 0 {
-                    self.note(rule, "carried over as a score: there a sum below 0 bars the node, here only \"never\" does");
+                    self.note(
+                        rule,
+                        "imported as a score: in Pacemaker a negative total bans the node, in \
+                         kodo only \"never\" does",
+                    );
                 }
                 n.to_string()
             }
@@ -224,7 +254,8 @@ impl<'a> Reader<'a> {
             return;
         };
         if rule.attribute("symmetrical").is_some_and(|word| !yes(word)) {
-            let why = "no symmetrical=false here: a group starts after another and stops before it";
+            let why = "symmetrical=false is not supported: a group that starts after another also \
+                 stops before it";
             return self.dropped(rule, why);
         }
         if first == then {
@@ -232,7 +263,7 @@ impl<'a> Reader<'a> {
         }
         let worth = rule.attribute("score").and_then(score);
         let kind = match (rule.attribute("kind"), worth) {
-            (Some("Serialize"), _) => return self.dropped(rule, "no kind=Serialize here"),
+            (Some("Serialize"), _) => return self.dropped(rule, "kind=Serialize is not supported"),
             (Some("Optional"), _) | (None, Some(0)) => "should",
             _ => "must",
         };
@@ -260,9 +291,9 @@ fn why_not(rule: &Element) -> &'static str {
     if !parts.is_empty() && parts.iter().all(pinged) {
         ALWAYS
     } else if parts.iter().any(|one| one.is("date_expression")) {
-        "no rules by date"
+        "date rules are not supported"
     } else if parts.len() > 1 {
-        "a rule is about nodes by name and tests nothing else; whether one reaches clients always counts"
+        "a rule may test only node names; connectivity is always considered"
     } else {
         ATTRIBUTES
     }

@@ -76,7 +76,8 @@ impl Instance {
                 _ if line.block.as_ref().is_some_and(Vec::is_empty) => {}
                 word => {
                     let word = if word.starts_with("garp") { "garp" } else { word };
-                    let why = reason("vrrp_instance", word).unwrap_or("no such word here");
+                    let why =
+                        reason("vrrp_instance", word).unwrap_or("this setting has no equivalent");
                     draft.note(&line.place, &shown(line), why);
                 }
             }
@@ -108,7 +109,7 @@ impl Instance {
         for line in lines {
             let Some((address, prefix)) = address(line.word(0)) else {
                 let why = match line.word(0).contains('$') {
-                    true => "this name is not defined in the files that were given",
+                    true => "this variable is not defined in the given files",
                     false => NO_ADDRESS,
                 };
                 draft.lost(&line.place, &shown(line), why);
@@ -118,7 +119,7 @@ impl Instance {
             let port = words().skip_while(|word| *word != "dev").nth(1);
             let mut other = words().skip(1).step_by(2);
             if other.any(|word| !["dev", "brd", "broadcast"].contains(&word)) {
-                let why = "carried over as a VIP, without what is behind its address";
+                let why = "imported as a VIP, without the options after the address";
                 draft.note(&line.place, &shown(line), why);
             }
             self.vips.push(Vip {

@@ -57,13 +57,16 @@ impl Source {
                 return Err(Fault::new(
                     &place,
                     format!("more than {LINES_MAX} lines with all included files"),
-                    "name one machine's files",
+                    "pass the files of one machine",
                 ));
             }
-            let (line, more) = match line.trim_end().strip_suffix('\\') {
-                Some(line) => (line.trim(), true),
-                None => (line.trim(), false),
-            };
+            // A backslash continues only a definition, and never a comment.
+            let line = line.trim();
+            let is_for_host = |(first, _): &(&str, &str)| first.starts_with('@');
+            let bare = line.split_once(char::is_whitespace).filter(is_for_host);
+            let may_continue = joins || definition(bare.map_or(line, |it| it.1.trim())).is_some();
+            let begun = line.strip_suffix('\\').filter(|it| may_continue && !has_comment(it));
+            let (line, more) = (begun.map_or(line, str::trim), begun.is_some());
             if joins && let Some(last) = self.lines.last_mut() {
                 // A multi-line definition keeps its line breaks where it is used.
                 last.text.push('\n');
@@ -124,11 +127,7 @@ impl Source {
         let lines = self.lines.iter();
         let lines = lines.filter(|line| line.host.as_ref().is_none_or(meant));
         let mut tokens = lines.flat_map(|line| {
-            let text = match definition(&line.text) {
-                Some(_) => line.text.clone(),
-                None => line.text.replace('\n', " "),
-            };
-            let text = replaced(&text, &defined);
+            let text = replaced(&line.text, &defined);
             let mut tokens = Vec::new();
             if let Some((name, value)) = definition(&text) {
                 defined.insert(name.to_owned(), value.to_owned());
@@ -169,6 +168,11 @@ fn included<'a>(from: &str, wanted: &str, files: &[File<'a>]) -> Vec<File<'a>> {
 /// Whether a name matches a pattern with `*` and `?`.
 fn fits(pattern: &str, name: &str) -> bool {
     glob::Pattern::new(pattern).is_ok_and(|pattern| pattern.matches(name))
+}
+
+/// Whether a line has `#` or `!` outside of quotes.
+fn has_comment(line: &str) -> bool {
+    line.split('"').step_by(2).any(|part| part.contains(['#', '!']))
 }
 
 fn is_name(c: char) -> bool {
@@ -269,7 +273,7 @@ fn statements<'a>(
                 statement = name.unwrap_or(statement);
             }
             if depth >= DEPTH_MAX {
-                let what = "blocks inside blocks without end";
+                let what = "blocks are nested too deeply";
                 return Err(Fault::new(place, what, "close the braces"));
             }
             statement.block = Some(statements(tokens, Some(&statement), depth + 1)?);
@@ -282,8 +286,8 @@ fn statements<'a>(
         match (token, head) {
             (Token::Close, Some(_)) => return Ok(all),
             (Token::Close, None) => {
-                let next = "remove it, or open its block";
-                return Err(Fault::new(place, "this brace closes nothing", next));
+                let next = "remove it, or add the opening brace";
+                return Err(Fault::new(place, "unmatched closing brace", next));
             }
             _ => {}
         }

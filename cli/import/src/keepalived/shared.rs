@@ -46,7 +46,7 @@ pub(super) fn join(draft: &mut Draft, views: &[View]) {
                 home.members.append(&mut group.members);
                 if home.prefer != group.prefer {
                     let what = format!("the order of nodes in {}", group.name);
-                    let why = "moves with it, and has another order, which counts";
+                    let why = "is in the same sync group and has a different order, which is used";
                     let why = format!("{} {why}", home.name);
                     draft.note(&group.place, &what, &why);
                 }
@@ -94,13 +94,14 @@ fn group(draft: &mut Draft, parts: &Parts<'_>, views: &[View]) -> Group {
             let mut known = group.members.iter().filter_map(Member::vip);
             if let Some(known) = known.find(|known| known.address == vip.address) {
                 if known.prefix != vip.prefix {
-                    let why = format!("{} has another prefix length, which counts", known.place);
+                    let why =
+                        format!("{} has a different prefix length, which is used", known.place);
                     draft.note(&vip.place, &vip.address.to_string(), &why);
                 }
                 continue;
             }
             if let Some((other, _)) = parts.iter().find(|(_, it)| !it.has(vip)) {
-                let why = "does not have this address: carried over for all nodes";
+                let why = "does not have this address: imported for all nodes";
                 let why = format!("{} {why}", other.file);
                 draft.note(&vip.place, &vip.address.to_string(), &why);
             }
@@ -108,8 +109,8 @@ fn group(draft: &mut Draft, parts: &Parts<'_>, views: &[View]) -> Group {
         }
         // Only the node with the highest priority can preempt another one, so its setting counts.
         if instance.failback != first.failback {
-            let what = format!("when {} returns, in {}", first.name, view.file);
-            let why = "says otherwise, and counts: its node has the higher priority";
+            let what = format!("the preemption of {} in {}", first.name, view.file);
+            let why = "differs and is used, because its node has the higher priority";
             let why = format!("{} {why}", best.file);
             draft.note(&instance.place, &what, &why);
         }
@@ -129,7 +130,7 @@ fn group(draft: &mut Draft, parts: &Parts<'_>, views: &[View]) -> Group {
         let without = views.iter().filter(|view| !has(view));
         let without: Vec<_> = without.map(|view| view.file.as_str()).collect();
         let without = without.join(", ");
-        let why = format!("{without} does not have it: here every node may run it");
+        let why = format!("{without} does not have it: in kodo every node may run it");
         draft.note(&first.place, &format!("vrrp_instance {}", first.name), &why);
     }
     if views.len() == 1 {

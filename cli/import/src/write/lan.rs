@@ -28,7 +28,7 @@ impl Net {
     }
 
     /// The smallest network of a usual size that contains all of these addresses, if any.
-    fn around(addresses: &[IpAddr]) -> Option<Self> {
+    pub(super) fn around(addresses: &[IpAddr]) -> Option<Self> {
         let first = *addresses.first()?;
         let v4 = first.is_ipv4();
         let least = if v4 { 16 } else { 48 };
@@ -78,7 +78,7 @@ fn odd(address: IpAddr) -> Option<&'static str> {
         IpAddr::V6(v6) => v6.is_unicast_link_local(),
     };
     let odd = address.is_unspecified() || address.is_loopback() || address.is_multicast() || local;
-    odd.then_some("clients cannot reach a machine by such an address")
+    odd.then_some("clients cannot reach a node at such an address")
 }
 
 /// The port for clients, on every node.
@@ -133,20 +133,21 @@ pub(super) fn choose<'a>(draft: &mut Draft, known: &'a Known) -> Result<Lan<'a>,
     leave_out(draft, |vip| {
         if let Some(net) = nets.iter().find(|net| net.holds(vip.address)) {
             vip.prefix = Some(net.of.prefix);
-            let why = "it is the own or broadcast address of its network, if that is a";
+            let why = "it is the network or broadcast address, if the prefix length is";
             return (!net.takes(vip.address)).then(|| format!("{why} /{}", net.of.prefix));
         }
         chosen = true;
         let there = vip.port.as_deref().unwrap_or("another network");
         let why = match &port {
             _ if !known.nodes.is_empty() => {
-                "it is in no network of `--machine`, and all VIPs are on the nodes' one LAN port"
+                "it is outside the networks given with `--machine`, and all VIPs are imported \
+                 onto one LAN"
             }
             Some(kept) if *kept != there => {
-                let why = "all VIPs are on one LAN port, and that of";
+                let why = "all VIPs are imported onto one LAN, and that of";
                 return Some(format!("it was on {there}: {why} {kept} is kept"));
             }
-            _ => "all VIPs are on one LAN port, and this one is on another network",
+            _ => "all VIPs are imported onto one LAN, and this one is in another network",
         };
         Some(why.to_owned())
     });
@@ -241,12 +242,13 @@ fn one_network(draft: &Draft, nets: &[Net]) -> Result<(), Fault> {
         None => Ok(()),
         Some((Machine { name, .. }, two)) => Err(Fault::of_all(
             format!(
-                "{} has the address {one}, {name} has {two}: these are two networks, and neither heartbeats nor a VIP \
-                 pass the router between them, so both machines would serve at once",
+                "{} has the address {one}, {name} has {two}: these are two networks, and \
+                 neither heartbeats nor a VIP can cross the router between them, so both \
+                 machines would serve at once",
                 first.name
             ),
-            "connect both machines to one LAN; if they are on one, say how large it is: \
-             --machine NAME=ADDRESS/PREFIX for each",
+            "connect both machines to one LAN; if they already are, give its prefix length \
+             with --machine NAME=ADDRESS/PREFIX for each",
         )),
     }
 }
@@ -261,12 +263,12 @@ fn tagged(draft: &mut Draft) {
         let vlan = port.rsplit_once('.').map(|(_, tag)| tag);
         if let Some(tag) = vlan.or(port.strip_prefix("vlan")).filter(number) {
             let why = format!(
-                "a LAN port here sends and takes untagged frames only, so nobody reaches this address unless the \
-                 switch puts that port into VLAN {tag} untagged"
+                "the LAN NIC uses untagged frames only, so this address is unreachable unless \
+                 the switch port carries VLAN {tag} untagged"
             );
             draft.lost(&place, &format!("{port}, VLAN {tag}"), &why);
         } else if ["bond", "team", "br"].iter().any(numbered) {
-            let why = "the LAN is one network card here, neither a bond nor a bridge";
+            let why = "imported as a single NIC: bonds and bridges are not supported";
             draft.note(&place, &port, why);
         }
     }

@@ -11,14 +11,14 @@ const WIDTH: usize = 96;
 /// All notes as comments, grouped by reason. Lost addresses and services come first.
 pub(super) fn comments(notes: &[Note]) -> String {
     if notes.is_empty() {
-        return "\n# Everything was carried over.\n".to_owned();
+        return "\n# Everything was imported.\n".to_owned();
     }
     let mut out = String::new();
     for (weight, title) in [
-        (Weight::Lost, "Not carried over"),
-        (Weight::Dropped, "Rules that do not hold here"),
+        (Weight::Lost, "Not imported"),
+        (Weight::Dropped, "Constraints that no longer apply"),
         (Weight::Guessed, "Guessed"),
-        (Weight::Different, "Not needed here, or in another form"),
+        (Weight::Different, "Not needed, or imported in another form"),
     ] {
         let notes: Vec<&Note> = notes.iter().filter(|note| note.weight == weight).collect();
         if notes.is_empty() {

@@ -1,16 +1,29 @@
 //! Writes the text of the cluster file.
 
 use std::fmt::Write as _;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
+use kodo_config::secrets::hex;
+
+use super::super::agents::database;
 use super::super::draft::{
     Draft, Failback, Group, Machine, Member, Service, Vip, Words, listed, quoted,
 };
-use super::lan::Lan;
+use super::super::storage::Volume;
+use super::super::time::Time;
+use super::lan::{Lan, Net};
 use super::timing;
+use super::volumes::crossover_prefix;
 
-/// `kodo import, not a key. Replace.` in hex: an obvious placeholder.
-const NO_KEY: &str = "6b6f646f20696d706f72742c206e6f742061206b65792e205265706c6163652e";
+/// Placeholders for keys. `kodo check` recognises them by their first words.
+const NO_KEY: &[u8; 32] = b"kodo import, not a key. Replace.";
+const NO_WITNESS_KEY: &[u8; 32] = b"kodo import, not a witness key. ";
+
+/// A network for documentation (RFC 5737). No real BMC answers at a placeholder in it.
+const UNROUTED: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
+
+/// The default `failure_timeout` of a group.
+const FAILURE_TIMEOUT: Time = Time(600_000);
 
 /// Prefix of a placeholder for an unknown MAC address.
 const NO_MAC: &str = "02:00:00:00";
@@ -22,6 +35,7 @@ pub(super) fn render(draft: &Draft, lan: &Lan<'_>) -> String {
     taken.extend(lan.known.nodes.iter().map(|node| node.address));
     taken.extend(draft.nodes.iter().filter_map(|node| node.address));
     taken.extend(pings().chain(lan.known.gateway));
+    taken.extend(draft.fences.iter().filter_map(|fence| fence.address.clone().ok()));
     let first = lan.nets[0];
     let mut gateways = lan.known.gateway.into_iter().chain(pings());
     let gateway = gateways.find(|it| first.takes(*it));
@@ -30,30 +44,39 @@ pub(super) fn render(draft: &Draft, lan: &Lan<'_>) -> String {
     let cluster = draft.cluster.as_deref().unwrap_or("imported");
     let _ = write!(
         out,
-        "# Written by `kodo import`. Lines marked REPLACE hold what the old files do not say.\n\
-         # At the end: everything that was not carried over, where it stood and why.\n\
-         # Then: kodo check FILE\n\nschema = 1\n\n[cluster]\nname = \"{cluster}\"\n\
-         # REPLACE: this is no key. `kodo keygen cluster.key`, then key_file = \"cluster.key\"\n\
-         key = \"{NO_KEY}\"\n",
+        "# Written by `kodo import`. Edit the lines marked REPLACE: the old files lack their values.\n\
+         # The notes at the end list what was not imported, with its place and the reason.\n\
+         # Then run: kodo check FILE\n\nschema = 1\n\n[cluster]\nname = \"{cluster}\"\n\
+         # REPLACE: a placeholder. Run `kodo keygen cluster.key`, then set key_file = \"cluster.key\"\n\
+         key = \"{}\"\n",
+        hex(NO_KEY),
     );
     if draft.timing.is_some() {
         out.push_str(
-            "profile = \"prompt\"   # without the old times below, a takeover after 215ms\n",
+            "profile = \"prompt\"   # without the old timing below, failover starts after 215ms\n",
         );
     }
     let mut ping: Vec<IpAddr> = pings().collect();
     let mut mark = "";
-    if draft.nodes.len() == 2 {
-        if ping.is_empty() {
-            ping.extend(gateway);
-            mark = "   # REPLACE: what every client depends on, such as the gateway";
-        }
-        out.push_str("split_brain = \"ping\"\n");
-    } else {
-        out.push_str("split_brain = \"quorum\"\n");
+    let (policy, remark) = split_brain(draft);
+    let _ = writeln!(out, "split_brain = \"{policy}\"{remark}");
+    if policy == "ping" && ping.is_empty() {
+        ping.extend(gateway);
+        mark = "   # REPLACE: an address that every client depends on, such as the gateway";
     }
     if !ping.is_empty() {
         let _ = writeln!(out, "ping = [{}]{mark}", listed(ping));
+    }
+    if policy == "witness" {
+        let address = first.free(&taken).unwrap_or(IpAddr::V4(UNROUTED));
+        taken.push(address);
+        let _ = write!(
+            out,
+            "\n[witness]\naddress = \"{address}\"   # REPLACE: a third machine that runs `kodo witness`\n\
+             # REPLACE: a placeholder. Run `kodo keygen witness.key`, then set key_file = \"witness.key\"\n\
+             key = \"{}\"\n",
+            hex(NO_WITNESS_KEY),
+        );
     }
     if draft.watchdog {
         // PID 1 feeds the watchdog once per keepalive, so its timeout must outlast a few of them.
@@ -70,8 +93,9 @@ pub(super) fn render(draft: &Draft, lan: &Lan<'_>) -> String {
     }
     for (index, node) in draft.nodes.iter().enumerate() {
         machine(&mut out, draft, lan, (index, node), gateway, &mut taken);
+        fences(&mut out, draft, node, &mut taken);
     }
-    let mut services = 0;
+    let mut ports = Vec::new();
     for member in draft.groups.iter().flat_map(|group| &group.members) {
         match member {
             Member::Vip(vip) => {
@@ -81,10 +105,11 @@ pub(super) fn render(draft: &Draft, lan: &Lan<'_>) -> String {
                 let _ = writeln!(out, "address = \"{address}/{prefix}\"");
             }
             Member::Service(known) => {
-                let port = if services == 0 { 80 } else { 8079 + services };
-                services += 1;
+                let port = free_port(known, &ports);
+                ports.push(port);
                 service(&mut out, known, port);
             }
+            Member::Volume(known) => volume(&mut out, known),
         }
     }
     for known in &draft.groups {
@@ -97,6 +122,85 @@ pub(super) fn render(draft: &Draft, lan: &Lan<'_>) -> String {
     // A comment may repeat text from a damaged file.
     out.retain(|c| c == '\n' || !c.is_control());
     out
+}
+
+/// The policy for a network partition, and a comment on it.
+fn split_brain(draft: &Draft) -> (&'static str, &'static str) {
+    let has_bmc = |node: &Machine| draft.fences.iter().any(|fence| fence.node == node.name);
+    if draft.nodes.len() != 2 {
+        ("quorum", "")
+    } else if !draft.unfenced && draft.nodes.iter().all(has_bmc) {
+        ("fence", "")
+    } else if draft.groups.iter().any(|group| group.volume().is_some()) {
+        ("witness", "   # REPLACE: a volume needs a witness, or \"fence\" with a BMC for each node")
+    } else {
+        ("ping", "")
+    }
+}
+
+/// Whether the nodes have a second link. One that ends at a node must begin at another, so all
+/// nodes get the NIC.
+fn has_crossover(draft: &Draft, lan: &Lan<'_>) -> bool {
+    // A VLAN such as `eth0.7` is on the NIC `eth0`.
+    let is_on = |port: &str, medium: &str| port.split('.').next() == medium.split('.').next();
+    let lan_port = draft.vips().find_map(|vip| vip.port.as_ref());
+    draft.media.len() > 1
+        || lan_port.is_some_and(|port| draft.media.iter().any(|medium| !is_on(port, medium)))
+        || draft.nodes.iter().any(|node| node.replication.is_some())
+        || lan.known.nodes.iter().any(|node| node.macs.len() > 1)
+}
+
+/// A database keeps its port. Other services get 80, 8080 and the following ports.
+fn free_port(service: &Service, taken: &[u16]) -> u16 {
+    let own =
+        database(service.recipe).map(|it| service.port.filter(|port| *port > 0).unwrap_or(it.port));
+    let mut ports = [own.unwrap_or(80)].into_iter().chain(8080..=u16::MAX);
+    ports.find(|port| !taken.contains(port)).unwrap_or(u16::MAX)
+}
+
+fn fences(out: &mut String, draft: &Draft, node: &Machine, taken: &mut Vec<IpAddr>) {
+    let own = draft.fences.iter().filter(|fence| fence.node == node.name);
+    for (level, fence) in (1..).zip(own) {
+        let _ = writeln!(out, "\n[[node.fence]]   # {}\nkind = \"{}\"", fence.place, fence.kind);
+        let address = match &fence.address {
+            Ok(address) => quoted(address),
+            Err(name) => {
+                let unrouted = IpAddr::V4(UNROUTED);
+                let address = Net::of(unrouted, 24).free(taken).unwrap_or(unrouted);
+                taken.push(address);
+                format!("\"{address}\"   # REPLACE: the numeric address of {name}")
+            }
+        };
+        let unknown = || "\"REPLACE\"   # REPLACE: the BMC's user".to_owned();
+        // Any one device was enough in the old cluster, so each gets its own level.
+        let suffix = if level == 1 { String::new() } else { format!("-{level}") };
+        let mark = "REPLACE: create this file, with the BMC's password in it";
+        let keys = [
+            ("address", Some(address)),
+            ("port", fence.port.map(|port| port.to_string())),
+            ("system", fence.system.as_ref().map(quoted)),
+            ("level", (level > 1).then(|| level.to_string())),
+            ("user", Some(fence.user.as_ref().map_or_else(unknown, quoted))),
+            ("password_file", Some(format!("\"{}{suffix}.password\"   # {mark}", node.name))),
+        ];
+        lines(out, &keys.into_iter().filter_map(|(key, value)| Some((key, value?))).collect());
+    }
+}
+
+fn volume(out: &mut String, volume: &Volume) {
+    let Volume { name, device, mount, file_system, place, .. } = volume;
+    let old = if volume.disks.is_empty() { device.clone() } else { volume.disks.join(" and ") };
+    let _ = write!(
+        out,
+        "\n[[volume]]   # {place}\nname = \"{name}\"\n\
+         partition = \"{name}\"   # REPLACE: the GPT name of a new, empty partition; the data was on {old}\n\
+         mount = \"{mount}\"\nfile_system = \"{file_system}\"\n",
+    );
+    if volume.shared {
+        out.push_str(
+            "shared = true   # REPLACE: guessed, because the old device was not on DRBD\n",
+        );
+    }
 }
 
 fn machine(
@@ -113,7 +217,7 @@ fn machine(
     let _ = writeln!(out, "\n[[node]]\nname = \"{}\"{remark}", node.name);
     let chosen = match lan.chosen {
         true => {
-            "   # a choice: the old VIPs were on several LANs, and one can have them; see the end"
+            "   # a choice: the old VIPs were on several LANs, and only one is imported; see the notes"
         }
         false => "",
     };
@@ -149,10 +253,14 @@ fn machine(
         };
         let _ = writeln!(out, "gateway = [\"{gateway}\"]{mark}");
     }
-    let second = told.and_then(|n| n.macs.get(1));
-    if second.is_some() || (told.is_none() && draft.media.len() > 1) {
-        out.push_str("\n[[node.nic]]\nrole = \"crossover\"   # a cable between the nodes; it needs no address\n");
-        mac(out, second, index, 1);
+    if has_crossover(draft, lan) {
+        out.push_str("\n[[node.nic]]\nrole = \"crossover\"   # a direct cable between the nodes\n");
+        mac(out, told.and_then(|n| n.macs.get(1)), index, 1);
+        if let Some(address) = node.replication {
+            let prefix = crossover_prefix(draft).unwrap_or(24);
+            let mark = "REPLACE: the prefix length, which DRBD's files lack";
+            let _ = writeln!(out, "address = [\"{address}/{prefix}\"]   # {mark}");
+        }
     }
     if draft.nodes.len() == 2 && !draft.serial.is_empty() {
         // ttyS0 is reserved for the console.
@@ -175,7 +283,7 @@ fn mac(out: &mut String, told: Option<&String>, node: usize, port: usize) {
     let (node, port) = (node + 1, port + 1);
     let mac = match told {
         Some(mac) => quoted(mac),
-        None => format!("\"{NO_MAC}:{node:02x}:{port:02x}\"   # REPLACE: from the card's label"),
+        None => format!("\"{NO_MAC}:{node:02x}:{port:02x}\"   # REPLACE: the NIC's MAC address"),
     };
     let _ = writeln!(out, "mac = {mac}");
 }
@@ -186,16 +294,28 @@ fn service(out: &mut String, service: &Service, port: u16) {
     let (place, name, recipe) = (&service.place, &service.name, service.recipe);
     let _ = writeln!(out, "\n[[service]]   # {place}: {was}\nname = \"{name}\"");
     let brought = match recipe {
-        "lsb" | "resource-d" => format!("runs the script; see image/recipes/{recipe}"),
-        "haproxy" => "Debian's; your haproxy.cfg goes into `files`".to_owned(),
-        _ if recipe.starts_with("ocf-") => "Debian's agent, in a root of its own".to_owned(),
+        "lsb" | "resource-d" => {
+            format!("runs the script without root; see `kodo init --recipe {recipe}`")
+        }
+        "haproxy" => "Debian's package; put your haproxy.cfg into `files`".to_owned(),
+        _ if database(recipe).is_some() => "Debian's package; restore a dump into it".to_owned(),
+        _ if recipe.starts_with("ocf-") => "Debian's agent, in its own root file system".to_owned(),
         _ => format!(
-            "Debian's; your pages go into `files`, its configuration is in image/recipes/{recipe}"
+            "Debian's package; put your pages into `files`; configuration: `kodo init --recipe \
+             {recipe}`"
         ),
     };
-    let _ = writeln!(out, "recipe = \"{recipe}\"   # {brought}\nport = {port}");
+    let mark = match recipe {
+        "lsb" | "resource-d" => "   # REPLACE: the port that the program listens on",
+        _ => "",
+    };
+    let _ = writeln!(out, "recipe = \"{recipe}\"   # {brought}\nport = {port}{mark}");
+    if let Some(variable) = database(recipe).map(|database| database.password) {
+        let mark = "REPLACE: the first start needs a password for the database's administrator";
+        let _ = writeln!(out, "# {mark}\n# environment = {{ {variable} = \"...\" }}");
+    }
     if let Some(old) = service.port.filter(|old| *old != port) {
-        let _ = writeln!(out, "# It was port {old} there.");
+        let _ = writeln!(out, "# The old port was {old}.");
     }
     lines(out, &service.words);
     if !service.probe.is_empty() {
@@ -220,7 +340,7 @@ fn group(out: &mut String, draft: &Draft, group: &Group) {
     let _ = writeln!(out, "\n[[group]]   # {place}\nname = \"{name}\"");
     let _ = writeln!(out, "members = [{members}]{order}");
     if let Some(clone) = &group.promotes {
-        let why = "one instance of it, on the node that holds this group";
+        let why = "one instance of this clone is promoted, on the node that runs this group";
         let _ = writeln!(out, "promotes = \"{clone}\"   # {why}");
     }
     if !group.prefer.is_empty() {
@@ -246,4 +366,20 @@ fn group(out: &mut String, draft: &Draft, group: &Group) {
         }
     }
     lines(out, &group.words);
+    let is_set = group.words.iter().any(|(key, _)| *key == "failure_timeout");
+    if let Some(longest) = longest_action(group).filter(|time| *time >= FAILURE_TIMEOUT && !is_set)
+    {
+        let timeout = Time(longest.0.saturating_mul(3));
+        let _ = writeln!(out, "failure_timeout = \"{timeout}\"   # longer than any start or stop");
+    }
+}
+
+/// The longest start or stop timeout of the group's services.
+fn longest_action(group: &Group) -> Option<Time> {
+    let words = group.members.iter().flat_map(|member| match member {
+        Member::Service(service) => &service.words[..],
+        _ => &[],
+    });
+    let timeouts = words.filter(|(key, _)| key.ends_with("_timeout"));
+    timeouts.filter_map(|(_, value)| Time::read(value.split('"').nth(1)?)).max()
 }

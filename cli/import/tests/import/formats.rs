@@ -87,16 +87,16 @@ fn files_that_are_not_read_name_the_command_that_gives_the_right_one() {
             "cibadmin -Q",
         ),
         ("<cluster name=\"x\"><clusternodes/></cluster>", "cman", "cibadmin -Q"),
-        ("<html/>", "no CIB", "cibadmin -Q"),
+        ("<html/>", "not a CIB", "cibadmin -Q"),
         ("virtual=10.0.0.9:80\n\treal=10.0.0.10:80 gate\n", "ldirectord", "haresources"),
-        ("schema = 1\n[cluster]\nname = \"x\"\n", "cluster file already", "kodo check"),
-        ("127.0.0.1 localhost\n10.0.0.1 ash\n", "no file that is read", "ha.cf"),
-        ("hello\n", "no file that is read", "ha.cf"),
+        ("schema = 1\n[cluster]\nname = \"x\"\n", "already a cluster file", "kodo check"),
+        ("127.0.0.1 localhost\n10.0.0.1 ash\n", "not recognised", "ha.cf"),
+        ("hello\n", "not recognised", "ha.cf"),
         ("pcs resource create ip IPaddr2 ip=10.0.0.9\n", "commands", "cibadmin -Q"),
         ("crm(live)configure# show\nnode a\n", "commands", "cibadmin -Q"),
         ("Location Constraints:\n  a\n", "`pcs config`", "pcs cluster cib"),
         ("Node List:\n  * Online: [ a b ]\n", "status", "cibadmin -Q"),
-        ("", "says nothing", "in use"),
+        ("", "has no settings", "in use"),
     ] {
         for name in ["notes", "x/cib.txt", "keepalived.conf"] {
             let fault = fault_of(&[(name, text)]);
@@ -113,10 +113,10 @@ fn a_text_that_lacks_what_it_names_is_refused_with_its_line() {
     let fault = fault_of(&[("crm.txt", "primitive a IPaddr2\ngroup g a \\\n b\n")]);
     has(&fault, &["crm.txt:3: `b` is not defined", "crm configure show"]);
     let fault = fault_of(&[("crm.txt", "primitive a IPaddr2\nhelp me\n")]);
-    has(&fault, &["crm.txt:2: `help` is no word"]);
+    has(&fault, &["crm.txt:2: `help` is not a keyword"]);
     // A line that has lost its trailing backslash.
     let fault = fault_of(&[("crm.txt", "primitive a IPaddr2\npasswd=open x=y\n")]);
-    has(&fault, &["crm.txt:2: `passwd` is no word"]);
+    has(&fault, &["crm.txt:2: `passwd` is not a keyword"]);
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn two_descriptions_of_the_resources_must_agree() {
     );
     let other = one.replace("uname=\"b\"", "uname=\"c\"");
     let fault = fault_of(&[("a/cib.xml", one), ("b/cib.xml", &other)]);
-    has(&fault, &["b/cib.xml:1: ", "a/cib.xml says otherwise", "the newer one"]);
+    has(&fault, &["b/cib.xml:1: ", "a/cib.xml differs", "the newer one"]);
 }
 
 #[test]

@@ -71,7 +71,7 @@ fn a_program_without_a_recipe_is_named_and_nothing_else_runs() {
     for (note, program) in notes.iter().zip(["varnish", "tomcat", "lighttpd", "db2"]) {
         has(note, &[&format!("haresources:1: {program}: no recipe runs this program")]);
     }
-    has(&text, &["\n# Not carried over, by reason:\n#\n# no recipe runs this program"]);
+    has(&text, &["\n# Not imported, by reason:\n#\n# no recipe runs this program"]);
 }
 
 #[test]
@@ -100,14 +100,14 @@ fn times_are_no_quicker_than_they_were() {
     let slow = [("ha.cf", "node ash fir\ndeadtime 3600\n"), ("haresources", LINE)];
     has(
         &notes_of(&slow)[0],
-        &["ha.cf:2: a node counted as dead after 60min: the most here is 10min: sooner than there"],
+        &["ha.cf:2: a node was declared dead after 60min: the maximum is 10min"],
     );
     let text = text_of(&[("haresources", LINE)]);
     has(
         &text,
         &[
-            "stop_timeout = \"60s\"   # Heartbeat waited without end",
-            "[timing]   # REPLACE: the times of ha.cf, which was not given",
+            "stop_timeout = \"60s\"   # Heartbeat had no timeout",
+            "[timing]   # REPLACE: ha.cf was not given",
             "deadtime = \"30s\"",
         ],
     );
@@ -128,9 +128,9 @@ fn a_difference_between_two_nodes_files_is_named() {
     has(
         &notes,
         &[
-            "c/ha.cf:1: its nodes: a/ha.cf lists other ones: the new file has all of them",
-            "b/ha.cf:2: deadtime 20s: a/ha.cf:2 says 10s: the longer time is carried over",
-            "b/ha.cf:3: auto_failback off: a/ha.cf:3 says otherwise",
+            "c/ha.cf:1: its nodes: a/ha.cf lists different nodes: the cluster file has all of them",
+            "b/ha.cf:2: deadtime 20s: a/ha.cf:2 sets 10s: the longer time is imported",
+            "b/ha.cf:3: auto_failback off: a/ha.cf:3 differs",
             "b/haresources:2: the resources of fir: the other file has no such line",
         ],
     );
@@ -178,7 +178,7 @@ fn a_port_with_two_names_is_one_port() {
 fn parameters_that_have_no_place_are_named() {
     let line = "ash 10.1.0.9/24 apache::/etc/httpd/shop.conf nginx::SECRET\n";
     let notes = notes_of(&[("haresources", line)]).join("\n");
-    has(&notes, &["apache=/etc/httpd/shop.conf: a parameter of its script", "nginx=...: "]);
+    has(&notes, &["apache=/etc/httpd/shop.conf: a parameter of the old script", "nginx=...: "]);
     lacks(&notes, &["SECRET"]);
 }
 
@@ -204,7 +204,28 @@ fn one_file_of_two_says_which_is_missing() {
     let (cf, resources) = (("ha.cf", "node ash fir\n"), ("haresources", "# none\n"));
     has(
         &notes_of(&[cf, resources])[0],
-        &["haresources:1: haresources: no line of it names a resource"],
+        &["haresources:1: haresources: the file defines no resource"],
     );
-    has(&fault_of(&[("ha.cf", "\n"), ("haresources", LINE)]), &["ha.cf:1: the file says nothing"]);
+    has(
+        &fault_of(&[("ha.cf", "\n"), ("haresources", LINE)]),
+        &["ha.cf:1: the file has no settings"],
+    );
+}
+
+#[test]
+fn a_comma_in_ha_cf_separates_like_a_space() {
+    let with = |cf: &str| words_of(&[("ha.cf", cf), ("haresources", LINE)]);
+    let spaces = with("bcast eth0 eth1\nping 10.1.0.1 10.1.0.2\nnode ash fir\n");
+    has(&spaces, &["role = \"crossover\"", "ping = [\"10.1.0.1\", \"10.1.0.2\"]"]);
+    assert_eq!(with("bcast eth0,eth1\nping 10.1.0.1, 10.1.0.2\nnode ash,fir\n"), spaces);
+    // A decimal comma must not shorten a time.
+    let notes = notes_of(&[("ha.cf", "node ash fir\ndeadtime 2,5\n"), ("haresources", LINE)]);
+    has(&notes.join("\n"), &["deadtime 2,5: not a positive duration"]);
+}
+
+#[test]
+fn a_heartbeat_interface_other_than_the_vips_is_a_crossover() {
+    let with = |cf| words_of(&[("ha.cf", cf), ("haresources", "ash 10.1.0.50/24/eth0\n")]);
+    has(&with("node ash fir\nbcast eth1\n"), &["role = \"crossover\""]);
+    lacks(&with("node ash fir\nbcast eth0\n"), &["crossover"]);
 }

@@ -63,10 +63,10 @@ fn what_one_node_alone_has_is_named() {
     has(
         &notes_of(&files).join("\n"),
         &[
-            "b.conf:7: 10.2.0.50: a.conf:6 has another prefix length, which counts",
+            "b.conf:7: 10.2.0.50: a.conf:6 has a different prefix length",
             "a.conf:7: 10.2.0.51: b.conf does not have this address",
             "b.conf:10: vrrp_instance MORE: a.conf does not have it",
-            "when WEB returns, in b.conf: a.conf says otherwise, and counts",
+            "the preemption of WEB in b.conf: a.conf differs and is used",
         ],
     );
 }
@@ -137,9 +137,9 @@ fn included_files_are_read_where_they_stand() {
     let notes = notes_of(&[("keepalived.conf", &format!("{conf}{}", instance("")))]);
     has(
         &notes[0],
-        &["keepalived.conf:1: include common/*.conf: this file was not given: name it too"],
+        &["keepalived.conf:1: include common/*.conf: this file was not given: pass it too"],
     );
-    has(&notes[1], &["the group WEB: nothing in it"]);
+    has(&notes[1], &["the group WEB: none of its members"]);
     has(&notes[2], &["keepalived.conf:5: include vips"]);
 }
 
@@ -155,7 +155,7 @@ fn a_takeover_is_no_quicker_than_three_missed_adverts() {
     let notes = notes_of(&[("keepalived.conf", &instance("advert_int 255"))]);
     has(
         &notes[0],
-        &["keepalived.conf:4: a node counted as dead after 17min: the most here is 10min"],
+        &["keepalived.conf:4: a node was declared dead after 17min: the maximum is 10min"],
     );
 }
 
@@ -220,6 +220,19 @@ fn a_broken_block_is_named_with_its_line() {
     );
     has(
         &fault_of(&[("keepalived.conf", "vrrp_instance V {\n}\n}\n")]),
-        &[":3: this brace closes nothing"],
+        &[":3: unmatched closing brace"],
     );
+}
+
+#[test]
+fn a_backslash_never_continues_a_comment() {
+    // The last byte of this character in Shift-JIS is that of a backslash.
+    for comment in [&b"# \x95\x5c"[..], b"! C:\\", b"10.2.0.49/24 # \\", b"$A=1 # \\"] {
+        let conf = instance("").replace("10.2.0.50/24", "|\n10.2.0.50/24");
+        let (before, after) = conf.split_once('|').expect("the mark");
+        let bytes = [before.as_bytes(), comment, after.as_bytes()].concat();
+        let file = kodo_import::Source { path: "keepalived.conf".to_owned(), bytes };
+        let made = kodo_import::import(&[file], &Default::default()).expect("a cluster file");
+        has(&made.text, &["address = \"10.2.0.50/24\""]);
+    }
 }

@@ -1,15 +1,18 @@
 //! Imports realistic files and checks the resulting cluster file.
 
+mod fences;
 mod formats;
 mod heartbeat;
 mod keepalived;
 mod networks;
 mod pacemaker;
 mod properties;
+mod recognition;
 mod samples;
 mod scripts;
+mod storage;
 
-use kodo_config::Cluster;
+use kodo_config::{Cluster, Secret};
 use kodo_import::{Imported, Known, Source, import};
 
 /// Files written in a test.
@@ -23,11 +26,15 @@ fn sources(files: Files<'_>) -> Vec<Source> {
     files.iter().map(source).collect()
 }
 
+/// Provides the password files that the operator creates, and no other file.
+fn passwords(secret: Secret, name: &str) -> Result<String, String> {
+    (secret == Secret::Password).then(|| "secret".to_owned()).ok_or(format!("{name} is not read"))
+}
+
 /// The result of an import, and the cluster that the checker reads from it.
 fn made(files: &[Source], known: &Known) -> Result<(Imported, Cluster), String> {
     let made = import(files, known).map_err(|fault| fault.to_string())?;
-    let no_files = |_, name: &str| Err(format!("{name} is not read"));
-    match Cluster::parse("cluster.toml", &made.text, &no_files) {
+    match Cluster::parse("cluster.toml", &made.text, &passwords) {
         Ok(cluster) => Ok((made, cluster)),
         Err(items) => panic!("the checker refuses it: {items:#?}\n{}", made.text),
     }
@@ -41,10 +48,10 @@ fn text_of(files: Files<'_>) -> String {
 /// The text of the cluster file without the notes.
 fn words_of(files: Files<'_>) -> String {
     let text = text_of(files);
-    let end = text.rfind("\n# Not carried over, by").into_iter();
-    let end = end.chain(text.rfind("\n# Rules that do not hold here, by"));
+    let end = text.rfind("\n# Not imported, by").into_iter();
+    let end = end.chain(text.rfind("\n# Constraints that no longer apply, by"));
     let end = end.chain(text.rfind("\n# Guessed, by"));
-    let end = end.chain(text.rfind("\n# Not needed here, or in another form, by"));
+    let end = end.chain(text.rfind("\n# Not needed, or imported in another form, by"));
     let end = end.min().unwrap_or(text.len());
     text[..end].to_owned()
 }
@@ -64,8 +71,11 @@ fn fault_of(files: Files<'_>) -> String {
 }
 
 fn nodes_of(files: Files<'_>) -> Vec<String> {
-    let (_, cluster) = made(&sources(files), &Known::default()).expect("a cluster file");
-    cluster.nodes.into_iter().map(|node| node.name).collect()
+    cluster_of(files).nodes.into_iter().map(|node| node.name).collect()
+}
+
+fn cluster_of(files: Files<'_>) -> Cluster {
+    made(&sources(files), &Known::default()).expect("a cluster file").1
 }
 
 #[track_caller]

@@ -100,3 +100,21 @@ fn machines_of_the_operator_are_those_of_the_files() {
     let fault = import(&files, &known(&["oak"])).expect_err("no such machine").to_string();
     has(&fault, &["`oak` is not among the nodes of ha.cf: ash, fir"]);
 }
+
+#[test]
+fn the_crossover_stays_whichever_mac_addresses_are_given() {
+    let (ash, fir) = ("ash=10.2.0.11/24,52:54:00:00:01:01", "fir=10.2.0.12/24,52:54:00:00:02:01");
+    let with_second = format!("{ash},52:54:00:00:01:02");
+    for (media, machines, placeholders) in [
+        ("eth0 eth1", &[ash][..], 3),
+        ("eth0 eth1", &[ash, fir], 2),
+        ("eth0", &[&with_second, fir], 1),
+    ] {
+        let cf = format!("node ash fir\nbcast {media}\n");
+        let files = sources(&[("ha.cf", &cf), ("haresources", "ash 10.2.0.80/24/eth0\n")]);
+        let nodes = machines.iter().map(|it| it.parse().expect("a machine")).collect();
+        let text = import(&files, &Known { nodes, gateway: None }).expect("a cluster file").text;
+        assert_eq!(text.matches("role = \"crossover\"").count(), 2, "{text}");
+        assert_eq!(text.matches("# REPLACE: the NIC's MAC").count(), placeholders, "{text}");
+    }
+}

@@ -43,7 +43,7 @@ fn rules_that_a_manual_move_left_behind_are_none() {
         ] {
             let text = made(&cib("", &rule));
             lacks(&text, &["[[location]]", "prefer = "]);
-            has(&text, &["left from a manual move; `kodo move` does that", id]);
+            has(&text, &["left over from a manual move", id]);
         }
     }
 }
@@ -101,7 +101,7 @@ fn what_was_switched_off_stays_off() {
         address("23", "Started")
     );
     let text = with(&group);
-    has(&text, &["\"10.0.0.21/24\"", "a member before it was switched off"]);
+    has(&text, &["\"10.0.0.21/24\"", "an earlier member of its group is disabled"]);
     lacks(&text, &["\"10.0.0.22", "\"10.0.0.23"]);
     let all = cib("", "").replace(
         "<resources>",
@@ -169,10 +169,7 @@ fn only_members_of_the_cluster_are_nodes() {
     );
     let files = [("cib.xml", &*text)];
     assert_eq!(nodes_of(&files), ["a", "b"]);
-    has(
-        &notes_of(&files).join("\n"),
-        &["ping node gate", "remote node far", "not among the nodes"],
-    );
+    has(&notes_of(&files).join("\n"), &["ping node gate", "remote node far", "an unknown node"]);
 }
 
 #[test]
@@ -285,7 +282,7 @@ fn actions_have_as_long_as_they_had() {
 fn a_cluster_on_heartbeat_has_its_times() {
     has(&made(&cib("", "")), &["`token`", "deadtime = \"6600ms\""]);
     let heartbeat = r#"<nvpair id="h" name="cluster-infrastructure" value="Heartbeat"/>"#;
-    has(&made(&cib(heartbeat, "")), &["# REPLACE: the times of ha.cf", "deadtime = \"30s\""]);
+    has(&made(&cib(heartbeat, "")), &["# REPLACE: ha.cf was not given", "deadtime = \"30s\""]);
 }
 
 #[test]
@@ -297,7 +294,7 @@ fn rules_about_several_resources_are_named_as_such() {
         // Rules that no longer apply come before settings that are not needed.
         has(
             &notes_of(&[("crm.txt", &text)])[0],
-            &["crm.txt:5: rsc_location l: resource sets and patterns: name the pairs"],
+            &["crm.txt:5: rsc_location l: resource sets and patterns are not supported"],
         );
     }
 }

@@ -64,7 +64,7 @@ fn line_ends_and_encodings_make_no_difference() {
 /// The cluster file and its notes, without line numbers.
 fn said(files: &[Source]) -> Vec<String> {
     let (made, _) = made(files, &Known::default()).expect("a cluster file");
-    let ends = ["# Not carried", "# Rules", "# Guessed", "# Not needed"];
+    let ends = ["# Not imported", "# Constraints", "# Guessed", "# Not needed"];
     let lines = made.text.lines();
     let words: Vec<&str> =
         lines.take_while(|line| !ends.iter().any(|end| line.starts_with(end))).collect();

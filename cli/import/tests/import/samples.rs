@@ -98,8 +98,7 @@ fn without_the_old_times_an_import_has_those_of_its_profile() {
     for case in ours() {
         let text = made(&sources(&case), &Known::default()).expect("a cluster file").0.text;
         let tables: Vec<_> = text.split("\n\n").filter(|it| !it.starts_with("[timing]")).collect();
-        let no_files = |_, _: &str| Err(String::new());
-        let cluster = kodo_config::Cluster::parse("", &tables.join("\n\n"), &no_files);
+        let cluster = kodo_config::Cluster::parse("", &tables.join("\n\n"), &super::passwords);
         assert_eq!(cluster.expect("a sound file").timing.deadtime.as_millis(), 215, "{text}");
     }
 }

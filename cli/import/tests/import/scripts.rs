@@ -33,7 +33,7 @@ fn a_script_that_was_given_becomes_a_service() {
     // Without the scripts, a note names each program and says that its script would carry it over.
     let notes = notes_of(&files[..2]);
     for (note, name) in notes.iter().zip(["tomcat", "Wait", "db", "varnish"]) {
-        has(note, &[&format!("haresources:1: {name}: "), "name its script too"]);
+        has(note, &[&format!("haresources:1: {name}: "), "pass its script too"]);
     }
 }
 
@@ -84,6 +84,6 @@ fn two_nodes_scripts_that_differ_are_named() {
         ("c/init.d/tomcat", &other),
     ];
     let notes = notes_of(&files).join("\n");
-    has(&notes, &["c/init.d/tomcat:1: tomcat: a/init.d/tomcat says otherwise"]);
+    has(&notes, &["c/init.d/tomcat:1: tomcat: a/init.d/tomcat differs"]);
     lacks(&notes, &["b/init.d", "no resource"]);
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kodo_config::Cluster;
+use kodo_config::{Cluster, Secret};
 use kodo_import::{Known, Source, import};
 
 use super::Target;
@@ -26,6 +26,8 @@ pub const OLD: Target = Target {
         b"rule -inf: #uname ne a",
         b"virtual_ipaddress {",
         b"}",
+        b" drbddisk Filesystem::/dev/drbd0::/srv ",
+        b"stonith_host * external/ipmi a 10.0.0.8 u p lan",
         b"<primitive id=\"\" class=\"ocf\" type=\"IPaddr2\">",
         b"<rsc_location id=\"\" rsc=\"\" score=\"INFINITY\"/>",
         b"<!DOCTYPE x [<!ENTITY y \"z\">]>",
@@ -40,8 +42,8 @@ pub const OLD: Target = Target {
     inputs: 400,
 };
 
-const NAMES: [&str; 6] =
-    ["authkeys", "cib.xml", "ha.cf", "haresources", "keepalived.conf", "crm.txt"];
+const NAMES: [&str; 7] =
+    ["authkeys", "cib.xml", "ha.cf", "haresources", "keepalived.conf", "crm.txt", "data.res"];
 
 /// An imported cluster file must pass the checker, and an error must contain a remedy.
 fn run(bytes: &[u8]) {
@@ -53,12 +55,15 @@ fn run(bytes: &[u8]) {
         Err(fault) => {
             let fault = fault.to_string();
             assert!(fault.contains("; "), "no remedy: {fault}");
-            assert!(!fault.contains("no sound cluster file"), "{fault}");
+            assert!(!fault.contains("not be a valid cluster file"), "{fault}");
             return;
         }
     };
-    let no_files = |_, name: &str| Err(format!("{name} is not read"));
-    if let Err(items) = Cluster::parse("cluster.toml", &text, &no_files) {
+    let passwords = |secret, name: &str| match secret {
+        Secret::Password => Ok("secret".to_owned()),
+        _ => Err(format!("{name} is not read")),
+    };
+    if let Err(items) = Cluster::parse("cluster.toml", &text, &passwords) {
         panic!("the checker refuses what was written: {items:#?}\n{text}");
     }
 }

@@ -1,0 +1,154 @@
+//! Runs the checker on parts of a draft, and removes with a note what it refuses.
+
+use kodo_config::{Cluster, Secret, Severity};
+
+use super::super::draft::{Draft, Group, Place, Words};
+use super::super::time::Time;
+use super::lan::Lan;
+use super::render::render;
+use super::timing;
+
+/// Deadtimes to try with a mirrored volume, whose writes block while a lost node is waited for.
+const SHORTER: [Time; 4] = [Time(20_000), Time(15_000), Time(10_000), Time(5_000)];
+
+/// Runs the checker on the cluster file of a draft. Returns its first error.
+pub(super) fn validate(draft: &Draft, lan: &Lan<'_>) -> Result<(), String> {
+    // The operator writes the password files later.
+    let load = |secret, name: &str| match secret {
+        Secret::Password => Ok("placeholder".to_owned()),
+        _ => Err(format!("{name} is not read")),
+    };
+    let parsed = Cluster::parse("cluster.toml", &render(draft, lan), &load);
+    parsed.map(drop).map_err(|items| {
+        let mut items = items.into_iter();
+        let error = items.find(|item| item.severity == Severity::Error);
+        error.map_or_else(String::new, |error| error.message)
+    })
+}
+
+pub(super) fn refusal(why: &str) -> String {
+    format!("`kodo check` refuses it: {why}")
+}
+
+/// A draft with the same nodes, and nothing else.
+fn only_nodes(draft: &Draft) -> Draft {
+    let mut bare = Draft::default();
+    bare.nodes.clone_from(&draft.nodes);
+    bare
+}
+
+/// Removes replication addresses that cannot be those of a crossover link.
+pub(super) fn replication(draft: &mut Draft, lan: &Lan<'_>) {
+    let Some(volume) = draft.groups.iter().find_map(Group::volume).cloned() else { return };
+    if let Err(why) = validate(&only_nodes(draft), lan) {
+        for at in 0..draft.nodes.len() {
+            if let Some(address) = draft.nodes[at].replication.take() {
+                draft.note(&volume.place, &format!("DRBD address {address}"), &refusal(&why));
+            }
+        }
+    }
+}
+
+pub(super) fn pings(draft: &mut Draft, lan: &Lan<'_>) {
+    let mut trial = only_nodes(draft);
+    for (address, place) in std::mem::take(&mut draft.ping) {
+        trial.ping = vec![(address, place.clone())];
+        match validate(&trial, lan) {
+            Ok(()) => draft.ping.push((address, place)),
+            Err(why) => draft.note(&place, &format!("ping {address}"), &refusal(&why)),
+        }
+    }
+}
+
+pub(super) fn fences(draft: &mut Draft, lan: &Lan<'_>) {
+    let mut trial = only_nodes(draft);
+    for fence in std::mem::take(&mut draft.fences) {
+        trial.fences.push(fence);
+        if let Err(why) = validate(&trial, lan)
+            && let Some(fence) = trial.fences.pop()
+        {
+            let what = format!("the fence device of {}", fence.node);
+            draft.lost(&fence.place, &what, &refusal(&why));
+        }
+    }
+    draft.fences = trial.fences;
+}
+
+pub(super) fn volumes(draft: &mut Draft, lan: &Lan<'_>) {
+    let mut trial = only_nodes(draft);
+    for at in 0..draft.groups.len() {
+        let Some(volume) = draft.groups[at].volume().cloned() else { continue };
+        trial.groups = vec![Group { words: Vec::new(), ..draft.groups[at].clone() }];
+        if let Err(why) = validate(&trial, lan) {
+            draft.groups[at].members.retain(|member| member.volume().is_none());
+            let what = format!("the file system at {}", volume.mount);
+            draft.lost(&volume.place, &what, &refusal(&why));
+        }
+    }
+}
+
+/// Removes settings of groups.
+pub(super) fn settings(draft: &mut Draft, lan: &Lan<'_>) {
+    let timing = draft.timing.take();
+    if validate(draft, lan).is_err() {
+        let groups = draft.groups.iter_mut();
+        let words: Vec<Words> = groups.map(|it| std::mem::take(&mut it.words)).collect();
+        for (at, words) in words.into_iter().enumerate() {
+            for word in words {
+                draft.groups[at].words.push(word);
+                if let Err(why) = validate(draft, lan)
+                    && let Some((key, value)) = draft.groups[at].words.pop()
+                {
+                    let Group { name, place, .. } = &draft.groups[at];
+                    let (place, what) = (place.clone(), format!("{name}: {key} = {value}"));
+                    draft.note(&place, &what, &refusal(&why));
+                }
+            }
+        }
+    }
+    draft.timing = timing;
+}
+
+/// Removes slow serial links, shortens the deadtime, or removes the old timing.
+pub(super) fn timing(draft: &mut Draft, lan: &Lan<'_>) {
+    let old = draft.timing.as_ref().map(|old| (old.deadtime, old.place.clone()));
+    if let Some((deadtime, Some(place))) = &old
+        && *deadtime > timing::DEADTIME_MAX
+    {
+        let what = format!("a node was declared dead after {deadtime}");
+        let why = format!("the maximum is {}, so failover starts sooner", timing::DEADTIME_MAX);
+        draft.lost(place, &what, &why);
+    }
+    let Err(why) = validate(draft, lan) else { return };
+    let serial = std::mem::take(&mut draft.serial);
+    if validate(draft, lan).is_ok() {
+        for (line, place) in serial {
+            draft.note(&place, &format!("serial {line}"), &refusal(&why));
+        }
+        return;
+    }
+    draft.serial = serial;
+    let Some((deadtime, place)) = old else { return };
+    let first = || Place::new(draft.listed.as_deref().unwrap_or("the old files"), 1);
+    let place = place.unwrap_or_else(first);
+    let instead = match shorten_deadtime(draft, lan, deadtime) {
+        Some(shorter) => format!("the deadtime is {shorter} instead"),
+        None => {
+            draft.timing = None;
+            "the timing of the profile applies instead".to_owned()
+        }
+    };
+    let why = format!("{}; {instead}, see `kodo explain timing`", refusal(&why));
+    draft.lost(&place, &format!("deadtime {deadtime}"), &why);
+}
+
+/// Sets the longest deadtime below the old one that the checker accepts, if there is one.
+fn shorten_deadtime(draft: &mut Draft, lan: &Lan<'_>, old: Time) -> Option<Time> {
+    SHORTER.into_iter().filter(|shorter| *shorter < old).find(|shorter| {
+        if let Some(timing) = &mut draft.timing {
+            timing.deadtime = *shorter;
+            timing.source = format!("shorter than the old deadtime of {old}; see the notes");
+        }
+        validate(draft, lan).is_ok()
+    })
+}

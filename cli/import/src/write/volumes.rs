@@ -1,0 +1,158 @@
+//! Completes the volumes: one for each group, mirrored or shared, with its nodes, its replication
+//! addresses and the database that needs it.
+
+use std::net::IpAddr;
+
+use super::super::agents::database;
+use super::super::draft::{Draft, Group, Member, is_host, tidy};
+use super::super::drbd::Resource;
+use super::super::storage::{Mirror, Volume};
+use super::lan::{Lan, Net};
+
+/// Where the database recipes keep their data.
+const DATA: &str = "/data";
+
+/// Adds the second node from DRBD's files, if the other files name only one.
+pub(super) fn name_peer(draft: &mut Draft) {
+    for resource in draft.drbd.clone() {
+        if resource.hosts.iter().any(|(host, _)| draft.find(host).is_some()) {
+            for (host, _) in &resource.hosts {
+                if draft.nodes.len() < 2 && is_host(host) {
+                    // It fails only for what is not a host name.
+                    let _ = draft.node(host, &resource.place);
+                }
+            }
+        }
+    }
+}
+
+/// Leaves each group one volume as its first member, and links it to its DRBD resource.
+pub(super) fn arrange(draft: &mut Draft) {
+    let mut groups = std::mem::take(&mut draft.groups);
+    let mut mirrors = std::mem::take(&mut draft.mirrors);
+    let resources = std::mem::take(&mut draft.drbd);
+    let mut unused: Vec<&Resource> = resources.iter().collect();
+    for group in &mut groups {
+        let Some(mut volume) = first_volume(draft, group) else { continue };
+        let is_own = |mirror: &mut Mirror| mirror.group.as_ref() == Some(&group.name);
+        let own: Vec<Mirror> = mirrors.extract_if(.., is_own).collect();
+        let is_promoted = |it: &&Resource| match own.first().map(|first| &first.resource) {
+            Some(Some(name)) => *name == it.name,
+            // Without a name, `drbddisk` promotes all resources.
+            Some(None) => resources.len() == 1,
+            None => false,
+        };
+        let resource = resources.iter().find(|it| it.has(&volume.device));
+        let resource = resource.or_else(|| resources.iter().find(is_promoted));
+        volume.shared = own.is_empty() && !volume.device.starts_with("/dev/drbd");
+        if let Some(resource) = resource {
+            volume.disks.clone_from(&resource.disks);
+            unused.retain(|other| other.name != resource.name);
+            mirrors.retain(|mirror| mirror.resource.as_ref() != Some(&resource.name));
+            replication_addresses(draft, resource);
+        }
+        if !volume.shared {
+            two_replicas(draft, group, resource);
+        }
+        let why = "the data is not imported: a volume starts empty, so copy the data to it from the \
+                   old cluster or from a backup";
+        draft.lost(&volume.place, &format!("the data in {}", volume.mount), why);
+        if group.members.iter().any(is_database) && volume.mount != DATA {
+            let why = format!(
+                "the volume is mounted at {DATA}, where the database recipe keeps its data"
+            );
+            draft.note(&volume.place, &format!("the mount point {}", volume.mount), &why);
+            DATA.clone_into(&mut volume.mount);
+        }
+        group.members.insert(0, Member::Volume(volume));
+    }
+    draft.groups = groups;
+    let why = "no imported file system is on it: a volume is a file system, not a raw block device";
+    for resource in unused {
+        mirrors.retain(|mirror| mirror.resource.as_ref() != Some(&resource.name));
+        draft.lost(&resource.place, &format!("DRBD resource {}", tidy(&resource.name)), why);
+    }
+    for mirror in mirrors {
+        draft.lost(&mirror.place, &format!("{} (DRBD)", mirror.id), why);
+    }
+}
+
+/// Removes all volumes from a group. Returns the first one, and reports the others.
+fn first_volume(draft: &mut Draft, group: &mut Group) -> Option<Volume> {
+    let volumes: Vec<Volume> = group.members.iter().filter_map(Member::volume).cloned().collect();
+    group.members.retain(|member| member.volume().is_none());
+    let (first, others) = volumes.split_first()?;
+    for other in others {
+        let why = format!(
+            "a group has one volume, and {} has the one from {}: copy this data into a directory on it",
+            group.name, first.mount
+        );
+        draft.lost(&other.place, &format!("the file system at {}", other.mount), &why);
+    }
+    Some(first.clone())
+}
+
+fn replication_addresses(draft: &mut Draft, resource: &Resource) {
+    for (host, address) in &resource.hosts {
+        let name = draft.find(host).map(|node| node.name.clone());
+        match draft.nodes.iter_mut().find(|node| Some(&node.name) == name.as_ref()) {
+            Some(node) => node.replication = node.replication.or(*address),
+            None => {
+                let what = format!("DRBD resource {}: on {}", tidy(&resource.name), tidy(host));
+                draft.note(&resource.place, &what, "this host is not a node of the cluster");
+            }
+        }
+    }
+}
+
+/// Restricts a group to the two nodes that get a replica.
+fn two_replicas(draft: &Draft, group: &mut Group, resource: Option<&Resource>) {
+    if draft.nodes.len() == 2 && (!group.only || group.prefer.len() == 2) {
+        return;
+    }
+    let hosts = resource.iter().flat_map(|it| &it.hosts);
+    let hosts: Vec<&String> = hosts.filter_map(|(host, _)| Some(&draft.find(host)?.name)).collect();
+    let is_banned = |node: &str| {
+        let mut tables = draft.tables.iter().filter(|table| table.groups == [group.name.as_str()]);
+        tables.any(|table| table.has("node", node) && table.has("score", "never"))
+    };
+    let others = draft.nodes.iter().map(|node| &node.name).filter(|it| !group.prefer.contains(it));
+    let mut nodes: Vec<String> = group.prefer.iter().chain(others).cloned().collect();
+    nodes.sort_by_key(|node| (!hosts.contains(&node), is_banned(node)));
+    nodes.truncate(2);
+    if hosts.len() != 2 {
+        group.doubt = Some("REPLACE: the two nodes that have a replica of the volume");
+    }
+    (group.prefer, group.only) = (nodes, true);
+}
+
+/// Uses each replication address on the NIC whose network has it: the LAN's or the crossover's.
+pub(super) fn assign_addresses(draft: &mut Draft, lan: &Lan<'_>) {
+    for node in &mut draft.nodes {
+        let is_on_lan = |address: &mut IpAddr| lan.nets.iter().any(|net| net.takes(*address));
+        node.address = node.address.or(node.replication.take_if(is_on_lan));
+    }
+}
+
+/// The prefix length of the crossover network. DRBD's files do not have it.
+pub(super) fn crossover_prefix(draft: &Draft) -> Option<u8> {
+    let addresses: Vec<IpAddr> = draft.nodes.iter().filter_map(|node| node.replication).collect();
+    Net::around(&addresses).map(|net| net.of.prefix)
+}
+
+fn is_database(member: &Member) -> bool {
+    matches!(member, Member::Service(service) if database(service.recipe).is_some())
+}
+
+/// Removes databases whose group has no volume, with a note.
+pub(super) fn drop_diskless_databases(draft: &mut Draft) {
+    let mut groups = std::mem::take(&mut draft.groups);
+    for group in groups.iter_mut().filter(|group| group.volume().is_none()) {
+        for member in group.members.extract_if(.., |member| is_database(member)) {
+            let why = "the database recipe keeps its data on a volume, and this group has none: \
+                       see `kodo init --example database`";
+            draft.lost(member.place(), member.name(), why);
+        }
+    }
+    draft.groups = groups;
+}
