@@ -13,7 +13,7 @@ use std::path::Path;
 use itertools::Itertools as _;
 use kodo_api::Status;
 use kodo_config::report::{Style, load, summary};
-use kodo_config::{Cluster, explain, secrets, words};
+use kodo_config::{Cluster, explain, secrets, text, words};
 
 use crate::cli::Import;
 use crate::exit::Error;
@@ -21,9 +21,9 @@ use crate::simulate::{self, Simulate};
 use crate::terminal::say;
 
 /// Random bytes of a token: 160 bits, 40 characters to copy.
-const TOKEN_BYTES: usize = 20;
+pub(crate) const TOKEN_BYTES: usize = 20;
 /// Only the owner can read and write the file.
-const SECRET_MODE: u32 = 0o600;
+pub(crate) const SECRET_MODE: u32 = 0o600;
 
 /// `kodo check FILE`: prints the errors, or the remarks and one line about the file.
 pub(crate) fn check(path: &Path) -> Result<(), Error> {
@@ -91,7 +91,7 @@ pub(crate) fn import(asked: &Import) -> Result<(), Error> {
             "{output} was not written: {error}; name a file that does not exist yet"
         ))
     })?;
-    say(&format!("{output} is written. Look for REPLACE in it, then: kodo check {output}\n"));
+    say(&format!("Wrote {output}. Edit the lines marked REPLACE, then run: kodo check {output}\n"));
     Ok(())
 }
 
@@ -120,16 +120,14 @@ pub(crate) fn keygen(path: &Path) -> Result<(), Error> {
     written.map_err(|error| {
         Error::Refused(match error.kind() {
             io::ErrorKind::AlreadyExists => format!(
-                "{path} exists and is left as it is: it may be the key of a running cluster.\n\
-                 Name another file, or move {path} away first."
+                "{path} exists and was not overwritten: it may be the key of a running \
+                 cluster.\nName another file, or move {path} away first."
             ),
             _ => format!("no key was written to {path}: {error}"),
         })
     })?;
     say(&format!(
-        "{path} holds a fresh cluster key. Keep it out of version control, and write into \
-         `[cluster]`:\n\n    key_file = \"{path}\"\n\nrelative to the cluster file. All nodes need \
-         images with the same key; nodes that run change theirs by `kodo apply`.\n"
+        "Wrote a new cluster key to {path}. Keep it out of version control, and set in `[cluster]`:\n\n    key_file = \"{path}\"\n\nThe path is relative to the cluster file. All nodes need images with the same key; use `kodo apply` to change the key of running nodes.\n"
     ));
     Ok(())
 }
@@ -138,7 +136,7 @@ pub(crate) fn keygen(path: &Path) -> Result<(), Error> {
 /// hash to the tokens file, or prints it as a table for the cluster file.
 pub(crate) fn keygen_token(name: &str, file: Option<&Path>) -> Result<(), Error> {
     let made = make_token(name, file);
-    say(&made.map_err(|why| Error::Refused(format!("no token was made: {why}")))?);
+    say(&made.map_err(|why| Error::Refused(format!("no token was created: {why}")))?);
     Ok(())
 }
 
@@ -152,36 +150,35 @@ fn make_token(name: &str, file: Option<&Path>) -> Result<String, String> {
         add_line(file, &line)?;
         let file = file.display();
         format!(
-            "{file} knows {name} from now on. Its token, shown only here:\n\n    {token}\n\n\
-             Write into `[admin]` of the cluster file: tokens_file = \"{file}\"\n"
+            "Added {name} to {file}. The token is shown only once:\n\n    {token}\n\nSet in `[admin]` of the cluster file: tokens_file = \"{file}\"\n"
         )
     } else {
         let hash = secrets::hex(&secrets::sha256(&token));
         format!(
-            "The token of {name}, shown only here:\n\n    {token}\n\n\
-             Write into the cluster file, below `[admin]`:\n\n    \
-             [[admin.token]]\n    name = \"{name}\"\n    sha256 = \"{hash}\"\n"
+            "The token of {name} is shown only once:\n\n    {token}\n\nAdd to the cluster file, below `[admin]`:\n\n    [[admin.token]]\n    name = \"{name}\"\n    sha256 = \"{hash}\"\n"
         )
     };
-    let when = "Nodes accept it once they run that file: `kodo apply`, or an image built from it.";
+    let when = "Nodes accept the token after `kodo apply`, or with an image built from that file.";
     Ok(format!("{shown}\n{when}\n"))
 }
 
 /// Appends a line to a tokens file, if the result is still a valid one.
 fn add_line(file: &Path, line: &str) -> Result<(), String> {
     let place = |error: io::Error| format!("{}: {error}", file.display());
-    let mut text = match std::fs::read_to_string(file) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+    let bytes = match std::fs::read(file) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(place(error)),
     };
+    let mut text =
+        text::decode(bytes.clone()).map_err(|why| format!("{}: {why}", file.display()))?;
     let gap = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
     text.push_str(gap);
     text.push_str(line);
     secrets::parse_tokens(&text).map_err(|why| format!("{}: {why}", file.display()))?;
     let mut open =
         OpenOptions::new().append(true).create(true).mode(SECRET_MODE).open(file).map_err(place)?;
-    open.write_all(format!("{gap}{line}").as_bytes()).map_err(place)
+    open.write_all(&text::encode_like(&bytes, &format!("{gap}{line}"))).map_err(place)
 }
 
 /// A cluster file and the remarks on it.

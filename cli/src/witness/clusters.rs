@@ -4,7 +4,6 @@
 //! needs neither and should not have them.
 
 use std::collections::HashSet;
-use std::fs;
 use std::path::Path;
 
 use itertools::Itertools as _;
@@ -70,7 +69,7 @@ pub(super) fn read(files: &[impl AsRef<Path>]) -> Result<Vec<Served>, String> {
 }
 
 fn read_one(file: &Path) -> Result<Vec<Served>, String> {
-    let text = fs::read_to_string(file).map_err(|error| error.to_string())?;
+    let text = kodo_config::text::read(file)?;
     let table: toml::Table = text.parse().map_err(|error| format!("{error}"))?;
     if table.get("cluster").is_some_and(toml::Value::is_table) {
         return cluster_file(file, &text).map(|cluster| vec![cluster]);
@@ -90,11 +89,11 @@ fn listed(file: &Path, entry: Entry) -> Result<Served, String> {
         (Some(key), None) => secrets::parse_keys(&key)?,
         (None, Some(path)) => {
             let path = file.with_file_name(path);
-            let text = fs::read_to_string(&path)
+            let text = kodo_config::text::read(&path)
                 .map_err(|error| format!("{}: {error}", path.display()))?;
             secrets::parse_keys(&text).map_err(|why| format!("{}: {why}", path.display()))?
         }
-        _ => return Err("wants either `key` or `key_file`".into()),
+        _ => return Err("needs either `key` or `key_file`".into()),
     };
     Ok(Served { name: entry.name, keys, nodes: entry.nodes })
 }
@@ -124,6 +123,8 @@ fn cluster_file(file: &Path, text: &str) -> Result<Served, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use std::path::PathBuf;
 

@@ -21,6 +21,7 @@ pub mod report;
 #[cfg(feature = "seccomp")]
 pub mod seccomp;
 pub mod secrets;
+pub mod text;
 pub mod time;
 pub mod update;
 pub mod words;

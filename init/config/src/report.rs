@@ -3,8 +3,6 @@
 //! Also reads a cluster file from disk, with the secrets beside it. Keys, hashes and passwords in the
 //! drawn lines are replaced by `x`, because terminals are logged.
 
-pub mod text;
-
 use core::ops::Range;
 use std::path::Path;
 
@@ -14,7 +12,7 @@ use annotate_snippets::{AnnotationKind, Group, Level, Origin as From, Patch, Ren
 use crate::cluster::{Origin, ServiceKind};
 use crate::diagnostic::{Diagnostic, Severity, Sink};
 use crate::secrets::beside;
-use crate::{Cluster, Diagnostic as Item, seccomp, wrap};
+use crate::{Cluster, Diagnostic as Item, seccomp, text, wrap};
 
 /// The style of the drawing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

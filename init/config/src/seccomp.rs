@@ -78,7 +78,7 @@ pub fn filters(
             continue;
         };
         let (place, path) = (path.span(), path.get_ref());
-        let profile = match std::fs::read_to_string(base.join(path)) {
+        let profile = match crate::text::read(&base.join(path)) {
             Ok(profile) => profile,
             Err(error) => {
                 let wrong = format!("the seccomp profile {path} cannot be read: {error}");

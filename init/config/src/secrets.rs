@@ -1,5 +1,5 @@
 //! The files with the cluster's keys and the operators' tokens. [`crate::password`] has those of
-//! controllers.
+//! BMCs.
 //!
 //! A key file holds one or two keys, each a line of 64 hex digits. The first one signs, and both
 //! are accepted, so that a key is replaced without a missed heartbeat. The witness's key file holds
@@ -24,7 +24,7 @@ pub enum Secret {
     Witness,
     /// The `tokens_file`.
     Tokens,
-    /// The `password_file` of a management controller.
+    /// The `password_file` of a BMC.
     Password,
     /// A recipe. It is no secret, but is read in the same way.
     Recipe,
@@ -34,10 +34,11 @@ pub enum Secret {
 /// file.
 pub type Loader<'a> = &'a dyn Fn(Secret, &str) -> Result<String, String>;
 
-/// A loader for files relative to the directory of the cluster file.
+/// A loader for files relative to the directory of the cluster file. It decodes them, so a
+/// byte-order mark never becomes part of a secret.
 pub fn beside(cluster_file: &Path) -> impl Fn(Secret, &str) -> Result<String, String> {
     let directory = cluster_file.parent().map(Path::to_path_buf).unwrap_or_default();
-    move |_, path| std::fs::read_to_string(directory.join(path)).map_err(|error| error.to_string())
+    move |_, path| crate::text::read(&directory.join(path))
 }
 
 /// The name of a password file in an image, which has no other part of its path.
@@ -48,7 +49,9 @@ pub fn carried(path: &str) -> String {
 
 /// The lines that have content, without comments, with their numbers from 1.
 fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    // Files that were joined with `cat` have a byte-order mark at the start of each part.
     text.lines()
+        .flat_map(|line| line.trim_start_matches('\u{feff}').split('\r'))
         .enumerate()
         .map(|(number, line)| (number + 1, line.split('#').next().unwrap_or_default().trim()))
         .filter(|(_, line)| !line.is_empty())
@@ -64,9 +67,11 @@ pub fn parse_keys(text: &str) -> Result<Vec<Key>, String> {
         keys.push(parse_key(line).map_err(|why| format!("line {number}: {why}"))?);
     }
     match keys.len() {
-        0 => Err("it holds no key".into()),
+        0 => Err("it contains no key".into()),
         1 | 2 => Ok(keys),
-        n => Err(format!("it holds {n} keys; at most the new one and the old one are accepted")),
+        n => Err(format!(
+            "it contains {n} keys; at most two are allowed, the new one and the old one"
+        )),
     }
 }
 
@@ -99,13 +104,13 @@ pub fn parse_tokens(text: &str) -> Result<Vec<Token>, String> {
     for (number, line) in lines(text) {
         let (name, hash) = line
             .split_once(char::is_whitespace)
-            .ok_or_else(|| format!("line {number}: wanted a name and a SHA-256 in hex"))?;
+            .ok_or_else(|| format!("line {number}: expected a name and a SHA-256 hash in hex"))?;
         let Name(name) =
             Name::parse(name).map_err(|error| format!("line {number}: {}", error.message))?;
         let Hex256(sha256) = Hex256::parse(hash.trim())
             .map_err(|error| format!("line {number}: {}", error.message))?;
         if tokens.iter().any(|token| token.name == name) {
-            return Err(format!("line {number}: {name} has a token already"));
+            return Err(format!("line {number}: {name} already has a token"));
         }
         tokens.push(Token { name, sha256 });
     }
@@ -141,6 +146,8 @@ mod tests {
         let two = format!("# rotated in May\n{NEW}  # new\n\n{}\n", NEW.replace("00", "ff"));
         let keys = parse_keys(&two).unwrap();
         assert_eq!((keys.len(), keys[0].0[31], keys[1].0[0]), (2, 31, 255));
+        assert_eq!(parse_keys(&two.replace('\n', "\r")).unwrap(), keys);
+        assert_eq!(parse_keys(&two.replace("\n\n", "\n\u{feff}")).unwrap(), keys);
         assert!(parse_keys("# nothing\n").unwrap_err().contains("no key"));
         assert!(parse_keys(&format!("{NEW}\n").repeat(3)).unwrap_err().contains("3 keys"));
         assert_eq!(

@@ -21,6 +21,8 @@ use crate::value::{Hex256, Parsed, Text};
 
 /// The first bytes of the key in the published example.
 const EXAMPLE_KEY: [u8; 8] = *b"example!";
+/// The first bytes of the placeholders that `kodo import` writes for keys.
+const IMPORT_KEY: &[u8] = b"kodo import";
 /// The default port of a witness, next to that of the operators' API.
 const WITNESS_PORT: u16 = 5581;
 /// The default port of the operators' API.
@@ -227,8 +229,13 @@ fn keys(
     };
     match read {
         Ok(keys) => {
-            if keys.iter().any(|key| key.0.starts_with(&EXAMPLE_KEY)) {
-                sink.warning(span, "this is the key of the published example")
+            let published = [
+                (&EXAMPLE_KEY[..], "this is the key of the published example"),
+                (IMPORT_KEY, "this is the placeholder key of `kodo import`"),
+            ];
+            let is_used = |prefix| keys.iter().any(|key| key.0.starts_with(prefix));
+            if let Some((_, message)) = published.into_iter().find(|(prefix, _)| is_used(prefix)) {
+                sink.warning(span, message)
                     .because(format!("everybody knows it: anyone on the network can forge {forge}"))
                     .help(format!("for anything but a lab {make}"));
             }

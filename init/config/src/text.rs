@@ -21,7 +21,7 @@ pub fn read(path: &Path) -> Result<String, String> {
     });
     read.map_err(|error| error.to_string())?;
     if bytes.len() > TEXT_MAX {
-        return Err(format!("it has more than {} MB; name a file of text", TEXT_MAX >> 20));
+        return Err(format!("it has more than {} MB; name a text file", TEXT_MAX >> 20));
     }
     decode(bytes)
 }
@@ -40,10 +40,20 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
     }
 }
 
+/// Encodes a text so that it can be appended to a file with this content.
+#[must_use]
+pub fn encode_like(file: &[u8], text: &str) -> Vec<u8> {
+    match file {
+        [0xff, 0xfe, ..] => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        [0xfe, 0xff, ..] => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        _ => text.into(),
+    }
+}
+
 fn utf8(bytes: Vec<u8>) -> Result<String, String> {
     if let Some(at) = bytes.iter().position(|byte| *byte == 0) {
         return Err(format!(
-            "line {} has a null byte, as in UTF-16 without its mark; save the file as UTF-8",
+            "line {} has a null byte, as in UTF-16 without a byte-order mark; save the file as UTF-8",
             line(&bytes[..at])
         ));
     }
