@@ -306,7 +306,9 @@ impl<'a> Reader<'a> {
             "stonith-enabled" => self.draft.unfenced = !yes(&value),
             "maintenance-mode" if !yes(&value) => {}
             known => {
-                note(reason("crm_config", known).unwrap_or("this cluster option has no equivalent"))
+                note(
+                    reason("crm_config", known).unwrap_or("this cluster option has no equivalent"),
+                );
             }
         }
     }

@@ -50,13 +50,13 @@ fn section(word: &str) -> Option<usize> {
 pub(crate) fn is_statement(words: &[&str]) -> bool {
     let has_score = |word: &str| word.split_once(':').is_some_and(|(score, _)| is_score(score));
     match (&*words[0].to_ascii_lowercase(), &words[1..]) {
-        ("primitive" | "rsc_template", [_, _, ..]) => true,
-        ("rsc_defaults" | "op_defaults" | "fencing_topology", _) => true,
+        ("primitive" | "rsc_template", [_, _, ..])
+        | ("rsc_defaults" | "op_defaults" | "fencing_topology", _) => true,
         ("property", [next, ..]) => next.contains('=') || next.ends_with(':') || *next == "\\",
         ("node", [id, _, ..]) => id.ends_with(':') || id.starts_with("$id="),
         ("xml", [next, ..]) => next.starts_with('<'),
-        ("location", [_, _, score, ..]) => has_score(score),
-        ("colocation" | "collocation" | "order", [_, score, ..]) => has_score(score),
+        ("location", [_, _, score, ..])
+        | ("colocation" | "collocation" | "order", [_, score, ..]) => has_score(score),
         _ => false,
     }
 }

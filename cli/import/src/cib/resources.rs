@@ -92,17 +92,13 @@ impl<'a> Reader<'a> {
         }
         let words = self.meta(node);
         let promotable = !node.is("clone") || words.get("promotable").is_some_and(|word| yes(word));
-        if promotable {
-            if recipe(&agent_of(inner)) != Some("ocf-stateful") {
-                let why = match inner.is("group") {
-                    true => {
-                        "only a single service can be promotable, not a group: write it by hand"
-                    }
-                    false => ROLES,
-                };
-                let what = format!("{id} ({})", agent_of(inner));
-                return self.draft.lost(&node.place, &what, why);
-            }
+        if promotable && recipe(&agent_of(inner)) != Some("ocf-stateful") {
+            let why = match inner.is("group") {
+                true => "only a single service can be promotable, not a group: write it by hand",
+                false => ROLES,
+            };
+            let what = format!("{id} ({})", agent_of(inner));
+            return self.draft.lost(&node.place, &what, why);
         }
         for (name, usual, why) in CLONED {
             let old = name.replace("promoted", "master");
