@@ -2,13 +2,12 @@
 //!
 //! Owns the only way to open a file: relative to the directory's descriptor, and the kernel refuses
 //! paths that leave the directory. Reads are synchronous, because the files are in memory.
-//!
-//! Answers carry no validators (`ETag`, `Last-Modified`). Images are built with fixed times, so two
-//! versions of a file may have the same size and time, and a cache would keep the old one.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
+use std::ops::Range;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -63,7 +62,15 @@ pub(crate) fn content_type(name: &str) -> &'static str {
         "css" => "text/css; charset=utf-8",
         "js" | "mjs" => "text/javascript; charset=utf-8",
         "txt" | "md" => "text/plain; charset=utf-8",
-        "json" => "application/json",
+        "csv" => "text/csv; charset=utf-8",
+        "ics" => "text/calendar; charset=utf-8",
+        "vtt" => "text/vtt; charset=utf-8",
+        "webmanifest" => "application/manifest+json",
+        "atom" => "application/atom+xml",
+        "rss" => "application/rss+xml",
+        "zip" => "application/zip",
+        "gz" => "application/gzip",
+        "json" | "map" => "application/json",
         "xml" => "application/xml",
         "wasm" => "application/wasm",
         "pdf" => "application/pdf",
@@ -76,6 +83,13 @@ pub(crate) fn content_type(name: &str) -> &'static str {
         "ico" => "image/x-icon",
         "woff2" => "font/woff2",
         "woff" => "font/woff",
+        "ttf" => "font/ttf",
+        "otf" => "font/otf",
+        "mp3" => "audio/mpeg",
+        "m4a" => "audio/mp4",
+        "ogg" | "opus" => "audio/ogg",
+        "flac" => "audio/flac",
+        "wav" => "audio/wav",
         "mp4" => "video/mp4",
         "webm" => "video/webm",
         _ => "application/octet-stream",
@@ -87,8 +101,8 @@ pub(crate) fn content_type(name: &str) -> &'static str {
 pub(crate) enum Content {
     /// All bytes at once; empty after they were sent.
     Whole(Bytes),
-    /// A file, and the number of bytes to send from its current position.
-    File(File, u64),
+    /// A file, and the part of it that is still to be sent.
+    File(File, Range<u64>),
 }
 
 impl Body for Content {
@@ -102,7 +116,7 @@ impl Body for Content {
         let chunk = match &mut *self {
             Content::Whole(bytes) if bytes.is_empty() => None,
             Content::Whole(bytes) => Some(Ok(std::mem::take(bytes))),
-            Content::File(_, 0) => None,
+            Content::File(_, left) if left.is_empty() => None,
             Content::File(file, left) => Some(read(file, left)),
         };
         Poll::Ready(chunk.map(|chunk| chunk.map(Frame::data)))
@@ -121,21 +135,16 @@ impl Content {
     fn left(&self) -> u64 {
         match self {
             Content::Whole(bytes) => bytes.len() as u64,
-            Content::File(_, left) => *left,
+            Content::File(_, left) => left.end - left.start,
         }
     }
 }
 
-fn read(file: &mut File, left: &mut u64) -> io::Result<Bytes> {
-    let wanted = usize::try_from(*left).unwrap_or(usize::MAX);
+/// Reads the next chunk of `left`. Fails if the file has become shorter, so that the client notices.
+pub(crate) fn read(file: &File, left: &mut Range<u64>) -> io::Result<Bytes> {
+    let wanted = usize::try_from(left.end - left.start).unwrap_or(usize::MAX);
     let mut chunk = vec![0; wanted.min(limits::CHUNK)];
-    let read = file.read(&mut chunk)?;
-    if read == 0 {
-        // The file became shorter. The answer cannot have the announced length, and the client must
-        // notice.
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    chunk.truncate(read);
-    *left -= read as u64;
+    file.read_exact_at(&mut chunk, left.start)?;
+    left.start += chunk.len() as u64;
     Ok(chunk.into())
 }

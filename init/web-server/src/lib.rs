@@ -10,12 +10,15 @@
 //! `X-Kodo-Role` ([`role`]). The kernel opens files with `openat2(RESOLVE_BENEATH)`, so no path
 //! leaves the directory, not even through a symbolic link ([`files`]).
 //!
-//! The supervisor starts and stops it like any other service, and it ends in order on TERM. It
+//! The supervisor starts and stops it like any other service, and it exits gracefully on TERM. It
 //! knows only the names of the node and the cluster. The image is in memory, so a read never waits
 //! for a disk and needs no threads. It uses hyper alone: tower-http's file service brings tokio's
 //! blocking thread pool, a MIME database and date handling, which a node with one content per image
 //! does not need.
 
+mod conditional;
+mod connections;
+mod etag;
 mod files;
 mod limits;
 mod page;
@@ -24,12 +27,12 @@ pub mod role;
 mod serve;
 
 use std::io;
+use std::net::{IpAddr, TcpListener};
 use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
 
 use thiserror::Error;
-
-use std::os::unix::net::UnixDatagram;
 
 /// Configuration of the web service.
 #[derive(Debug)]
@@ -64,11 +67,35 @@ pub enum Error {
 ///
 /// # Errors
 /// When it cannot start.
-pub fn run(mut config: WebConfig) -> Result<(), Error> {
+pub fn run(config: WebConfig) -> Result<(), Error> {
+    let port = config.port;
+    let listen = || connections::bind(port).map_err(|error| Error::Bind(port, error));
+    serve_until_term(&listen, &|_| true, config)
+}
+
+/// Like [`run`], but on the given socket, and only for clients whose address `admits` accepts.
+///
+/// # Errors
+/// When it cannot start.
+pub fn run_on(
+    listener: &TcpListener,
+    admits: &dyn Fn(IpAddr) -> bool,
+    config: WebConfig,
+) -> Result<(), Error> {
+    listener.set_nonblocking(true)?;
+    let listen = || Ok(tokio::net::TcpListener::from_std(listener.try_clone()?)?);
+    serve_until_term(&listen, admits, config)
+}
+
+fn serve_until_term(
+    listen: &dyn Fn() -> Result<tokio::net::TcpListener, Error>,
+    admits: &dyn Fn(IpAddr) -> bool,
+    mut config: WebConfig,
+) -> Result<(), Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let mut term = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
-        let listener = serve::bind(config.port).map_err(|error| Error::Bind(config.port, error))?;
+        let listener = listen()?;
         let role = match config.roles.take() {
             None => None,
             Some(fd) => {
@@ -81,7 +108,7 @@ pub fn run(mut config: WebConfig) -> Result<(), Error> {
             }
         };
         let site = serve::Site::open(config, role)?;
-        serve::serve(listener, site, async move {
+        connections::serve(listener, admits, site, async move {
             term.recv().await;
         })
         .await;

@@ -2,8 +2,16 @@
 
 use std::time::Duration;
 
-/// Connections at once. Further ones wait in the kernel's queue.
+/// Connections that are served at once. An idle one is closed to make room for a new one.
 pub(crate) const CONNECTIONS: usize = 256;
+/// Further connections from this machine itself, so that clients cannot block the health check.
+pub(crate) const LOCAL_CONNECTIONS: usize = 16;
+/// Connections that wait while all others are busy. Beyond that, the oldest one is closed.
+pub(crate) const WAITING: usize = 256;
+/// Time for a new connection to send its first request before it counts as idle.
+pub(crate) const FIRST_REQUEST: Duration = Duration::from_secs(1);
+/// Interval at which idle connections are looked for while others wait.
+pub(crate) const MAKE_ROOM: Duration = Duration::from_millis(50);
 /// Length of the kernel's queue.
 pub(crate) const BACKLOG: u32 = 256;
 /// Time to receive a request's head, and the longest pause between two requests.
@@ -22,3 +30,9 @@ pub(crate) const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 pub(crate) const CHUNK: usize = 64 * 1024;
 /// Bytes of a decoded path.
 pub(crate) const PATH: usize = 1024;
+/// Files larger than [`CHUNK`] whose entity tags are cached.
+pub(crate) const TAGS: usize = 4096;
+/// Such files that are hashed at once.
+pub(crate) const HASHING: usize = 8;
+/// Time that a request waits for a file's hash. After that it is answered without an entity tag.
+pub(crate) const TAG_WAIT: Duration = Duration::from_millis(250);

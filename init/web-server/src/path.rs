@@ -18,7 +18,7 @@ pub(crate) struct Plain {
 ///
 /// Refuses broken escapes, bytes that are not UTF-8, control characters, empty components (which
 /// also keeps redirects on this host), and components that begin with a dot: neither `..` nor a
-/// forgotten `.git` is content.
+/// forgotten `.git` is content. The exception is `/.well-known` (RFC 8615).
 pub(crate) fn plain(path: &str) -> Option<Plain> {
     let rest = path.strip_prefix('/')?;
     let decoded = decode(rest)?;
@@ -29,9 +29,12 @@ pub(crate) fn plain(path: &str) -> Option<Plain> {
         Some(name) => (name, true),
         None => (decoded.as_str(), decoded.is_empty()),
     };
-    let sound = |part: &str| !part.is_empty() && !part.starts_with('.');
+    let sound = |(depth, part): (usize, &str)| {
+        (depth, part) == (0, ".well-known") || !(part.is_empty() || part.starts_with('.'))
+    };
     let name = name.to_owned();
-    (decoded.is_empty() || name.split('/').all(sound)).then_some(Plain { name, directory })
+    (decoded.is_empty() || name.split('/').enumerate().all(sound))
+        .then_some(Plain { name, directory })
 }
 
 fn decode(text: &str) -> Option<String> {
@@ -70,6 +73,7 @@ mod tests {
         assert_eq!(plain("/a/b/"), directory("a/b"));
         assert_eq!(plain("/gr%C3%BC%C3%9Fe"), file("grüße"));
         assert_eq!(plain("/a%20b..c"), file("a b..c"));
+        assert_eq!(plain("/.well-known/security.txt"), file(".well-known/security.txt"));
     }
 
     #[test]
@@ -88,6 +92,9 @@ mod tests {
             "/a/%2e%2e%2f%2e%2e/etc",
             "/%2fetc/passwd",
             "/.git/config",
+            "/.well-known/../a",
+            "/.well-known/.git",
+            "/a/.well-known/b",
             "/a/.",
             "/./a",
             "/a%00.html",

@@ -1,30 +1,20 @@
-//! Requests and connections of the web service.
+//! Answers the requests of the web service.
 
-use std::convert::Infallible;
-use std::future::Future;
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::fs::File;
 use std::path::PathBuf;
-use std::pin::pin;
-use std::sync::Arc;
 use std::time::Instant;
 
-use hyper::body::{Bytes, Incoming};
+use hyper::body::Bytes;
 use hyper::header::{self, HeaderName, HeaderValue};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use rustix::net::sockopt;
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use hyper::http::request::Parts;
+use hyper::{Method, Response, StatusCode};
 
+use super::conditional::{Selection, select};
+use super::etag::Tags;
 use super::files::{Content, Directory, Found, content_type};
 use super::path::{Plain, plain};
 use super::role::Present;
-use super::{Error, WebConfig, limits, page};
+use super::{Error, WebConfig, page};
 
 const NODE_HEADER: HeaderName = HeaderName::from_static("x-kodo-node");
 const ROLE_HEADER: HeaderName = HeaderName::from_static("x-kodo-role");
@@ -44,6 +34,7 @@ pub(crate) struct Site {
     node_header: HeaderValue,
     role: Option<Present>,
     since: Instant,
+    tags: Tags,
 }
 
 impl Site {
@@ -59,12 +50,13 @@ impl Site {
             node_header,
             role,
             since: Instant::now(),
+            tags: Tags::default(),
         })
     }
 
-    pub(crate) fn answer<B>(&self, request: &Request<B>) -> Response<Content> {
-        let mut response = match *request.method() {
-            Method::GET | Method::HEAD => self.look_up(request.uri().path(), request.uri().query()),
+    pub(crate) async fn answer(&self, request: &Parts) -> Response<Content> {
+        let mut response = match request.method {
+            Method::GET | Method::HEAD => self.look_up(request).await,
             _ => {
                 let mut response =
                     plain_text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n");
@@ -85,7 +77,8 @@ impl Site {
         response
     }
 
-    fn look_up(&self, path: &str, query: Option<&str>) -> Response<Content> {
+    async fn look_up(&self, request: &Parts) -> Response<Content> {
+        let (path, query) = (request.uri.path(), request.uri.query());
         if path == NODE_PAGE {
             return self.node_page();
         }
@@ -96,20 +89,27 @@ impl Site {
             return if wanted.name.is_empty() { self.node_page() } else { not_found() };
         };
         match (directory.find(&wanted.name), wanted.directory) {
-            (Some(Found::File(file, size)), false) => send(file, size, &wanted.name),
-            (Some(Found::Directory), true) => self.index(directory, &wanted),
+            (Some(Found::File(file, size)), false) => {
+                self.send(request, file, size, &wanted.name).await
+            }
+            (Some(Found::Directory), true) => self.index(request, directory, &wanted).await,
             (Some(Found::Directory), false) => redirect(path, query),
             (Some(Found::File(..)), true) | (None, _) => not_found(),
         }
     }
 
-    fn index(&self, directory: &Directory, wanted: &Plain) -> Response<Content> {
+    async fn index(
+        &self,
+        request: &Parts,
+        directory: &Directory,
+        wanted: &Plain,
+    ) -> Response<Content> {
         let name = match wanted.name.as_str() {
             "" => INDEX.to_owned(),
             name => format!("{name}/{INDEX}"),
         };
         match directory.find(&name) {
-            Some(Found::File(file, size)) => send(file, size, &name),
+            Some(Found::File(file, size)) => self.send(request, file, size, &name).await,
             _ if wanted.name.is_empty() => self.node_page(),
             _ => not_found(),
         }
@@ -125,15 +125,38 @@ impl Site {
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         response
     }
-}
 
-fn send(file: std::fs::File, size: u64, name: &str) -> Response<Content> {
-    let mut response = Response::new(Content::File(file, size));
-    let headers = response.headers_mut();
-    let kind = HeaderValue::from_static(content_type(name));
-    headers.insert(header::CONTENT_TYPE, kind);
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    response
+    /// Sends a file, or the part of it that the request selects.
+    async fn send(&self, request: &Parts, file: File, size: u64, name: &str) -> Response<Content> {
+        let tag = self.tags.of(&file).await;
+        let selection = select(request, tag.as_deref(), size);
+        let content_range = match &selection {
+            Selection::Part(part) => Some(format!("bytes {}-{}/{size}", part.start, part.end - 1)),
+            Selection::Unsatisfiable => Some(format!("bytes */{size}")),
+            _ => None,
+        };
+        let (status, part) = match selection {
+            Selection::Whole => (StatusCode::OK, 0..size),
+            Selection::Part(part) => (StatusCode::PARTIAL_CONTENT, part),
+            Selection::NotModified => (StatusCode::NOT_MODIFIED, 0..0),
+            Selection::PreconditionFailed => (StatusCode::PRECONDITION_FAILED, 0..0),
+            Selection::Unsatisfiable => (StatusCode::RANGE_NOT_SATISFIABLE, 0..0),
+        };
+        let mut response = Response::new(Content::File(file, part));
+        *response.status_mut() = status;
+        let headers = response.headers_mut();
+        if status.is_success() {
+            headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type(name)));
+        }
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+        headers.insert(header::ACCEPT_RANGES, HeaderValue::from_static("bytes"));
+        for (name, text) in [(header::ETAG, tag), (header::CONTENT_RANGE, content_range)] {
+            if let Some(value) = text.and_then(|text| HeaderValue::try_from(text).ok()) {
+                headers.insert(name, value);
+            }
+        }
+        response
+    }
 }
 
 /// Redirects to the same path with a slash, so that relative links of its index work. The path has
@@ -149,7 +172,7 @@ fn redirect(path: &str, query: Option<&str>) -> Response<Content> {
 }
 
 fn not_found() -> Response<Content> {
-    plain_text(StatusCode::NOT_FOUND, "there is no such page here\n")
+    plain_text(StatusCode::NOT_FOUND, "not found\n")
 }
 
 fn plain_text(status: StatusCode, text: &'static str) -> Response<Content> {
@@ -158,76 +181,4 @@ fn plain_text(status: StatusCode, text: &'static str) -> Response<Content> {
     let kind = HeaderValue::from_static("text/plain; charset=utf-8");
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
     response
-}
-
-/// Listens on every IPv4 and IPv6 address of the machine, or on IPv4 alone if the kernel has no
-/// IPv6.
-pub(crate) fn bind(port: u16) -> io::Result<TcpListener> {
-    let (socket, any) = if let Ok(socket) = TcpSocket::new_v6() {
-        sockopt::set_ipv6_v6only(&socket, false)?;
-        (socket, IpAddr::from(Ipv6Addr::UNSPECIFIED))
-    } else {
-        (TcpSocket::new_v4()?, Ipv4Addr::UNSPECIFIED.into())
-    };
-    socket.set_reuseaddr(true)?;
-    socket.bind(SocketAddr::new(any, port))?;
-    socket.listen(limits::BACKLOG)
-}
-
-/// Serves until `stop`, then finishes open requests.
-pub(crate) async fn serve(listener: TcpListener, site: Site, stop: impl Future<Output = ()>) {
-    let site = Arc::new(site);
-    let places = Arc::new(Semaphore::new(limits::CONNECTIONS));
-    let (stopping, stopped) = watch::channel(false);
-    let mut conversations = JoinSet::new();
-    let mut stop = pin!(stop);
-    loop {
-        let accepted = async {
-            let place = Arc::clone(&places).acquire_owned().await;
-            (listener.accept().await, place)
-        };
-        tokio::select! {
-            () = &mut stop => break,
-            Some(_) = conversations.join_next() => {}
-            (accepted, place) = accepted => match accepted {
-                Ok((stream, _)) => {
-                    let conversation = converse(stream, Arc::clone(&site), stopped.clone());
-                    conversations.spawn(async move {
-                        conversation.await;
-                        drop(place);
-                    });
-                }
-                Err(_) => sleep(limits::ACCEPT_RETRY).await,
-            },
-        }
-    }
-    drop(listener);
-    stopping.send_replace(true);
-    let finished = async { while conversations.join_next().await.is_some() {} };
-    // Requests that are still open are cut off when the process ends.
-    let _ = timeout(limits::GRACE, finished).await;
-}
-
-async fn converse(stream: TcpStream, site: Arc<Site>, mut stopped: watch::Receiver<bool>) {
-    let stall = u32::try_from(limits::WRITE_STALL.as_millis()).unwrap_or(u32::MAX);
-    // Best effort: without it, a vanished client keeps its place for longer.
-    let _ = sockopt::set_tcp_user_timeout(&stream, stall);
-    let _ = stream.set_nodelay(true);
-    let service = service_fn(move |request: Request<Incoming>| {
-        let response = site.answer(&request);
-        async move { Ok::<_, Infallible>(response) }
-    });
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(limits::HEAD_TIMEOUT)
-        .max_buf_size(limits::HEAD)
-        .max_headers(limits::HEADERS)
-        .serve_connection(TokioIo::new(stream), service);
-    let mut connection = pin!(connection);
-    // No client is left to be told why the connection ended.
-    tokio::select! {
-        _ = &mut connection => return,
-        _ = stopped.wait_for(|stopped| *stopped) => connection.as_mut().graceful_shutdown(),
-    }
-    let _ = connection.await;
 }

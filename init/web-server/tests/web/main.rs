@@ -17,6 +17,9 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::TcpSocket;
 
+mod caching;
+mod load;
+
 const PORT: &str = "KODO_TEST_WEB_PORT";
 const DIRECTORY: &str = "KODO_TEST_WEB_DIRECTORY";
 /// If set, the service's standard input is the socket for its roles.
@@ -112,9 +115,14 @@ impl Service {
 
     /// Sends `target` unchanged, unlike a normal client.
     fn ask(&self, method: &str, target: &str) -> Answer {
+        self.ask_with(method, target, &[])
+    }
+
+    fn ask_with(&self, method: &str, target: &str, headers: &[&str]) -> Answer {
         let mut stream = self.connect();
-        write!(stream, "{method} {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-            .unwrap();
+        let headers: String = headers.iter().map(|line| format!("{line}\r\n")).collect();
+        let head = format!("{method} {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n");
+        stream.write_all(format!("{head}{headers}\r\n").as_bytes()).unwrap();
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer).unwrap();
         let end = answer.windows(4).position(|four| four == b"\r\n\r\n").unwrap();
