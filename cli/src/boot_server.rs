@@ -1,11 +1,11 @@
 //! `kodo boot-server`: boots nodes over the network from the files of an image build.
 
-use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
-use kodo_boot_server::{self as boot_server, UEFI};
+use kodo_boot_server::{self as boot_server, Network, UEFI};
 use kodo_config::BootRange;
+use serde_json::Value;
 
 /// Arguments of `kodo boot-server`.
 #[derive(Debug, clap::Args)]
@@ -14,23 +14,46 @@ pub(crate) struct BootServer {
     directory: PathBuf,
     /// This host's address on the nodes' LAN, with the prefix length, such as 192.168.0.5/24.
     // `--node` already uses the id that clap would derive from the field's name.
-    #[arg(long, id = "own_address", value_name = "ADDR/LEN", value_parser = lan)]
-    address: (Ipv4Addr, u8),
+    #[arg(long, id = "own_address", value_name = "ADDR/LEN", value_parser = network)]
+    address: Network,
     /// Addresses for machines while they boot. Without this option, another DHCP server on that LAN
-    /// must give them addresses.
+    /// must assign them.
     #[arg(long, value_name = "FIRST-LAST")]
     range: Option<BootRange>,
     /// TCP port for machines that boot by HTTP.
     #[arg(long, value_name = "PORT", default_value_t = 80)]
     port: u16,
+    /// The MAC address that a node boots from, if the cluster file does not have it. May be
+    /// repeated.
+    #[arg(long, value_name = "NODE=MAC", value_parser = machine)]
+    machine: Vec<(String, String)>,
+    /// Answer every x86 machine that boots from the network, not only the nodes.
+    #[arg(long)]
+    any_machine: bool,
+    /// Also serve this network, whose machines reach this host through a DHCP relay. Its hosts can
+    /// fetch the files. May be repeated.
+    #[arg(long, value_name = "ADDR/LEN", value_parser = network)]
+    network: Vec<Network>,
 }
 
-fn lan(text: &str) -> Result<(Ipv4Addr, u8), String> {
+fn network(text: &str) -> Result<Network, String> {
     let parsed = text.split_once('/').and_then(|(address, length)| {
         let length = length.parse().ok().filter(|length| *length <= 32)?;
-        Some((address.parse().ok()?, length))
+        Some(Network { address: address.parse::<Ipv4Addr>().ok()?, length })
     });
     parsed.ok_or_else(|| "write it like 192.168.0.5/24".to_owned())
+}
+
+/// Parses `NODE=MAC`. The MAC address is returned in lower case.
+fn machine(text: &str) -> Result<(String, String), String> {
+    let is_byte = |part: &str| part.len() == 2 && part.bytes().all(|it| it.is_ascii_hexdigit());
+    let is_mac = |mac: &str| mac.split(':').count() == 6 && mac.split(':').all(is_byte);
+    match text.split_once('=') {
+        Some((node, mac)) if !node.is_empty() && is_mac(mac) => {
+            Ok((node.to_owned(), mac.to_lowercase()))
+        }
+        _ => Err("write it like node1=52:54:00:00:01:01".to_owned()),
+    }
 }
 
 /// The directory with the network boot files of an image build.
@@ -42,41 +65,91 @@ pub(crate) fn network_files(build: &Path) -> Result<PathBuf, String> {
     match files.join(UEFI).exists() {
         true => Ok(files),
         false => Err(format!(
-            "{} has no files for starting over the network: `kodo image --cluster FILE --out DIR` writes them",
+            "{} has no files for network boot: `kodo image --cluster FILE --out DIR` writes them",
             build.display()
         )),
     }
 }
 
-/// Serves until it is ended.
+/// Serves until the process is terminated.
 ///
 /// # Errors
 /// Why it cannot serve.
 pub(crate) fn run(asked: &BootServer) -> Result<(), String> {
     let directory = network_files(&asked.directory)?;
-    let (address, length) = asked.address;
     let boot = std::fs::read(asked.directory.join("boot.json")).unwrap_or_default();
-    let boot: serde_json::Value = serde_json::from_slice(&boot).unwrap_or_default();
-    let server = boot_server::BootServer {
-        directory,
-        address,
-        length,
-        range: asked.range.map(|range| (range.first, range.last)),
-        first: Vec::new(),
-        port: Some(asked.port),
-        names: names(&boot).unwrap_or_default(),
-        enrolled: boot["enrolled"] == true,
-    };
+    let boot: Value = serde_json::from_slice(&boot).unwrap_or_default();
+    let server = configure(asked, directory, &boot);
+    if !server.anonymous.is_empty() {
+        println!("to answer only the nodes, add --machine NODE=MAC for each node without a `mac`");
+    } else if !server.answers_everyone() {
+        println!(
+            "to boot a node from a NIC that is not in the cluster file, add --machine NODE=MAC"
+        );
+    }
     Err(boot_server::run(server, |line| println!("{line}")))
 }
 
-/// Names of the nodes by the MAC addresses in `boot.json`, if it has them.
-fn names(boot: &serde_json::Value) -> Option<BTreeMap<String, String>> {
-    let mut names = BTreeMap::new();
-    for (node, machine) in boot["nodes"].as_object()? {
-        let nics = machine["nics"].as_array().into_iter().flatten();
-        let macs = nics.filter_map(|nic| nic["mac"].as_str());
-        names.extend(macs.map(|mac| (mac.to_lowercase(), node.clone())));
+/// Combines the arguments with the content of `boot.json`, which is null if there is none.
+fn configure(asked: &BootServer, directory: PathBuf, boot: &Value) -> boot_server::BootServer {
+    let mut machines = Vec::new();
+    let mut anonymous = Vec::new();
+    for (node, machine) in boot["nodes"].as_object().into_iter().flatten() {
+        let nics = || machine["nics"].as_array().into_iter().flatten();
+        let macs = nics().filter_map(|nic| nic["mac"].as_str());
+        machines.extend(macs.map(|mac| (node.clone(), mac.to_lowercase())));
+        let lacks_mac = nics().any(|nic| nic["role"] == "lan" && nic["mac"].is_null());
+        if lacks_mac && !asked.machine.iter().any(|(named, _)| named == node) {
+            anonymous.push(node.clone());
+        }
     }
-    Some(names)
+    machines.extend_from_slice(&asked.machine);
+    boot_server::BootServer {
+        directory,
+        address: asked.address.address,
+        length: asked.address.length,
+        range: asked.range.map(|range| (range.first, range.last)),
+        first: Vec::new(),
+        port: Some(asked.port),
+        // Without `boot.json`, nothing is known about the nodes.
+        any_machine: asked.any_machine || (machines.is_empty() && anonymous.is_empty()),
+        names: machines.into_iter().map(|(node, mac)| (mac, node)).collect(),
+        anonymous,
+        networks: asked.network.clone(),
+        enrolled: boot["enrolled"] == true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use serde_json::json;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        arguments: BootServer,
+    }
+
+    fn configured(options: &str, boot: &Value) -> boot_server::BootServer {
+        let line = format!("boot-server out --address 192.168.0.5/24 {options}");
+        configure(&Line::parse_from(line.split_whitespace()).arguments, PathBuf::new(), boot)
+    }
+
+    #[test]
+    fn everyone_is_answered_only_while_a_node_has_no_mac_address() {
+        let boot = json!({ "nodes": {
+            "node1": { "nics": [{ "role": "lan", "mac": "52:54:00:00:01:0A" }] },
+            "node2": { "nics": [{ "role": "lan", "pci": "0000:03:00.0" }] },
+        }});
+        assert_eq!(configured("", &boot).anonymous, ["node2"]);
+        let named = configured("--machine node2=52:54:00:00:02:0B", &boot);
+        assert!(!named.answers_everyone());
+        assert_eq!(Vec::from_iter(named.names.keys()), ["52:54:00:00:01:0a", "52:54:00:00:02:0b"]);
+        let options = "--machine node2=52:54:00:00:02:0b --any-machine";
+        assert!(configured(options, &boot).answers_everyone());
+        assert!(configured("", &Value::Null).answers_everyone());
+    }
 }

@@ -92,7 +92,7 @@ pub(crate) struct PortPlan {
     public: bool,
     /// How to recognise its NIC.
     pub(crate) id: NicId,
-    addresses: Vec<(IpAddr, u8)>,
+    pub(crate) addresses: Vec<(IpAddr, u8)>,
     gateways: Vec<IpAddr>,
 }
 
@@ -385,6 +385,9 @@ fn boot(cluster: &Cluster, node: &Node) -> Option<BootServer> {
         first: known.iter().map(|(mac, _)| mac.clone()).collect(),
         port: None,
         names: known.into_iter().collect(),
+        anonymous: cluster.nodes_without_lan_mac().map(|node| node.name.clone()).collect(),
+        any_machine: false,
+        networks: Vec::new(),
         enrolled: cluster.enrolled,
     })
 }

@@ -1,39 +1,40 @@
-//! Boots machines over the network, from a directory of files.
+//! Boots machines over the network (PXE), from a directory of files.
 //!
 //! Owns the three servers that firmware asks in turn: DHCP names the boot file ([`dhcp`]), and TFTP
-//! or HTTP sends it. `kodo boot-server` runs them, and so does each node whose cluster file has a
-//! `boot_range`.
+//! ([`tftp`]) or HTTP sends it. `kodo boot-server` runs them, and so does each node whose cluster
+//! file has a `boot_range`.
+//!
+//! DHCP answers only the cluster's own machines, as far as they can be told from others. The files
+//! usually contain the cluster key, so only clients in the served networks get them.
 
-mod dhcp;
+pub mod dhcp;
+mod limits;
+mod log;
 mod slots;
+pub mod tftp;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::PathBuf;
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use async_tftp::server::TftpServerBuilder;
+use kodo_web_server::WebConfig;
 use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
 use serde::{Deserialize, Serialize};
 
-use dhcp::Lan;
-use kodo_web_server::WebConfig;
-pub use slots::Slots;
+use crate::dhcp::Dhcp;
+use crate::log::{Event, Log};
+pub use crate::slots::Slots;
 
 /// The boot file for UEFI.
 pub const UEFI: &str = "kodo.efi";
 /// The boot file for BIOS.
 pub const BIOS: &str = "kodo.pxe";
-const DHCP: u16 = 67;
-/// UEFI sends its second request to this port if another server gave it its address.
-const PROXY: u16 = 4011;
-const TFTP: u16 = 69;
-/// How often a part of a file is sent again, each time after a second. Firmware ends transfers
-/// without notice, and each takes megabytes until the server gives it up.
-const SENT_AGAIN: u32 = 10;
+/// Interval at which the log is polled for lines that have become due.
+const TICK: Duration = Duration::from_secs(1);
 
 /// Configuration of the boot server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,99 +45,225 @@ pub struct BootServer {
     pub address: Ipv4Addr,
     /// Prefix length of that network.
     pub length: u8,
-    /// The first and the last address for machines that boot. `None`: another server gives
+    /// The first and the last address for machines that boot. `None`: another server assigns
     /// addresses.
     pub range: Option<(Ipv4Addr, Ipv4Addr)>,
     /// MAC addresses of the machines that get the first addresses of the range. Servers with the
-    /// same list never give one address to two of these machines.
+    /// same list never lease one address to two of these machines.
     pub first: Vec<String>,
     /// TCP port for machines that boot by HTTP.
     pub port: Option<u16>,
-    /// Names of the nodes by their MAC addresses.
+    /// Names of the nodes by their MAC addresses, in lower case.
     pub names: BTreeMap<String, String>,
+    /// Nodes that may boot from a NIC whose MAC address is not known. While there is one, every
+    /// machine is answered.
+    pub anonymous: Vec<String>,
+    /// Every machine is answered in any case.
+    pub any_machine: bool,
+    /// Networks besides the LAN whose machines may boot from here, through a DHCP relay.
+    pub networks: Vec<Network>,
     /// The machines store the cluster's keys in their firmware, and the files contain none.
     pub enrolled: bool,
 }
 
-/// A message from a server: a log line, or the reason why it ended.
-type Word = Result<String, String>;
+/// An IPv4 network.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Network {
+    /// Any address in it.
+    pub address: Ipv4Addr,
+    /// Its prefix length.
+    pub length: u8,
+}
 
-/// Serves until a server fails, and returns the reason. `tell` gets a line for each machine that
-/// boots.
-pub fn run(config: BootServer, mut tell: impl FnMut(String)) -> String {
-    let (say, heard) = mpsc::channel();
-    match begin(config, &say) {
-        Err(why) => why,
-        Ok(()) => loop {
-            match heard.recv() {
-                Ok(Ok(line)) => tell(line),
-                Ok(Err(why)) => return why,
-                // This function holds a sender too, so the channel never closes.
-                Err(gone) => return gone.to_string(),
-            }
-        },
+impl Network {
+    fn mask(self) -> Ipv4Addr {
+        u32::MAX.checked_shl(32_u32.saturating_sub(self.length.into())).unwrap_or(0).into()
+    }
+
+    /// Whether an address is in this network.
+    #[must_use]
+    pub fn contains(self, address: Ipv4Addr) -> bool {
+        address & self.mask() == self.address & self.mask()
     }
 }
 
-fn begin(config: BootServer, say: &mpsc::Sender<Word>) -> Result<(), String> {
-    let address = config.address;
-    let on = |address: Ipv4Addr, port| {
-        let open = || -> io::Result<UdpSocket> {
-            let socket = socket(AddressFamily::INET, SocketType::DGRAM, None)?;
-            sockopt::set_socket_reuseaddr(&socket, true)?;
-            sockopt::set_socket_broadcast(&socket, true)?;
-            bind(&socket, &SocketAddr::from((address, port)))?;
-            Ok(socket.into())
+impl BootServer {
+    fn lan(&self) -> Network {
+        Network { address: self.address, length: self.length }
+    }
+
+    /// Whether a client may fetch the files. Binding to one address is not enough, because Linux
+    /// accepts packets for it on every interface.
+    fn serves(&self, client: IpAddr) -> bool {
+        let IpAddr::V4(client) = client else {
+            return false;
         };
-        open().map_err(|error| format!("UDP port {port} of {address}: {error}"))
+        self.lan().contains(client) || self.networks.iter().any(|it| it.contains(client))
+    }
+
+    /// Whether machines with unknown MAC addresses are answered.
+    #[must_use]
+    pub fn answers_everyone(&self) -> bool {
+        self.any_machine || !self.anonymous.is_empty()
+    }
+
+    /// The URL for HTTP boot from the slot with this path prefix.
+    fn url(&self, slot: &str) -> Option<String> {
+        let slot = slot.trim_start_matches('/');
+        Some(format!("http://{}:{}/{slot}{UEFI}", self.address, self.port?))
+    }
+
+    /// The first lines of the log.
+    fn summary(&self) -> [String; 4] {
+        let addresses = match self.range {
+            Some((first, last)) => format!("assigning addresses from {first} to {last}"),
+            None => "proxy DHCP: another DHCP server assigns addresses".to_owned(),
+        };
+        let machines = match &self.anonymous[..] {
+            _ if !self.answers_everyone() => "answering only the nodes' MAC addresses".to_owned(),
+            [] => "answering EVERY x86 machine that boots from this network".to_owned(),
+            nodes => format!(
+                "answering EVERY x86 machine that boots from this network: no `mac` is known for {}",
+                nodes.join(", ")
+            ),
+        };
+        let http = self.url("").map(|url| format!(", {url} for HTTP")).unwrap_or_default();
+        let settings = format!(
+            "settings for your own DHCP server: next server {}, file {BIOS} for BIOS, {UEFI} for UEFI{http}",
+            self.address
+        );
+        let keys = match self.enrolled {
+            true => "the files contain no key: a machine can boot from them after `kodo enrol`",
+            false => "the files contain the cluster key: every host on this LAN can fetch them",
+        };
+        [addresses, machines, settings, keys.to_owned()]
+    }
+}
+
+/// The way from the servers to the log.
+#[derive(Clone)]
+struct Events(mpsc::SyncSender<Event>);
+
+impl Events {
+    /// Drops the event if the log is behind: booting the machine matters more.
+    fn send(&self, event: Event) {
+        let _ = self.0.try_send(event);
+    }
+
+    fn warn(&self, line: String) {
+        self.send(Event::Warning(line));
+    }
+
+    /// Runs a server in a thread of its own. The server returns why it stopped.
+    fn spawn(&self, serve: impl FnOnce(&Events) -> String + Send + 'static) {
+        let events = self.clone();
+        // Without a receiver, another server has stopped first.
+        thread::spawn(move || events.0.send(Event::Stopped(serve(&events))));
+    }
+}
+
+/// Serves until a server fails, and returns the reason. `log` gets the lines of the log.
+pub fn run(config: BootServer, mut log: impl FnMut(String)) -> String {
+    let (sender, receiver) = mpsc::sync_channel(limits::EVENTS);
+    let (config, events) = (Arc::new(config), Events(sender));
+    if let Err(why) = start(&config, &events) {
+        return why;
+    }
+    config.summary().into_iter().for_each(&mut log);
+    let mut lines = Log::default();
+    loop {
+        let line = match receiver.recv_timeout(TICK) {
+            Ok(Event::Stopped(why)) => return why,
+            Ok(event) => lines.handle(event, Instant::now()),
+            Err(_) => None,
+        };
+        line.into_iter().chain(lines.poll(Instant::now())).for_each(&mut log);
+    }
+}
+
+fn start(config: &Arc<BootServer>, events: &Events) -> Result<(), String> {
+    let address = config.address;
+    let broadcasts = listen(Ipv4Addr::UNSPECIFIED, dhcp::SERVER_PORT)?;
+    let unicasts = listen(address, dhcp::SERVER_PORT)?;
+    let proxy = listen(address, dhcp::PROXY_PORT)?;
+    let files = listen(address, tftp::PORT)?;
+    if let Some(port) = config.port {
+        let listener = TcpListener::bind((address, port))
+            .map_err(|error| format!("cannot listen on TCP port {port} of {address}: {error}"))?;
+        let config = Arc::clone(config);
+        events.spawn(move |events| serve_http(&listener, port, &config, events));
+    }
+    let own = Arc::clone(config);
+    events.spawn(move |events| format!("TFTP: {}", tftp::serve(&files, &own, events)));
+    let dhcp = Arc::new(Mutex::new(Dhcp::new(BootServer::clone(config))));
+    // A broadcast that is sent from this host's address leaves by the right NIC.
+    for (requests, replies, port) in [
+        (broadcasts, Arc::clone(&unicasts), dhcp::SERVER_PORT),
+        (Arc::clone(&unicasts), unicasts, dhcp::SERVER_PORT),
+        (Arc::clone(&proxy), proxy, dhcp::PROXY_PORT),
+    ] {
+        let dhcp = Arc::clone(&dhcp);
+        events.spawn(move |events| {
+            format!("DHCP: {}", serve_dhcp(&dhcp, &requests, &replies, port, events))
+        });
+    }
+    Ok(())
+}
+
+fn listen(address: Ipv4Addr, port: u16) -> Result<Arc<UdpSocket>, String> {
+    let open = || -> io::Result<UdpSocket> {
+        let socket = socket(AddressFamily::INET, SocketType::DGRAM, None)?;
+        sockopt::set_socket_reuseaddr(&socket, true)?;
+        sockopt::set_socket_broadcast(&socket, true)?;
+        bind(&socket, &SocketAddr::from((address, port)))?;
+        Ok(socket.into())
     };
-    // Datagrams from this host's address leave by the right network card.
-    let (asks, answers) = (on(Ipv4Addr::UNSPECIFIED, DHCP)?, on(address, DHCP)?);
-    let again = on(address, PROXY)?;
-    let tftp = TftpServerBuilder::with_dir_ro(&config.directory)
-        .and_then(|server| server.std_socket(on(address, TFTP).map_err(io::Error::other)?))
-        .map(|server| {
-            let server = server.timeout(Duration::from_secs(1));
-            server.max_send_retries(SENT_AGAIN)
-        })
-        .map_err(|error| format!("TFTP: {error}"))?;
-    let site = config.port.map(|port| WebConfig {
+    let failed = |error| format!("cannot listen on UDP port {port} of {address}: {error}");
+    open().map(Arc::new).map_err(failed)
+}
+
+fn serve_dhcp(
+    dhcp: &Mutex<Dhcp>,
+    requests: &UdpSocket,
+    replies: &UdpSocket,
+    port: u16,
+    events: &Events,
+) -> io::Error {
+    let mut buffer = [0; limits::DATAGRAM];
+    loop {
+        let (length, from) = match requests.recv_from(&mut buffer) {
+            Ok((length, SocketAddr::V4(from))) => (length, from),
+            Ok(_) => continue,
+            Err(error) => return error,
+        };
+        let mut dhcp = dhcp.lock().unwrap_or_else(PoisonError::into_inner);
+        let reply = dhcp.handle(&buffer[..length], from, port, Instant::now());
+        dhcp.take_events().into_iter().for_each(|event| events.send(event));
+        if let Some((reply, to)) = reply
+            && let Err(error) = replies.send_to(&reply, to)
+        {
+            events.warn(format!("DHCP: cannot reply to {to}: {error}"));
+        }
+    }
+}
+
+fn serve_http(listener: &TcpListener, port: u16, config: &BootServer, events: &Events) -> String {
+    let site = WebConfig {
         port,
         directory: Some(config.directory.clone()),
         node: "boot-server".to_owned(),
         cluster: String::new(),
         roles: None,
-    });
-    let lan = Arc::new(Lan::new(config, say.clone()));
-    for line in lan.settings().lines() {
-        // If the receiver is gone, another server has ended, and everything ends.
-        let _ = say.send(Ok(line.to_owned()));
-    }
-    let work = |name: &'static str, serve: Box<dyn FnOnce() -> io::Result<()> + Send>| {
-        let say = say.clone();
-        thread::spawn(move || {
-            let why = match serve() {
-                Ok(()) => format!("{name} ended"),
-                Err(error) => format!("{name}: {error}"),
-            };
-            let _ = say.send(Err(why));
-        });
     };
-    if let Some(site) = site {
-        let serve =
-            || kodo_web_server::run(site).map_err(|error| io::Error::other(error.to_string()));
-        work("HTTP", Box::new(serve));
+    let admits = |client: IpAddr| {
+        let is_served = config.serves(client);
+        if !is_served {
+            events.warn(format!("HTTP: refused {client}: it is not in a served network"));
+        }
+        is_served
+    };
+    match kodo_web_server::run_on(listener, &admits, site) {
+        Ok(()) => "terminated".to_owned(),
+        Err(error) => error.to_string(),
     }
-    work(
-        "TFTP",
-        Box::new(|| {
-            let runtime = tokio::runtime::Builder::new_current_thread().build()?;
-            let served = runtime.block_on(async { tftp.build().await?.serve().await });
-            served.map_err(io::Error::other)
-        }),
-    );
-    let proxy = Arc::clone(&lan);
-    work("DHCP", Box::new(move || proxy.serve(&again, &again)));
-    work("DHCP", Box::new(move || lan.serve(&asks, &answers)));
-    Ok(())
 }

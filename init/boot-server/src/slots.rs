@@ -21,6 +21,8 @@ pub struct Slots {
     second: bool,
     /// For each node, how often it still tries the other slot.
     tries: BTreeMap<String, u8>,
+    /// The node that is being updated now.
+    updating: Option<String>,
 }
 
 impl Slots {
@@ -32,6 +34,7 @@ impl Slots {
         for line in text.lines() {
             match *line.split_whitespace().collect::<Vec<_>>() {
                 ["good", SECOND] => slots.second = true,
+                ["updating", node] => slots.updating = Some(node.to_owned()),
                 ["try", node, left] => {
                     let left = left.parse().unwrap_or_default();
                     slots.tries.insert(node.to_owned(), left);
@@ -66,6 +69,9 @@ impl Slots {
         for (node, left) in &self.tries {
             text.push_str(&format!("try {node} {left}\n"));
         }
+        if let Some(node) = &self.updating {
+            text.push_str(&format!("updating {node}\n"));
+        }
         let new = directory.join("slots.new");
         std::fs::write(&new, text)?;
         std::fs::rename(new, directory.join(FILE))
@@ -74,17 +80,25 @@ impl Slots {
     /// The node tries the other slot from its next boot on.
     pub fn offer(&mut self, node: &str) {
         self.tries.insert(node.to_owned(), TRIES);
+        self.updating = Some(node.to_owned());
     }
 
     /// The node boots from the good slot again.
     pub fn withdraw(&mut self, node: &str) {
         self.tries.remove(node);
+        self.updating.take_if(|updating| updating == node);
     }
 
     /// The other slot becomes the good one, for all nodes.
     pub fn accept(&mut self) {
         self.second = !self.second;
         self.tries.clear();
+        self.updating = None;
+    }
+
+    /// The node that was offered the other slot last, unless that offer was withdrawn.
+    pub(crate) fn updating(&self) -> Option<&str> {
+        self.updating.as_deref()
     }
 
     /// The directory for the files of the slot on trial.

@@ -1,355 +1,268 @@
-//! DHCP for firmware that boots over the network, by the PXE specification 2.1 and HTTP boot of
-//! UEFI 2.5. Other DHCP requests get no answer.
+//! DHCP for firmware that boots over the network (PXE 2.1, and HTTP boot of UEFI 2.5). Other DHCP
+//! clients get no answer.
+//!
+//! With a range, this is the DHCP server of the nodes. Without one, and for clients behind a relay,
+//! it is a proxy DHCP server: it names the boot file, and another server assigns the address.
 
-use std::io;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
-use std::sync::{Mutex, PoisonError, mpsc};
-use std::time::{Duration, Instant};
+mod leases;
+mod packet;
+#[cfg(test)]
+mod tests;
 
-use dhcproto::v4::{
-    Architecture, DhcpOption, DhcpOptions, Message, MessageType, Opcode, OptionCode,
-};
-use dhcproto::{Decodable as _, Decoder, Encodable as _, Encoder};
+use std::collections::VecDeque;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::time::Instant;
 
-use super::{BIOS, BootServer, Slots, UEFI, Word};
+use self::leases::Leases;
+use self::packet::{ACK, DISCOVER, NAK, OFFER, REQUEST, Reply, Request, option};
+use crate::log::Event;
+use crate::{BIOS, BootServer, Slots, UEFI, limits};
 
-const CLIENT: u16 = 68;
-/// Bytes of the longest hardware address that fits in a message.
-const HARDWARE: usize = 16;
-/// Lease time of an address, in seconds. Nodes have their own addresses once they run.
-const LEASE: u32 = 600;
-/// The PXE option "boot the file that is named here, without a menu".
-const NO_MENU: [u8; 4] = [6, 1, 8, 255];
-
-/// The DHCP server on the machines' LAN.
-#[derive(Debug)]
-pub(crate) struct Lan {
-    own: BootServer,
-    leases: Mutex<Vec<Lease>>,
-    say: mpsc::Sender<Word>,
-}
+/// The UDP port of DHCP servers and relays.
+pub const SERVER_PORT: u16 = 67;
+/// The UDP port to which UEFI sends its request for the boot file after a proxy's offer.
+pub const PROXY_PORT: u16 = 4011;
+const CLIENT_PORT: u16 = 68;
 
 /// How a machine boots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum Method {
     Bios,
     Uefi,
     Http,
+    /// By firmware that cannot run the image, with this architecture type (RFC 4578, section 2.1).
+    Unsupported(u16),
 }
 
-impl Way {
-    fn of(asked: &Message) -> Option<Way> {
-        let class = match asked.opts().get(OptionCode::ClassIdentifier)? {
-            DhcpOption::ClassIdentifier(class) => class.as_slice(),
-            _ => return None,
-        };
-        let pc = matches!(
-            asked.opts().get(OptionCode::ClientSystemArchitecture),
-            None | Some(DhcpOption::ClientSystemArchitecture(Architecture::X86_Bios))
-        );
-        match class {
-            _ if class.starts_with(b"HTTPClient") => Some(Way::Http),
-            _ if !class.starts_with(b"PXEClient") => None,
-            _ if pc => Some(Way::Bios),
-            _ => Some(Way::Uefi),
+impl Method {
+    /// Returns `None` for a client that is not boot firmware.
+    fn of(request: &Request<'_>) -> Option<Method> {
+        let class = request.option(option::VENDOR_CLASS)?;
+        let http = class.starts_with(b"HTTPClient");
+        if !http && !class.starts_with(b"PXEClient") {
+            return None;
         }
-    }
-
-    fn word(self) -> &'static str {
-        match self {
-            Way::Bios => "BIOS",
-            Way::Uefi => "UEFI",
-            Way::Http => "UEFI, HTTP",
-        }
+        let architecture = request.option(option::ARCHITECTURE).and_then(<[u8]>::first_chunk);
+        // x86-64 UEFI has two numbers each, because RFC 4578 and IANA's registry disagree.
+        Some(match (http, architecture.map(|bytes| u16::from_be_bytes(*bytes))) {
+            (false, None | Some(0)) => Method::Bios,
+            (false, Some(7 | 9)) => Method::Uefi,
+            (true, None | Some(7 | 9 | 16 | 17)) => Method::Http,
+            (_, Some(other)) => Method::Unsupported(other),
+        })
     }
 }
 
-/// The machine that has an address. Its position is that of the address in the range.
+/// One boot of one machine. All replies within it name the same slot.
 #[derive(Debug)]
-struct Lease {
+struct Attempt {
     mac: String,
-    /// `None` for a node of the cluster: its place is reserved.
-    until: Option<Instant>,
+    started_at: Instant,
+    /// Transaction IDs. A request to [`PROXY_PORT`] has its own.
+    discover: Option<u32>,
+    request: Option<u32>,
+    /// The node whose tries this boot counts against.
+    node: Option<String>,
+    /// Path prefix of the slot.
+    slot: &'static str,
+    counted: bool,
 }
 
-impl Lease {
-    fn has_ended(&self, now: Instant) -> bool {
-        self.until.is_some_and(|until| until <= now)
-    }
+/// The DHCP server, without its sockets.
+#[derive(Debug)]
+pub struct Dhcp {
+    config: BootServer,
+    leases: Option<Leases>,
+    /// Oldest first.
+    attempts: VecDeque<Attempt>,
+    events: Vec<Event>,
 }
 
-impl Lan {
-    pub(crate) fn new(own: BootServer, say: mpsc::Sender<Word>) -> Lan {
-        let reserved = |mac: &String| Lease { mac: mac.clone(), until: None };
-        let leases = Mutex::new(own.first.iter().map(reserved).collect());
-        Lan { own, leases, say }
+impl Dhcp {
+    /// A server that has leased nothing yet.
+    #[must_use]
+    pub fn new(config: BootServer) -> Dhcp {
+        let leases = config.range.map(|range| Leases::new(range, &config.first));
+        Dhcp { config, leases, attempts: VecDeque::new(), events: Vec::new() }
     }
 
-    fn tell(&self, line: String) {
-        // When another of the servers has ended, nobody receives this, and this server ends too.
-        let _ = self.say.send(Ok(line));
-    }
-
-    /// The settings that another DHCP server needs to replace this one.
-    pub(crate) fn settings(&self) -> String {
-        let who = match self.own.range {
-            Some((first, last)) => {
-                format!("this server gives addresses from {first} to {last}")
-            }
-            None => "another DHCP server gives addresses".to_owned(),
-        };
-        let by_http = self.file(Way::Http, "");
-        let by_http = by_http.map(|file| format!(", {file} for HTTP"));
-        let keys = match self.own.enrolled {
-            true => "The files hold no key: a machine starts from them after `kodo enrol`.",
-            false => "The files hold the cluster key: everybody on this LAN can fetch them.",
-        };
-        format!(
-            "{who}\nA DHCP server can start nodes from here by itself: next server {}, file {BIOS} for BIOS, {UEFI} for UEFI{}\n{keys}",
-            self.own.address,
-            by_http.unwrap_or_default()
-        )
-    }
-
-    /// The file that boots a machine in this way, from the slot at this path.
-    fn file(&self, way: Way, place: &str) -> Option<String> {
-        match way {
-            Way::Bios => Some(format!("{place}{BIOS}")),
-            Way::Uefi => Some(format!("{place}{UEFI}")),
-            Way::Http => {
-                let port = self.own.port?;
-                let path = format!("{place}{UEFI}");
-                let path = path.trim_start_matches('/');
-                Some(format!("http://{}:{port}/{path}", self.own.address))
-            }
-        }
-    }
-
-    /// Answers requests for ever.
-    pub(crate) fn serve(&self, asks: &UdpSocket, answers: &UdpSocket) -> io::Result<()> {
-        let mut buffer = [0; 1500];
-        loop {
-            let (length, from) = asks.recv_from(&mut buffer)?;
-            let Ok(asked) = Message::decode(&mut Decoder::new(&buffer[..length])) else {
-                continue;
-            };
-            let Some(answer) = self.answer(&asked) else {
-                continue;
-            };
-            let mut bytes = Vec::new();
-            if answer.encode(&mut Encoder::new(&mut bytes)).is_err() {
-                continue;
-            }
-            let to = match from.ip().is_unspecified() {
-                true => SocketAddr::from((Ipv4Addr::BROADCAST, CLIENT)),
-                false => from,
-            };
-            if let Err(error) = answers.send_to(&bytes, to) {
-                self.tell(format!("no answer to {to}: {error}"));
-            }
-        }
-    }
-
-    fn answer(&self, asked: &Message) -> Option<Message> {
-        // `chaddr` panics for a longer one.
-        if usize::from(asked.hlen()) > HARDWARE {
+    /// Handles a datagram that arrived at `port`. Returns the reply and its destination, if any.
+    pub fn handle(
+        &mut self,
+        datagram: &[u8],
+        from: SocketAddrV4,
+        port: u16,
+        now: Instant,
+    ) -> Option<(Vec<u8>, SocketAddrV4)> {
+        self.events.clear();
+        let request = Request::decode(datagram)?;
+        let method = Method::of(&request)?;
+        let server = request.address(option::SERVER_ID);
+        let for_another = server.is_some_and(|server| server != self.config.address);
+        if for_another || !matches!(request.kind()?, DISCOVER | REQUEST) {
             return None;
         }
-        let way = Way::of(asked)?;
-        let node = self.own.names.get(&hardware(asked.chaddr()));
-        let slots = Slots::read(&self.own.directory);
-        let file = self.file(way, slots.place(node.map(String::as_str)))?;
-        let kind = match asked.opts().msg_type()? {
-            MessageType::Discover => MessageType::Offer,
-            MessageType::Request => MessageType::Ack,
-            _ => return None,
+        let source = Some(*from.ip()).filter(|address| !address.is_unspecified());
+        let relay = request.relay().filter(|_| port == SERVER_PORT);
+        if let Some(why) = self.refusal(&request, method, relay.or(source)) {
+            self.events.push(Event::Warning(format!("ignored {}: {why}", self.who(&request))));
+            return None;
+        }
+        let is_local = relay.is_none_or(|relay| self.config.lan().contains(relay));
+        let assigns = self.leases.is_some() && port == SERVER_PORT && is_local;
+        let (reply, kind) = self.answer(&request, method, assigns, now)?;
+        let to = match (relay, source) {
+            (Some(relay), _) => SocketAddrV4::new(relay, SERVER_PORT),
+            (None, Some(_)) if kind != NAK => from,
+            (None, _) => SocketAddrV4::new(Ipv4Addr::BROADCAST, CLIENT_PORT),
         };
-        if let Some(DhcpOption::ServerIdentifier(chosen)) =
-            asked.opts().get(OptionCode::ServerIdentifier)
-            && *chosen != self.own.address
+        Some((reply, to))
+    }
+
+    /// The events of the latest datagram.
+    pub(crate) fn take_events(&mut self) -> Vec<Event> {
+        std::mem::take(&mut self.events)
+    }
+
+    /// Why a machine must not boot from here. `origin` is an address on the machine's network.
+    fn refusal(
+        &self,
+        request: &Request<'_>,
+        method: Method,
+        origin: Option<Ipv4Addr>,
+    ) -> Option<String> {
+        if !self.config.names.contains_key(&request.mac) && !self.config.answers_everyone() {
+            return Some("no node of this cluster has this MAC address".to_owned());
+        }
+        if let Method::Unsupported(architecture) = method {
+            return Some(format!("its firmware (type {architecture}) is not BIOS or x86-64 UEFI"));
+        }
+        let origin = origin.filter(|origin| !self.config.serves((*origin).into()))?;
+        Some(format!("its request came through {origin}, which is not in a served network"))
+    }
+
+    /// The reply and its type. `assigns`: the machine gets its address from this server.
+    fn answer(
+        &mut self,
+        request: &Request<'_>,
+        method: Method,
+        assigns: bool,
+        now: Instant,
+    ) -> Option<(Vec<u8>, u8)> {
+        let kind = if request.kind()? == DISCOVER { OFFER } else { ACK };
+        let server = self.config.address;
+        let mut reply = Reply { kind, server, leased: None, file: "", options: Vec::new() };
+        let is_for_us = request.address(option::SERVER_ID).is_some();
+        // GRUB for BIOS fetches its files from the server that assigned the address.
+        if method == Method::Bios && !assigns {
+            self.events.push(Event::BiosUnanswered(self.who(request)));
+            return None;
+        }
+        if method == Method::Http && self.config.port.is_none() {
+            return None;
+        }
+        if let Some(leases) = self.leases.as_mut().filter(|_| assigns) {
+            // RFC 2131, section 4.3.2: a server that does not know the client stays silent.
+            if kind == ACK && !is_for_us && leases.find(&request.mac).is_none() {
+                return None;
+            }
+            let Some(leased) = leases.lease(&request.mac, now) else {
+                let line = format!("no address is left for {}: use a larger range", request.mac);
+                self.events.push(Event::Warning(line));
+                return None;
+            };
+            let wanted = request.address(option::REQUESTED_ADDRESS).or(request.client());
+            if kind == ACK && wanted.is_some_and(|wanted| wanted != leased) {
+                return Some((request.reply(&Reply { kind: NAK, ..reply }), NAK));
+            }
+            reply.leased = Some(leased);
+            reply.options.push((option::SUBNET_MASK, self.config.lan().mask().octets().into()));
+            reply.options.push((option::LEASE_TIME, limits::LEASE.to_be_bytes().into()));
+        }
+        // A PXE client that sees this class in its lease would ask for a boot menu as well. A proxy
+        // sends no option 43: some UEFI firmware drops such offers.
+        match method {
+            Method::Http => reply.options.push((option::VENDOR_CLASS, b"HTTPClient".into())),
+            _ if !assigns => reply.options.push((option::VENDOR_CLASS, b"PXEClient".into())),
+            _ => {}
+        }
+        let mut attempt = self.attempt(request, now);
+        let file = match method {
+            Method::Http => self.config.url(attempt.slot)?,
+            Method::Bios => format!("{}{BIOS}", attempt.slot),
+            _ => format!("{}{UEFI}", attempt.slot),
+        };
+        // A client of a proxy may boot from the offer alone.
+        if !attempt.counted && (kind == ACK || !assigns) {
+            attempt.counted = true;
+            self.count(request, &attempt, method, reply.leased, &file);
+        }
+        self.attempts.push_back(attempt);
+        Some((request.reply(&Reply { file: &file, ..reply }), kind))
+    }
+
+    /// Takes the attempt that a request continues, or starts one.
+    fn attempt(&mut self, request: &Request<'_>, now: Instant) -> Attempt {
+        self.attempts.retain(|attempt| now < attempt.started_at + limits::ATTEMPT);
+        let previous = self.attempts.iter().position(|attempt| attempt.mac == request.mac);
+        let previous = previous.and_then(|position| self.attempts.remove(position));
+        if self.attempts.len() == limits::ATTEMPTS {
+            self.attempts.pop_front();
+        }
+        let (xid, is_discover) = (request.xid(), request.kind() == Some(DISCOVER));
+        let continued = previous.filter(|attempt| match is_discover {
+            true => attempt.discover == Some(xid),
+            false => attempt.request.is_none_or(|earlier| earlier == xid),
+        });
+        let mut attempt = continued.unwrap_or_else(|| {
+            let slots = Slots::read(&self.config.directory);
+            // DHCP carries no serial number. While a node without a known MAC address is being
+            // updated, an unknown machine is taken for that node.
+            let is_anonymous = |node: &&str| self.config.anonymous.iter().any(|it| it == node);
+            let named = self.config.names.get(&request.mac).map(String::as_str);
+            let node = named.or(slots.updating().filter(is_anonymous));
+            Attempt {
+                mac: request.mac.clone(),
+                started_at: now,
+                discover: None,
+                request: None,
+                node: node.map(str::to_owned),
+                slot: slots.place(node),
+                counted: false,
+            }
+        });
+        *(if is_discover { &mut attempt.discover } else { &mut attempt.request }) = Some(xid);
+        attempt
+    }
+
+    /// Logs a boot, and counts it against the tries of a new image.
+    fn count(
+        &mut self,
+        request: &Request<'_>,
+        attempt: &Attempt,
+        method: Method,
+        leased: Option<Ipv4Addr>,
+        file: &str,
+    ) {
+        let leased = leased.map(|address| format!(" as {address}")).unwrap_or_default();
+        let method = match method {
+            Method::Bios => "BIOS",
+            Method::Http => "UEFI HTTP",
+            _ => "UEFI",
+        };
+        let line = format!("{} boots{leased} by {method}: {file}", self.who(request));
+        self.events.push(Event::Info(line));
+        if let Some(node) = &attempt.node
+            && let Err(error) = Slots::change(&self.config.directory, |slots| slots.count(node))
         {
-            return None;
-        }
-        // GRUB fetches its files from the server that gave the address.
-        if way == Way::Bios && self.own.range.is_none() {
-            if kind == MessageType::Offer {
-                self.tell(format!(
-                    "{} asks by BIOS: set the next server of the other DHCP server, or --range here",
-                    self.who(asked)
-                ));
-            }
-            return None;
-        }
-        let mut answer = asked.clone();
-        answer
-            .set_opcode(Opcode::BootReply)
-            .set_hops(0)
-            .set_secs(0)
-            .set_siaddr(self.own.address)
-            .set_fname_str(&file)
-            .set_opts(DhcpOptions::new());
-        let range = self.own.range;
-        let given = range.map(|range| self.give(range, asked.chaddr(), Instant::now()));
-        let class = match way {
-            Way::Http => "HTTPClient",
-            Way::Bios | Way::Uefi => "PXEClient",
-        };
-        let options = answer.opts_mut();
-        options.insert(DhcpOption::MessageType(kind));
-        options.insert(DhcpOption::ServerIdentifier(self.own.address));
-        options.insert(DhcpOption::BootfileName(file.clone().into_bytes()));
-        // With this option, a machine that has its address from here would ask for a menu as well.
-        if given.is_none() || way == Way::Http {
-            options.insert(DhcpOption::ClassIdentifier(class.into()));
-        }
-        if given.is_none() && way != Way::Http {
-            options.insert(DhcpOption::VendorExtensions(NO_MENU.to_vec()));
-        }
-        if let Some(given) = given {
-            let given = given?;
-            let host = 32 - u32::from(self.own.length);
-            let mask = u32::MAX.checked_shl(host).unwrap_or(0);
-            options.insert(DhcpOption::SubnetMask(mask.into()));
-            options.insert(DhcpOption::AddressLeaseTime(LEASE));
-            answer.set_yiaddr(given);
-        }
-        // A machine with an address from another server may ask only once.
-        if (kind == MessageType::Ack) == self.own.range.is_some() {
-            self.tell(self.line(asked, way, &file, given.flatten()));
-            if let Some(node) = node
-                && let Err(error) = Slots::change(&self.own.directory, |slots| slots.count(node))
-            {
-                self.tell(format!("this start of a new image is not counted: {error}"));
-            }
-        }
-        Some(answer)
-    }
-
-    /// Leases an address to a machine: the one that it had before, a new one, or one whose lease
-    /// has ended. `None` when the range is used up.
-    fn give(&self, range: (Ipv4Addr, Ipv4Addr), mac: &[u8], now: Instant) -> Option<Ipv4Addr> {
-        let mac = hardware(mac);
-        let first = range.0.to_bits();
-        let size = (range.1.to_bits().checked_sub(first)? as usize).saturating_add(1);
-        let mut leases = self.leases.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = leases.iter().position(|lease| lease.mac == mac);
-        let unused = || (leases.len() < size).then_some(leases.len());
-        let ended = || leases.iter().position(|lease| lease.has_ended(now));
-        let place = known.or_else(unused).or_else(ended);
-        let Some(place) = place.filter(|place| *place < size) else {
-            self.tell(format!("no address is left for {mac}: give a larger range"));
-            return None;
-        };
-        let until = Some(now + Duration::from_secs(LEASE.into()));
-        match leases.get_mut(place) {
-            // The nodes of the cluster keep their places for ever.
-            Some(lease) if lease.until.is_none() => {}
-            Some(lease) => *lease = Lease { mac, until },
-            None => leases.push(Lease { mac, until }),
-        }
-        Some((first + u32::try_from(place).ok()?).into())
-    }
-
-    fn who(&self, asked: &Message) -> String {
-        let mac = hardware(asked.chaddr());
-        let name = self.own.names.get(&mac);
-        let name = name.map_or("no node of this cluster", String::as_str);
-        format!("{mac} ({name})")
-    }
-
-    /// The log line about a machine that boots, and its file.
-    fn line(&self, asked: &Message, way: Way, file: &str, given: Option<Ipv4Addr>) -> String {
-        let given = given.map_or(String::new(), |address| format!(" as {address}"));
-        let (who, way) = (self.who(asked), way.word());
-        format!("{who} starts{given} by {way}: {file}")
-    }
-}
-
-fn hardware(mac: &[u8]) -> String {
-    let digits: Vec<String> = mac.iter().map(|byte| format!("{byte:02x}")).collect();
-    digits.join(":")
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use super::*;
-
-    fn lan(range: bool) -> Lan {
-        let range = range.then_some(([192, 168, 0, 200].into(), [192, 168, 0, 201].into()));
-        let own = BootServer {
-            directory: "/nowhere".into(),
-            address: [192, 168, 0, 5].into(),
-            length: 24,
-            range,
-            first: vec!["02:00:00:00:00:07".to_owned()],
-            port: Some(80),
-            names: BTreeMap::new(),
-            enrolled: false,
-        };
-        Lan::new(own, mpsc::channel().0)
-    }
-
-    fn asks(last: u8, class: &str, by: Architecture, kind: MessageType) -> Message {
-        let mut message = Message::default();
-        message.set_chaddr(&[2, 0, 0, 0, 0, last]);
-        let options = message.opts_mut();
-        options.insert(DhcpOption::MessageType(kind));
-        options.insert(DhcpOption::ClassIdentifier(class.into()));
-        options.insert(DhcpOption::ClientSystemArchitecture(by));
-        message
-    }
-
-    #[test]
-    fn each_firmware_gets_its_file() {
-        for (class, by, file) in [
-            ("PXEClient:Arch:00007", Architecture::BC, "kodo.efi"),
-            ("HTTPClient:Arch:00016", Architecture::X64_Http, "http://192.168.0.5:80/kodo.efi"),
-        ] {
-            for (range, kind, answers) in [
-                (true, MessageType::Discover, MessageType::Offer),
-                (false, MessageType::Request, MessageType::Ack),
-            ] {
-                let answer = lan(range).answer(&asks(1, class, by, kind)).unwrap();
-                assert_eq!(answer.opts().msg_type(), Some(answers));
-                assert_eq!(answer.fname_str(), Some(Ok(file)));
-                assert_eq!(answer.yiaddr().is_unspecified(), !range);
-            }
-        }
-        let bios = asks(1, "PXEClient", Architecture::X86_Bios, MessageType::Discover);
-        let answer = lan(true).answer(&bios).unwrap();
-        assert_eq!(answer.fname_str(), Some(Ok("kodo.pxe")));
-        assert!(lan(false).answer(&bios).is_none(), "GRUB would ask the other server");
-        let other = asks(1, "udhcp 1.36", Architecture::X86_Bios, MessageType::Discover);
-        assert!(lan(true).answer(&other).is_none(), "not ours to answer");
-    }
-
-    #[test]
-    fn a_hardware_address_that_is_too_long_gets_no_answer() {
-        let asked = asks(1, "PXEClient", Architecture::BC, MessageType::Discover);
-        let mut bytes = Vec::new();
-        asked.encode(&mut Encoder::new(&mut bytes)).unwrap();
-        for (length, answered) in [(6, true), (16, true), (17, false), (255, false)] {
-            bytes[2] = length;
-            let asked = Message::decode(&mut Decoder::new(&bytes)).unwrap();
-            assert_eq!(lan(true).answer(&asked).is_some(), answered, "{length}");
+            self.events.push(Event::Warning(format!("cannot count a boot of {node}: {error}")));
         }
     }
 
-    #[test]
-    fn a_range_has_an_address_for_the_machines_that_are_known() {
-        let lan = lan(true);
-        let given = |last: u8| {
-            let asked = asks(last, "PXEClient", Architecture::BC, MessageType::Discover);
-            lan.answer(&asked).map(|answer| answer.yiaddr().octets()[3])
-        };
-        assert_eq!([1, 7, 1, 2].map(given), [Some(201), Some(200), Some(201), None]);
-        let range = lan.own.range.unwrap();
-        let later = Instant::now() + Duration::from_secs(LEASE.into());
-        let given = |last: u8| lan.give(range, &[2, 0, 0, 0, 0, last], later);
-        let [node, guest] = [200, 201].map(|last| Some(Ipv4Addr::new(192, 168, 0, last)));
-        assert_eq!(given(2), guest, "the lease of machine 1 has ended");
-        assert_eq!([1, 7].map(given), [None, node], "a node keeps its place");
+    fn who(&self, request: &Request<'_>) -> String {
+        match self.config.names.get(&request.mac) {
+            Some(name) => format!("{} ({name})", request.mac),
+            None => request.mac.clone(),
+        }
     }
 }

@@ -7,7 +7,7 @@ use core::ops::Range;
 use toml::Spanned;
 
 use crate::boot_range::BootRange;
-use crate::cluster::{Cluster, NicRole};
+use crate::cluster::{Cluster, NicId, NicRole, Node};
 use crate::diagnostic::Sink;
 
 /// Refuses keys in the text of the cluster file: machines fetch that text too.
@@ -34,6 +34,16 @@ pub(crate) fn no_password_in_image(
         sink.error(enrolled, format!("everybody on the LAN could read how to switch {name} off"))
             .because("machines fetch their files over the network, and the passwords of controllers are in them")
             .help("start the nodes from kodo.img without `enrolled`, or remove every `[[node.fence]]`");
+    }
+}
+
+impl Cluster {
+    /// The nodes that a boot server cannot tell from foreign machines, because the MAC address of
+    /// one of their LAN NICs is not known.
+    pub fn nodes_without_lan_mac(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| {
+            Cluster::ports(node, NicRole::Lan).any(|(_, nic)| !matches!(nic.id, NicId::Mac(_)))
+        })
     }
 }
 
@@ -64,6 +74,11 @@ pub(crate) fn validate(sink: &mut Sink<'_>, range: &Spanned<BootRange>, cluster:
             .help("write addresses that nobody has");
         return;
     }
+    if let Some(node) = cluster.nodes_without_lan_mac().next() {
+        sink.warning(place(), "every x86 machine that boots from this LAN gets the nodes' image")
+            .because(format!("{} has a LAN NIC without `mac`, so its DHCP requests cannot be told from those of other machines", node.name))
+            .help("identify every LAN NIC by its `mac`");
+    }
     if cluster.enrolled {
         return;
     }
@@ -72,4 +87,21 @@ pub(crate) fn validate(sink: &mut Sink<'_>, range: &Spanned<BootRange>, cluster:
             "it is in the files that start a node, and firmware asks for them without a password",
         )
         .help("use a network that only servers and operators have, or write `enrolled = true`");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lan_nic_without_a_mac_address_gets_a_warning() {
+        let pair = include_str!("../../tests/cases/pair.toml")
+            .replace("[cluster]\n", "[cluster]\nboot_range = \"10.0.0.40-10.0.0.50\"\n");
+        let warns = |text: &str| {
+            let cluster = Cluster::parse("pair.toml", text, &|_, _| Err("none".into())).unwrap();
+            cluster.notes.iter().any(|note| note.message.starts_with("every x86 machine"))
+        };
+        assert!(!warns(&pair));
+        assert!(warns(&pair.replace("mac = \"52:54:00:00:02:01\"", "pci = \"0000:03:00.0\"")));
+    }
 }

@@ -123,11 +123,15 @@ impl Site {
 
     /// Starts a server for the files that `kodo image` wrote to this directory.
     pub(crate) fn serve(&self, build: &Path) -> Machine {
+        self.serve_with(build, &["--range", "192.168.0.200-192.168.0.210"])
+    }
+
+    fn serve_with(&self, build: &Path, options: &[&str]) -> Machine {
         let mut server = self.command();
         server
             .arg(kodo_tests_lab::command())
             .args(["boot-server", "--address", "192.168.0.5/24"])
-            .args(["--range", "192.168.0.200-192.168.0.210"])
+            .args(options)
             .arg(build);
         Machine::start(&mut server)
     }
@@ -258,13 +262,38 @@ fn an_enrolled_machine_brings_its_key() {
 
 /// The firmware first tries a network whose DHCP server offers addresses but nothing to boot.
 #[test]
-#[ignore = "long"]
 fn a_dhcp_server_on_each_network() {
+    if !kodo_tests_skip::require_root() {
+        return;
+    }
     let (build, machines) = build("two-servers");
     let site = Site::new("two-servers");
     let _server = site.serve(&build);
     // UEFI does the same, but takes minutes.
     let _node = site.start(&machines, 1, Firmware::Bios, Some("user,net=10.9.0.0/24"));
+    until("the node to know itself", || {
+        said(&machines.join("node1")).contains("node1 of cluster web")
+    });
+}
+
+/// QEMU's own DHCP server assigns the address, and `kodo boot-server` is a proxy.
+#[test]
+#[ignore = "long"]
+fn uefi_boots_beside_another_dhcp_server() {
+    let (build, machines) = build("proxy");
+    let site = Site::new("proxy");
+    let _server = site.serve_with(&build, &[]);
+    let mut qemu = site.machine(&machines, 1, Firmware::Uefi, None);
+    // The other server is connected to the LAN by the cable of node2.
+    for netdev in [
+        "user,id=dhcp,restrict=on,ipv6=off,net=192.168.0.0/24,dhcpstart=192.168.0.100",
+        "tap,id=cable,ifname=lan2,script=no,downscript=no",
+        "hubport,id=to-dhcp,hubid=0,netdev=dhcp",
+        "hubport,id=to-cable,hubid=0,netdev=cable",
+    ] {
+        qemu.args(["-netdev", netdev]);
+    }
+    let _node = Machine::start(&mut qemu);
     until("the node to know itself", || {
         said(&machines.join("node1")).contains("node1 of cluster web")
     });
