@@ -1,4 +1,4 @@
-//! `kodo fence`: switches a node's machine through its management controllers.
+//! `kodo fence`: powers a node off or on through its BMCs.
 //!
 //! Owns the question before a machine goes off, and the report. [`kodo_fence`] talks to the
 //! controllers. No node takes part.
@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use kodo_fence::levels::{self, Order, Step};
-use kodo_fence::{Device, Power};
+use kodo_fence::{Device, Error as FenceError, Permission, Power};
 use serde_json::{Value, json};
 
 use crate::exit::{DONE, Error, REFUSED, UNKNOWN};
@@ -22,7 +22,7 @@ pub(crate) struct Fence {
     node: String,
     /// What to do with its power.
     action: Action,
-    /// The cluster file, which names the controllers and their passwords.
+    /// The cluster file, which names the BMCs and their passwords.
     #[arg(long, value_name = "FILE")]
     file: PathBuf,
     /// Do not ask for confirmation.
@@ -35,13 +35,13 @@ pub(crate) struct Fence {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Action {
-    /// Ask every controller, and change nothing.
+    /// Query every BMC for the power state and the user's privilege. Changes nothing.
     Status,
-    /// Off at once, without an orderly stop.
+    /// Power off at once, without a graceful shutdown.
     Off,
-    /// On.
+    /// Power on.
     On,
-    /// Off at once, and then on.
+    /// Power off at once, then power on.
     Reboot,
 }
 
@@ -69,14 +69,11 @@ pub(crate) fn run(asked: &Fence) -> Result<u8, Error> {
     let devices: Vec<Device> = cluster.nodes[position].fences.iter().map(Device::from).collect();
     if devices.is_empty() {
         return Err(Error::Usage(format!(
-            "{file} has no controller of {node}: add a `[[node.fence]]` below it"
+            "{file} has no BMC for {node}: add a `[[node.fence]]` below it"
         )));
     }
     let Some((order, power)) = asked.action.order() else {
-        let steps = levels::status(&devices);
-        let power = levels::power(&steps);
-        report(asked, &steps, power, power.is_some())?;
-        return Ok(if power.is_some() { DONE } else { UNKNOWN });
+        return status(asked, &devices);
     };
     if order != Order::On && !asked.yes {
         confirm(node)?;
@@ -89,12 +86,12 @@ pub(crate) fn run(asked: &Fence) -> Result<u8, Error> {
         steps.extend_from_slice(level);
     });
     if asked.json {
-        report(asked, &steps, done.then_some(power), done)?;
+        report(node, &steps.iter().map(value).collect::<Vec<_>>(), done.then_some(power), done)?;
     } else if done {
         print(&format!("{node} is {power}\n"))?;
     } else {
         return Err(Error::Refused(format!(
-            "no controller confirms that {node} is {power}\n  \
+            "no BMC confirms that {node} is {power}\n  \
              try: kodo fence {node} status --file {file}, or the machine's own power button"
         )));
     }
@@ -103,36 +100,64 @@ pub(crate) fn run(asked: &Fence) -> Result<u8, Error> {
 
 fn confirm(node: &str) -> Result<(), Error> {
     if !io::stdin().is_terminal() {
-        let why = "fence wants --yes when nobody can be asked; `status` only looks";
+        let why = "without a terminal, `kodo fence` needs --yes; `status` changes nothing";
         return Err(Error::Usage(why.to_owned()));
     }
     let question = format!(
         "{node} loses its power at once, and what it serves stops without warning.\n\
-         For an orderly stop: kodo halt. Switch it off?"
+         For a graceful shutdown use `kodo halt`. Power it off?"
     );
     match agrees(&question) {
         true => Ok(()),
-        false => Err(Error::Refused("nothing was switched".to_owned())),
+        false => Err(Error::Refused("nothing was changed".to_owned())),
     }
 }
 
-/// Prints the state that all steps together show.
-fn report(
-    asked: &Fence,
-    steps: &[Step<'_>],
-    power: Option<Power>,
-    done: bool,
-) -> Result<(), Error> {
+/// Prints the power state, and whether each BMC would obey a command.
+fn status(asked: &Fence, devices: &[Device]) -> Result<u8, Error> {
     let node = &asked.node;
-    let power = power.map(|power| power.to_string());
+    let (steps, permissions): (Vec<_>, Vec<_>) = levels::check(devices).into_iter().unzip();
+    let power = levels::power(&steps);
+    let code = match power {
+        None => UNKNOWN,
+        Some(_) if permissions.contains(&Permission::Denied) => REFUSED,
+        Some(_) => DONE,
+    };
+    let checked = steps.iter().zip(permissions);
     if asked.json {
-        let steps: Vec<Value> = steps.iter().map(value).collect();
-        let whole = json!({ "node": node, "done": done, "power": power, "steps": steps });
-        return print(&format!("{whole:#}\n"));
+        let with_permission = |(step, permission)| {
+            let mut value = value(step);
+            value["may_fence"] = match permission {
+                Permission::Unknown => Value::Null,
+                known => (known == Permission::Granted).into(),
+            };
+            value
+        };
+        report(node, &checked.map(with_permission).collect::<Vec<_>>(), power, code == DONE)?;
+        return Ok(code);
     }
-    let lines: String = steps.iter().map(line).collect();
-    let power = power.as_deref().unwrap_or("not known to be on or off");
-    print(&format!("{lines}{node} is {power}\n"))
+    let mut text = String::new();
+    for (step, permission) in checked {
+        text += &line(step);
+        match permission {
+            _ if step.result.is_err() => {}
+            Permission::Granted => {}
+            Permission::Denied => text += &format!("  {}\n", FenceError::Forbidden),
+            Permission::Unknown => {
+                text += "  the BMC does not show this user's privileges: test them once with `reboot`\n";
+            }
+        }
+    }
+    let power = power.map_or("not known to be on or off".to_owned(), |power| power.to_string());
+    print(&format!("{text}{node} is {power}\n"))?;
+    Ok(code)
+}
+
+/// Prints the result as JSON.
+fn report(node: &str, steps: &[Value], power: Option<Power>, done: bool) -> Result<(), Error> {
+    let power = power.map(|power| power.to_string());
+    let whole = json!({ "node": node, "done": done, "power": power, "steps": steps });
+    print(&format!("{whole:#}\n"))
 }
 
 fn line(step: &Step<'_>) -> String {

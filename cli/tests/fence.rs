@@ -74,7 +74,7 @@ fn an_operator_switches_a_machine_off_and_on() {
 
     cluster_file(directory, &simulator, "another-one");
     let (code, why) = said(&fence(directory, "node1 on"));
-    assert!(code == 1 && why.contains("does not accept the user or the password"), "{why}");
+    assert!(code == 1 && why.contains("rejects the user or the password"), "{why}");
     let (code, why) = said(&fence(directory, "node1 status"));
     assert!(code == 2 && why.contains("node1 is not known"), "{why}");
 }
@@ -85,7 +85,7 @@ fn a_node_without_a_controller_is_named() {
     let directory = tempfile::tempdir().unwrap();
     cluster_file(directory.path(), &simulator, PASSWORD);
     let (code, why) = said(&fence(directory.path(), "node2 status"));
-    assert!(code == 64 && why.contains("no controller of node2"), "{why}");
+    assert!(code == 64 && why.contains("no BMC for node2"), "{why}");
     let (code, why) = said(&fence(directory.path(), "node3 status"));
     assert!(code == 64 && why.contains("it has node1, node2"), "{why}");
 }

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use kodo_engine::NodeId;
 use kodo_fence::levels::{self, Order, Step};
+use kodo_fence::{Device, Error, Permission};
 use kodo_sys::seqpacket::Channel;
 
 use crate::Outcome;
@@ -24,6 +25,8 @@ use crate::helpers::Link;
 /// From one check of all controllers to the next. The first one is so long after the start, when
 /// the network is up.
 const CHECK: Duration = Duration::from_secs(60);
+/// One in this many checks also reads the users' privileges, which takes a slow BMC many requests.
+const PRIVILEGES: u32 = 60;
 
 /// The controllers of all nodes, by [`NodeId`].
 type Nodes = Arc<Vec<FencedNode>>;
@@ -61,12 +64,11 @@ fn serve(link: Link, interval: Duration) -> Outcome {
                 let ends = ends.clone();
                 let (nodes, answers) = (Arc::clone(&nodes), Arc::clone(&answers));
                 thread::Builder::new().spawn(move || {
-                    let result = off(&nodes, node);
+                    let result = carry_out(&nodes, node, Order::Off);
                     let is_off = result.is_ok();
                     tell(&answers, &FromFence::Off(node, result));
-                    if is_off && let Some(fenced) = nodes.get(node.index()) {
-                        // It may come back and join. If this fails, it stays a dead node.
-                        levels::carry_out(&fenced.devices, Order::On, |_| {});
+                    if is_off && let Err(why) = carry_out(&nodes, node, Order::On) {
+                        tell(&answers, &FromFence::StaysOff(node, why));
                     }
                     // This fails only if the process is ending.
                     let _ = ends.send(node);
@@ -85,32 +87,32 @@ fn tell(answers: &Channel, message: &FromFence) {
     }
 }
 
-/// Switches a node off. The error has what each controller said.
-fn off(nodes: &Nodes, node: NodeId) -> Result<(), String> {
+/// Powers a node off or on. The error has the failure of each BMC.
+fn carry_out(nodes: &Nodes, node: NodeId, order: Order) -> Result<(), String> {
     let devices = nodes.get(node.index()).map_or(&[][..], |node| &node.devices);
     let mut failed = Vec::new();
-    match levels::carry_out(devices, Order::Off, |steps| failed.extend(failures(steps))) {
+    match levels::carry_out(devices, order, |steps| failed.extend(failures(steps))) {
         true => Ok(()),
-        false if devices.is_empty() => Err("it has no controller".to_owned()),
+        false if devices.is_empty() => Err("the cluster file has no BMC for it".to_owned()),
         false => Err(joined(&failed)),
     }
 }
 
-/// Checks all controllers at once, again and again. A new setup is checked an interval later.
+/// Checks all BMCs at once, again and again. A new setup is checked an interval later.
 fn check_regularly(changed: &Receiver<Nodes>, interval: Duration, answers: &Channel) {
     let mut nodes = Nodes::default();
+    // For each node, the checks that have passed in a row.
+    let mut passed: Vec<u32> = Vec::new();
     loop {
         match changed.recv_timeout(interval) {
-            Ok(new) => nodes = new,
+            Ok(new) => (passed, nodes) = (vec![0; new.len()], new),
             Err(RecvTimeoutError::Disconnected) => return,
             Err(RecvTimeoutError::Timeout) => thread::scope(|scope| {
-                for (id, node) in nodes.iter().enumerate() {
+                for (id, (node, passed)) in nodes.iter().zip(&mut passed).enumerate() {
                     if !node.devices.is_empty() {
                         scope.spawn(move || {
-                            let failed: Vec<String> =
-                                failures(&levels::status(&node.devices)).collect();
-                            let result =
-                                if failed.is_empty() { Ok(()) } else { Err(joined(&failed)) };
+                            let result = check(&node.devices, passed.is_multiple_of(PRIVILEGES));
+                            *passed = if result.is_ok() { passed.wrapping_add(1) } else { 0 };
                             tell(answers, &FromFence::Checked(NodeId::from_index(id), result));
                         });
                     }
@@ -118,6 +120,20 @@ fn check_regularly(changed: &Receiver<Nodes>, interval: Duration, answers: &Chan
             }),
         }
     }
+}
+
+/// Checks that a node's BMCs answer, and with `privileges` that none would refuse to fence it.
+fn check(devices: &[Device], privileges: bool) -> Result<(), String> {
+    let denied_fails = |(step, permission)| match permission {
+        Permission::Denied => Step { result: Err(Error::Forbidden), ..step },
+        Permission::Granted | Permission::Unknown => step,
+    };
+    let steps = match privileges {
+        true => levels::check(devices).into_iter().map(denied_fails).collect(),
+        false => levels::status(devices),
+    };
+    let failed: Vec<String> = failures(&steps).collect();
+    if failed.is_empty() { Ok(()) } else { Err(joined(&failed)) }
 }
 
 /// What failed, with the name of the controller.

@@ -1,6 +1,8 @@
 //! `cargo xtask test`: runs all checks, as named parts with their times. The other parts still run
 //! after a failure.
 
+mod sushy;
+
 use crate::binaries::{Binary, Show};
 use crate::tally::Tally;
 use crate::{Result, binaries, prepare, workspace};
@@ -105,12 +107,12 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
     let parts: Vec<&Part> = PARTS.iter().filter(|part| args.chooses(part)).collect();
     let mut needs = vec![Need::StaticLinker, Need::Git, Need::Rustfmt, Need::Clippy];
     // Unit tests start these too: QEMU with a tiny guest, not with an image.
-    needs.extend([Need::IpmiSim, Need::Qemu]);
+    needs.extend([Need::IpmiSim, Need::Pyghmi, Need::Venv, Need::Curl, Need::Ip, Need::Qemu]);
     if parts.iter().any(|part| part.needs != Needs::Little) {
         needs.extend([Need::Ovmf, Need::Umoci, Need::Grub, Need::Openssl, Need::Sbsign]);
     }
     if parts.iter().any(|part| part.needs == Needs::Hours) {
-        needs.extend([Need::Ip, Need::Iscsi, Need::Psql]);
+        needs.extend([Need::Iscsi, Need::Psql]);
     }
     tools.host.require(&needs)?;
     let programs = OnceCell::new();
@@ -185,6 +187,10 @@ impl Part {
                 succeeds(Command::new(std::env::current_exe()?).args(words.split(' ')))
             }
             Work::Units => {
+                if let Err(error) = sushy::install() {
+                    // Its test reports itself as skipped.
+                    println!("{error}");
+                }
                 let mut passed = true;
                 let all = all()?;
                 meanwhile();

@@ -34,6 +34,12 @@ pub enum Need {
     Umoci,
     /// The simulator of a management controller, for tests of power fencing.
     IpmiSim,
+    /// A second, independent IPMI server.
+    Pyghmi,
+    /// Python's virtual environments, for a Redfish emulator that Debian does not package.
+    Venv,
+    /// curl, the TFTP and HTTP client in tests of the boot server.
+    Curl,
     /// The emulator's driver for iSCSI, for tests of shared disks.
     Iscsi,
     /// sgdisk, which checks partition tables in tests.
@@ -61,6 +67,9 @@ impl Need {
             Self::Sbsign => "sbsign, which signs for Secure Boot",
             Self::Umoci => "umoci, which builds a test's container image",
             Self::IpmiSim => "ipmi_sim, which simulates a management controller",
+            Self::Pyghmi => "pyghmi, which simulates a BMC",
+            Self::Venv => "Python's venv, for a simulator of a Redfish BMC",
+            Self::Curl => "curl, which fetches files from a test's boot server",
             Self::Iscsi => "the driver with which the emulator reaches disks by iSCSI",
             Self::Sgdisk => "sgdisk, which checks a test's partition tables",
             Self::Psql => "psql, which writes to a test's database",
@@ -90,6 +99,9 @@ impl Need {
             Self::Sbsign => in_path("sbsign").is_some(),
             Self::Umoci => in_path("umoci").is_some(),
             Self::IpmiSim => in_path("ipmi_sim").is_some(),
+            Self::Pyghmi => output("/usr/bin/python3", &["-c", "import pyghmi"]).is_some(),
+            Self::Venv => output("/usr/bin/python3", &["-c", "import ensurepip"]).is_some(),
+            Self::Curl => in_path("curl").is_some(),
             Self::Iscsi => Path::new("/usr/lib/x86_64-linux-gnu/qemu/block-iscsi.so").exists(),
             Self::Sgdisk => in_path("sgdisk").is_some(),
             Self::Psql => in_path("psql").is_some(),
@@ -114,6 +126,9 @@ impl Need {
             Self::Sbsign => Remedy::Packages("sbsigntool"),
             Self::Umoci => Remedy::Packages("umoci"),
             Self::IpmiSim => Remedy::Packages("openipmi"),
+            Self::Pyghmi => Remedy::Packages("python3-pyghmi"),
+            Self::Venv => Remedy::Packages("python3-venv"),
+            Self::Curl => Remedy::Packages("curl"),
             Self::Iscsi => Remedy::Packages("qemu-block-extra"),
             Self::Sgdisk => Remedy::Packages("gdisk"),
             Self::Psql => Remedy::Packages("postgresql-client"),

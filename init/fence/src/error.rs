@@ -1,4 +1,4 @@
-//! Why an order to a management controller failed.
+//! Why a command to a BMC failed.
 
 use std::io;
 
@@ -6,43 +6,56 @@ use thiserror::Error;
 
 use crate::Power;
 
-/// Why an order to a management controller failed. Contains no text from the controller.
+/// Why a command to a BMC failed. Contains no text from the BMC.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Error {
-    /// It did not answer in time.
-    #[error("it does not answer")]
+    /// No response came in time.
+    #[error("the BMC does not answer")]
     Silent,
-    /// The network or the machine refused the connection.
-    #[error("it cannot be reached: {0}")]
+    /// The network or the BMC refused the connection.
+    #[error("the BMC cannot be reached: {0}")]
     Unreachable(String),
-    /// It does not accept the user or the password.
-    #[error("it does not accept the user or the password")]
+    /// The user or the password is wrong.
+    #[error("the BMC rejects the user or the password")]
     Login,
-    /// It does not let this user switch machines.
-    #[error("this user may not switch the machine")]
+    /// The user lacks the privilege.
+    #[error("this user may not control the power: give it the Operator role on the BMC")]
     Forbidden,
-    /// It understood the request and refused it: the code of IPMI or HTTP.
-    #[error("it refused, with code {0:#x}")]
-    Refused(u16),
-    /// It answered something that is not of its protocol.
-    #[error("its answer makes no sense: {0}")]
+    /// An IPMI status or completion code.
+    #[error("the BMC refused with IPMI code {0:#04x}")]
+    Refused(u8),
+    /// An HTTP status that is not a success.
+    #[error("the BMC answered with HTTP status {0}")]
+    Status(u16),
+    /// The response does not follow the protocol.
+    #[error("the BMC sent an invalid response: {0}")]
     Foreign(&'static str),
-    /// It accepted the order, and its status did not follow in time.
-    #[error("it took the order, and the machine is still {0}")]
+    /// The BMC accepted the command, and its status did not follow in time.
+    #[error("the BMC accepted the command, but the power is still {0}")]
     Unchanged(Power),
-    /// It has no cipher suite that signs and encrypts.
-    #[error("it has neither of the cipher suites 17 and 3, which sign and encrypt")]
+    /// The BMC has no IPMI cipher suite that signs and encrypts.
+    #[error("the BMC offers neither cipher suite 17 nor 3: enable one of them")]
     Unprotected,
-    /// It has several systems, and the order names none.
-    #[error("it has {0} systems: name one with `system`")]
+    /// The password is right, but the session keys differ.
+    #[error("the BMC uses an IPMI encryption key (Kg): set it to zeros, or use kind = \"redfish\"")]
+    BmcKey,
+    /// The BMC and this client have no TLS version or cipher suite in common.
+    #[error("the BMC lacks TLS 1.2 with ECDHE and AEAD: update it, or use kind = \"ipmi\"")]
+    OldTls,
+    /// The BMC lists no system, as some do while they boot.
+    #[error("the BMC lists no system")]
+    NoSystem,
+    /// The BMC has several systems, and the cluster file names none.
+    #[error("the BMC has {0} systems: name one with `system`")]
     Ambiguous(usize),
 }
 
 impl Error {
-    /// Whether the same order cannot succeed a moment later. Controllers lock users out who repeat
-    /// a wrong password.
+    /// Whether the same command cannot succeed a moment later. BMCs lock out users who repeat a
+    /// wrong password.
     pub(crate) fn is_final(&self) -> bool {
-        matches!(self, Error::Login | Error::Forbidden | Error::Unprotected | Error::Ambiguous(_))
+        use Error::{Ambiguous, BmcKey, Forbidden, Login, OldTls, Unprotected};
+        matches!(self, Login | Forbidden | Unprotected | BmcKey | OldTls | Ambiguous(_))
     }
 }
 

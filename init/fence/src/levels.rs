@@ -5,7 +5,7 @@
 
 use std::thread;
 
-use crate::{Device, Error, Power};
+use crate::{Device, Error, Permission, Power};
 
 /// An order to a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,21 @@ pub struct Step<'d> {
 /// Asks all devices at once for the state of their machine.
 #[must_use]
 pub fn status(devices: &[Device]) -> Vec<Step<'_>> {
-    at_once(devices.iter(), Device::status)
+    at_once(devices.iter(), |device| Step { device, result: device.status() })
+}
+
+/// Like [`status`], and also finds out whether each device would obey a command.
+#[must_use]
+pub fn check(devices: &[Device]) -> Vec<(Step<'_>, Permission)> {
+    at_once(devices.iter(), |device| {
+        let result = device.status();
+        let permission = match &result {
+            Ok(_) => device.permission(),
+            Err(Error::Forbidden) => Permission::Denied,
+            Err(_) => Permission::Unknown,
+        };
+        (Step { device, result }, permission)
+    })
 }
 
 /// The power of a machine whose devices answered so: off if all devices of one level say so.
@@ -57,7 +71,7 @@ pub fn carry_out<'d>(
     let mut switched = |level: u8, power: Power| {
         let steps = at_once(devices.iter().filter(|device| device.level == level), |device| {
             let done = if power == Power::On { device.on() } else { device.off() };
-            done.map(|()| power)
+            Step { device, result: done.map(|()| power) }
         });
         tell(&steps);
         steps.iter().all(|step| step.result.is_ok())
@@ -78,17 +92,14 @@ fn levels(devices: &[Device]) -> Vec<u8> {
 }
 
 /// Does the same to several devices at once, because each may take its whole timeout.
-fn at_once<'d>(
+fn at_once<'d, T: Send>(
     devices: impl Iterator<Item = &'d Device>,
-    act: impl Fn(&Device) -> Result<Power, Error> + Sync,
-) -> Vec<Step<'d>> {
+    act: impl Fn(&'d Device) -> T + Sync,
+) -> Vec<T> {
+    let act = &act;
     thread::scope(|scope| {
-        let threads = devices.map(|device| (device, scope.spawn(|| act(device))));
-        let threads: Vec<_> = threads.collect();
-        let ended = threads.into_iter().map(|(device, thread)| {
-            let result = thread.join().unwrap_or_else(|why| std::panic::resume_unwind(why));
-            Step { device, result }
-        });
-        ended.collect()
+        let threads: Vec<_> = devices.map(|device| scope.spawn(move || act(device))).collect();
+        let ended = threads.into_iter().map(thread::ScopedJoinHandle::join);
+        ended.map(|result| result.unwrap_or_else(|why| std::panic::resume_unwind(why))).collect()
     })
 }

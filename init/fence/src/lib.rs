@@ -1,15 +1,15 @@
-//! Power fencing (STONITH): switches machines off and on through their management controllers.
+//! Power fencing (STONITH): powers machines off and on through their BMCs.
 //!
 //! | part | owns |
 //! | --- | --- |
-//! | [`Device`] | one controller, or one power supply: its address, user and time limit |
-//! | `switch` | an order to a device: repeated until its status confirms it or time is up |
-//! | [`levels`] | an order to a machine, whose devices are tried level by level |
+//! | [`Device`] | one BMC, or one power supply: its address, user and timeout |
+//! | `switch` | a command to a device, repeated until its status confirms it or the timeout expires |
+//! | [`levels`] | a command to a machine, whose devices are tried level by level |
 //! | `ipmi`, `redfish` | the two protocols |
 //!
-//! Everything blocks. A machine counts as off only if a controller that knows the password says so.
-//! Whatever a controller answers is outside input: decoders are total, sizes are bounded, and no
-//! text of it enters an error.
+//! Everything blocks. A machine counts as off only if a BMC that accepted the password reports so.
+//! A BMC's responses are outside input: decoders are total, sizes are bounded, and none of their
+//! text enters an error.
 
 mod deadline;
 mod device;
@@ -21,4 +21,11 @@ mod switch;
 
 pub use device::{Device, Password, Protocol};
 pub use error::Error;
-pub use switch::Power;
+pub use switch::{Permission, Power};
+
+/// Entry points for fuzzing. Each feeds any bytes to all decoders of its protocol.
+#[doc(hidden)]
+pub mod fuzz {
+    pub use crate::ipmi::fuzz::{decode as ipmi, examples as ipmi_examples};
+    pub use crate::redfish::fuzz as redfish;
+}

@@ -12,6 +12,9 @@ use crate::{Device, Error, Protocol, ipmi, redfish};
 
 /// Pause before an order begins anew, and between two looks at the status.
 const PAUSE: Duration = Duration::from_millis(250);
+/// Time after which a command without effect is sent again. It doubles each time. Some BMCs accept
+/// and ignore "on" for a few seconds after "off".
+const RESEND: Duration = Duration::from_secs(3);
 
 /// Whether a machine has power.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,8 +23,19 @@ pub enum Power {
     On,
     /// It is off.
     Off,
-    /// It is on its way from one to the other.
+    /// It is on its way from one to the other, or in a state that the standard does not have.
     Changing,
+}
+
+/// Whether a BMC would let its user control the power.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permission {
+    /// The user has the privilege.
+    Granted,
+    /// The user can only read.
+    Denied,
+    /// The BMC does not disclose it.
+    Unknown,
 }
 
 impl fmt::Display for Power {
@@ -74,6 +88,20 @@ impl Device {
         self.repeat(|deadline| Session::open(self, deadline)?.power())
     }
 
+    /// Whether the user may control the power. Changes nothing.
+    #[must_use]
+    pub fn permission(&self) -> Permission {
+        match self.protocol {
+            // An IPMI session is opened with that privilege.
+            Protocol::Ipmi => match self.status() {
+                Ok(_) => Permission::Granted,
+                Err(Error::Forbidden) => Permission::Denied,
+                Err(_) => Permission::Unknown,
+            },
+            Protocol::Redfish { .. } => redfish::permission(self, Deadline::after(self.timeout)),
+        }
+    }
+
     /// Switches the machine off at once. Done when the status says so, and if it is off already.
     ///
     /// # Errors
@@ -98,12 +126,19 @@ impl Device {
                 return Ok(());
             }
             session.set_power(on)?;
+            let (mut patience, mut resend) = (RESEND, Deadline::after(RESEND));
             let mut power = session.power()?;
             while power != wanted {
                 if !deadline.pause(PAUSE) {
                     return Err(Error::Unchanged(power));
                 }
-                power = match session.power() {
+                let mut sent = Ok(());
+                if power != Power::Changing && resend.left().is_none() {
+                    patience *= 2;
+                    resend = Deadline::after(patience);
+                    sent = session.set_power(on);
+                }
+                power = match sent.and_then(|()| session.power()) {
                     // The time was up before the answer came.
                     Err(Error::Silent) if deadline.left().is_none() => {
                         return Err(Error::Unchanged(power));

@@ -9,6 +9,7 @@ use std::time::Duration;
 use kodo_fence::{Device, Password, Protocol};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use serde_json::json;
 
 /// `kodo:geheim`, as HTTP has it.
 const LOGIN: &str = "Basic a29kbzpnZWhlaW0=";
@@ -24,6 +25,16 @@ pub(crate) struct State {
     pub(crate) systems: usize,
     /// The orders that it carried out.
     pub(crate) orders: Vec<String>,
+    /// Orders that it accepts and ignores before it obeys.
+    pub(crate) ignores: usize,
+    /// Requests for the list of systems that get an empty one.
+    pub(crate) booting: usize,
+    /// Redirects each path without a final slash: the status, and the text before the path.
+    pub(crate) redirect: Option<(u16, &'static str)>,
+    /// The privileges of the user's role. `None`: it has no account service.
+    pub(crate) privileges: Option<&'static str>,
+    /// Time that each answer takes.
+    pub(crate) delay: Duration,
 }
 
 pub(crate) struct Endpoint {
@@ -40,6 +51,11 @@ impl Endpoint {
             alive: usize::MAX,
             systems: 1,
             orders: Vec::new(),
+            ignores: 0,
+            booting: 0,
+            redirect: None,
+            privileges: None,
+            delay: Duration::ZERO,
         };
         let state = Arc::new(Mutex::new(state));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
@@ -90,8 +106,9 @@ fn serve(stream: TcpStream, tls: &Arc<ServerConfig>, state: &Mutex<State>) -> st
         }
     }
     let header = |name: &str| lines.iter().find_map(|line| line.strip_prefix(name));
-    let mut body = vec![0; header("Content-Length: ").unwrap().parse().unwrap()];
+    let mut body = vec![0; header("Content-Length: ").map_or(0, |it| it.parse().unwrap())];
     reader.read_exact(&mut body)?;
+    let mut location = String::new();
     let (status, answer) = match header("Authorization: ") {
         Some(LOGIN) => {
             let mut state = state.lock().unwrap();
@@ -99,12 +116,21 @@ fn serve(stream: TcpStream, tls: &Arc<ServerConfig>, state: &Mutex<State>) -> st
                 return Ok(());
             }
             state.alive -= 1;
-            state.answer(&lines[0], &String::from_utf8(body).unwrap())
+            thread::sleep(state.delay);
+            let request = lines[0].trim_end_matches(" HTTP/1.1");
+            match state.redirect.filter(|_| !request.ends_with('/')) {
+                Some((status, origin)) => {
+                    let (_, path) = request.split_once(' ').unwrap();
+                    location = format!("Location: {origin}{path}/\r\n");
+                    (status, String::new())
+                }
+                None => state.answer(request, &String::from_utf8(body).unwrap()),
+            }
         }
         _ => (401, String::new()),
     };
     let length = answer.len();
-    let head = format!("HTTP/1.1 {status} X\r\nContent-Length: {length}\r\n\r\n");
+    let head = format!("HTTP/1.1 {status} X\r\n{location}Content-Length: {length}\r\n\r\n");
     let mut stream = reader.into_inner();
     stream.write_all((head + &answer).as_bytes())?;
     stream.flush()
@@ -112,7 +138,33 @@ fn serve(stream: TcpStream, tls: &Arc<ServerConfig>, state: &Mutex<State>) -> st
 
 impl State {
     fn answer(&mut self, request: &str, body: &str) -> (u16, String) {
-        match request.trim_end_matches(" HTTP/1.1") {
+        const ACCOUNTS: &str = "/redfish/v1/AccountService/Accounts";
+        match request.trim_end_matches('/') {
+            "GET /redfish/v1/AccountService/Accounts" if self.privileges.is_some() => {
+                let members =
+                    [1, 2, 3].map(|id| json!({ "@odata.id": format!("{ACCOUNTS}/{id}") }));
+                (200, json!({ "Members": members }).to_string())
+            }
+            "GET /redfish/v1/AccountService/Accounts/1" => (403, String::new()),
+            "GET /redfish/v1/AccountService/Accounts/2" => {
+                (200, json!({ "UserName": "root", "RoleId": "Administrator" }).to_string())
+            }
+            "GET /redfish/v1/AccountService/Accounts/3" => {
+                let links = json!({ "Role": { "@odata.id": "/role" } });
+                (200, json!({ "UserName": "kodo", "RoleId": "Own", "Links": links }).to_string())
+            }
+            "GET /role" => {
+                let privileges = Vec::from_iter(self.privileges.unwrap().split(' '));
+                (200, json!({ "AssignedPrivileges": privileges }).to_string())
+            }
+            "GET /redfish/v1/Systems" if self.booting > 0 => {
+                self.booting -= 1;
+                (200, ["{}", "{\"Members\":[]}"][self.booting % 2].to_owned())
+            }
+            "POST /reset/1" if self.ignores > 0 => {
+                self.ignores -= 1;
+                (204, String::new())
+            }
             "GET /redfish/v1/Systems" => {
                 let member = |id| format!("{{\"@odata.id\":\"/redfish/v1/Systems/{id}\"}}");
                 let members: Vec<String> = (1..=self.systems).map(member).collect();

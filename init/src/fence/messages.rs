@@ -30,4 +30,6 @@ pub(crate) enum FromFence {
     Off(NodeId, Result<(), String>),
     /// All controllers of this node answered, or what failed. Sent regularly.
     Checked(NodeId, Result<(), String>),
+    /// The node was fenced, and could not be powered on again for this reason.
+    StaysOff(NodeId, String),
 }

@@ -11,6 +11,10 @@ use super::*;
 mod simulator;
 use simulator::{Machine, Simulator};
 
+#[path = "../../fence/tests/endpoint.rs"]
+mod endpoint;
+use endpoint::Endpoint;
+
 /// A controller at an address where nobody listens.
 fn dead() -> Device {
     let nobody = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
@@ -65,11 +69,46 @@ fn it_checks_regularly_and_switches_off_what_it_is_told() {
         assert!(begun.elapsed() < Duration::from_secs(20), "it is not switched on again");
     }
     assert!(off(NodeId(2)).is_err());
-    assert_eq!(off(NodeId(0)), Err("it has no controller".to_owned()));
+    assert_eq!(off(NodeId(0)), Err("the cluster file has no BMC for it".to_owned()));
 
     // It ends with PID 1. The reason depends on what PID 1 has not read.
     drop(pid1);
     assert!(child.join().unwrap().is_err());
+}
+
+/// Starts a child whose only node has this BMC.
+fn child_with(device: Device, interval: Duration) -> Link {
+    let (ours, theirs) = kodo_sys::seqpacket::pair().unwrap();
+    thread::spawn(move || serve(Link::new(theirs), interval).is_ok());
+    let mut pid1 = Link::new(ours);
+    let node = FencedNode { name: "node1".to_owned(), devices: vec![device] };
+    pid1.send(&ToFence::Setup(vec![node])).unwrap();
+    pid1
+}
+
+#[test]
+fn a_read_only_user_fails_every_check() {
+    let endpoint = Endpoint::start();
+    endpoint.state.lock().unwrap().privileges = Some("Login");
+    let mut pid1 = child_with(endpoint.device(), Duration::from_millis(100));
+    for _ in 0..2 {
+        let FromFence::Checked(_, Err(why)) = next(&mut pid1) else { panic!("it passed") };
+        assert!(why.contains("may not control the power"), "{why}");
+    }
+}
+
+#[test]
+fn a_fenced_node_that_stays_off_is_reported() {
+    let endpoint = Endpoint::start();
+    let mut state = endpoint.state.lock().unwrap();
+    (state.power, state.ignores) = ("Off", usize::MAX);
+    drop(state);
+    let device = Device { timeout: Duration::from_secs(5), ..endpoint.device() };
+    let mut pid1 = child_with(device, CHECK);
+    pid1.send(&ToFence::Off(NodeId(0))).unwrap();
+    assert_eq!(next(&mut pid1), FromFence::Off(NodeId(0), Ok(())));
+    let FromFence::StaysOff(NodeId(0), why) = next(&mut pid1) else { panic!("no report") };
+    assert!(why.contains("the power is still off"), "{why}");
 }
 
 /// The controllers of the largest cluster come in one message, and what fails goes back in one.

@@ -31,6 +31,12 @@ impl Pid1 {
                 }
                 self.give(Input::Fenced(node, result.is_ok()));
             }
+            Some((FromFence::StaysOff(node, why), _)) => {
+                if let Some(name) = self.fenced_name(node) {
+                    let text = format!("{name} was fenced and did not power on again: {why}");
+                    self.note(Level::Alert, &text);
+                }
+            }
             None => {}
         }
     }
@@ -44,12 +50,12 @@ impl Pid1 {
         match result {
             Ok(()) if has_failed => {
                 self.unfenceable = self.unfenceable.without(node);
-                let text = format!("{name} can be switched off again: its controllers answer");
+                let text = format!("{name} can be fenced again: its BMCs answer");
                 self.note(Level::Info, &text);
             }
             Err(why) if !has_failed => {
                 self.unfenceable = self.unfenceable.with(node);
-                let text = format!("{name} cannot be switched off for certain: {why}");
+                let text = format!("{name} cannot be fenced: {why}");
                 self.note(Level::Alert, &text);
             }
             _ => {}

@@ -7,10 +7,14 @@ use std::time::Duration;
 use crate::Error;
 use crate::deadline::Deadline;
 
-/// Time after which a request that was not answered is sent again.
-const RESEND: Duration = Duration::from_secs(1);
-/// Number of times that a request is sent. Without an answer, the session counts as lost.
-const TRIES: usize = 4;
+/// How long each transmission of a request waits for its answer. After the last one, the session
+/// counts as lost. The times grow, because a login ignores answers to earlier transmissions.
+pub(super) const WAITS: [Duration; 4] = [
+    Duration::from_secs(1),
+    Duration::from_secs(2),
+    Duration::from_secs(2),
+    Duration::from_secs(4),
+];
 /// Bytes of a datagram. The largest expected answer has fewer than 100.
 const DATAGRAM: usize = 1024;
 
@@ -37,26 +41,37 @@ impl Link {
         mut request: impl FnMut() -> Result<Vec<u8>, Error>,
         mut accept: impl FnMut(&[u8]) -> Option<T>,
     ) -> Result<T, Error> {
-        let mut buffer = [0; DATAGRAM];
-        for _ in 0..TRIES {
-            self.socket.send(&request()?)?;
-            let wait = self.deadline.within(RESEND);
-            while let Some(left) = wait.left() {
-                self.socket.set_read_timeout(Some(left))?;
-                let length = match self.socket.recv(&mut buffer).map_err(Error::from) {
-                    Ok(length) => length,
-                    Err(Error::Silent) => break,
-                    Err(error) => return Err(error),
-                };
-                if let Some(answer) = accept(&buffer[..length]) {
-                    return Ok(answer);
-                }
-            }
-            if self.deadline.left().is_none() {
-                break;
+        for wait in WAITS {
+            if let Some(answer) = self.try_once(&request()?, wait, &mut accept)? {
+                return Ok(answer);
             }
         }
         Err(Error::Silent)
+    }
+
+    /// Sends a request once. Returns `None` if `accept` recognises no answer within `wait`.
+    pub(super) fn try_once<T>(
+        &self,
+        request: &[u8],
+        wait: Duration,
+        mut accept: impl FnMut(&[u8]) -> Option<T>,
+    ) -> Result<Option<T>, Error> {
+        self.deadline.left().ok_or(Error::Silent)?;
+        self.socket.send(request)?;
+        let wait = self.deadline.within(wait);
+        let mut buffer = [0; DATAGRAM];
+        while let Some(left) = wait.left() {
+            self.socket.set_read_timeout(Some(left))?;
+            let length = match self.socket.recv(&mut buffer).map_err(Error::from) {
+                Ok(length) => length,
+                Err(Error::Silent) => break,
+                Err(error) => return Err(error),
+            };
+            if let Some(answer) = accept(&buffer[..length]) {
+                return Ok(Some(answer));
+            }
+        }
+        Ok(None)
     }
 
     /// Sends a packet once, without an answer.

@@ -3,16 +3,18 @@
 //! The controller proves it first. So a wrong password is noticed here, and the controller, which
 //! may lock out a user after some, never sees it.
 
-use super::link::Link;
+use std::cell::Cell;
+
+use super::link::{Link, WAITS};
 use super::packet;
 use super::suite::{Keys, Suite, random, same};
 use super::{OPERATOR, Session};
 use crate::Error;
 
 /// Kinds of packets; the answer's follows the request's.
-const OPEN: u8 = 0x10;
-const RAKP_1: u8 = 0x12;
-const RAKP_3: u8 = 0x14;
+pub(super) const OPEN: u8 = 0x10;
+pub(super) const RAKP_1: u8 = 0x12;
+pub(super) const RAKP_3: u8 = 0x14;
 
 /// The user is found by the name alone, not by name and privilege.
 const BY_NAME: u8 = 0x10;
@@ -25,13 +27,14 @@ mod status {
     pub(super) const NO_SUITE: [u8; 7] = [0x04, 0x05, 0x06, 0x07, 0x10, 0x11, 0x12];
     /// The user may not have this privilege.
     pub(super) const ROLE: [u8; 2] = [0x09, 0x0a];
-    /// The user's name or proof is wrong.
-    pub(super) const LOGIN: [u8; 3] = [0x0c, 0x0d, 0x0f];
+    /// The user's name is wrong.
+    pub(super) const NAME: [u8; 2] = [0x0c, 0x0d];
 }
 
 pub(super) fn login(link: Link, user: &str, password: &str) -> Result<Session, Error> {
     let console = u32::from_le_bytes(random()?).max(1);
-    let (suite, managed) = open(&link, console)?;
+    let login = Login { link: &link, console, tag: Cell::new(random::<1>()?[0]) };
+    let (suite, managed) = login.open()?;
     let numbers = [console, managed].map(u32::to_le_bytes);
     let [own, theirs] = numbers.each_ref().map(|number| &number[..]);
 
@@ -42,10 +45,8 @@ pub(super) fn login(link: Link, user: &str, password: &str) -> Result<Session, E
 
     let nonce = random::<16>()?;
     let request = [theirs, &nonce, &[role, 0, 0, length], user.as_bytes()].concat();
-    let answer = ask(&link, RAKP_1, 0, console, &request)?;
-    let foreign = Error::Foreign("a login that is too short");
-    let (their_nonce, rest) = answer.split_first_chunk::<16>().ok_or(foreign.clone())?;
-    let (identity, code) = rest.split_first_chunk::<16>().ok_or(foreign)?;
+    let answer = login.ask(RAKP_1, &request)?;
+    let (their_nonce, identity, code) = challenge(&answer)?;
     let proof = suite.hmac(password, &[own, theirs, &nonce, their_nonce, identity, &who]);
     if !same(proof.as_ref(), code) {
         return Err(Error::Login);
@@ -53,57 +54,121 @@ pub(super) fn login(link: Link, user: &str, password: &str) -> Result<Session, E
 
     let secret = suite.hmac(password, &[&nonce, their_nonce, &who]);
     let proof = suite.hmac(password, &[their_nonce, own, &who]);
-    let answer = ask(&link, RAKP_3, 0, console, &[theirs, proof.as_ref()].concat())?;
+    let answer = login.ask(RAKP_3, &[theirs, proof.as_ref()].concat())?;
     let proof = suite.hmac(secret.as_ref(), &[&nonce, theirs, identity]);
-    if !same(&proof.as_ref()[..suite.code()], &answer) {
-        return Err(Error::Login);
+    if !same(&proof.as_ref()[..suite.code()], answer.get(..suite.code()).unwrap_or_default()) {
+        // The password was right above, so the BMC derives its keys from another secret.
+        return Err(Error::BmcKey);
     }
     let keys = Keys::new(suite, secret.as_ref());
     Ok(Session { link, keys, console, managed, sent: 0, heard: 0, request: 0 })
 }
 
-/// Agrees on a suite. Returns it with the controller's number of the session.
-fn open(link: &Link, console: u32) -> Result<(Suite, u32), Error> {
-    for (step, suite) in (0..).zip(Suite::ALL) {
-        let mut request = console.to_le_bytes().to_vec();
-        for (kind, algorithm) in (0..).zip(suite.algorithms()) {
-            request.extend([kind, 0, 0, 8, algorithm, 0, 0, 0]);
-        }
-        match ask(link, OPEN, step, console, &request) {
-            Ok(answer) => {
-                let number = answer.first_chunk();
-                let number = number.ok_or(Error::Foreign("a session without a number"))?;
-                return Ok((suite, u32::from_le_bytes(*number)));
-            }
-            Err(Error::Refused(code)) if status::NO_SUITE.map(u16::from).contains(&code) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Err(Error::Unprotected)
+/// The unsigned exchanges before a session exists.
+struct Login<'l> {
+    link: &'l Link,
+    /// The session's number at this end.
+    console: u32,
+    /// The tag of the latest request, which its answer repeats.
+    tag: Cell<u8>,
 }
 
-/// Sends a request of the login. Returns the answer after the number of this end. `step` tells the
-/// requests of one kind apart.
-fn ask(link: &Link, kind: u8, step: u8, console: u32, request: &[u8]) -> Result<Vec<u8>, Error> {
-    let own = console.to_le_bytes();
-    let tag = own[0].wrapping_add(step);
-    let packet = packet::plain(kind, &[&[tag, 0, 0, 0], request].concat());
-    let (status, answer) = link.exchange(
-        || Ok(packet.clone()),
-        |datagram| match packet::open_plain(kind + 1, datagram)? {
-            [heard, 0, _, _, rest @ ..] if *heard == tag => {
-                let answer = rest.strip_prefix(&own)?;
-                Some((0, answer.to_vec()))
+impl Login<'_> {
+    /// Agrees on a suite. Returns it with the BMC's number of the session.
+    ///
+    /// A BMC that lacks a suite may refuse it with any status, choose another one, or stay silent.
+    /// So the suites take turns until one is accepted, or all have been refused.
+    fn open(&self) -> Result<(Suite, u32), Error> {
+        let mut suites = Suite::ALL.to_vec();
+        let mut waits = &WAITS[..];
+        let mut refusal = Error::Unprotected;
+        while let Some(suite) = suites.first() {
+            let wait = *waits.first().ok_or(Error::Silent)?;
+            let mut request = self.console.to_le_bytes().to_vec();
+            for (kind, algorithm) in (0..).zip(suite.algorithms()) {
+                request.extend([kind, 0, 0, 8, algorithm, 0, 0, 0]);
             }
-            // Some controllers send no more of a refusal.
-            [heard, status, ..] if *heard == tag && *status != 0 => Some((*status, Vec::new())),
-            _ => None,
-        },
-    )?;
-    match status {
-        0 => Ok(answer),
-        code if status::ROLE.contains(&code) => Err(Error::Forbidden),
-        code if status::LOGIN.contains(&code) => Err(Error::Login),
-        code => Err(Error::Refused(code.into())),
+            // Some BMCs mishandle privilege 0, "the highest one possible".
+            let request = self.packet(OPEN, OPERATOR, &request);
+            let accept = |datagram: &[u8]| reply(OPEN, self.console, &[self.tag.get()], datagram);
+            let Some(answer) = self.link.try_once(&request, wait, accept)? else {
+                suites.rotate_left(1);
+                waits = &waits[1..];
+                continue;
+            };
+            match answer.and_then(|answer| opened(&answer)) {
+                Ok(session) => return Ok(session),
+                Err(Error::Unprotected) => {}
+                Err(error) => refusal = error,
+            }
+            suites.remove(0);
+        }
+        Err(refusal)
     }
+
+    /// Sends a RAKP message until it is answered. Returns the answer after the session's number.
+    fn ask(&self, kind: u8, request: &[u8]) -> Result<Vec<u8>, Error> {
+        let mut tags = Vec::new();
+        for wait in WAITS {
+            let request = self.packet(kind, 0, request);
+            // A BMC draws a new random number for each RAKP 1, and remembers only the last.
+            if kind == RAKP_1 {
+                tags.clear();
+            }
+            tags.push(self.tag.get());
+            let accept = |datagram: &[u8]| reply(kind, self.console, &tags, datagram);
+            if let Some(answer) = self.link.try_once(&request, wait, accept)? {
+                return answer;
+            }
+        }
+        Err(Error::Silent)
+    }
+
+    /// A request with a new tag.
+    fn packet(&self, kind: u8, second_byte: u8, request: &[u8]) -> Vec<u8> {
+        self.tag.set(self.tag.get().wrapping_add(1));
+        packet::plain(kind, &[&[self.tag.get(), second_byte, 0, 0], request].concat())
+    }
+}
+
+/// Decodes the answer to a request with one of these tags. Returns `None` for other datagrams.
+pub(super) fn reply(
+    kind: u8,
+    console: u32,
+    tags: &[u8],
+    datagram: &[u8],
+) -> Option<Result<Vec<u8>, Error>> {
+    // Some BMCs send no more of a refusal than these two bytes.
+    let [tag, code, rest @ ..] = packet::open_plain(kind + 1, datagram)? else {
+        return None;
+    };
+    Some(match *code {
+        _ if !tags.contains(tag) => return None,
+        0 => Ok(rest.get(2..)?.strip_prefix(&console.to_le_bytes())?.to_vec()),
+        code if kind == OPEN && status::NO_SUITE.contains(&code) => Err(Error::Unprotected),
+        code if status::ROLE.contains(&code) => Err(Error::Forbidden),
+        code if status::NAME.contains(&code) => Err(Error::Login),
+        code => Err(Error::Refused(code)),
+    })
+}
+
+/// The suite that the BMC has chosen, and its number of the session (IPMI 2.0, 13.18).
+pub(super) fn opened(answer: &[u8]) -> Result<(Suite, u32), Error> {
+    let short = || Error::Foreign("a truncated Open Session response");
+    let (number, payloads) = answer.split_first_chunk().ok_or_else(short)?;
+    let payloads: &[u8; 24] = payloads.first_chunk().ok_or_else(short)?;
+    let algorithms = [4, 12, 20].map(|at| payloads[at] & 0x3f);
+    let suite = Suite::ALL.into_iter().find(|suite| suite.algorithms() == algorithms);
+    Ok((suite.ok_or(Error::Unprotected)?, u32::from_le_bytes(*number)))
+}
+
+/// The BMC's random number, its GUID, and its proof of the password.
+type Challenge<'a> = (&'a [u8; 16], &'a [u8; 16], &'a [u8]);
+
+/// Splits RAKP 2 (IPMI 2.0, 13.21).
+pub(super) fn challenge(answer: &[u8]) -> Result<Challenge<'_>, Error> {
+    let short = || Error::Foreign("a truncated RAKP 2 message");
+    let (nonce, rest) = answer.split_first_chunk().ok_or_else(short)?;
+    let (identity, proof) = rest.split_first_chunk().ok_or_else(short)?;
+    Ok((nonce, identity, proof))
 }

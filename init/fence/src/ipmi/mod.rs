@@ -7,6 +7,7 @@
 //! The `ipmi` crate was weighed. It takes unsigned answers within a signed session, and agrees to
 //! sessions without signatures.
 
+pub(crate) mod fuzz;
 mod link;
 mod login;
 mod packet;
@@ -30,7 +31,7 @@ const OPERATOR: u8 = 0x03;
 const DONE: u8 = 0x00;
 const INSUFFICIENT_PRIVILEGE: u8 = 0xd4;
 /// Those of the command that raises the privilege: this user or this network may not have it.
-const EXCEEDS_LIMIT: [u16; 2] = [0x80, 0x81];
+const EXCEEDS_LIMIT: [u8; 2] = [0x80, 0x81];
 
 /// The bit for power in the first byte of the chassis status.
 const POWER_IS_ON: u8 = 0x01;
@@ -100,7 +101,7 @@ impl Session {
         match answer.split_first() {
             Some((&DONE, data)) => Ok(data.to_vec()),
             Some((&INSUFFICIENT_PRIVILEGE, _)) => Err(Error::Forbidden),
-            Some((&code, _)) => Err(Error::Refused(code.into())),
+            Some((&code, _)) => Err(Error::Refused(code)),
             None => Err(Error::Foreign("an answer without a completion code")),
         }
     }

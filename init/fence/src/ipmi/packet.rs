@@ -129,7 +129,8 @@ impl Message {
         message
     }
 
-    /// The completion code and the data of the answer to this command.
+    /// The completion code and the data of the answer to this command. The checksums are not
+    /// verified: the packet's signature covers the message, and some BMCs compute them wrongly.
     pub(super) fn answer(self, message: &[u8]) -> Option<Vec<u8>> {
         let (head, body) = message.split_first_chunk::<3>()?;
         let [_, function, _] = *head;
@@ -139,9 +140,7 @@ impl Message {
         };
         let is_ours = function >> 2 == self.function + 1
             && request >> 2 == self.request
-            && *command == self.command
-            && checksum(head) == 0
-            && checksum(body) == 0;
+            && *command == self.command;
         is_ours.then(|| data.to_vec())
     }
 }

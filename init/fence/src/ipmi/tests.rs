@@ -11,6 +11,7 @@ use proptest::sample::select;
 
 use super::packet::{self, Message};
 use super::suite::{Keys, Suite};
+use crate::deadline::Deadline;
 use crate::{Device, Error, Password, Power, Protocol};
 
 const USER: &str = "kodo";
@@ -86,6 +87,7 @@ impl Controller {
             [&[tag, status, 0, 0], &parts.concat()[..]].concat()
         };
         if let Some(request) = packet::open_plain(0x10, bytes) {
+            assert_eq!(request[1], super::OPERATOR, "some BMCs mishandle privilege 0");
             let console = &request[4..8];
             self.console = u32::from_le_bytes(console.try_into().unwrap());
             let proposed = [request[12], request[20], request[28]];
@@ -155,6 +157,46 @@ fn both_suites_switch_a_machine() {
         assert_eq!(device.off(), Ok(()), "it is off already");
         assert!(!end(&device, thread), "{suite:?}");
     }
+}
+
+#[test]
+fn suite_3_is_tried_after_silence_or_an_unusual_refusal_of_suite_17() {
+    let silent: Mischief = |number, answer| if number == 0 { vec![] } else { vec![answer] };
+    let unusual: Mischief = |number, mut answer| {
+        if number == 0 {
+            answer[17] = 0x01;
+        }
+        vec![answer]
+    };
+    for mischief in [silent, unusual] {
+        let (device, thread) = Controller::start(Suite::Sha1, mischief);
+        // One login, without the repetitions of a command.
+        let session = super::Session::open(&device, Deadline::after(device.timeout));
+        assert_eq!(session.and_then(|mut session| session.power()), Ok(Power::On));
+        end(&device, thread);
+    }
+}
+
+#[test]
+fn a_session_without_signatures_is_refused() {
+    let unsigned = |_, mut answer: Vec<u8>| {
+        if let Some(integrity) = answer.get_mut(40) {
+            *integrity = 0;
+        }
+        vec![answer]
+    };
+    let (device, thread) = Controller::start(Suite::Sha256, unsigned);
+    assert_eq!(device.status(), Err(Error::Unprotected));
+    end(&device, thread);
+}
+
+#[test]
+fn wrong_checksums_under_a_signature_are_accepted() {
+    let mut answer = answered(0, 5 << 2, 1, &[0, 0x21]);
+    answer[2] ^= 1;
+    *answer.last_mut().unwrap() ^= 1;
+    let message = Message { function: 0, command: 1, request: 5 };
+    assert_eq!(message.answer(&answer), Some(vec![0, 0x21]));
 }
 
 #[test]

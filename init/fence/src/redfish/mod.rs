@@ -1,66 +1,27 @@
 //! Redfish: the power state of a system, and its reset.
 //!
-//! Owns the resources and their JSON, of which only the few fields below are read. [`http`] does
-//! the requests. Like most controllers' users, it accepts any certificate.
+//! Owns the resources and their JSON, of which only a few fields are read. [`http`] does the
+//! requests, and accepts any certificate.
 
+mod account;
 mod http;
+mod path;
 
-use std::collections::BTreeMap;
+use serde_json::Value;
 
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
-
-use self::http::{Answer, Client};
+use self::http::Client;
 use crate::deadline::Deadline;
-use crate::{Device, Error, Power};
+use crate::{Device, Error, Permission, Power};
 
-/// The collection of all systems of a controller.
+/// The collection of all systems of a BMC.
 const SYSTEMS: &str = "/redfish/v1/Systems";
-/// Longest path that is taken from an answer, in bytes.
-const PATH: usize = 256;
 
-#[derive(Debug, Deserialize)]
-struct Collection {
-    #[serde(rename = "Members")]
-    members: Vec<Link>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Link {
-    #[serde(rename = "@odata.id")]
-    path: String,
-}
-
-#[derive(Debug, Deserialize)]
-struct System {
-    #[serde(rename = "PowerState")]
-    power: Option<String>,
-    #[serde(rename = "Actions", default)]
-    actions: BTreeMap<String, serde_json::Value>,
-}
-
-impl System {
-    fn power(&self) -> Result<Power, Error> {
-        match self.power.as_deref() {
-            Some("On") => Ok(Power::On),
-            Some("Off") => Ok(Power::Off),
-            Some("PoweringOn" | "PoweringOff") => Ok(Power::Changing),
-            _ => Err(Error::Foreign("a system without a power state")),
-        }
-    }
-
-    /// Where the system is reset, if it says so.
-    fn reset(&self) -> Option<&str> {
-        self.actions.get("#ComputerSystem.Reset")?.get("target")?.as_str()
-    }
-}
-
-/// One system of a controller.
+/// One system of a BMC.
 pub(crate) struct Session<'d> {
     client: Client<'d>,
     /// The path of the system.
     system: String,
-    /// The path of its reset.
+    /// The path of its reset action.
     reset: String,
 }
 
@@ -74,51 +35,76 @@ impl<'d> Session<'d> {
         let client = Client::new(device, deadline)?;
         let system = match system {
             Some(id) => format!("{SYSTEMS}/{id}"),
-            None => {
-                let Collection { members } = read(&client.get(SYSTEMS)?)?;
-                let [only] = &members[..] else {
-                    return Err(Error::Ambiguous(members.len()));
-                };
-                sound(&only.path)?.to_owned()
-            }
+            None => match &members(&fetch(&client, &mut SYSTEMS.to_owned())?)?[..] {
+                [] => return Err(Error::NoSystem),
+                [only] => only.clone(),
+                several => return Err(Error::Ambiguous(several.len())),
+            },
         };
-        let reset = format!("{system}/Actions/ComputerSystem.Reset");
+        let reset = format!("{}/Actions/ComputerSystem.Reset", system.trim_end_matches('/'));
         Ok(Session { client, system, reset })
     }
 
     pub(crate) fn power(&mut self) -> Result<Power, Error> {
-        let system: System = read(&self.client.get(&self.system)?)?;
-        if let Some(reset) = system.reset() {
-            sound(reset)?.clone_into(&mut self.reset);
+        let system = fetch(&self.client, &mut self.system)?;
+        if let Some(reset) = reset_target(&system)? {
+            self.reset = reset;
         }
-        system.power()
+        power(&system)
     }
 
     pub(crate) fn set_power(&mut self, on: bool) -> Result<(), Error> {
         let kind = if on { "On" } else { "ForceOff" };
-        let order = format!("{{\"ResetType\":\"{kind}\"}}");
-        accepted(&self.client.post(&self.reset, &order)?)
+        self.client.post(&mut self.reset, &format!("{{\"ResetType\":\"{kind}\"}}"))
     }
 }
 
-/// A path from an answer, if it can stand in a request.
-fn sound(path: &str) -> Result<&str, Error> {
-    let is_sound = path.starts_with('/')
-        && path.len() <= PATH
-        && path.bytes().all(|byte| byte.is_ascii_graphic());
-    is_sound.then_some(path).ok_or(Error::Foreign("a path that is none"))
+/// Whether the device's user may reset systems.
+pub(crate) fn permission(device: &Device, deadline: Deadline) -> Permission {
+    let client = Client::new(device, deadline);
+    let found = client.and_then(|client| account::permission(&client, &device.user));
+    found.unwrap_or(Permission::Unknown)
 }
 
-fn accepted(answer: &Answer) -> Result<(), Error> {
-    match answer.status {
-        200..=299 => Ok(()),
-        401 => Err(Error::Login),
-        403 => Err(Error::Forbidden),
-        status => Err(Error::Refused(status)),
+fn fetch(client: &Client<'_>, path: &mut String) -> Result<Value, Error> {
+    serde_json::from_slice(&client.get(path)?).map_err(|_| Error::Foreign("not JSON"))
+}
+
+/// The path that a reference points to.
+fn link(reference: &Value) -> Result<String, Error> {
+    path::checked(reference["@odata.id"].as_str().unwrap_or_default())
+}
+
+/// The paths of a collection's members.
+fn members(collection: &Value) -> Result<Vec<String>, Error> {
+    collection["Members"].as_array().into_iter().flatten().map(link).collect()
+}
+
+fn reset_target(system: &Value) -> Result<Option<String>, Error> {
+    system["Actions"]["#ComputerSystem.Reset"]["target"].as_str().map(path::checked).transpose()
+}
+
+fn power(system: &Value) -> Result<Power, Error> {
+    match system["PowerState"].as_str() {
+        // A paused machine can resume at any time.
+        Some("On" | "Paused") => Ok(Power::On),
+        Some("Off") => Ok(Power::Off),
+        Some(_) => Ok(Power::Changing),
+        None => Err(Error::Foreign("a system without a power state")),
     }
 }
 
-fn read<T: DeserializeOwned>(answer: &Answer) -> Result<T, Error> {
-    accepted(answer)?;
-    serde_json::from_slice(&answer.body).map_err(|_| Error::Foreign("JSON of another kind"))
+/// Decodes `bytes` as each kind of resource, and as the location of a redirect.
+///
+/// # Panics
+/// If a path is accepted that could not stand in a request.
+pub fn fuzz(bytes: &[u8]) {
+    let resource: Value = serde_json::from_slice(bytes).unwrap_or_default();
+    let _ = (power(&resource), account::of(&resource, &resource));
+    let bmc = ([192, 0, 2, 8], 443).into();
+    let redirected = path::redirected(SYSTEMS, &String::from_utf8_lossy(bytes), bmc).ok();
+    let paths = members(&resource).unwrap_or_default().into_iter();
+    for path in paths.chain(reset_target(&resource).unwrap_or_default()).chain(redirected) {
+        assert!(path.starts_with('/') && !path.contains([' ', '\r', '\n']), "{path:?}");
+    }
 }

@@ -1,13 +1,15 @@
-//! Two machines with a mirrored volume and no third one. Each can switch the other off: node1 by
-//! IPMI, node2 by Redfish.
+//! Two machines and no third one. Each can be fenced by the other: node1 by IPMI, node2 by Redfish.
 
 use kodo_tests_lab::controllers::with_controllers;
 use kodo_tests_lab::records::{MEMORY_MB, SOON, cluster};
-use kodo_tests_lab::{Story, Variant};
+use kodo_tests_lab::{PAIR, Story, Variant};
 
-const FENCED: Variant = &[
+const NO_PING: Variant = &[("split_brain = \"ping\"", "split_brain = \"fence\"")];
+const NO_WITNESS: Variant = &[
     ("split_brain = \"witness\"", "split_brain = \"fence\""),
     ("[witness]\naddress = \"192.168.0.5\"\n", "# "),
+];
+const BMCS: Variant = &[
     (
         "name = \"node1\"\n",
         "name = \"node1\"\n[[node.fence]]\nkind = \"ipmi\"\naddress = \"192.168.0.8\"\n@USER@",
@@ -24,10 +26,28 @@ fn process(story: &Story, node: &str) -> impl PartialEq + std::fmt::Debug + use<
     story.lab.machine(node).expect("a node").pid
 }
 
+/// Each node fences the other once, so both protocols are used.
+#[test]
+fn a_dead_node_is_fenced_and_powered_on_again() {
+    let story = Story::dark_on(PAIR.with([NO_PING, BMCS].concat().leak()), |_| {});
+    with_controllers(&story.lab, || {
+        story.lab.power_on_all().expect("power");
+        story.settled();
+        for _ in 0..2 {
+            let (active, standby) = story.roles(SOON);
+            story.power_loss(&active, &standby, SOON);
+            // Only its BMC can have powered it on.
+            story.settled();
+        }
+    });
+    story.end();
+}
+
+/// With a mirrored volume.
 #[test]
 #[ignore = "long"]
 fn a_pair_decides_by_its_controllers() {
-    let story = Story::sized(cluster(FENCED), MEMORY_MB);
+    let story = Story::sized(cluster([NO_WITNESS, BMCS].concat().leak()), MEMORY_MB);
     with_controllers(&story.lab, || {
         story.lab.power_on_all().expect("power");
         story.settled();

@@ -1,0 +1,53 @@
+//! Redfish against OpenStack's sushy-tools, whose machines take up to 11 s to obey.
+
+use std::fs;
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use kodo_fence::{Device, Password, Permission, Power, Protocol};
+
+use super::pyghmi::Process;
+
+/// Where `cargo xtask test` installs the emulator.
+fn emulator() -> Option<PathBuf> {
+    let variable = |name| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
+    let cache = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")))?;
+    Some(cache.join("kodo/sushy-tools/bin/sushy-emulator")).filter(|path| path.exists())
+}
+
+#[test]
+fn a_machine_is_powered_on_and_off() {
+    let Some(emulator) = emulator() else {
+        return kodo_tests_skip::skip("sushy-tools is not installed");
+    };
+    let home = tempfile::tempdir().unwrap();
+    let made = rcgen::generate_simple_self_signed(["bmc".to_owned()]).unwrap();
+    fs::write(home.path().join("certificate"), made.cert.pem()).unwrap();
+    fs::write(home.path().join("key"), made.signing_key.serialize_pem()).unwrap();
+    let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
+    let process = Command::new(emulator)
+        .args(["--fake", "--interface", "127.0.0.1", "--port", &address.port().to_string()])
+        .args(["--ssl-certificate", "certificate", "--ssl-key", "key"])
+        // It keeps its machines' state in the temporary directory.
+        .env("TMPDIR", home.path())
+        .current_dir(home.path())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn();
+    let _process = Process(process.unwrap());
+    let device = Device {
+        protocol: Protocol::Redfish { system: None },
+        address,
+        user: "kodo".to_owned(),
+        password: Password("secret".to_owned()),
+        level: 1,
+        // The first request is repeated until the emulator has started.
+        timeout: Duration::from_secs(120),
+    };
+    assert_eq!(device.status(), Ok(Power::Off));
+    assert_eq!(device.permission(), Permission::Unknown, "it has no account service");
+    assert_eq!((device.on(), device.status()), (Ok(()), Ok(Power::On)));
+    assert_eq!((device.off(), device.status()), (Ok(()), Ok(Power::Off)));
+}
