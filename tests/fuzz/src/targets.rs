@@ -1,6 +1,8 @@
 //! The list of targets, with an entry for each decoder of the product.
 
 pub mod admin;
+pub mod bmc;
+pub mod boot;
 pub mod config;
 pub mod engine;
 pub mod image;
@@ -50,6 +52,10 @@ pub const TARGETS: &[Target] = &[
     image::ELF,
     admin::JSON,
     admin::RELAY,
+    bmc::IPMI,
+    bmc::REDFISH,
+    boot::DHCP,
+    boot::TFTP,
     lab::GUEST,
 ];
 
