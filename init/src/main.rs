@@ -89,8 +89,9 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // The standard error of helpers and children is the kernel's log. `<3>` is the level of
-            // an error there, which also appears on the console.
-            eprintln!("<3>kodo: {name}: {error}");
+            // an error there, which also appears on the console. It takes each write for a line.
+            let line = format!("<3>kodo: {name}: {error}\n");
+            eprint!("{line}");
             ExitCode::FAILURE
         }
     }

@@ -1,5 +1,7 @@
 //! Messages between PID 1 and the console process.
 
+use std::net::IpAddr;
+
 use kodo_node::io::LogLine;
 use kodo_node::status::Status;
 use serde::{Deserialize, Serialize};
@@ -8,5 +10,34 @@ use serde::{Deserialize, Serialize};
 #[allow(clippy::large_enum_variant, reason = "one lives at a time")]
 pub(crate) enum ToConsole {
     Log(LogLine),
-    Status(Status),
+    Status(Status, Machine),
+}
+
+/// What the panel shows besides the node's status.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Machine {
+    /// The name of the image that the node booted from.
+    pub(crate) image: Option<String>,
+    pub(crate) ports: Vec<PortState>,
+    /// Name and MAC address of each NIC that is not in the cluster file.
+    pub(crate) unused_nics: Vec<(String, String)>,
+    pub(crate) vips: Vec<IpAddr>,
+}
+
+/// A `[[node.nic]]` of this node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct PortState {
+    pub(crate) role: String,
+    pub(crate) link: Link,
+    pub(crate) addresses: Vec<(IpAddr, u8)>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Link {
+    Present {
+        mac: String,
+        carrier: bool,
+    },
+    /// The machine has no NIC that the cluster file identifies in this way.
+    Missing(String),
 }

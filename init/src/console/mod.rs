@@ -7,6 +7,7 @@
 
 pub(crate) mod messages;
 mod panel;
+mod wrap;
 
 use std::io::Write;
 use std::os::fd::OwnedFd;
@@ -42,9 +43,10 @@ pub(crate) fn run() -> Result<()> {
                 recent.push(line);
             }
             // Comes once a second. The panel also shows the latest lines.
-            ToConsole::Status(status) => {
+            ToConsole::Status(status, machine) => {
                 if let Some(screen) = &screen {
-                    let text = panel::render(&status, &recent, kodo_sys::tty::size(screen));
+                    let text =
+                        panel::render(&status, &machine, &recent, kodo_sys::tty::size(screen));
                     draw(screen, &text);
                 }
             }
@@ -67,10 +69,13 @@ fn render(line: &LogLine) -> String {
         Level::Warn => "warn",
         Level::Alert => "ALERT",
     };
-    // Text from outside the node must not move the cursor.
-    let visible = |c: char| if c.is_control() { '?' } else { c };
-    let text: String = line.text.chars().map(visible).collect();
+    let text = printable(&line.text);
     format!("kodo[{:>5}.{:06}] {level} {text}", line.at.as_secs(), line.at.subsec_micros())
+}
+
+/// Replaces control characters: text from outside the node must not move the cursor.
+fn printable(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 
 #[cfg(test)]

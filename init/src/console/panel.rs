@@ -6,6 +6,10 @@ use core::time::Duration;
 use kodo_engine::surface::{Health, PathState};
 use kodo_node::status::{DiskStatus, GroupState, GroupStatus, NodeRole, NodeStatus, Status};
 
+use super::messages::{Link, Machine, PortState};
+use super::printable;
+use super::wrap::wrap;
+
 const RESET: &str = "\x1b[0m";
 const BOLD: &str = "\x1b[1m";
 const GREEN: &str = "\x1b[32m";
@@ -17,20 +21,68 @@ const HOME: &str = "\x1b[?25l\x1b[H";
 const REST_OF_LINE: &str = "\x1b[K\r\n";
 const REST_OF_SCREEN: &str = "\x1b[J";
 
+/// Reasons for a degraded cluster that are shown.
+const CONCERNS: usize = 3;
+
 /// The text of the screen, drawn from its upper left corner.
-pub(super) fn render(status: &Status, recent: &[String], size: Option<(u16, u16)>) -> String {
+pub(super) fn render(
+    status: &Status,
+    machine: &Machine,
+    recent: &[String],
+    size: Option<(u16, u16)>,
+) -> String {
     let (rows, columns) =
         size.map_or((25, 80), |(rows, columns)| (usize::from(rows), usize::from(columns)));
-    let mut lines = summary(status);
-    let fit = |line: &str| line.chars().take(columns.saturating_sub(1)).collect();
-    lines.push(fit(&format!("last event: {}", status.last_event)));
-    lines.push(String::new());
-    lines.extend(recent.iter().map(|line| fit(line)));
-    lines.truncate(rows.saturating_sub(1));
+    // Writing to the last row or column would scroll.
+    let (rows, columns) = (rows.saturating_sub(1), columns.saturating_sub(1));
+    let mut text = summary(status, machine);
+    text.push(format!("last event: {}", printable(&status.last_event)));
+    text.push(String::new());
+    let mut lines: Vec<String> = text.iter().flat_map(|line| wrap(line, columns)).collect();
+    lines.truncate(rows);
+    // The newest log lines get the rows that are left.
+    let log: Vec<String> = recent.iter().flat_map(|line| wrap(line, columns)).collect();
+    lines.extend_from_slice(&log[log.len().saturating_sub(rows - lines.len())..]);
     format!("{HOME}{}{REST_OF_LINE}{REST_OF_SCREEN}", lines.join(REST_OF_LINE))
 }
 
-fn summary(status: &Status) -> Vec<String> {
+/// The cluster's health by the rules of `kodo status`, and the first reasons if it is degraded.
+fn health(status: &Status) -> Vec<String> {
+    let concerns = kodo_api::Status::from(status).concerns;
+    let mut lines = vec![match concerns.len() {
+        0 => format!("cluster {GREEN}healthy{RESET}"),
+        1..=CONCERNS => format!("cluster {RED}DEGRADED{RESET}"),
+        all => format!("cluster {RED}DEGRADED{RESET}: `kodo status` lists all {all} reasons"),
+    }];
+    lines.extend(concerns.iter().take(CONCERNS).map(|why| format!("- {}", printable(why))));
+    lines
+}
+
+/// The machine's NICs and addresses.
+fn network(machine: &Machine) -> Vec<String> {
+    let port = |port: &PortState| {
+        let link = match &port.link {
+            Link::Present { mac, carrier: true } => format!("{mac}  {GREEN}up{RESET}"),
+            Link::Present { mac, carrier: false } => format!("{mac}  {RED}no carrier{RESET}"),
+            Link::Missing(id) => format!("{RED}no NIC {id} on this machine{RESET}"),
+        };
+        let addresses = port.addresses.iter().map(|(address, len)| format!("  {address}/{len}"));
+        format!("{}  {link}{}", port.role, addresses.collect::<String>())
+    };
+    let mut lines: Vec<String> = machine.ports.iter().map(port).collect();
+    let unused = machine.unused_nics.iter().map(|(name, mac)| format!("  {name} {mac}"));
+    let vips = machine.vips.iter().map(|vip| format!("  {vip}"));
+    for (title, list) in
+        [("NICs not in the cluster file:", unused.collect::<String>()), ("VIPs:", vips.collect())]
+    {
+        if !list.is_empty() {
+            lines.push(format!("{title}{list}"));
+        }
+    }
+    lines
+}
+
+fn summary(status: &Status, machine: &Machine) -> Vec<String> {
     let mut lines = Vec::new();
     lines.push(format!(
         "{BOLD}kodo{RESET}  cluster {BOLD}{}{RESET}  node {BOLD}{}{RESET}  {}  up {}",
@@ -39,6 +91,9 @@ fn summary(status: &Status) -> Vec<String> {
         role(status.role),
         age(status.uptime)
     ));
+    let image = machine.image.as_ref().map(|name| format!("  image {name}"));
+    lines.push(format!("release {}{}", crate::RELEASE, image.unwrap_or_default()));
+    lines.extend(network(machine));
     let watchdog = match &status.watchdog {
         Some((name, granted)) => format!("{name}, {} s", granted.as_secs()),
         None => format!("{RED}none{RESET}"),
@@ -50,8 +105,8 @@ fn summary(status: &Status) -> Vec<String> {
     };
     let witness = match &status.witness {
         None => String::new(),
-        Some(witness) if witness.reachable => "   witness answers".to_owned(),
-        Some(_) => format!("   witness {RED}does not answer{RESET}"),
+        Some(witness) if witness.reachable => "   witness reachable".to_owned(),
+        Some(_) => format!("   witness {RED}not reachable{RESET}"),
     };
     let gate = match status.gate {
         true => String::new(),
@@ -61,6 +116,7 @@ fn summary(status: &Status) -> Vec<String> {
     if status.maintenance {
         lines.push(format!("{YELLOW}maintenance: nothing is started, stopped or moved{RESET}"));
     }
+    lines.extend(health(status));
     lines.push(String::new());
     for node in status.nodes.iter().filter(|node| node.name != status.node) {
         lines.push(peer(node));
@@ -75,7 +131,6 @@ fn summary(status: &Status) -> Vec<String> {
             lines.push(format!("this node{held}"));
         }
     }
-    lines.push(String::new());
     for group in &status.groups {
         let (colour, state) = state(group.state);
         let mut line = format!(
@@ -132,7 +187,7 @@ fn held_back(node: &NodeStatus) -> String {
         let _ = write!(text, "  {YELLOW}standby by operator{RESET}");
     }
     if node.health != Health::Green {
-        let _ = write!(text, "  {RED}ill{RESET}");
+        let _ = write!(text, "  {RED}unhealthy{RESET}");
     }
     if node.quarantined {
         let _ = write!(text, "  {RED}in quarantine{RESET}");
@@ -147,7 +202,7 @@ fn peer(node: &NodeStatus) -> String {
     let (name, role, held) = (&node.name, role(node.role), held_back(node));
     let mut line = format!("peer {BOLD}{name}{RESET}  {role}{held}");
     if let Some(silent) = node.silent {
-        let _ = write!(line, "  heard {} ms ago", silent.as_millis());
+        let _ = write!(line, "  heartbeat {} ms ago", silent.as_millis());
     }
     if !node.same_file {
         let _ = write!(line, "  {YELLOW}other cluster file{RESET}");
@@ -195,154 +250,4 @@ fn age(time: Duration) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use kodo_engine::placement::{Nodes, State};
-    use kodo_engine::{NodeId, NodeSet};
-    use kodo_node::status::{Counters, MemberStatus, PathStatus, Stranger};
-
-    fn status() -> Status {
-        let name = |text: &str| heapless::String::try_from(text).unwrap();
-        let path = |text: &str, state| PathStatus { name: name(text), state };
-        let paths = [path("crossover", PathState::Up), path("lan", PathState::OneWay)];
-        let peer = NodeStatus {
-            name: name("node2"),
-            role: NodeRole::Standby,
-            standby: false,
-            quarantined: false,
-            health: Health::Green,
-            disk: DiskStatus::None,
-            carries: false,
-            boot: Some(7),
-            silent: Some(Duration::from_millis(40)),
-            same_file: true,
-            paths: paths.into_iter().collect(),
-        };
-        let vip = MemberStatus { name: name("vip"), state: GroupState::Started };
-        let group = GroupStatus {
-            name: name("www"),
-            managed: true,
-            clones: None,
-            promotes: None,
-            runs_on: NodeSet::EMPTY,
-            waits_for: None,
-            stuck_on: None,
-            holder: Some(name("node1")),
-            epoch: 3,
-            state: GroupState::Started,
-            failures: 2,
-            bar: None,
-            sees: State::default(),
-            once: false,
-            members: [vip].into_iter().collect(),
-        };
-        Status {
-            cluster: name("web"),
-            node: name("node1"),
-            uptime: Duration::from_secs(3700),
-            file: 0,
-            role: NodeRole::Active,
-            view: None,
-            next: Default::default(),
-            maintenance: false,
-            sees: Nodes::default(),
-            nodes: [peer].into_iter().collect(),
-            groups: [group].into_iter().collect(),
-            watchdog: None,
-            gate: true,
-            illness: heapless::String::new(),
-            reachable: true,
-            volumes: heapless::Vec::new(),
-            strangers: heapless::Vec::new(),
-            witness: None,
-            counters: Counters::default(),
-            last_event: heapless::String::try_from("www: started").unwrap(),
-            alerts: 0,
-            last_alert: None,
-        }
-    }
-
-    /// The text without its colours.
-    fn plain(text: &str) -> String {
-        let mut plain = String::new();
-        let mut in_code = false;
-        for c in text.chars() {
-            match (in_code, c) {
-                (false, '\x1b') => in_code = true,
-                (true, c) if c.is_ascii_alphabetic() => in_code = false,
-                (true, _) => {}
-                (false, c) => plain.push(c),
-            }
-        }
-        plain
-    }
-
-    #[test]
-    fn the_screen_tells_role_peers_paths_groups_and_the_last_event() {
-        let recent = ["kodo[    1.000000] info www: started".to_owned()];
-        let text = plain(&render(&status(), &recent, Some((25, 80))));
-        let lines: Vec<&str> = text.split("\r\n").collect();
-        assert_eq!(
-            lines,
-            [
-                "kodo  cluster web  node node1  active  up 1 h 1 min",
-                "watchdog none   public network reachable",
-                "",
-                "peer node2  standby  heard 40 ms ago  crossover up  lan one-way",
-                "",
-                "group www  on node1  here started  vip started  2 failure(s)",
-                "",
-                "last event: www: started",
-                "",
-                "kodo[    1.000000] info www: started",
-                ""
-            ]
-        );
-    }
-
-    #[test]
-    fn the_screen_tells_what_is_left_alone_and_what_waits() {
-        let name = |text: &str| heapless::String::try_from(text).unwrap();
-        let mut status = status();
-        status.maintenance = true;
-        status.nodes[0].quarantined = true;
-        let mut itself = status.nodes[0].clone();
-        itself.name = name("node1");
-        (itself.standby, itself.quarantined) = (true, false);
-        itself.health = Health::Red;
-        status.illness =
-            heapless::String::try_from("acpitz has 97 C, its limit is 95 C (hot 95 C)").unwrap();
-        let _ = status.nodes.insert(0, itself);
-        let mut cache = status.groups[0].clone();
-        cache.name = name("cache");
-        (cache.holder, cache.clones) = (None, Some(2));
-        cache.failures = 0;
-        cache.runs_on = NodeSet::only(NodeId(1));
-        cache.state = GroupState::Stopped;
-        cache.waits_for = Some(name("www"));
-        cache.managed = false;
-        let _ = status.strangers.push(Stranger {
-            address: heapless::String::try_from("192.168.0.33").unwrap(),
-            mac: heapless::String::try_from("52:54:00:00:09:01").unwrap(),
-            group: name("cache"),
-        });
-        let _ = status.groups.push(cache);
-        let text = plain(&render(&status, &[], Some((25, 99))));
-        for line in [
-            "maintenance: nothing is started, stopped or moved",
-            "this node  standby by operator  ill  acpitz has 97 C, its limit is 95 C (hot 95 C)",
-            "peer node2  standby  in quarantine  heard 40 ms ago  crossover up  lan one-way",
-            "group cache  on node2, 1 of 2  here stopped  \
-             52:54:00:00:09:01 answers for 192.168.0.33  waits for www  not managed  vip started",
-        ] {
-            assert!(text.contains(&format!("\r\n{line}\r\n")), "{line}: {text}");
-        }
-    }
-
-    #[test]
-    fn a_small_screen_shows_the_beginning() {
-        let text = plain(&render(&status(), &["x".repeat(300)], Some((4, 20))));
-        assert_eq!(text.split("\r\n").count(), 4);
-        assert!(text.starts_with("kodo  cluster web"));
-    }
-}
+mod tests;

@@ -66,6 +66,8 @@ struct ChildIo {
     kill: Option<Duration>,
     /// It was killed to restart at once.
     renew: bool,
+    /// Its channel until it has ended. With a closed one, it would report that PID 1 is gone.
+    retired: Option<Channel>,
 }
 
 impl Children {
@@ -78,6 +80,7 @@ impl Children {
             listen: None,
             kill: None,
             renew: false,
+            retired: None,
         };
         Children { children: Child::ALL.map(child), lost_lines: 0 }
     }
@@ -253,13 +256,16 @@ impl Pid1 {
     /// Restarts a child with the present setup.
     pub(super) fn renew_child(&mut self, child: Child) {
         let io = &mut self.children.children[child as usize];
-        if io.channel.take().is_none() {
+        let Some(channel) = io.channel.take() else {
             // It is about to start anyway.
             return;
-        }
+        };
         // Messages of the old process are dropped, and the new one starts without a wait.
         io.renew = true;
-        let _ = self.svc.send(&ToSvc::KillChild(child));
+        // If either fails, the closed channel ends the process.
+        if self.svc.send(&ToSvc::KillChild(child)).is_ok() && self.poller.remove(&channel).is_ok() {
+            io.retired = Some(channel);
+        }
     }
 
     /// A child has ended. It starts again after a wait that grows with each restart.
@@ -279,6 +285,7 @@ impl Pid1 {
         let now = clock::boottime();
         let io = &mut self.children.children[child as usize];
         io.channel = None;
+        io.retired = None;
         io.listen = None;
         io.kill = None;
         if core::mem::take(&mut io.renew) {

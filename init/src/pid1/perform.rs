@@ -154,7 +154,7 @@ impl Pid1 {
             Reply::Status(status) if Pid1::is_own(token) => {
                 self.judge_image(&status);
                 self.watch_partners(&status);
-                self.children.send(Child::Console, &ToConsole::Status(status));
+                self.children.send(Child::Console, &ToConsole::Status(status, self.machine()));
             }
             _ if Pid1::is_own(token) => {}
             reply => {

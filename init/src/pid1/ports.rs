@@ -4,6 +4,10 @@
 //! no lock in the kernel. The net helper may block on the RTNL lock for seconds while a driver
 //! resets its NIC, and just then a lost carrier must be noticed.
 
+use std::sync::LazyLock;
+
+use kodo_config::cluster::Mac;
+use kodo_config::update::slot;
 use kodo_node::io::{Input, Port};
 use kodo_node::limits;
 use kodo_sys::link::LinkChange;
@@ -12,12 +16,17 @@ use kodo_sys::packet::PacketSocket;
 
 use super::key::Key;
 use super::{Level, Pid1};
+use crate::console::messages::{Link, Machine, PortState};
 use crate::helpers::dev::messages::Nic;
 use crate::helpers::net::messages::ToNet;
 use crate::setup::Plan;
 
 /// Number of NICs whose carrier is remembered, whether a port uses them or not.
 const NICS: usize = 16;
+
+/// The name of the image, if this node booted from a `kodo.img`.
+static IMAGE: LazyLock<Option<String>> =
+    LazyLock::new(|| crate::kernel::parameter(slot::PARAMETER));
 
 #[derive(Debug)]
 pub(super) struct Ports {
@@ -26,6 +35,8 @@ pub(super) struct Ports {
     carriers: heapless::Vec<(u32, bool), NICS>,
     /// Number of Ethernet NICs seen so far.
     seen: usize,
+    /// The NICs that no port uses, as far as there is room.
+    unused: heapless::Vec<Nic, NICS>,
     /// Number of frames that the kernel did not accept.
     pub(super) unsent: u32,
 }
@@ -33,6 +44,7 @@ pub(super) struct Ports {
 #[derive(Debug, Default)]
 struct PortIo {
     nic: Option<u32>,
+    mac: [u8; 6],
     socket: Option<PacketSocket>,
     carrier: bool,
 }
@@ -43,6 +55,7 @@ impl Ports {
             ports: plan.ports.iter().map(|_| PortIo::default()).collect(),
             carriers: heapless::Vec::new(),
             seen: 0,
+            unused: heapless::Vec::new(),
             unsent: 0,
         }
     }
@@ -92,10 +105,13 @@ impl Pid1 {
         self.ports.seen += 1;
         let nth = self.ports.seen;
         let Some(position) = self.plan.ports.iter().position(|port| port.is(&nic, nth)) else {
-            let text = format!("NIC {} is not in the cluster file", nic.name);
+            let (name, mac) = (&nic.name, Mac(nic.mac));
+            let text = format!("NIC {name} with MAC address {mac} is not in the cluster file");
+            let _ = self.ports.unused.push(nic);
             return self.note(Level::Info, &text);
         };
         self.ports.ports[position].nic = Some(nic.index);
+        self.ports.ports[position].mac = nic.mac;
         let setup = self.plan.ports[position].setup(nic);
         if let Err(error) = self.net.send(&ToNet::Port(setup)) {
             let text = format!("the net helper does not take requests: {error}");
@@ -124,6 +140,25 @@ impl Pid1 {
         io.carrier = carrier;
         self.give(Input::PortReady(port, mac));
         self.give(Input::Carrier(port, carrier));
+    }
+
+    /// What the console shows of this machine.
+    pub(super) fn machine(&self) -> Machine {
+        let ports = self.plan.ports.iter().zip(&self.ports.ports).map(|(plan, io)| PortState {
+            role: plan.role.to_owned(),
+            link: match io.nic {
+                Some(_) => Link::Present { mac: Mac(io.mac).to_string(), carrier: io.carrier },
+                None => Link::Missing(plan.id.to_string()),
+            },
+            addresses: plan.addresses.clone(),
+        });
+        let unused = self.ports.unused.iter();
+        Machine {
+            image: IMAGE.clone().or_else(|| self.served.clone()),
+            ports: ports.collect(),
+            unused_nics: unused.map(|nic| (nic.name.clone(), Mac(nic.mac).to_string())).collect(),
+            vips: self.plan.duties.vips.clone(),
+        }
     }
 
     /// Logs the ports without a NIC.
@@ -176,6 +211,7 @@ impl Pid1 {
     /// Handles a NIC's carrier state, from the kernel or from the net helper.
     pub(super) fn link_change(&mut self, change: LinkChange) {
         self.ports.remember(change);
+        self.ports.unused.retain(|nic| nic.index != change.index || change.carrier.is_some());
         let Some(port) = self.ports.port_of(change.index) else {
             return;
         };

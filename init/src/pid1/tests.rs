@@ -496,12 +496,12 @@ fn a_controller_that_fails_is_told_once_and_when_it_is_back() {
     helper::send(&fence, &FromFence::Checked(NodeId(200), silent())).unwrap();
     bench.turn();
     let said = bench.lines();
-    let said: Vec<_> = said.iter().filter(|line| line.contains("switched off")).collect();
+    let said: Vec<_> = said.iter().filter(|line| line.contains("be fenced")).collect();
     assert_eq!(
         said,
         [
-            "node2 cannot be switched off for certain: ipmi 192.168.0.119:623: it does not answer",
-            "node2 can be switched off again: its controllers answer",
+            "node2 cannot be fenced: ipmi 192.168.0.119:623: it does not answer",
+            "node2 can be fenced again: its BMCs answer",
         ]
     );
 }
@@ -519,6 +519,25 @@ fn a_request_to_switch_a_node_off_reaches_the_child() {
     let said = bench.lines();
     let why = "node2 is not known to be off: ipmi 192.168.0.119:623: it does not answer";
     assert!(said.iter().any(|line| line == why), "{said:?}");
+}
+
+#[test]
+fn an_unknown_nic_is_logged_and_shown_with_its_mac_address() {
+    let mut bench = Bench::new();
+    bench.nic(9, 7);
+    let unused = bench.pid1.machine().unused_nics;
+    let [(name, mac)] = &unused[..] else { panic!("{unused:?}") };
+    assert!(mac.ends_with(":09"), "{mac}");
+    let line = format!("NIC {name} with MAC address {mac} is not in the cluster file");
+    assert!(bench.lines().contains(&line));
+}
+
+#[test]
+fn a_restarted_child_does_not_take_pid_1_for_gone() {
+    let mut bench = Bench::new();
+    let admin = bench.child(Child::Admin);
+    bench.pid1.renew_child(Child::Admin);
+    assert!(helper::send(&admin, &relay::ToNode::Pong).is_ok(), "its channel is closed");
 }
 
 #[test]

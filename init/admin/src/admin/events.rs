@@ -37,7 +37,9 @@ impl Nuisance {
 /// Writes a line to the log. Standard error goes to the kernel log, whose errors appear on the
 /// console.
 pub(super) fn tell(text: &str) {
-    eprintln!("<3>kodo: admin: {text}");
+    // The kernel log takes each write for a line, and `eprintln!` writes in parts.
+    let line = format!("<3>kodo: admin: {text}\n");
+    eprint!("{line}");
 }
 
 /// Events of one kind since the last log line about them.
