@@ -27,7 +27,7 @@ impl Engine {
     /// takes, this node's view is void.
     fn notice_left_out(&mut self, now: Now) {
         let Some(view) = self.view().filter(|_| self.role() == MemberState::Member) else {
-            self.views.left_out = None;
+            self.views.note_left_out(now, false);
             return;
         };
         let me = self.config.me;
@@ -35,18 +35,14 @@ impl Engine {
             let theirs = self.reported(node).and_then(|reported| reported.view);
             theirs.is_some_and(|theirs| theirs.epoch > view.epoch && !theirs.members.contains(me))
         });
-        if !gone_on {
-            self.views.left_out = None;
+        let Some(since) = self.views.note_left_out(now, gone_on) else {
             return;
-        }
+        };
         // A merge takes a few heartbeats. The lease is over before another node may take a group.
-        let until = *self.views.left_out.get_or_insert(now) + self.config.timing.lease;
+        let until = since + self.config.timing.lease;
         self.schedule.set(Timer::Agree, until);
         if now >= until {
-            self.views.left_out = None;
-            self.views.give_up(MemberState::Observer);
-            // This node already waited for the others after its boot.
-            self.views.lonely.over = true;
+            self.views.void_view();
             self.outbox.log(Event::LeftOut { epoch: view.epoch });
             self.changed();
         }
@@ -55,14 +51,14 @@ impl Engine {
     /// Agrees to the best proposal of another node, and installs it once its author has.
     fn follow(&mut self, now: Now) {
         let me = self.config.me;
-        if let Some(ballot) = self.views.ballot.filter(|ballot| ballot.coordinator != me) {
+        if let Some(ballot) = self.views.ballot().filter(|ballot| ballot.coordinator != me) {
             let author = self.reported(ballot.coordinator);
             let installed = author.is_some_and(|reported| reported.view == Some(ballot));
             let stands = author.is_some_and(|reported| reported.ballot == Some(ballot));
             if installed && self.votes(now) {
                 self.install(now, ballot);
             } else if !stands {
-                self.views.ballot = None;
+                self.views.drop_ballot();
                 self.changed();
             }
         }
@@ -82,8 +78,8 @@ impl Engine {
             let mine = ballot.members.contains(me)
                 && confirmed(incarnation)
                 && !self.declines_file(&incarnation.reported, &ballot);
-            let better = self.views.ballot.is_none_or(|old| membership::outranks(&ballot, &old));
-            if mine && better && ballot.epoch > self.views.agreed && self.inherits(&ballot) {
+            let better = self.views.ballot().is_none_or(|old| membership::outranks(&ballot, &old));
+            if mine && better && ballot.epoch > self.views.agreed() && self.inherits(&ballot) {
                 self.views.vote(now, ballot);
                 self.changed();
             }
@@ -93,7 +89,7 @@ impl Engine {
     /// A pledge ends when its author is heard with neither that ballot nor a view as new. Then
     /// nobody has installed the proposal.
     fn redeem(&mut self) {
-        let Some(pledged) = self.views.pledged else {
+        let Some(pledged) = self.views.pledged() else {
             return;
         };
         let void = self.reported(pledged.coordinator).is_some_and(|reported| {
@@ -101,7 +97,7 @@ impl Engine {
             !installed && reported.ballot != Some(pledged)
         });
         if void {
-            self.views.pledged = None;
+            self.views.drop_pledge();
         }
     }
 
@@ -128,21 +124,21 @@ impl Engine {
     /// Proposes a view if this node is the coordinator and the present view is outdated.
     fn lead(&mut self, now: Now) {
         let me = self.config.me;
-        let mine = self.views.ballot.filter(|ballot| ballot.coordinator == me);
+        let mine = self.views.ballot().filter(|ballot| ballot.coordinator == me);
         if !self.takes_part(now) || self.coordinator(now) != Some(me) {
-            self.views.torn_since = None;
+            self.views.note_torn(now, false);
             if mine.is_some() {
-                self.views.ballot = None;
+                self.views.drop_ballot();
                 self.changed();
             }
             return;
         }
-        if self.views.ballot.is_some() && mine.is_none() {
+        if self.views.ballot().is_some() && mine.is_none() {
             return;
         }
         let members = self.desired_members(now);
         let desired = View {
-            epoch: self.views.epoch + 1,
+            epoch: self.views.epoch() + 1,
             members,
             coordinator: me,
             written_off: self.to_write_off().minus(members),
@@ -154,7 +150,7 @@ impl Engine {
         };
         let outdated = self.view().filter(same).is_none() || self.needs_renewal(now);
         if !outdated || !self.may_form(now, &desired) {
-            self.views.ballot = None;
+            self.views.drop_ballot();
             return;
         }
         if members == NodeSet::only(me) {
@@ -179,16 +175,14 @@ impl Engine {
         let backing_off = ballot
             .members
             .iter()
-            .map(|node| self.views.backoff[node.index()].until)
+            .map(|node| self.views.backoff_until(node))
             .max()
             .unwrap_or(Now::ZERO);
         if now < backing_off {
             self.schedule.set(Timer::Agree, backing_off);
             return;
         }
-        self.views.epoch = ballot.epoch;
-        self.views.ballot = Some(ballot);
-        self.views.ballot_since = now;
+        self.views.propose(now, ballot);
         self.changed();
         let deadline = self.vote_deadline(ballot.members);
         self.schedule.set(Timer::Agree, deadline);
@@ -202,7 +196,7 @@ impl Engine {
             false => limits::MISSED * self.interval(node),
         };
         let others = voters.without(self.config.me);
-        self.views.ballot_since + others.iter().map(patience).max().unwrap_or(Now::ZERO)
+        self.views.ballot_since() + others.iter().map(patience).max().unwrap_or(Now::ZERO)
     }
 
     fn count_votes(&mut self, now: Now, ballot: View) {
@@ -221,7 +215,7 @@ impl Engine {
                 self.views.back_off(now, peer, self.config.timing.deadtime);
                 self.outbox.log(Event::Unanswered { peer, epoch: ballot.epoch });
             }
-            self.views.ballot = None;
+            self.views.drop_ballot();
             self.changed();
         }
     }
@@ -236,8 +230,8 @@ impl Engine {
             let Some(incarnation) = self.alive(node) else {
                 continue;
             };
-            let missed = self.views.view_since + self.config.timing.deadtime;
-            if incarnation.reported.view != self.views.view {
+            let missed = self.views.view_since() + self.config.timing.deadtime;
+            if incarnation.reported.view != self.views.view() {
                 self.schedule.set(Timer::Agree, missed);
                 renewal |= now >= missed;
             }
@@ -250,19 +244,19 @@ impl Engine {
         let all = NodeSet::first(self.config.nodes.len());
         let desired = next.members;
         let known = desired.union(next.written_off);
-        if self.view().is_none() && known != all && !self.views.lonely.over {
+        if self.view().is_none() && known != all && !self.views.has_waited() {
             return false;
         }
         let verdict = self.electorate_without(next.written_off).authority(desired);
         match verdict {
             Authority::Own | Authority::Asks if !self.inherits(next) => return false,
             Authority::Own => {
-                *self.views.short = false;
+                self.views.note_short(false);
                 return true;
             }
             Authority::Asks => {}
             Authority::None => {
-                if !core::mem::replace(&mut *self.views.short, true) {
+                if self.views.note_short(true) {
                     let cluster = self.electorate_without(next.written_off);
                     let (votes, of) = (cluster.weight(desired), cluster.total());
                     self.outbox.log(Event::NoQuorum { heard: desired, votes, of });
@@ -292,7 +286,7 @@ impl Engine {
             let n = node.index();
             if view.members.contains(node) {
                 if !old.contains(node) {
-                    self.views.joined_at[n] = now;
+                    self.views.note_joined(now, node);
                 }
                 self.grants.absent[n] = Absent::default();
                 self.views.welcome(now, node, self.config.timing.deadtime);

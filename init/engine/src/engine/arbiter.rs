@@ -110,11 +110,11 @@ impl Engine {
         // Nodes that were written off may boot elsewhere and ask as well.
         let cluster = self.electorate_without(NodeSet::EMPTY);
         let alive = self.mesh().with(self.config.me);
-        let wants = match self.views.role {
+        let wants = match self.views.role() {
             MemberState::Member | MemberState::Leaving if self.holds_any() => true,
             MemberState::Member => cluster.authority(alive) != Authority::Own,
             MemberState::Observer => {
-                self.views.lonely.over && cluster.authority(alive) != Authority::Own
+                self.views.has_waited() && cluster.authority(alive) != Authority::Own
             }
             MemberState::Leaving | MemberState::Left | MemberState::Refused => false,
         };

@@ -255,7 +255,7 @@ impl Engine {
             reachable: self.reaches_clients(at),
             health: self.detection.wellness.reported,
             mesh: self.mesh(),
-            declared_dead: self.views.declared_dead,
+            declared_dead: self.views.declared_dead(),
             outstanding: self.grants.outstanding(at, outside, self.grants.light),
             outstanding_guarded: self.grants.outstanding(
                 at,
@@ -263,12 +263,12 @@ impl Engine {
                 self.grants.guarded.max(self.grants.light),
             ),
             leased: self.holds_lease(at),
-            alone: self.views.lonely.over,
+            alone: self.views.has_waited(),
             bound: u32::try_from(self.grants.longest.as_millis() + 1).unwrap_or(u32::MAX),
-            terms: self.views.terms,
+            terms: self.views.terms(),
             view: self.view(),
-            ballot: self.views.ballot,
-            epoch: self.views.epoch,
+            ballot: self.views.ballot(),
+            epoch: self.views.epoch(),
             plan: self.plan.version,
             disk: self.partition.disk(),
             groups: (0..self.config.groups.len())
@@ -280,7 +280,7 @@ impl Engine {
     }
 
     fn standing(&self, now: Now) -> Standing {
-        match self.views.role {
+        match self.views.role() {
             MemberState::Observer if self.is_ready(now) => Standing::Ready,
             MemberState::Observer => Standing::Held,
             MemberState::Member => Standing::Member,

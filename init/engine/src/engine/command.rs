@@ -35,7 +35,7 @@ impl Engine {
 
     /// Writes an operator's order into its register, newer than any known one.
     pub(super) fn order(&mut self, key: Key, value: u32) {
-        self.registers.write(key, value, self.views.epoch, self.config.me);
+        self.registers.write(key, value, self.views.epoch(), self.config.me);
     }
 
     fn take(&mut self, now: Now, command: Command) -> Result<(), Refusal> {
@@ -64,7 +64,7 @@ impl Engine {
                 self.known_group(group)?;
                 self.may_move(group, node)?;
                 // Newer than every tenure, so that the order outdates the present one.
-                self.views.epoch += 1;
+                self.views.next_epoch();
                 let key = Key::Prefer(self.registers.tag(group));
                 self.order(key, u32::from(node.0) | if once { ONCE } else { 0 });
             }
@@ -86,7 +86,7 @@ impl Engine {
                 if !matches!(self.role(), MemberState::Observer | MemberState::Member) {
                     return Err(Refusal::NotNow);
                 }
-                self.views.declared_dead = silent;
+                self.views.declare_dead(silent);
                 for node in silent.iter() {
                     self.grants.prove_gone(now, node, Gone::DeclaredDead);
                     if self.fences() {
@@ -96,13 +96,7 @@ impl Engine {
                 }
             }
             Command::Adopt(hash) => self.want_file(hash)?,
-            Command::Leave => {
-                if self.role() != MemberState::Left {
-                    self.views.role = MemberState::Leaving;
-                    self.views.leaving_since = now;
-                    self.views.ballot = None;
-                }
-            }
+            Command::Leave => self.views.begin_leaving(now),
         }
         Ok(())
     }

@@ -6,7 +6,6 @@
 use super::Engine;
 use super::health::Wellness;
 use super::outbox::Queued;
-use super::views::Lonely;
 use crate::codec::Acceptance;
 use crate::limits;
 use crate::pauses::Pauses;
@@ -317,8 +316,7 @@ impl Engine {
                 self.detection.twin.stay_refused();
             }
             Some(Change::Recover(other)) if !leaving => {
-                self.views.role = MemberState::Observer;
-                self.views.lonely = Lonely::default();
+                self.views.observe_again();
                 self.outbox.log(Event::Refused { yes: false, other });
                 self.changed();
             }

@@ -46,7 +46,7 @@ impl Engine {
     /// An operator declared all other nodes dead.
     pub(super) fn others_declared_dead(&self) -> bool {
         let all = NodeSet::first(self.config.nodes.len());
-        all.minus(self.views.declared_dead) == NodeSet::only(self.config.me)
+        all.minus(self.views.declared_dead()) == NodeSet::only(self.config.me)
     }
 
     /// Whether this node may coordinate.
@@ -71,7 +71,7 @@ impl Engine {
             self.schedule.set(Timer::Agree, at);
         }
         let Links { every, served, steady } = self.links();
-        match self.views.lonely.until {
+        match self.views.waits_until() {
             None => {
                 let linkwait = served.map(|at| at.max(self.linkwait_ends()));
                 let begin = every.into_iter().chain(linkwait).min();
@@ -80,14 +80,14 @@ impl Engine {
                 }
                 if begin.is_some_and(|at| now >= at) {
                     let until = now + self.config.timing.initdead;
-                    self.views.lonely.until = Some(until);
+                    self.views.begin_wait(until);
                     self.schedule.set(Timer::Agree, until);
                     self.outbox.log(Event::Waiting { until });
                 }
             }
             Some(until) => {
                 let over = served.map(|served| until.max(served).max(steady));
-                self.views.lonely.over = over.is_some_and(|at| now >= at);
+                self.views.note_wait(over.is_some_and(|at| now >= at));
                 if let Some(at) = over {
                     self.schedule.set(Timer::Agree, at);
                 }
@@ -120,19 +120,21 @@ impl Engine {
             node: self.config.me,
             view: self.view(),
             leased: self.holds_lease(now),
-            alone: self.views.lonely.over,
+            alone: self.views.has_waited(),
         });
         let others = self.others().filter_map(|node| {
             let incarnation = self.alive(node)?;
             let takes_part =
                 matches!(incarnation.reported.standing, Standing::Ready | Standing::Member);
-            (takes_part && confirmed(incarnation) && incarnation.reported.terms == self.views.terms)
-                .then_some(Voice {
-                    node,
-                    view: incarnation.reported.view,
-                    leased: incarnation.reported.leased,
-                    alone: incarnation.reported.alone,
-                })
+            (takes_part
+                && confirmed(incarnation)
+                && incarnation.reported.terms == self.views.terms())
+            .then_some(Voice {
+                node,
+                view: incarnation.reported.view,
+                leased: incarnation.reported.leased,
+                alone: incarnation.reported.alone,
+            })
         });
         let mut voices: Vec<Voice, { limits::NODES }> = me.into_iter().chain(others).collect();
         let mesh = self.neighbours();
@@ -179,15 +181,12 @@ impl Engine {
     pub(super) fn desired_members(&mut self, now: Now) -> NodeSet {
         let well = self.well(now);
         let meshed = self.meshed(now, well);
-        let slow = |node: &NodeId| {
-            let backoff = &self.views.backoff[node.index()];
-            now < backoff.until
-        };
+        let slow = |node: &NodeId| now < self.views.backoff_until(*node);
         let prompt: NodeSet = meshed.iter().filter(|node| !slow(node)).collect();
         // A member that does not answer is left out if the others can decide without it.
         if self.counts_votes() && self.electorate().authority(prompt) == Authority::Own {
             for node in meshed.minus(prompt).iter() {
-                let until = self.views.backoff[node.index()].until;
+                let until = self.views.backoff_until(node);
                 self.schedule.set(Timer::Agree, until);
             }
             prompt
@@ -207,10 +206,7 @@ impl Engine {
         let kept = membership::clique(me, inside, members, near);
         let whole = kept == inside.with(me);
         let settle = limits::MISSED * self.config.timing.keepalive;
-        let since = match whole {
-            true => None,
-            false => Some(self.views.torn_since.unwrap_or(now)),
-        };
+        let since = self.views.note_torn(now, !whole);
         let torn = since.is_some_and(|since| now >= since + settle);
         let stay = if torn { kept } else { inside.with(me) };
         let with_newcomers = stay.union(set.minus(inside));
@@ -222,12 +218,11 @@ impl Engine {
             // The members alone are not enough: take any nodes that hear each other.
             found = membership::clique(me, set, NodeSet::EMPTY, near);
         }
-        self.views.torn_since = since;
         if let Some(since) = since {
             self.schedule.set(Timer::Agree, since + settle);
         }
         for node in inside.minus(found).iter() {
-            if now >= self.views.backoff[node.index()].until {
+            if now >= self.views.backoff_until(node) {
                 self.views.back_off(now, node, self.config.timing.deadtime);
             }
         }
@@ -244,8 +239,8 @@ impl Engine {
             };
             let well = matches!(incarnation.reported.standing, Standing::Ready | Standing::Member)
                 && confirmed(incarnation)
-                && incarnation.reported.terms == self.views.terms;
-            let until = self.views.backoff[node.index()].until;
+                && incarnation.reported.terms == self.views.terms();
+            let until = self.views.backoff_until(node);
             if !member && well && now < until {
                 self.schedule.set(Timer::Agree, until);
             } else if well
@@ -265,7 +260,7 @@ impl Engine {
             let incarnation = self.alive(node)?;
             Some(incarnation.reported.declared_dead)
         });
-        let all = told.fold(self.views.declared_dead, NodeSet::union);
+        let all = told.fold(self.views.declared_dead(), NodeSet::union);
         all.minus(self.mesh()).without(self.config.me)
     }
 

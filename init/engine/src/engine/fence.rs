@@ -49,7 +49,7 @@ impl Engine {
         let peer = self.incarnation(node);
         let theirs = peer.is_some_and(|peer| Reported::holds_any(&peer.reported));
         let first = self.holds_any() && (!theirs || self.config.me < node);
-        self.views.view_since + if first { Now::ZERO } else { limits::FENCE_WAIT }
+        self.views.view_since() + if first { Now::ZERO } else { limits::FENCE_WAIT }
     }
 
     /// Takes the result of a request to switch a node off: whether it is off for certain.

@@ -169,7 +169,7 @@ impl Engine {
             old.is_some_and(|incarnation| incarnation.reported.standing == Standing::Leaving);
         let before = self.detection.peers[sender.index()].believe(arrival, reported);
         // A node that any other node hears is not dead.
-        self.views.declared_dead = self.views.declared_dead.minus(beat.core.mesh).without(sender);
+        self.views.note_alive(beat.core.mesh.with(sender));
         let gone = &mut self.grants.absent[sender.index()].gone;
         *gone = gone.filter(|(gone, _)| !matches!(gone, Gone::DeclaredDead | Gone::Fenced));
         match (standpoint, before) {

@@ -153,7 +153,7 @@ impl Engine {
             let lonely = self.role() == MemberState::Observer && self.decides_alone();
             if up && lonely && self.config.paths[path.index()].public {
                 // The switch may block the port again, so the silence until now proves nothing.
-                self.views.lonely.until = None;
+                self.views.restart_wait();
             }
         }
         self.decide(now);
@@ -291,7 +291,7 @@ impl Engine {
     }
 
     fn members(&self) -> NodeSet {
-        self.views.view.map(|view| view.members).unwrap_or_default()
+        self.views.view().map(|view| view.members).unwrap_or_default()
     }
 
     /// The other members of the view.
@@ -307,7 +307,7 @@ impl Engine {
     /// This node is the coordinator of its view.
     fn leads(&self) -> bool {
         let me = self.config.me;
-        self.views.view.is_some_and(|view| view.coordinator == me)
+        self.views.view().is_some_and(|view| view.coordinator == me)
     }
 
     /// Another node's confirmed incarnation, dead or not.

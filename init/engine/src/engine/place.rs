@@ -318,7 +318,7 @@ impl Engine {
         };
         let mut waiting = NodeSet::EMPTY;
         for node in members.iter() {
-            let over = self.views.joined_at[node.index()] + delay;
+            let over = self.views.joined_at(node) + delay;
             if now < over {
                 wake(over);
                 waiting = waiting.with(node);

@@ -151,7 +151,7 @@ impl Engine {
             return true;
         }
         let me = self.config.me;
-        let mut may = self.views.ballot.is_none_or(|ballot| ballot.coordinator == me);
+        let mut may = self.views.ballot().is_none_or(|ballot| ballot.coordinator == me);
         let guarded = self.config.groups[id.index()].guarded;
         let window = limits::MISSED * self.config.timing.keepalive;
         for node in self.others() {
@@ -251,8 +251,7 @@ impl Engine {
         if self.is_clone(id) {
             return self.outbox.log(Event::Starting { group: id, epoch: 0, reason });
         }
-        self.views.epoch += 1;
-        let (epoch, me) = (self.views.epoch, self.config.me);
+        let (epoch, me) = (self.views.next_epoch(), self.config.me);
         self.use_right(id);
         let over = self.groups[id.index()].newest_other(me);
         let group = &mut self.groups[id.index()];
@@ -478,7 +477,7 @@ impl Engine {
             return;
         }
         let stopped_at = self.groups.iter().map(|group| group.since).max().unwrap_or(now);
-        let patience = stopped_at.max(self.views.leaving_since) + self.config.timing.deadtime;
+        let patience = stopped_at.max(self.views.leaving_since()) + self.config.timing.deadtime;
         self.schedule.set(Timer::Run, patience);
         let counted_on = self.fellows().iter().any(|node| {
             let reported = self.reported(node);

@@ -12,12 +12,12 @@ use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId, ResourceId};
 impl Engine {
     /// The present role of this node.
     pub fn role(&self) -> MemberState {
-        self.views.role
+        self.views.role()
     }
 
     /// The view installed here.
     pub fn view(&self) -> Option<View> {
-        self.views.view
+        self.views.view()
     }
 
     /// This incarnation.

@@ -112,23 +112,22 @@ fn staged(edit: impl Fn(&mut Config)) -> Engine {
     edit(&mut config);
     engine.stage(Now::ZERO, &config).expect("fit");
     while engine.poll_effect().is_some() {}
-    engine.views.role = MemberState::Member;
-    engine.views.view = Some(View {
+    let view = View {
         epoch: 7,
         members: NodeSet(3),
         coordinator: NodeId(1),
         written_off: NodeSet::EMPTY,
         file: engine.file(),
-    });
+    };
+    engine.views.install(Now::ZERO, view);
     engine
 }
 
 /// Puts the engine into a view that runs the staged file.
 fn switched(mut engine: Engine) -> Engine {
     let file = engine.next_file();
-    if let Some(view) = &mut engine.views.view {
-        view.file = file;
-    }
+    let view = engine.view().expect("a view");
+    engine.views.install(Now::ZERO, View { file, ..view });
     assert!(engine.may_adopt());
     engine.adopt(Now::ZERO, [None; limits::GROUPS]);
     engine
@@ -137,7 +136,7 @@ fn switched(mut engine: Engine) -> Engine {
 #[test]
 fn who_is_not_ready_does_not_vote_for_the_switch() {
     let mut engine = staged(|config| config.resources[2].spec_hash = 1);
-    let view = engine.views.view.expect("one");
+    let view = engine.views.view().expect("one");
     engine.registers.write(crate::operator::Key::File, engine.next_file(), 7, NodeId(1));
     let author =
         |view| Reported { view: Some(view), next: mark(2), ready: true, ..testing::reported() };

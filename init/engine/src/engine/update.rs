@@ -98,7 +98,7 @@ impl Engine {
     }
 
     fn go_over(&mut self, now: Now, next: &Config) -> Result<(), Unfit> {
-        if self.views.agreed != 0 {
+        if self.views.agreed() != 0 {
             return Err(Unfit::Busy);
         }
         let parts = reload::compare_alone(&self.config, next)?;
@@ -110,7 +110,7 @@ impl Engine {
     }
 
     fn examine(&mut self, next: &Config) -> Result<(), Unfit> {
-        let voted = self.views.ballot.map(|ballot| ballot.file);
+        let voted = self.views.ballot().map(|ballot| ballot.file);
         if self.update.staged.as_ref().is_some_and(|it| voted == Some(it.mark()))
             && !self.runs(voted)
         {
@@ -312,13 +312,13 @@ impl Engine {
         if let Some(wanted) = &mut self.update.wanted {
             wanted.unready = unready;
         }
-        let leads = self.views.view.is_some_and(|view| view.coordinator == self.config.me);
+        let leads = self.views.view().is_some_and(|view| view.coordinator == self.config.me);
         if !leads || self.file() == file || self.is_run_by_a_fellow(file) {
             return;
         }
         let until = since + self.switch_bound();
         self.schedule.set(Timer::Agree, until);
-        let voting = self.views.ballot.is_some_and(|ballot| ballot.file == file);
+        let voting = self.views.ballot().is_some_and(|ballot| ballot.file == file);
         if now >= until && !voting {
             self.order(Key::File, 0);
             self.note_wish(now);
@@ -410,7 +410,7 @@ impl Engine {
     /// Starts the coordinator's new plan from where groups were, as far as they may still run
     /// there. It is newer than any plan of this view. The other members wait for it.
     fn carry_plan(&mut self, from: &reload::From, lines: [Option<Assigned>; limits::GROUPS]) {
-        let leads = self.views.view.is_some_and(|view| view.coordinator == self.config.me);
+        let leads = self.views.view().is_some_and(|view| view.coordinator == self.config.me);
         if !leads {
             self.plan = Plan::default();
             return;

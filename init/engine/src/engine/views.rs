@@ -2,7 +2,7 @@
 //!
 //! Owns epochs. The newest known epoch only grows, and the node never agrees to a view as old as
 //! one that it agreed to before. [`super::eligibility`] decides who may be in a view, and
-//! [`super::agree`] who proposes one.
+//! [`super::agree`] who proposes one. The fields are private: each transition has one method.
 
 use crate::config::Config;
 use crate::limits;
@@ -14,53 +14,53 @@ use crate::unhashed::Unhashed;
 /// This node's role, view and votes.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Views {
-    pub(super) role: MemberState,
+    role: MemberState,
     /// The view installed here, and since when.
-    pub(super) view: Option<View>,
-    pub(super) view_since: Now,
+    view: Option<View>,
+    view_since: Now,
     /// The proposal agreed to, or made here, and since when.
-    pub(super) ballot: Option<View>,
-    pub(super) ballot_since: Now,
+    ballot: Option<View>,
+    ballot_since: Now,
     /// The newest epoch agreed to or installed here. Later ones must be newer.
-    pub(super) agreed: u64,
+    agreed: u64,
     /// The newest epoch of views and tenures known.
-    pub(super) epoch: u64,
+    epoch: u64,
     /// [`Config::terms`], for every heartbeat.
-    pub(super) terms: u32,
-    pub(super) lonely: Lonely,
+    terms: u32,
+    lonely: Lonely,
     /// Since when other nodes that are heard have a view without this one.
-    pub(super) left_out: Option<Now>,
+    left_out: Option<Now>,
     /// Since when members do not all hear each other.
-    pub(super) torn_since: Option<Now>,
+    torn_since: Option<Now>,
     /// Since when this node leaves by an operator's order.
-    pub(super) leaving_since: Now,
+    leaving_since: Now,
     /// When each node last became a member of this node's view.
-    pub(super) joined_at: [Now; limits::NODES],
-    pub(super) backoff: [Backoff; limits::NODES],
+    joined_at: [Now; limits::NODES],
+    backoff: [Backoff; limits::NODES],
     rng: Rng,
     /// Nodes that an operator declared dead on this node, and that no node has heard since.
-    pub(super) declared_dead: NodeSet,
+    declared_dead: NodeSet,
     /// Nodes whose votes do not count: those written off by the newest view installed here, except
     /// those that came back by a view voted for since. Outlives the view.
-    pub(super) written_off: NodeSet,
+    written_off: NodeSet,
     /// The newest view voted for by which some of them come back. Kept until it is installed, or
     /// until its author shows that it never was.
-    pub(super) pledged: Option<View>,
+    pledged: Option<View>,
     /// Missing votes were already logged.
-    pub(super) short: Unhashed<bool>,
+    short: Unhashed<bool>,
 }
 
 /// The wait for the other nodes after boot.
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(super) struct Lonely {
-    pub(super) until: Option<Now>,
-    pub(super) over: bool,
+struct Lonely {
+    until: Option<Now>,
+    over: bool,
 }
 
 /// A node that did not answer a proposal, or that other members did not hear.
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(super) struct Backoff {
-    pub(super) until: Now,
+struct Backoff {
+    until: Now,
     step: u32,
     /// When it last failed to answer or to be heard.
     at: Now,
@@ -89,6 +89,158 @@ impl Views {
             pledged: None,
             short: Unhashed::default(),
         }
+    }
+
+    pub(super) fn role(&self) -> MemberState {
+        self.role
+    }
+
+    pub(super) fn view(&self) -> Option<View> {
+        self.view
+    }
+
+    pub(super) fn view_since(&self) -> Now {
+        self.view_since
+    }
+
+    pub(super) fn ballot(&self) -> Option<View> {
+        self.ballot
+    }
+
+    pub(super) fn ballot_since(&self) -> Now {
+        self.ballot_since
+    }
+
+    pub(super) fn agreed(&self) -> u64 {
+        self.agreed
+    }
+
+    pub(super) fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    pub(super) fn terms(&self) -> u32 {
+        self.terms
+    }
+
+    /// When the wait for the other nodes ends, if it has begun.
+    pub(super) fn waits_until(&self) -> Option<Now> {
+        self.lonely.until
+    }
+
+    /// Whether the wait for the other nodes is over.
+    pub(super) fn has_waited(&self) -> bool {
+        self.lonely.over
+    }
+
+    pub(super) fn leaving_since(&self) -> Now {
+        self.leaving_since
+    }
+
+    pub(super) fn joined_at(&self, node: NodeId) -> Now {
+        self.joined_at[node.index()]
+    }
+
+    /// Until when a node is excluded from proposals.
+    pub(super) fn backoff_until(&self, node: NodeId) -> Now {
+        self.backoff[node.index()].until
+    }
+
+    pub(super) fn declared_dead(&self) -> NodeSet {
+        self.declared_dead
+    }
+
+    pub(super) fn pledged(&self) -> Option<View> {
+        self.pledged
+    }
+
+    /// Begins the wait for the other nodes after boot.
+    pub(super) fn begin_wait(&mut self, until: Now) {
+        self.lonely.until = Some(until);
+    }
+
+    /// Discards the wait so far. It begins again when the links are ready.
+    pub(super) fn restart_wait(&mut self) {
+        self.lonely.until = None;
+    }
+
+    /// Records whether the wait is over. A link that has just come up prolongs it.
+    pub(super) fn note_wait(&mut self, over: bool) {
+        self.lonely.over = over;
+    }
+
+    /// Takes an epoch that is newer than all known ones.
+    pub(super) fn next_epoch(&mut self) -> u64 {
+        self.epoch += 1;
+        self.epoch
+    }
+
+    /// Proposes a view, whose epoch is newer than all known ones.
+    pub(super) fn propose(&mut self, now: Now, ballot: View) {
+        self.see(ballot.epoch);
+        (self.ballot, self.ballot_since) = (Some(ballot), now);
+    }
+
+    /// Withdraws this node's proposal or vote. A pledge stays.
+    pub(super) fn drop_ballot(&mut self) {
+        self.ballot = None;
+    }
+
+    /// Ends the pledge, because its view was never installed.
+    pub(super) fn drop_pledge(&mut self) {
+        self.pledged = None;
+    }
+
+    /// Records whether the other nodes have a view without this one, and returns since when.
+    pub(super) fn note_left_out(&mut self, now: Now, left_out: bool) -> Option<Now> {
+        self.left_out = left_out.then(|| self.left_out.unwrap_or(now));
+        self.left_out
+    }
+
+    /// Gives up a view that the other nodes have replaced.
+    pub(super) fn void_view(&mut self) {
+        self.left_out = None;
+        self.give_up(MemberState::Observer);
+        // This node already waited for the others after its boot.
+        self.lonely.over = true;
+    }
+
+    /// Records whether some members cannot reach each other, and returns since when.
+    pub(super) fn note_torn(&mut self, now: Now, torn: bool) -> Option<Now> {
+        self.torn_since = torn.then(|| self.torn_since.unwrap_or(now));
+        self.torn_since
+    }
+
+    /// Records whether votes are missing. True if that has changed.
+    pub(super) fn note_short(&mut self, short: bool) -> bool {
+        core::mem::replace(&mut *self.short, short) != short
+    }
+
+    /// Records that a node has become a member of this node's view.
+    pub(super) fn note_joined(&mut self, now: Now, node: NodeId) {
+        self.joined_at[node.index()] = now;
+    }
+
+    /// Records the nodes that an operator declared dead, in place of earlier ones.
+    pub(super) fn declare_dead(&mut self, nodes: NodeSet) {
+        self.declared_dead = nodes;
+    }
+
+    /// Records that these nodes are alive, whatever an operator declared.
+    pub(super) fn note_alive(&mut self, nodes: NodeSet) {
+        self.declared_dead = self.declared_dead.minus(nodes);
+    }
+
+    /// Begins a graceful shutdown, unless the node has left already.
+    pub(super) fn begin_leaving(&mut self, now: Now) {
+        if self.role != MemberState::Left {
+            (self.role, self.leaving_since, self.ballot) = (MemberState::Leaving, now, None);
+        }
+    }
+
+    /// Starts over as after a boot, because the duplicate of this node is gone.
+    pub(super) fn observe_again(&mut self) {
+        (self.role, self.lonely) = (MemberState::Observer, Lonely::default());
     }
 
     /// Records an epoch that others know.
