@@ -140,6 +140,9 @@ pub(crate) fn tell(
         let actions = future.settle();
         for (n, one) in actions.iter().enumerate() {
             lines.push(action(future.config(), *one));
+            if let simulation::Action::Down(group) = one {
+                lines.extend(future.outlook(*group).map(|outlook| format!("  {outlook}")));
+            }
             // for a clone that starts on several nodes, only once
             let more = |next: &simulation::Action| next.starts() == one.starts();
             let last = !actions.get(n + 1).is_some_and(more);
@@ -257,6 +260,27 @@ mod tests {
         let told = run(&["--down", "node2", "--standby", "node1"]).unwrap();
         assert!(
             told.ends_with("standby node1\n  stop www on node1\n  www is down\n  why www:\n    node1: on standby\n    node2: not a member\n"),
+            "{told}"
+        );
+    }
+
+    #[test]
+    fn a_group_that_is_down_is_retried_where_it_is_banned() {
+        let told = run(&["--broken", "www=node1", "--fail", "node2", "--wait"]).unwrap();
+        assert!(
+            told.contains("www is down\n    it is retried on node1 after a back-off"),
+            "{told}"
+        );
+        assert!(told.contains("wait\n  start www on node1 (failover)\n"), "{told}");
+        let told = run(&["--broken", "www=node1", "--wait", "--move", "www=node1"]).unwrap();
+        assert!(told.contains("refused"), "the ban stays while node2 serves: {told}");
+    }
+
+    #[test]
+    fn a_group_that_maintenance_holds_down_is_explained() {
+        let told = run(&["--maintenance", "on", "--fail", "node1"]).unwrap();
+        assert!(
+            told.contains("www is down\n    it stays down because maintenance is on"),
             "{told}"
         );
     }

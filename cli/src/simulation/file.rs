@@ -107,7 +107,8 @@ impl Future {
                 scores,
                 holders: nodes(state.holders),
                 planned: nodes(state.planned),
-                banned: nodes(state.banned),
+                // A new file lifts all bans.
+                banned: NodeSet::EMPTY,
                 waiting: nodes(state.waiting),
                 prefer: state.prefer.and_then(|(old, pending)| Some((node(old)?, pending))),
                 ..*state
@@ -116,8 +117,7 @@ impl Future {
             new.stuck[n] = self.stuck[old].and_then(node);
             new.once[n] = self.once[old];
             if parts.contains(&GroupId::from_index(old)) {
-                // its failures belong to the old definition
-                (new.states[n].holders, new.states[n].banned) = (NodeSet::EMPTY, NodeSet::EMPTY);
+                new.states[n].holders = NodeSet::EMPTY;
                 new.changed[n] = true;
             }
         }

@@ -8,6 +8,7 @@
 
 #[cfg(test)]
 mod cases;
+mod down;
 mod file;
 mod running;
 mod words;
@@ -282,6 +283,11 @@ impl Future {
                 for state in &mut self.states {
                     state.waiting = NodeSet::EMPTY;
                     state.damped = false;
+                }
+                for group in self.config.group_ids() {
+                    let retried = self.retried_on(group);
+                    let banned = &mut self.states[group.index()].banned;
+                    *banned = banned.minus(retried);
                 }
             }
             Event::Apply => {}

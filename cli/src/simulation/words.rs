@@ -64,7 +64,7 @@ pub(crate) enum Event {
     Unmanage,
     /// Like `kodo manage GROUP`: the cluster manages the group again
     Manage,
-    /// Time passes: damping, delayed failbacks and the wait for a steady node are over
+    /// Time passes: damping, failback delays and the back-off before a retry expire
     Wait,
     /// All nodes switch to another cluster file
     Apply,

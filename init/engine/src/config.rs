@@ -234,6 +234,8 @@ pub struct Group {
     pub health: HealthRule,
     /// A failed start bans it from the node at once. Otherwise it counts as one failure.
     pub start_failure_is_fatal: bool,
+    /// While it is down, it is tried again on nodes that it is banned from.
+    pub retry_when_down: bool,
     /// What happens when a stop fails.
     pub on_stop_failure: OnStopFailure,
 }
@@ -341,6 +343,7 @@ impl Group {
             failure_timeout: Now::from_secs(600),
             health: HealthRule::None,
             start_failure_is_fatal: true,
+            retry_when_down: true,
             on_stop_failure: OnStopFailure::Fence,
         }
     }
@@ -400,6 +403,17 @@ impl Config {
         let has = |group: &Group| group.members.contains(&instance);
         let clone = self.groups.iter().position(has)?;
         Some((GroupId::from_index(clone), instance))
+    }
+
+    /// Whether the bans of a group are lifted for a retry: it is down, or it is a clone and a group
+    /// that needs one of its instances is down.
+    pub fn needs_retry(&self, id: GroupId, is_down: impl Fn(GroupId) -> bool) -> bool {
+        let group = &self.groups[id.index()];
+        let starves = |pair: &Colocation| {
+            pair.with == id && pair.affinity == Affinity::Must && is_down(pair.group)
+        };
+        let is_missed = group.clones.is_some() && self.colocations.iter().any(starves);
+        group.retry_when_down && (is_down(id) || is_missed)
     }
 
     /// Hash of what nodes must have in common to agree on views: the nodes in their order, the

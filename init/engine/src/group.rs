@@ -73,6 +73,10 @@ pub(crate) struct Group {
     /// It must not run here until then.
     pub(crate) banned_until: Option<Now>,
     pub(crate) banned_for: BanCause,
+    /// When a failure last banned it.
+    pub(crate) banned_at: Now,
+    /// How often in a row its ban was lifted because it was down.
+    pub(crate) retries: u8,
     /// The newest cleanup that was carried out.
     pub(crate) cleaned: Option<Stamp>,
     /// Newest tenure of each node, as far as heard.
@@ -114,6 +118,8 @@ impl Group {
             failed_at: Now::ZERO,
             banned_until: None,
             banned_for: BanCause::Failure,
+            banned_at: Now::ZERO,
+            retries: 0,
             cleaned: None,
             known: [0; limits::NODES],
             obeyed: 0,

@@ -48,6 +48,7 @@ impl Event {
             | Event::Unanswered { .. }
             | Event::Failed { .. }
             | Event::Banned { .. }
+            | Event::Retrying { .. }
             | Event::CopyOld { .. }
             | Event::CopyWaits { .. }
             | Event::Dropped { .. }
@@ -80,6 +81,7 @@ impl Event {
             | Event::StopBlocked { .. }
             | Event::Obstructed { .. }
             | Event::NoEligible { .. }
+            | Event::HeldDown { .. }
             | Event::Quarantined { .. }
             | Event::CopyAlone { .. }
             | Event::Fencing { .. }

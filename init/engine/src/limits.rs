@@ -101,6 +101,11 @@ pub const SWITCH: u32 = 10;
 /// Time from the end of an address conflict until another node may take the group. The holder
 /// checks for itself in this time, and goes on without a move.
 pub const ADDRESS_FREE: Now = Now::from_secs(5);
+/// Time from a ban until a group that is down is tried there again. Another node that can run the
+/// group has taken it by then. It doubles with each failed retry.
+pub const RETRY_FIRST: Now = Now::from_secs(5);
+/// The longest time between two retries, and so the longest outage after the cause has gone.
+pub const RETRY_LONGEST: Now = Now::from_secs(120);
 /// How long a node without groups waits before it switches a silent one off. That one may be alive
 /// and do the same, which takes a slow management controller several seconds.
 pub const FENCE_WAIT: Now = Now::from_secs(10);

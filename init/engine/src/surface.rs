@@ -119,7 +119,7 @@ pub enum CopyState {
 /// Why a group must not run on a node at present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bar {
-    /// It failed there. Lasts for this long, or until `cleanup`.
+    /// It failed there. Lasts for this long, until `cleanup`, or until new files are applied.
     Failed(Now),
     /// Another machine has one of its addresses. Lasts until that machine is gone.
     Address,
@@ -312,6 +312,10 @@ pub enum Event {
     Obstructed { resource: ResourceId },
     /// A group must not run here until this time, or may run here again.
     Banned { group: GroupId, until: Option<Now> },
+    /// The ban of a group is lifted here, because it keeps a group down.
+    Retrying { group: GroupId, attempt: u8 },
+    /// A group is down and stays so, because of maintenance or else because it is unmanaged.
+    HeldDown { group: GroupId, maintenance: bool },
     /// No node may run a group. A present holder keeps it.
     NoEligible { group: GroupId, kept: Option<NodeId>, reasons: Reasons },
     /// A guarded group must not run here: the watchdog would fire too late, or not at all.

@@ -318,6 +318,23 @@ impl<W: Write> Text<'_, W> {
                 self.group(group)?;
                 self.put(": may run here again")
             }
+            Event::Retrying { group, attempt } => {
+                self.group(group)?;
+                write!(
+                    self.out,
+                    ": ban lifted for retry {attempt}, because no other node can serve"
+                )
+            }
+            Event::HeldDown { group, maintenance: true } => {
+                self.group(group)?;
+                self.put(": stays down because maintenance is on; run `kodo maintenance off`")
+            }
+            Event::HeldDown { group, maintenance: false } => {
+                self.group(group)?;
+                self.put(": stays down because it is unmanaged; run `kodo manage ")?;
+                self.group(group)?;
+                self.put("`")
+            }
             Event::NoEligible { group, kept, reasons } => {
                 self.group(group)?;
                 self.put(": no node may run it")?;

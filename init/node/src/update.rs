@@ -280,6 +280,14 @@ impl Node {
         Ok(())
     }
 
+    /// Takes the news that the files of a service were replaced, which lifts the bans of groups that
+    /// failed here. Drain [`Node::poll`] afterwards.
+    pub fn files_replaced(&mut self, now: Now) {
+        assert!(now >= self.now, "time went back");
+        self.now = now;
+        self.engine.handle_new_files(now);
+    }
+
     /// Activates the staged file in all other parts, after the engine did.
     pub(crate) fn adopt(&mut self, hash: u64) -> Option<Output> {
         let next = self.staged.take()?;

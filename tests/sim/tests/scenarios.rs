@@ -57,6 +57,7 @@ scenarios! {
     mixed_files "mixed-files" 10,
     service_crash "service-crash" 10,
     service_hangs "service-hangs" 10,
+    banned_everywhere "banned-everywhere" 15,
     stuck_stop "stuck-stop" 10,
     guarded_split "guarded-split" 15,
     promoted_dies "promoted-dies" 100,

@@ -7,6 +7,7 @@
 
 mod agree;
 mod arbiter;
+mod bans;
 mod beat;
 mod block;
 mod command;

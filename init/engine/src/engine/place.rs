@@ -126,7 +126,10 @@ impl Engine {
             && !self.is_settling(group)
             && !self.is_connecting(now, group);
         let known = core::mem::replace(&mut self.groups[group.index()].unplaced, unplaced);
-        if unplaced && !known {
+        if unplaced && !known && self.is_pinned(group) {
+            let maintenance = self.registers.maintenance();
+            self.outbox.log(Event::HeldDown { group, maintenance });
+        } else if unplaced && !known {
             self.outbox.log(Event::NoEligible { group, kept: line.nodes.lowest(), reasons });
         }
     }

@@ -107,11 +107,4 @@ impl Engine {
             *until = now + limits::ADDRESS_FREE;
         }
     }
-
-    fn unban(&mut self, id: GroupId) {
-        if self.groups[id.index()].banned_until.take().is_some() {
-            self.outbox.log(Event::Banned { group: id, until: None });
-            self.changed();
-        }
-    }
 }

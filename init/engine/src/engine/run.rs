@@ -10,7 +10,7 @@ use super::outbox::Queued;
 use crate::claims::{self, Claim, Hold, Verdict};
 use crate::codec::Standing;
 use crate::config::{SplitBrain, Tie};
-use crate::group::{self, BanCause, Member};
+use crate::group::{self, Member};
 use crate::limits;
 use crate::membership::Authority;
 use crate::schedule::Timer;
@@ -22,7 +22,8 @@ impl Engine {
         self.schedule.clear(Timer::Run);
         for n in 0..self.config.groups.len() {
             let group = GroupId::from_index(n);
-            self.forgive(now, group);
+            self.watch_guard(group);
+            self.expire_bans(now, group);
             self.watch_copy(now, group);
             self.weigh(group);
             self.meet(now, group);
@@ -53,8 +54,8 @@ impl Engine {
         self.leave(now);
     }
 
-    /// Ends fail counts and bans after their time, or by an operator's order.
-    fn forgive(&mut self, now: Now, id: GroupId) {
+    /// Logs when this node's watchdog no longer keeps the bound of a guarded group.
+    fn watch_guard(&mut self, id: GroupId) {
         let unguarded = self.role() == MemberState::Member && self.is_unguarded(id);
         if unguarded != self.groups[id.index()].unguarded {
             self.groups[id.index()].unguarded = unguarded;
@@ -63,34 +64,6 @@ impl Engine {
                 self.outbox.log(Event::Unguarded { group: id, granted });
             }
             self.changed();
-        }
-        let file = &self.config.groups[id.index()];
-        let cleanup = self.registers.cleanup(id);
-        let group = &mut self.groups[id.index()];
-        let cleaned = cleanup > group.cleaned;
-        group.cleaned = cleanup.max(group.cleaned);
-        let forgotten = group.failures > 0 && now >= group.failed_at + file.failure_timeout;
-        if cleaned || forgotten {
-            group.failures = 0;
-        } else if group.failures > 0 {
-            self.schedule.set(Timer::Run, group.failed_at + file.failure_timeout);
-        }
-        let until = group.banned_until;
-        if cleaned {
-            self.unblock(now, id);
-        }
-        let Some(until) = until else {
-            return;
-        };
-        // If no other node can run it, it starts here and waits for the address.
-        let nowhere = self.plan.lines[id.index()].is_some_and(|line| line.nodes.is_empty());
-        let group = &mut self.groups[id.index()];
-        if cleaned || now >= until || (nowhere && group.banned_for == BanCause::Taken) {
-            group.banned_until = None;
-            self.outbox.log(Event::Banned { group: id, until: None });
-            self.changed();
-        } else {
-            self.schedule.set(Timer::Run, until);
         }
     }
 
@@ -446,19 +419,6 @@ impl Engine {
         let group = &self.groups[id.index()];
         let blocked = group.phase == Phase::Blocked;
         self.is_unguarded(id) || group.banned_until.is_some() || blocked
-    }
-
-    /// Bans the group from this node until its failure timeout.
-    pub(super) fn ban(&mut self, now: Now, id: GroupId) {
-        let until = now + self.config.groups[id.index()].failure_timeout;
-        let group = &mut self.groups[id.index()];
-        let news = group.banned_until.is_none();
-        (group.banned_until, group.banned_for) = (Some(until), BanCause::Failure);
-        if news {
-            self.outbox.log(Event::Banned { group: id, until: Some(until) });
-        }
-        self.schedule.set(Timer::Run, until);
-        self.changed();
     }
 
     pub(super) fn group_of(&self, resource: ResourceId) -> Option<GroupId> {

@@ -186,7 +186,10 @@ impl Engine {
             _ if self.is_unguarded(id) => Some(Bar::Watchdog),
             _ if self.is_copy_old(id) => Some(Bar::Copy),
             Some(_) if group.banned_for == BanCause::Taken => Some(Bar::Address),
-            Some(until) => Some(Bar::Failed(until.saturating_sub(self.schedule.now))),
+            Some(until) => {
+                let until = self.retry_at(id).map_or(until, |at| at.min(until));
+                Some(Bar::Failed(until.saturating_sub(self.schedule.now)))
+            }
             None => None,
         }
     }

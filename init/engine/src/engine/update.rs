@@ -386,6 +386,7 @@ impl Engine {
         let (hash, before) = (self.config.file_hash, old.file_hash);
         self.outbox.push(Queued::Adopted(hash));
         self.outbox.log(Event::Adopted { hash, before });
+        self.forget_failures();
         self.changed();
     }
 

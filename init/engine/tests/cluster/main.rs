@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
+mod bans;
 mod bytes;
 mod disk;
 mod failures;

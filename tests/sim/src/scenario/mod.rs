@@ -92,6 +92,7 @@ static ALL: &[Scenario] = &[
     boots::MIXED_FILES,
     services::SERVICE_CRASH,
     services::SERVICE_HANGS,
+    services::BANNED_EVERYWHERE,
     services::STUCK_STOP,
     services::GUARDED_SPLIT,
     roles::PROMOTED_DIES,

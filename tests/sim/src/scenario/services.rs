@@ -1,5 +1,7 @@
 //! Scenarios in which the service misbehaves.
 
+use kodo_engine::limits::RETRY_FIRST;
+
 use super::draft::{ms, secs};
 use super::{Scenario, expect, first_from};
 use crate::plan::{Fault, GroupPlan, Policy, Wish};
@@ -42,6 +44,31 @@ pub(super) const SERVICE_HANGS: Scenario = Scenario {
         let outage = facts.longest_outage(0, episode.from, plan.healed);
         let bound = secs(20);
         expect(outage <= bound, || format!("the client waited {outage:?}, the bound is {bound:?}"))
+    },
+};
+
+/// The service cannot be started on any node for a while, so all are banned. Once it can be started on
+/// one of them, a retry finds that node, long before the bans expire.
+pub(super) const BANNED_EVERYWHERE: Scenario = Scenario {
+    name: "banned-everywhere",
+    make: |draft| {
+        let promotable = draft.rng.chance(300);
+        draft.plan.cluster.groups = vec![GroupPlan { promotable, ..GroupPlan::default() }];
+        draft.plan.cluster.failure_timeout = secs(90);
+        draft.plan.cluster.auto_failback = false;
+        let repaired = draft.rng.index(2);
+        let lasts = draft.rng.time(secs(8), secs(18));
+        draft.fault(ms(0), lasts, Fault::NoExec(repaired));
+        draft.fault(ms(0), secs(45), Fault::NoExec(1 - repaired));
+    },
+    judge: |plan, facts, _| {
+        let repair = plan.episodes[0].until;
+        // The back-off is at most as long as the outage so far, and the first one.
+        let due = repair * 2 + RETRY_FIRST;
+        let first = facts.of(0).next();
+        expect(first.is_some_and(|tenure| (repair..due).contains(&tenure.from)), || {
+            format!("repaired at {repair:?}, due by {due:?}: {first:?}")
+        })
     },
 };
 

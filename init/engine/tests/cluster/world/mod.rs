@@ -475,6 +475,10 @@ impl World {
     }
 
     /// Reports to a machine that its watchdog is open.
+    pub(crate) fn new_files(&mut self, n: usize) {
+        self.input(n, Engine::handle_new_files);
+    }
+
     pub(crate) fn watchdog(&mut self, n: usize, granted: Duration) {
         self.input(n, |engine, now| engine.handle_watchdog(now, granted));
     }

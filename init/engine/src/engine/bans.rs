@@ -1,0 +1,113 @@
+//! Bans: a group that failed on this node must not run here for a while.
+//!
+//! Owns the beginning and the end of bans for failures. A ban sends the group to a better node. If
+//! there is none, it only prolongs the outage, so the node lifts it after a back-off and the group
+//! is tried again. Each node decides that for itself from the plan, whichever release made the plan.
+
+use super::Engine;
+use crate::group::BanCause;
+use crate::limits;
+use crate::schedule::Timer;
+use crate::surface::{Event, MemberState, Phase};
+use crate::types::{GroupId, Now};
+
+impl Engine {
+    /// Takes the news that a cluster file or service files were replaced. Earlier failures say
+    /// nothing about the new files, so their counts and bans end.
+    pub fn handle_new_files(&mut self, now: Now) {
+        self.enter(now);
+        self.forget_failures();
+        self.decide(now);
+    }
+
+    pub(super) fn forget_failures(&mut self) {
+        for id in self.config.group_ids() {
+            let group = &mut self.groups[id.index()];
+            (group.failures, group.retries) = (0, 0);
+            if group.banned_for != BanCause::Taken {
+                self.unban(id);
+            }
+        }
+    }
+
+    /// Bans the group from this node until its failure timeout.
+    pub(super) fn ban(&mut self, now: Now, id: GroupId) {
+        let timeout = self.config.groups[id.index()].failure_timeout;
+        let until = now + timeout;
+        let group = &mut self.groups[id.index()];
+        let news = group.banned_until.is_none();
+        if now >= group.banned_at + timeout {
+            group.retries = 0;
+        }
+        (group.banned_until, group.banned_for) = (Some(until), BanCause::Failure);
+        group.banned_at = now;
+        if news {
+            self.outbox.log(Event::Banned { group: id, until: Some(until) });
+        }
+        self.schedule.set(Timer::Run, until);
+        self.changed();
+    }
+
+    pub(super) fn unban(&mut self, id: GroupId) {
+        if self.groups[id.index()].banned_until.take().is_some() {
+            self.outbox.log(Event::Banned { group: id, until: None });
+            self.changed();
+        }
+    }
+
+    /// Ends fail counts and bans after their time, by an operator's command, or for a retry.
+    pub(super) fn expire_bans(&mut self, now: Now, id: GroupId) {
+        let file = &self.config.groups[id.index()];
+        let cleanup = self.registers.cleanup(id);
+        let group = &mut self.groups[id.index()];
+        let cleaned = cleanup > group.cleaned;
+        group.cleaned = cleanup.max(group.cleaned);
+        let forgotten = group.failures > 0 && now >= group.failed_at + file.failure_timeout;
+        if cleaned || forgotten {
+            group.failures = 0;
+        } else if group.failures > 0 {
+            self.schedule.set(Timer::Run, group.failed_at + file.failure_timeout);
+        }
+        let (until, cause) = (group.banned_until, group.banned_for);
+        if cleaned {
+            group.retries = 0;
+            self.unblock(now, id);
+        }
+        let Some(until) = until else {
+            return;
+        };
+        // If no other node can run it, it starts here and waits for the address.
+        if cleaned || now >= until || (cause == BanCause::Taken && self.is_unplaced(id)) {
+            return self.unban(id);
+        }
+        match self.retry_at(id) {
+            Some(at) if now >= at => {
+                let group = &mut self.groups[id.index()];
+                (group.banned_until, group.retries) = (None, group.retries.saturating_add(1));
+                self.outbox.log(Event::Retrying { group: id, attempt: group.retries });
+                self.changed();
+            }
+            at => self.schedule.set(Timer::Run, at.map_or(until, |at| at.min(until))),
+        }
+    }
+
+    /// When a banned group is tried here again. `None` while the ban is of use.
+    pub(super) fn retry_at(&self, id: GroupId) -> Option<Now> {
+        let group = &self.groups[id.index()];
+        let is_down = |id: GroupId| self.is_unplaced(id) && !self.is_pinned(id);
+        let due = group.banned_for != BanCause::Taken
+            && group.phase == Phase::Idle
+            && self.role() == MemberState::Member
+            && !self.registers.standby(self.config.me)
+            && !self.is_pinned(id)
+            && self.config.needs_retry(id, is_down);
+        let back_off =
+            limits::RETRY_FIRST.saturating_mul(2u32.saturating_pow(group.retries.into()));
+        due.then(|| group.banned_at + back_off.min(limits::RETRY_LONGEST))
+    }
+
+    /// Whether the plan has no node for a group.
+    fn is_unplaced(&self, id: GroupId) -> bool {
+        self.plan.lines[id.index()].is_some_and(|line| line.nodes.is_empty())
+    }
+}
