@@ -58,3 +58,24 @@ fn no_announcement_meets_a_closed_gate() {
     world.claims.dedup();
     assert_eq!(world.claims, [(0, true), (1, true), (0, true)]);
 }
+
+/// The move is reversed at each of its steps, until just before the first node's service would stop.
+#[test]
+fn reversed_move_is_prompt_and_keeps_the_running_service() {
+    for delay in [0, 1, 2, 3, 4, 6, 8, 12, 50, 300, 1900].map(Duration::from_millis) {
+        let mut world = World::new();
+        world.boot(0);
+        world.boot(1);
+        world.run(Duration::from_secs(30));
+        world.ends.clear();
+        world.command(0, Command::Move(GroupId(0), NodeId(1), false));
+        world.run(delay);
+        world.command(0, Command::Move(GroupId(0), NodeId(0), false));
+        world.run(Duration::from_millis(300));
+        let (.., gate) = world.gates.iter().rfind(|(_, node, _)| *node == 0).expect("a gate");
+        assert!(gate.until > world.now, "after {delay:?}: the VIP is not back");
+        world.run(Duration::from_secs(40));
+        assert_eq!(world.role(0), NodeRole::Active);
+        assert!(world.ends.iter().all(|(_, node)| *node == 1), "{delay:?}: {:?}", world.ends);
+    }
+}

@@ -257,6 +257,7 @@ impl Node {
         if let Some(node) = sender {
             self.netstack.learn_member(source);
             self.meet(node, port, source.0);
+            self.keep_returning_services();
         }
     }
 

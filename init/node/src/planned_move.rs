@@ -9,6 +9,7 @@
 //!   [`limits::LAST_REQUESTS`] after that, but at most for [`limits::LINGER`].
 //! - The VIP stays bound on the old node for as long, or for [`limits::HAND_OVER`] if the service
 //!   runs on every node. It carries only the connections that exist already.
+//! - If the group returns meanwhile, its services are not stopped at all.
 //!
 //! None of this applies to guarded groups, or to services that learn of their promotion: two of
 //! them must never run at once. The engine decides who holds a group. The hardware addresses of
@@ -16,7 +17,7 @@
 
 use kodo_engine::surface::Reason;
 use kodo_engine::{GroupId, NodeId, Now, ResourceId};
-use kodo_resource::service::ServiceIndex;
+use kodo_resource::service::{ServiceIndex, State};
 use kodo_resource::vip::{Cue, Vip};
 
 use crate::config::Target;
@@ -42,9 +43,16 @@ pub(crate) struct VipGate {
 pub(crate) struct DelayedStop {
     /// The group whose clients still use the service.
     group: GroupId,
+    /// The latest time of the stop.
     until: Now,
-    /// The group runs on another node.
-    has_moved: bool,
+    /// Since when the group runs on another node, unless it is about to return.
+    moved_at: Option<Now>,
+}
+
+impl DelayedStop {
+    fn due_at(self) -> Now {
+        self.moved_at.map_or(self.until, |at| self.until.min(at + limits::LAST_REQUESTS))
+    }
 }
 
 /// Hardware addresses of other nodes, by node and by port of this node.
@@ -85,7 +93,7 @@ impl Node {
         match self.clients_of(service).filter(|_| planned) {
             Some(group) => {
                 self.delayed_stops[usize::from(service.0)] =
-                    Some(DelayedStop { group, until: self.now + limits::LINGER, has_moved: false });
+                    Some(DelayedStop { group, until: self.now + limits::LINGER, moved_at: None });
             }
             None => self.supervisor.stop(self.now, ServiceIndex(service.0)),
         }
@@ -107,20 +115,22 @@ impl Node {
 
     /// Stops the services and VIPs whose time is over, and looks up the holder of each VIP.
     pub(crate) fn end_planned_moves(&mut self) {
+        self.keep_returning_services();
         let mut unserved = [None; limits::SERVICES];
-        let services = (0..).map(ServiceIndex).zip(&mut self.delayed_stops);
-        for ((service, slot), unserved) in services.zip(&mut unserved) {
-            let Some(stop) = slot else {
+        for (service, unserved) in (0..).zip(&mut unserved) {
+            let Some(mut stop) = self.delayed_stops[usize::from(service)].take() else {
                 continue;
             };
-            let holder = self.engine.holder(stop.group);
-            if !stop.has_moved && holder.is_some_and(|(_, up)| up) {
-                stop.has_moved = true;
-                stop.until = stop.until.min(self.now + limits::LAST_REQUESTS);
+            if self.engine.is_returning(self.service_resource(ServiceId(service))) {
+                stop.moved_at = None;
+            } else if self.engine.holder(stop.group).is_some_and(|(_, up)| up) {
+                stop.moved_at.get_or_insert(self.now);
             }
-            if stop.until <= self.now {
-                *unserved = slot.take().map(|stop| stop.group);
-                self.supervisor.stop(self.now, service);
+            if stop.due_at() <= self.now {
+                *unserved = Some(stop.group);
+                self.supervisor.stop(self.now, ServiceIndex(service));
+            } else {
+                self.delayed_stops[usize::from(service)] = Some(stop);
             }
         }
         for n in 0..self.config.resources.len() {
@@ -130,13 +140,35 @@ impl Node {
             let group = self.group_of(ResourceId::from_index(n));
             let holder = group.and_then(|group| self.engine.holder(group));
             let holder = holder.and_then(|(node, _)| self.address_of(node, index));
+            let is_due_here = group.is_some_and(|group| self.engine.is_planned_here(group));
             let gate = &mut self.gates[usize::from(index)];
             // The previous holder stays the neighbour until there is a new one.
             gate.holder = holder.or(gate.holder);
             let over = |until: Now| until <= self.now || unserved.contains(&group);
             if gate.shared.take_if(|(_, until)| over(*until)).is_some() {
-                gate.holder = holder;
+                // A node that hands the group back still needs its frames returned.
+                gate.holder = gate.holder.filter(|_| holder.is_some() || is_due_here);
                 self.cue(index, Cue::Over);
+            }
+        }
+    }
+
+    /// Cancels the delayed stops of services whose group starts here again. A service that has
+    /// failed meanwhile is stopped at once, so that the group need not wait for it.
+    pub(crate) fn keep_returning_services(&mut self) {
+        for (service, n) in (0..).zip(0..limits::SERVICES) {
+            if self.delayed_stops[n].is_none() {
+                continue;
+            }
+            let resource = self.service_resource(ServiceId(service));
+            if self.supervisor.state(ServiceIndex(service)) == State::Running {
+                if self.engine.cancel_stop(self.now, resource) {
+                    self.delayed_stops[n] = None;
+                }
+            } else if let Some(stop) = &mut self.delayed_stops[n]
+                && self.engine.is_returning(resource)
+            {
+                stop.until = self.now;
             }
         }
     }
@@ -144,7 +176,7 @@ impl Node {
     /// When the next service or VIP that stays here must stop.
     pub(crate) fn planned_moves_deadline(&self) -> Option<Now> {
         let shared = self.gates.iter().filter_map(|gate| gate.shared);
-        let stops = self.delayed_stops.iter().flatten().map(|stop| stop.until);
+        let stops = self.delayed_stops.iter().flatten().map(|stop| stop.due_at());
         shared.map(|(_, until)| until).chain(stops).min()
     }
 

@@ -117,7 +117,7 @@ impl Engine {
     }
 
     /// Whether no other node may still act as a holder.
-    fn may_take(&mut self, now: Now, id: GroupId) -> bool {
+    pub(super) fn may_take(&mut self, now: Now, id: GroupId) -> bool {
         // When this node voted for a newer view, it reported that it holds nothing. This must stay
         // true.
         if self.is_clone(id) {
@@ -216,7 +216,7 @@ impl Engine {
     }
 
     /// Begins a new tenure and starts the group. An instance of a clone has no tenure.
-    fn begin(&mut self, now: Now, id: GroupId, cause: Cause) {
+    pub(super) fn begin(&mut self, now: Now, id: GroupId, cause: Cause) {
         let reason = cause.reason();
         let group = &mut self.groups[id.index()];
         (group.phase, group.since, group.reason) = (Phase::Starting, now, reason);

@@ -1,11 +1,14 @@
 //! The node that has a group after this one, or had it before.
 //!
-//! Owns questions only. An address can change hands without a gap if both nodes know of each other.
+//! An address can change hands without a gap if both nodes know of each other. A group that returns
+//! while its services still run for their last clients keeps those services.
 
 use super::Engine;
+use super::desired_state::Desired;
 use crate::claims::Hold;
+use crate::group::Member;
 use crate::surface::{MemberState, Phase, Reason};
-use crate::types::{GroupId, NodeId};
+use crate::types::{GroupId, NodeId, Now, ResourceId};
 
 impl Engine {
     /// The member that takes over a group which stops here as planned, while that member is well.
@@ -34,6 +37,47 @@ impl Engine {
             let word = reported.groups[id.index()].filter(|word| word.claim.hold == Hold::Holding);
             word.map(|word| (node, word.phase == Phase::Running))
         })
+    }
+
+    /// Whether the plan wants the group of a resource here again, while it still stops here for a
+    /// planned move.
+    pub fn is_returning(&self, resource: ResourceId) -> bool {
+        self.group_of(resource).is_some_and(|id| {
+            let own = &self.groups[id.index()];
+            own.phase == Phase::Stopping
+                && matches!(own.reason, Reason::Move | Reason::Failback)
+                && !own.claim.may_act()
+                && self.is_planned_here(id)
+        })
+    }
+
+    /// Whether the plan wants a group on this node.
+    pub fn is_planned_here(&self, id: GroupId) -> bool {
+        self.plan.nodes(id).contains(self.config.me)
+    }
+
+    /// Takes the offer to cancel a [`crate::surface::Effect::Stop`] that the caller has put off: the
+    /// resource still runs. True if its group starts here again, under the conditions of any start.
+    /// Then the stop must be neither carried out nor answered.
+    pub fn cancel_stop(&mut self, now: Now, resource: ResourceId) -> bool {
+        let is_stopping = matches!(self.resources[resource.index()], Member::Stopping { .. });
+        let id = self.group_of(resource).filter(|_| is_stopping && self.is_returning(resource));
+        let Some(id) = id else {
+            return false;
+        };
+        self.enter(now);
+        let cause = match self.desired_state(now, id) {
+            Desired::Run(cause) if self.is_returning(resource) && self.may_take(now, id) => {
+                Some(cause)
+            }
+            _ => None,
+        };
+        if let Some(cause) = cause {
+            self.resources[resource.index()] = Member::Running;
+            self.begin(now, id, cause);
+        }
+        self.decide(now);
+        cause.is_some()
     }
 
     fn is_heard(&self, node: NodeId) -> bool {

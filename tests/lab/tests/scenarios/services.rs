@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
-use kodo_tests_lab::{GROUP, PAIR, Story, Variant, boot_json, get, named};
+use kodo_tests_lab::{GROUP, PAIR, Story, Variant, Way, boot_json, get, named};
 
 use crate::reload::{WARNTIME, longest_silence};
 
@@ -173,6 +173,37 @@ fn a_planned_move_loses_no_request() {
         let next = story.other(&active);
         story.moves_unnoticed(&active, &next);
         active = next;
+    }
+    story.end();
+}
+
+/// An operator reverses a move while the service still runs on the first node. The way back does not
+/// wait for the end of that service, which may take 10 s.
+#[test]
+#[ignore = "long"]
+fn reversed_move_loses_no_request() {
+    let story = Story::begin(&[]);
+    let (home, away) = story.roles(SOON);
+    let acts = [("stop", &home), ("start", &away), ("stop", &away), ("start", &home)]
+        .map(|(act, node)| format!("{act} {GROUP} on {node}"));
+    for _ in 0..3 {
+        story.simulate_one_of(&[Way::Documented(&acts.each_ref().map(String::as_str))]);
+        let before = story.now();
+        story.admin(&home).move_group(GROUP, &away).expect("accepted");
+        story.says(&away, &format!("{GROUP}: started"), before, SOON);
+        let reversed = story.now();
+        story.admin(&home).move_group(GROUP, &home).expect("accepted");
+        story.says(&home, &format!("{GROUP}: started"), reversed, SOON);
+        let took = story.now().at.saturating_sub(reversed.at);
+        story.says(&away, &format!("{GROUP}: stopped"), reversed, SOON);
+        story.settled();
+
+        story.lab.hold_questions(true);
+        story.waits("the last answer", SOON, |lab| lab.client().is_idle().then_some(()));
+        story.lab.hold_questions(false);
+        println!("reversed-move: back after {took:?}");
+        assert_eq!(story.lab.client().failures(before.at), [], "requests failed");
+        assert!(took < Duration::from_secs(5), "the way back took {took:?}");
     }
     story.end();
 }
