@@ -384,6 +384,9 @@ pub struct Group {
     pub health: HealthRule,
     /// Whether a failed start bans the node at once. Otherwise it counts as one more failure.
     pub start_failure_is_fatal: bool,
+    /// Whether it is tried again on banned nodes while it is down.
+    #[serde(skip)]
+    pub retry_when_down: bool,
     /// What happens if a stop fails.
     pub on_stop_failure: OnStopFailure,
 }

@@ -112,6 +112,10 @@ impl Cluster {
             digest.update(b"fences");
             digest.update(encoded(&(&node.name, &node.fences, passwords)));
         }
+        for group in self.groups.iter().filter(|group| !group.retry_when_down) {
+            digest.update(b"no retry");
+            digest.update(encoded(&group.name));
+        }
         if !self.volumes.is_empty() {
             digest.update(b"volumes");
             digest.update(encoded(&self.volumes));

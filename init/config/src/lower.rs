@@ -216,7 +216,7 @@ impl Cluster {
                 failure_timeout: group.failure_timeout,
                 health: group.health,
                 start_failure_is_fatal: group.start_failure_is_fatal,
-                retry_when_down: true,
+                retry_when_down: group.retry_when_down,
                 on_stop_failure: group.on_stop_failure,
                 ..engine::Group::new(word(&group.name), all(self.members(at)), self.location(group))
             })),

@@ -217,6 +217,11 @@ fn what_a_running_cluster_takes_over() {
             "group www: start_failure_is_fatal: true -> false",
         ),
         (
+            "migration_threshold = 3",
+            "migration_threshold = 3\nretry_when_down = false",
+            "group www: retry_when_down: true -> false",
+        ),
+        (
             "drills = true",
             "drills = true\nquarantine_exits = 3",
             "quarantine: new, 3 deaths, each within 10min",

@@ -45,6 +45,7 @@ impl Named for InFile<'_> {
             failure_timeout,
             health,
             start_failure_is_fatal,
+            retry_when_down,
             on_stop_failure,
         } = self.group;
         let node = |at: usize| &self.file.nodes[at].name;
@@ -74,6 +75,7 @@ impl Named for InFile<'_> {
             ("failure_timeout", live, time(*failure_timeout)),
             ("health", live, word(*health)),
             ("start_failure_is_fatal", live, start_failure_is_fatal.to_string()),
+            ("retry_when_down", live, retry_when_down.to_string()),
             ("on_stop_failure", live, word(*on_stop_failure)),
         ]
     }

@@ -28,5 +28,6 @@ pub(crate) fn read(sink: &mut Sink<'_>, table: &raw::Group, group: &mut Group) -
     }
     let fatal = table.start_failure_is_fatal.as_ref();
     group.start_failure_is_fatal = fatal.is_none_or(|fatal| *fatal.get_ref());
+    group.retry_when_down = table.retry_when_down.as_ref().is_none_or(|retry| *retry.get_ref());
     Some(())
 }

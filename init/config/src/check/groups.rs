@@ -94,6 +94,7 @@ pub(crate) fn read(
             failure_timeout: Duration::from_secs(600),
             health: HealthRule::None,
             start_failure_is_fatal: true,
+            retry_when_down: true,
             on_stop_failure: OnStopFailure::Fence,
         };
         let place = raw.members.span();

@@ -183,6 +183,7 @@ fn what_is_known_of_a_group_goes_with_its_name() {
         group.banned_until = Some(Now::from_secs(60));
         group.claim.tenure = u64::from(failures);
     }
+    engine.groups[0].banned_for = crate::group::BanCause::Taken;
     let claim = crate::claims::Claim { hold: Hold::Released, tenure: 9, over: None };
     let mut reported = testing::reported();
     reported.groups[0] = Some(crate::peer::Word {
@@ -195,8 +196,8 @@ fn what_is_known_of_a_group_goes_with_its_name() {
     engine.detection.peers[1] = Peer::saying(reported);
     engine = switched(engine);
     let known = |n: usize| (engine.groups[n].failures, engine.groups[n].claim.tenure);
-    assert_eq!(known(1), (1, 1), "www, now the second");
-    assert!(engine.groups[1].banned_until.is_some());
+    assert_eq!(known(1), (0, 1), "www, now the second; a new file clears its failures");
+    assert!(engine.groups[1].banned_until.is_some(), "the address conflict goes on");
     assert_eq!(known(0), (0, 2), "another db has failed nowhere yet");
     assert!(engine.groups[0].banned_until.is_none());
     let incarnation = engine.detection.peers[1].incarnation.as_ref().expect("heard");
