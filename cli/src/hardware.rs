@@ -1,4 +1,4 @@
-//! `kodo hw`: the network cards and disks that have a driver, and the devices of a node.
+//! `kodo hw`: the NICs and disks that have a driver, and the devices of a node.
 
 use std::fmt::Write as _;
 
@@ -44,14 +44,14 @@ mod tests {
     #[test]
     fn a_card_without_a_driver_is_told() {
         let mut status: Status = serde_json::from_value(crate::show::tests::healthy()).unwrap();
-        assert!(found(&status).contains("does not say"));
+        assert!(found(&status).contains("reports no devices"));
         status.devices.push(Device {
             kind: DeviceKind::Network,
             place: "0000:05:00.0".to_owned(),
             id: "15b3:1017".to_owned(),
             driver: None,
         });
-        assert_eq!(found(&status), "node1\n  0000:05:00.0 15b3:1017 network card    no driver\n");
+        assert_eq!(found(&status), "node1\n  0000:05:00.0 15b3:1017 NIC             no driver\n");
     }
 
     #[test]

@@ -477,7 +477,7 @@ ALERTS
     fn everything_is_wrong() {
         let mut value = healthy();
         value["health"] = json!("degraded");
-        value["concerns"] = json!(["www runs nowhere", "node2 was no heartbeat yet"]);
+        value["concerns"] = json!(["www runs nowhere", "node2 has sent no heartbeat yet"]);
         value["view"] = json!(null);
         value["watchdog"] = json!(null);
         value["last_event"] = json!("");

@@ -398,7 +398,7 @@ fn token_files_beat_the_environment_and_bad_ones_are_named() {
 fn the_command_line_teaches() {
     let output = kodo("", &["--help"]);
     assert_eq!(code(&output), 0);
-    for word in ["First steps", "Exit codes", "takeover-anyway", "KODO_NODE"] {
+    for word in ["Set up a cluster", "Exit status", "takeover-anyway", "KODO_NODE"] {
         assert!(out(&output).contains(word), "{word}");
     }
     assert!(!out(&output).contains(TOKEN), "help shows no secret");
