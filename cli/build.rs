@@ -1,5 +1,9 @@
 //! Puts the node's program into release builds of `kodo`, which build images without a checkout. A
 //! debug build has a checkout, and is built too often to wait for that program.
+//! Also embeds the examples and recipes.
+
+#[path = "build/embed.rs"]
+mod embed;
 
 use std::path::{Path, PathBuf};
 
@@ -10,6 +14,9 @@ fn main() {
     let (own, out) = (variable("CARGO_MANIFEST_DIR"), variable("OUT_DIR"));
     let workspace = own.parent().expect("cli is in the workspace");
     kodo_program::release::declare(workspace);
+    for name in ["examples", "recipes"] {
+        embed::directory(&workspace.join("image").join(name), &out.join(format!("{name}.rs")));
+    }
     println!("cargo::rerun-if-env-changed={NODE_PROGRAM}");
     let program = if let Some(program) = std::env::var_os(NODE_PROGRAM) {
         if program.is_empty() {

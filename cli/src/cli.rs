@@ -9,6 +9,7 @@ use kodo_host_tools::{image, lab};
 use crate::boot_server::BootServer;
 use crate::cable::Cable;
 use crate::fence::Fence;
+use crate::init::Init;
 use crate::simulate::Simulate;
 
 const AFTER: &str = "\
@@ -16,6 +17,7 @@ Try a failover on this host:
   kodo lab                       two emulated machines, and a prompt that injects faults
 
 Set up a cluster:
+  kodo init                      write an example cluster file with new secrets
   kodo import ha.cf haresources -o cluster.toml   convert Heartbeat, Pacemaker or keepalived
   kodo keygen cluster.key        create the key that signs heartbeats
   kodo keygen --token admin      create a token for an operator
@@ -64,6 +66,9 @@ From Heartbeat 1:
 From Heartbeat 2 or Pacemaker:
   cibadmin -Q > cib.xml          (or: crm configure show > crm.txt)
   kodo import cib.xml -o cluster.toml          (for Heartbeat, add /etc/ha.d/ha.cf)
+
+With DRBD, add its files for the disks and replication addresses:
+  kodo import cib.xml /etc/drbd.d/*.res -o cluster.toml
 
 From keepalived, with the file of each node and what it includes:
   kodo import node1/keepalived.conf node2/keepalived.conf -o cluster.toml
@@ -365,11 +370,16 @@ pub(crate) enum Command {
     /// and runs until it is killed. Run exactly one for a cluster, and restart it when its machine
     /// was restored from a snapshot. If only the witness fails, nothing stops.
     Witness(Witness),
+    /// Write an example cluster file with new secrets, or copy a built-in recipe. Needs no node.
+    ///
+    /// Creates the cluster key, an operator's token (operator.token) and the other secret files
+    /// beside the cluster file. If any of the files exists, nothing is written.
+    Init(Init),
     /// Convert the configuration of Heartbeat, Pacemaker or keepalived to a cluster file.
     ///
     /// Recognises each file by its content: ha.cf, haresources, authkeys, cib.xml, crm.txt,
-    /// keepalived.conf. Values that the old files lack are marked REPLACE. At its end it
-    /// lists everything that was not converted, with the line and the reason.
+    /// keepalived.conf, DRBD's *.res. Values that the old files lack are marked REPLACE. Comments at
+    /// the end list everything that was not converted, with the line and the reason.
     #[command(after_help = IMPORT)]
     Import(Import),
     /// Test a serial link (null-modem cable) before heartbeats depend on it.

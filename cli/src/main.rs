@@ -14,6 +14,7 @@ mod drain;
 mod exit;
 mod fence;
 mod hardware;
+mod init;
 mod kept;
 mod offline;
 mod run;

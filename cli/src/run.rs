@@ -1,7 +1,6 @@
 //! Runs the command that the command line names.
 
 use std::env;
-use std::fs;
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
 use std::thread::sleep;
@@ -95,6 +94,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             order(&client, &Order::Halt { kind }, "the node is shutting down gracefully")
         }
         Command::Fence(asked) => return fence::run(&asked),
+        Command::Init(asked) => crate::init::run(&asked),
         Command::Import(asked) => offline::import(&asked),
         Command::Check { file } => offline::check(&file),
         Command::Explain { what: Explain::Timing { file } } => offline::explain_timing(&file),
@@ -313,7 +313,7 @@ fn connect_to_one(access: &Access) -> Result<Client, Error> {
 fn token(access: &Access) -> Result<String, Error> {
     let token = match (&access.token_file, env::var(TOKEN)) {
         (Some(file), _) => {
-            let text = fs::read_to_string(file).map_err(|error| {
+            let text = kodo_config::text::read(file).map_err(|error| {
                 let file = file.display();
                 Error::Usage(format!("cannot read the token in {file}: {error}"))
             })?;

@@ -186,7 +186,7 @@ fn cluster(args: &Args, home: &Path) -> Result<PathBuf> {
 /// The cluster file with the lab's times, if they are more patient than its own. With `prompt`,
 /// machines that share a few processors take each other for dead.
 fn slowed(path: &Path) -> Option<String> {
-    let own = std::fs::read_to_string(path).ok()?;
+    let own = kodo_config::text::read(path).ok()?;
     let slowed = kodo_config::lab::slowed(&own)?;
     let deadtime = |text| Some(parse(path, text)?.timing.deadtime);
     (deadtime(&slowed)? > deadtime(&own)?).then_some(slowed)
@@ -199,7 +199,7 @@ fn parse(path: &Path, text: &str) -> Option<Cluster> {
 /// Fits the lab's gateway and client to a cluster file. The build has already refused one that
 /// cannot be read.
 fn fit(options: &mut Options, path: &Path) {
-    let text = std::fs::read_to_string(path).unwrap_or_default();
+    let text = kodo_config::text::read(path).unwrap_or_default();
     let Some(cluster) = parse(path, &text) else { return };
     if let Some(service) = served(&cluster).filter(|service| service.port != 80) {
         options.service_ports = vec![service.port];
