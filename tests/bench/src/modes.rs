@@ -21,7 +21,7 @@ const WORDS: Variant = &[
     ("kind = \"builtin\"", "recipe = \"apache\""),
     ("migration_threshold = 3", "migration_threshold = 200"),
     (
-        "failure_timeout = \"10min\"       # without a failure for so long: forgotten\n",
+        "failure_timeout = \"10min\"       # failures expire after this time without another\n",
         "failure_timeout = \"10min\"
 
 [[service]]

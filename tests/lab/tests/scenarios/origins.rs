@@ -65,7 +65,8 @@ fn every_origin() {
     brought::container(dir.path());
     brought::program(dir.path());
     brought::secured(dir.path(), PORTS[3], SECURE);
-    let last = "failure_timeout = \"10min\"       # without a failure for so long: forgotten\n";
+    let last =
+        "failure_timeout = \"10min\"       # failures expire after this time without another\n";
     let more = format!("{last}{}", words(&dir.path().display().to_string()));
     let variant =
         [("port = 80\n", "port = 81\n"), ("timeout = \"1s\"\n", PATIENCE), (last, &*more.leak())];
