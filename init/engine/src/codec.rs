@@ -85,7 +85,7 @@ pub struct Core {
     /// The nodes that operators declared dead there.
     pub declared_dead: NodeSet,
     /// Nodes outside its view to which it has an outstanding grant, by its own clock and W of a
-    /// light group.
+    /// light group. The sender itself is in it while it hands its groups over before it leaves.
     pub outstanding: NodeSet,
     /// The same by W of a guarded group.
     pub outstanding_guarded: NodeSet,

@@ -46,5 +46,5 @@ mod unhashed;
 pub mod witness;
 
 pub use config::Config;
-pub use engine::{Engine, MoveBlocker};
+pub use engine::{Engine, MoveBlocker, Obstacle};
 pub use types::{BootId, GroupId, Key, NodeId, NodeSet, Now, PathId, ResourceId};

@@ -80,12 +80,14 @@ impl Reported {
     ) -> Reported {
         let mut groups = [None; limits::GROUPS];
         let mut strange = false;
+        // Such a sender reports bans only for older releases.
+        let hands_over = beat.core.outstanding.contains(beat.core.sender);
         for line in &beat.core.groups {
             match group_of(line.tag) {
                 Some(group) => {
                     groups[group.index()] = Some(Word {
                         claim: line.claim,
-                        banned: line.banned,
+                        banned: line.banned && !hands_over,
                         phase: line.phase,
                         fit: line.fit,
                         assigned: line.assigned,

@@ -6,6 +6,7 @@
 #![no_std]
 
 pub mod config;
+mod departure;
 pub mod io;
 pub mod limits;
 mod log;
@@ -23,6 +24,7 @@ mod volumes;
 mod words;
 
 pub use config::Config;
+pub use departure::Hindrance;
 pub use kodo_engine::Now;
 pub use kodo_netstack::limits::WITNESS_PORT;
 pub use kodo_netstack::{ETHERTYPE, GROUP_MAC};

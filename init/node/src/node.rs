@@ -9,7 +9,7 @@
 use core::fmt::Write as _;
 
 use heapless::String;
-use kodo_engine::surface::{Command, Effect, Event, Fatal, Health, Level, Reason};
+use kodo_engine::surface::{Effect, Event, Fatal, Health, Level, Reason};
 use kodo_engine::{BootId, Engine, Now, PathId};
 use kodo_netstack::{Ingress, Mac, Stack, Transmit};
 use kodo_resource::service::Supervisor;
@@ -17,6 +17,7 @@ use kodo_resource::vip::{Cue, Vip};
 use kodo_resource::volume::{self, Volume};
 
 use crate::config::{Config, Wire};
+use crate::departure::{Departure, Hindrance};
 use crate::io::{
     ActError, Action, CopyStatus, Drill, Halt, Input, Line, Output, Port, Token, VolumeFacts,
 };
@@ -61,6 +62,9 @@ pub struct Node {
     /// The fault that an operator ordered, and when it happens.
     pub(crate) drill: Option<(Now, Drill)>,
     pub(crate) halt: Option<Halt>,
+    /// The handover that precedes leaving, and why the last one was cancelled.
+    pub(crate) departure: Option<Departure>,
+    pub(crate) cancelled: Option<Hindrance>,
     fatal: Option<Fatal>,
 }
 
@@ -91,6 +95,8 @@ impl Node {
             answer: None,
             drill: None,
             halt: None,
+            departure: None,
+            cancelled: None,
             fatal: None,
         }
     }
@@ -214,6 +220,7 @@ impl Node {
             self.requests.deadline(),
             self.drill.map(|(at, _)| at),
             self.planned_moves_deadline(),
+            self.departure_deadline(),
         ]
         .into_iter()
         .flatten()
@@ -229,6 +236,7 @@ impl Node {
         }
         self.end_planned_moves();
         self.engine.handle_timer(self.now);
+        self.check_departure();
         self.defend_vips();
     }
 
@@ -360,14 +368,5 @@ impl Node {
             }
             _ => self.service_acted(action, result.is_ok()),
         }
-    }
-
-    /// Stops everything in order, then halts the machine.
-    pub(crate) fn leave(&mut self, halt: Halt, who: &str) {
-        let text = format_args!("{who}: leaving in order, then {halt}");
-        self.log.write(self.now, Level::Info, text);
-        self.halt = Some(halt);
-        // The engine never refuses this command, which only stops things.
-        let _ = self.engine.handle_command(self.now, Command::Leave);
     }
 }

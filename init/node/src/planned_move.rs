@@ -89,7 +89,7 @@ impl Node {
 
     /// Stops a service: at once, or when its clients no longer need it.
     pub(crate) fn leave_service(&mut self, service: ServiceId, reason: Reason) {
-        let planned = matches!(reason, Reason::Move | Reason::Failback);
+        let planned = matches!(reason, Reason::Move | Reason::Failback | Reason::Shutdown);
         match self.clients_of(service).filter(|_| planned) {
             Some(group) => {
                 self.delayed_stops[usize::from(service.0)] =

@@ -256,7 +256,10 @@ impl Engine {
             health: self.detection.wellness.reported,
             mesh: self.mesh(),
             declared_dead: self.views.declared_dead(),
-            outstanding: self.grants.outstanding(at, outside, self.grants.light),
+            outstanding: self
+                .grants
+                .outstanding(at, outside, self.grants.light)
+                .union(self.handover_mark()),
             outstanding_guarded: self.grants.outstanding(
                 at,
                 outside,
@@ -294,7 +297,7 @@ impl Engine {
         GroupLine {
             tag: self.registers.tag(group),
             claim: own.claim,
-            banned: self.is_barred(group),
+            banned: self.is_barred(group) || self.handing_over,
             phase: own.phase,
             fit: self.fit(group),
             assigned: self.plan.lines[group.index()],

@@ -44,6 +44,7 @@ impl Engine {
             _ if self.role() == MemberState::Leaving => Desired::Rest(Reason::Shutdown),
             _ if self.is_pinned(id) => Desired::AsIs,
             _ if self.is_parting(id) => Desired::Rest(Reason::Move),
+            _ if self.handing_over => self.while_handing_over(id),
             None => Desired::AsIs,
             // This plan is older than the ban. The coordinator makes a new one.
             Some(line)

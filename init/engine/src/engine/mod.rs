@@ -19,6 +19,7 @@ mod fence;
 mod frame;
 mod gate;
 mod grants;
+mod handover;
 mod health;
 mod lease;
 mod move_blocker;
@@ -56,6 +57,7 @@ use beat::Beats;
 use detect::{Carrier, Detection};
 use gate::Gates;
 use grants::Grants;
+pub use handover::Obstacle;
 use lease::Lease;
 pub use move_blocker::MoveBlocker;
 use outbox::{Outbox, Queued};
@@ -109,6 +111,8 @@ pub struct Engine {
     resources: [Member; limits::RESOURCES],
     update: Update,
     partition: StatePartition,
+    /// This node hands its groups over before it leaves.
+    handing_over: bool,
 }
 
 impl Engine {
@@ -138,6 +142,7 @@ impl Engine {
             resources: [Member::Idle; limits::RESOURCES],
             update: Update::default(),
             partition: StatePartition::new(config.keeps_state),
+            handing_over: false,
             config,
         }
     }

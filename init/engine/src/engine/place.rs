@@ -206,7 +206,7 @@ impl Engine {
             let steady_at = clients.wavered.map(|at| at + steady);
             [lost_at, found_at, steady_at].into_iter().flatten().for_each(&mut *wake);
             let marks = [
-                (&mut survey.leaving, leaves),
+                (&mut survey.leaving, leaves || self.hands_over(node)),
                 (&mut survey.standby, self.registers.standby(node) || quarantined.contains(node)),
                 (&mut survey.quarantined, quarantined.contains(node)),
                 (&mut survey.foreign, self.registers.standby_is_foreign(node)),

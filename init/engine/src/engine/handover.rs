@@ -1,0 +1,149 @@
+//! Handover before a node leaves: its groups move away while it is still a member.
+//!
+//! Owns the state "handing over", and the question whether the cluster can do without this node.
+//! Unlike leaving, a handover can be cancelled. Placement treats the node as one that leaves, but
+//! the node stops only groups that have a successor, and its clones keep running.
+//!
+//! Heartbeats have no field for this state. The sender names itself in
+//! [`Core::outstanding`](crate::codec::Core::outstanding), where older releases ignore it. For
+//! them it also reports every group as banned, which has the same effect on their placement.
+
+use super::Engine;
+use super::desired_state::Desired;
+use crate::membership::Authority;
+use crate::placement::{self, Step};
+use crate::surface::{MemberState, Phase, Reason};
+use crate::types::{GroupId, NodeId, NodeSet, Now};
+use crate::witness::Reach;
+
+/// Why clients would notice if this node left now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// No other node may run this group.
+    NoSuccessor(GroupId),
+    /// Clients do not reach the node that would run this group.
+    Unreachable(GroupId, NodeId),
+    /// The other nodes would have no quorum.
+    NoQuorum,
+    /// This node of the file is not a member.
+    Missing(NodeId),
+    /// This node is leaving already. Nodes leave one at a time.
+    Leaving(NodeId),
+}
+
+impl Engine {
+    /// Begins or cancels the handover of this node's groups.
+    pub fn handle_handover(&mut self, now: Now, on: bool) {
+        self.enter(now);
+        if core::mem::replace(&mut self.handing_over, on) != on {
+            self.changed();
+        }
+        self.decide(now);
+    }
+
+    /// Whether a node hands its groups over, as far as heard.
+    pub(super) fn hands_over(&self, node: NodeId) -> bool {
+        match node == self.config.me {
+            true => self.handing_over,
+            false => self.alive(node).is_some_and(|it| it.reported.outstanding.contains(node)),
+        }
+    }
+
+    /// The mark of a handover in this node's heartbeats.
+    pub(super) fn handover_mark(&self) -> NodeSet {
+        if self.handing_over { NodeSet::only(self.config.me) } else { NodeSet::EMPTY }
+    }
+
+    /// The desired state of a group during the handover. It stops only when its successor follows
+    /// the plan, which shows that the successor did not die just before.
+    pub(super) fn while_handing_over(&self, id: GroupId) -> Desired {
+        let follows = |node: NodeId| {
+            let reported = self.reported(node).filter(|_| node != self.config.me);
+            reported.is_some_and(|it| it.view == self.view() && it.plan == self.plan.version)
+        };
+        let moves = self.plan.nodes(id).lowest().is_some_and(follows);
+        match moves && !self.is_clone(id) {
+            true => Desired::Rest(Reason::Shutdown),
+            false => Desired::AsIs,
+        }
+    }
+
+    /// Whether a group runs or starts on any node, as far as heard.
+    pub fn is_in_service(&self, id: GroupId) -> bool {
+        let mut nodes = NodeSet::first(self.config.nodes.len()).iter();
+        nodes.any(|node| matches!(self.phase_on(node, id), Phase::Starting | Phase::Running))
+    }
+
+    /// Whether a group runs on another member, and no longer needs this node.
+    pub fn is_handed_over(&self, id: GroupId) -> bool {
+        let elsewhere = !self.runs_on(id).both(self.fellows()).is_empty();
+        elsewhere && (self.is_clone(id) || self.groups[id.index()].phase == Phase::Idle)
+    }
+
+    /// Whether a heartbeat of every other member has arrived in time.
+    pub fn hears_all_members(&self, now: Now) -> bool {
+        let warntime = self.config.timing.warntime;
+        self.fellows().iter().all(|node| self.silent(now, node).is_some_and(|it| it < warntime))
+    }
+
+    /// Whether a peer is heard whose file has other nodes, votes or another split-brain policy.
+    /// This node cannot be in one view with it.
+    pub fn hears_other_terms(&self) -> bool {
+        let mut heard = self.others().filter_map(|node| self.alive(node));
+        heard.any(|it| it.reported.terms != self.views.terms())
+    }
+
+    /// What keeps this node from leaving unnoticed, the worst first. `served` selects the groups
+    /// that must go on running. A node outside the view runs nothing, so nothing keeps it.
+    pub fn obstacle(&self, now: Now, served: impl Fn(GroupId) -> bool) -> Option<Obstacle> {
+        match self.role() {
+            MemberState::Member => {}
+            MemberState::Observer | MemberState::Refused => return None,
+            MemberState::Leaving | MemberState::Left => {
+                return Some(Obstacle::Leaving(self.config.me));
+            }
+        }
+        let leaves = |node: &NodeId| {
+            self.hands_over(*node) || self.role_of(*node) == Some(MemberState::Leaving)
+        };
+        let stays = |node: &NodeId| self.role_of(*node) == Some(MemberState::Member);
+        let rest: NodeSet = self.fellows().iter().filter(stays).collect();
+        let mut groups = self.config.group_ids().filter(|id| served(*id));
+        let leaving = self.others().find(leaves).map(Obstacle::Leaving);
+        leaving
+            .or_else(|| groups.find_map(|id| self.stranded(now, id, rest)))
+            .or_else(|| (!self.could_decide(now, rest)).then_some(Obstacle::NoQuorum))
+            .or_else(|| self.others().find(|node| !rest.contains(*node)).map(Obstacle::Missing))
+    }
+
+    /// Why clients would lose a group if only the other members were left.
+    pub fn loses_group(&self, now: Now, id: GroupId) -> Option<Obstacle> {
+        self.stranded(now, id, self.fellows())
+    }
+
+    fn stranded(&self, now: Now, id: GroupId, rest: NodeSet) -> Option<Obstacle> {
+        let nodes = self.survey(now, rest, &mut |_| {});
+        let states = self.states(now, rest, &mut |_| {});
+        let placed = placement::place(&self.scene(nodes, &states))[id.index()];
+        // A holder keeps a group that fails on it if no other node may run it. This one may.
+        let failing = placed.step == Step::Keep && !self.is_barred(id);
+        let Some(first) = placed.nodes.lowest().filter(|_| !failing) else {
+            return Some(Obstacle::NoSuccessor(id));
+        };
+        let unreachable = placed.nodes.both(nodes.reachable).is_empty();
+        (unreachable && self.reaches_clients(now)).then_some(Obstacle::Unreachable(id, first))
+    }
+
+    /// Whether these members could decide without all other nodes.
+    fn could_decide(&self, now: Now, rest: NodeSet) -> bool {
+        let reachable = |node: NodeId| self.reported(node).is_some_and(|it| it.reachable);
+        match self.electorate().authority(rest) {
+            Authority::Own => true,
+            Authority::Asks => match self.witness() {
+                Some(witness) => matches!(witness.reach(now), Reach::Since(_)),
+                None => rest.iter().any(reachable),
+            },
+            Authority::None => false,
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! Departure of a node for a halt or a reboot, without a lost request.
+//!
+//! The node first hands its groups over as in a planned move, and then leaves the cluster. A halt
+//! always ends in leaving. A guarded reboot, which a rolling upgrade uses, begins only if the other
+//! nodes can serve alone. It is cancelled, and the groups return, unless that remains true until
+//! the other nodes have run every group for a while.
+//!
+//! Two nodes never complete guarded reboots at once: each announces its handover in its
+//! heartbeats, waits at least a deadtime, and cancels when it hears of another one.
+
+use core::fmt;
+
+use kodo_engine::surface::{Command, Level, MemberState};
+use kodo_engine::{Config, GroupId, NodeId, Now, Obstacle};
+
+use crate::io::Halt;
+use crate::limits::{LAST_REQUESTS, LINGER};
+use crate::node::Node;
+
+/// Interval at which the progress of a handover is checked.
+const CHECK: Now = Now::from_millis(100);
+/// The successors must run the groups for this long before a guarded reboot: enough for a service
+/// that exits right after its start to be noticed.
+const PROOF: Now = Now::from_secs(5);
+/// Limit of the handover for a guarded reboot. Timeouts of starts and stops normally end it sooner.
+const LONGEST: Now = Now::from_secs(10 * 60);
+
+/// A handover in progress.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Departure {
+    halt: Halt,
+    guarded: bool,
+    /// The groups to hand over, by their position in the file with this hash.
+    groups: [bool; kodo_engine::limits::GROUPS],
+    file: u64,
+    began_at: Now,
+    /// Since when all of these groups run on other nodes.
+    moved_at: Option<Now>,
+    check_at: Now,
+}
+
+/// Why a guarded reboot was refused or cancelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hindrance {
+    /// The other nodes cannot serve alone.
+    Obstacle(Obstacle),
+    /// The groups did not move in time.
+    Timeout,
+    /// Another cluster file became active meanwhile.
+    NewFile,
+}
+
+impl Node {
+    /// Hands the groups over as far as possible, leaves, and then stops the machine.
+    pub(crate) fn leave(&mut self, halt: Halt, who: &str) {
+        let text = format_args!("{who}: leaving in order, then {halt}");
+        self.log.write(self.now, Level::Info, text);
+        let engine = &self.engine;
+        let movable = |id: GroupId| {
+            engine.runs_on(id).contains(engine.config().me)
+                && engine.config().groups[id.index()].clones.is_none()
+                && engine.loses_group(self.now, id).is_none()
+        };
+        let groups = self.select(movable);
+        let waits = engine.role() == MemberState::Member && groups.contains(&true);
+        match waits {
+            true => self.hand_over(halt, false, groups),
+            false => self.depart(halt),
+        }
+    }
+
+    /// Why a guarded reboot would be refused now, if it would be.
+    #[must_use]
+    pub fn hindrance(&self) -> Option<Hindrance> {
+        let leaving = self.departure.map(|_| Obstacle::Leaving(self.config.engine.me));
+        let other = || self.engine.obstacle(self.now, |id| self.engine.is_in_service(id));
+        leaving.or_else(other).map(Hindrance::Obstacle)
+    }
+
+    /// Whether a group runs here that clients would lose if this node left.
+    #[must_use]
+    pub fn is_indispensable(&self) -> bool {
+        let here = |id: &GroupId| self.engine.runs_on(*id).contains(self.config.engine.me);
+        let mut groups = self.config.engine.group_ids().filter(here);
+        groups.any(|id| self.engine.loses_group(self.now, id).is_some())
+    }
+
+    /// Begins a guarded reboot. Drain [`Node::poll`] afterwards, as after an input.
+    ///
+    /// # Errors
+    /// Why the node stays. Nothing has changed then.
+    pub fn reboot_guarded(&mut self, now: Now, who: &str) -> Result<(), Hindrance> {
+        self.now = self.now.max(now);
+        if let Some(hindrance) = self.hindrance() {
+            return Err(hindrance);
+        }
+        let text = format_args!("{who}: handing over, then reboot");
+        self.log.write(self.now, Level::Info, text);
+        self.cancelled = None;
+        match self.engine.role() {
+            MemberState::Member => {
+                let groups = self.select(|id| self.engine.is_in_service(id));
+                self.hand_over(Halt::Reboot, true, groups);
+            }
+            _ => self.depart(Halt::Reboot),
+        }
+        Ok(())
+    }
+
+    /// Whether the node hands its groups over or leaves.
+    #[must_use]
+    pub fn is_departing(&self) -> bool {
+        let left = matches!(self.engine.role(), MemberState::Leaving | MemberState::Left);
+        left || self.departure.is_some()
+    }
+
+    /// Whether the node is not a member, and hears a peer with which it cannot form a view because
+    /// their files have different nodes, votes or split-brain policies.
+    #[must_use]
+    pub fn awaits_peers(&self) -> bool {
+        self.engine.role() == MemberState::Observer && self.engine.hears_other_terms()
+    }
+
+    /// Why the latest guarded reboot was cancelled, if it was.
+    #[must_use]
+    pub fn cancelled_reboot(&self) -> Option<Hindrance> {
+        self.cancelled
+    }
+
+    /// The text of a hindrance, with the names of the cluster file.
+    #[must_use]
+    pub fn explain(&self, hindrance: Hindrance) -> impl fmt::Display {
+        Explained(&self.config.engine, hindrance)
+    }
+
+    pub(crate) fn departure_deadline(&self) -> Option<Now> {
+        self.departure.map(|departure| departure.check_at)
+    }
+
+    /// Completes or cancels the handover when its time has come.
+    pub(crate) fn check_departure(&mut self) {
+        let (now, engine) = (self.now, &self.engine);
+        let Some(departure) = self.departure.as_mut().filter(|it| it.check_at <= now) else {
+            return;
+        };
+        let Departure { halt, guarded, groups, file, began_at, .. } = *departure;
+        let selected = |id: GroupId| groups[id.index()];
+        let moved =
+            engine.config().group_ids().all(|id| !selected(id) || engine.is_handed_over(id));
+        departure.moved_at = moved.then(|| departure.moved_at.unwrap_or(now));
+        departure.check_at = now + CHECK;
+        let moved_for = |time: Now| departure.moved_at.is_some_and(|at| now >= at + time);
+        let same_file = engine.config().file_hash == file;
+        if !guarded {
+            let over = now >= began_at + LINGER || engine.role() != MemberState::Member;
+            let lost = |id: GroupId| selected(id) && engine.loses_group(now, id).is_some();
+            let hopeless = !same_file || engine.config().group_ids().any(lost);
+            if over || hopeless || moved_for(LAST_REQUESTS) {
+                self.depart(halt);
+            }
+            return;
+        }
+        let proven = moved_for(PROOF.max(engine.config().timing.deadtime));
+        let hindrance = match engine.obstacle(now, selected) {
+            _ if !same_file => Hindrance::NewFile,
+            Some(obstacle) => Hindrance::Obstacle(obstacle),
+            None if engine.role() != MemberState::Member => Hindrance::Obstacle(Obstacle::NoQuorum),
+            None if proven && engine.hears_all_members(now) => return self.depart(halt),
+            None if now >= began_at + LONGEST => Hindrance::Timeout,
+            None => return,
+        };
+        let text = format_args!("reboot cancelled: {}", Explained(&self.config.engine, hindrance));
+        self.log.write(now, Level::Warn, text);
+        (self.departure, self.cancelled) = (None, Some(hindrance));
+        self.engine.handle_handover(now, false);
+    }
+
+    fn select(&self, wanted: impl Fn(GroupId) -> bool) -> [bool; kodo_engine::limits::GROUPS] {
+        let count = self.config.engine.groups.len();
+        core::array::from_fn(|n| n < count && wanted(GroupId::from_index(n)))
+    }
+
+    fn hand_over(
+        &mut self,
+        halt: Halt,
+        guarded: bool,
+        groups: [bool; kodo_engine::limits::GROUPS],
+    ) {
+        self.departure = Some(Departure {
+            halt,
+            guarded,
+            groups,
+            file: self.config.engine.file_hash,
+            began_at: self.now,
+            moved_at: None,
+            check_at: self.now + CHECK,
+        });
+        self.engine.handle_handover(self.now, true);
+    }
+
+    fn depart(&mut self, halt: Halt) {
+        (self.departure, self.halt) = (None, Some(halt));
+        // The engine never refuses this command, which only stops things.
+        let _ = self.engine.handle_command(self.now, Command::Leave);
+    }
+}
+
+struct Explained<'a>(&'a Config, Hindrance);
+
+impl fmt::Display for Explained<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let node = |id: NodeId| self.0.nodes.get(id.index()).map_or("a node", |it| it.as_str());
+        let group = |id: GroupId| self.0.groups.get(id.index()).map_or("a group", |it| &it.name);
+        let obstacle = match self.1 {
+            Hindrance::Obstacle(obstacle) => obstacle,
+            Hindrance::Timeout => return f.write_str("its groups did not move within 10 minutes"),
+            Hindrance::NewFile => return f.write_str("another cluster file was applied meanwhile"),
+        };
+        match obstacle {
+            Obstacle::NoSuccessor(id) => write!(f, "no other node can run {}", group(id)),
+            Obstacle::Unreachable(id, to) => {
+                write!(f, "clients do not reach {}, which would run {}", node(to), group(id))
+            }
+            Obstacle::NoQuorum => f.write_str("the other nodes would have no quorum"),
+            Obstacle::Missing(id) => write!(f, "{} is not a cluster member", node(id)),
+            Obstacle::Leaving(id) => write!(f, "{} is leaving the cluster already", node(id)),
+        }
+    }
+}
