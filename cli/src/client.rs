@@ -118,6 +118,14 @@ impl Client {
         self.ask("POST", path, body)
     }
 
+    /// As [`Client::post`], for an answer that is not JSON.
+    pub(crate) fn post_for_bytes(&self, path: &str, body: &[u8]) -> Result<Vec<u8>, Failure> {
+        match self.answer("POST", path, body)? {
+            (_, Answer { status: 200, body }) => Ok(body),
+            (node, refusal) => refusal.read(node),
+        }
+    }
+
     /// Polls the status until `judge` returns `Ok`. `judge` gets `None` while no node answers, and
     /// its error is the current progress. After `patience`, the last error is the result.
     pub(crate) fn watch<T>(
@@ -148,6 +156,16 @@ impl Client {
         path: &str,
         body: &[u8],
     ) -> Result<T, Failure> {
+        let (node, answer) = self.answer(method, path, body)?;
+        answer.read(node)
+    }
+
+    fn answer(
+        &self,
+        method: &str,
+        path: &str,
+        body: &[u8],
+    ) -> Result<(&Authority, Answer), Failure> {
         let is_question = method == "GET";
         let mut tried = Vec::new();
         for node in &self.nodes {
@@ -157,7 +175,7 @@ impl Client {
                     serde_json::from_slice::<api::Error>(&body)
                         .map_or_else(|_| "too busy to answer".to_owned(), |error| error.error)
                 }
-                Ok(answer) => return answer.read(node),
+                Ok(answer) => return Ok((node, answer)),
                 Err(error) if is_question || never_sent(node, &error) => error.to_string(),
                 Err(error) => return Err(Failure::Uncertain(node.clone(), error.to_string())),
             };

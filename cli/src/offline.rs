@@ -29,6 +29,7 @@ pub(crate) const SECRET_MODE: u32 = 0o600;
 pub(crate) fn check(path: &Path) -> Result<(), Error> {
     let (cluster, remarks) = drawn(path)?;
     say(&remarks);
+    crate::apply::check_published(path, &cluster).map_err(Error::Refused)?;
     say(&verdict(path, &cluster));
     Ok(())
 }
@@ -57,13 +58,15 @@ pub(crate) fn loaded(path: &Path) -> Result<Cluster, String> {
 /// `kodo diff OLD NEW`: prints the differences, and whether running nodes could switch to the new
 /// file.
 pub(crate) fn diff(old: &Path, new: &Path) -> Result<(), Error> {
+    let (old_path, new_path) = (old, new);
     let old = loaded(old).map_err(Error::Drawn)?;
     let new = loaded(new).map_err(Error::Drawn)?;
+    let files = crate::apply::file_differences((old_path, &old), (new_path, &new));
     let changes = new.changes(&old);
-    for change in &changes {
+    for change in changes.iter().map(ToString::to_string).chain(files.iter().cloned()) {
         say(&format!("{change}\n"));
     }
-    if changes.is_empty() {
+    if changes.is_empty() && files.is_empty() {
         say("The two files mean the same.\n");
     }
     new.unfit(&old, &changes).map_err(Error::Refused)

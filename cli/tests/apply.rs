@@ -11,6 +11,8 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use kodo_config::files::{Digests, Listing};
+use kodo_config::update::manifest::{AnyUpdate, Manifest};
+use kodo_config::update::transfer::{self, Message, Range, Trial};
 use kodo_config::{Bundle, Cluster, Update, secrets};
 
 /// A node that compares, stages and activates files like a real one, and does nothing else.
@@ -29,6 +31,48 @@ struct State {
     /// If set, the node refuses every file for this reason.
     refuses: Option<&'static str>,
     asked: Vec<String>,
+    /// Absent in a release that takes only whole directories.
+    files: Option<Files>,
+}
+
+/// The side of a node that receives content and tries it.
+struct Files {
+    offered: Option<Manifest>,
+    /// The pieces that it still wants, last first.
+    wanted: Vec<Vec<Range>>,
+    trial: Trial,
+    /// The fields of `applied` in its status.
+    applied: &'static str,
+}
+
+impl Files {
+    fn answer(&mut self, sealed: Vec<u8>, asked: &mut Vec<String>) -> Vec<u8> {
+        let key = self.offered.as_ref().unwrap().key.clone();
+        let answer = match Message::open(sealed, &key).unwrap() {
+            Message::Ask | Message::Content(_) => {
+                Message::Want(self.wanted.pop().unwrap_or_default())
+            }
+            Message::Try(service) => {
+                asked.push(format!("try {service}"));
+                Message::Trial(self.trial.clone())
+            }
+            other => {
+                asked.push(format!("{other:?}"));
+                other
+            }
+        };
+        answer.seal(&key, [0; 12]).unwrap()
+    }
+
+    /// It lacks only the files whose names begin with "new".
+    fn offer(&mut self, manifest: Manifest) {
+        let new = manifest.listings["web"].entries.iter().filter(|it| it.path.starts_with("new"));
+        self.wanted =
+            transfer::pieces(new.map(|it| Range { id: it.id, offset: 0, length: it.size }))
+                .collect();
+        self.wanted.reverse();
+        self.offered = Some(manifest);
+    }
 }
 
 /// The token of the example.
@@ -54,6 +98,7 @@ impl Node {
             serves: None,
             refuses: None,
             asked: Vec::new(),
+            files: None,
         }));
         let node = Node { address, state };
         let served = node.clone();
@@ -102,6 +147,17 @@ fn serve(mut stream: TcpStream, state: &mut State) {
         }
         "/v1/status" => (200, told(state)),
         "/v1/file" | "/v1/file/diff" => file(state, &body, path == "/v1/file"),
+        "/v1/files/offer" => {
+            let update = AnyUpdate::open(body, &state.running.keys, state.running.file_hash());
+            let Ok(AnyUpdate::Listed(manifest)) = update else { panic!("{update:?}") };
+            state.files.as_mut().unwrap().offer(manifest);
+            (200, "null".to_owned())
+        }
+        "/v1/files" => {
+            let answer = state.files.as_mut().unwrap().answer(body, &mut state.asked);
+            let head = format!("HTTP/1.1 200 X\r\nContent-Length: {}\r\n\r\n", answer.len());
+            return stream.write_all(&[head.as_bytes(), &answer].concat()).unwrap();
+        }
         "/v1/file/adopt" => {
             // Real nodes agree with each other; this one switches alone.
             state.running = state.staged.take().unwrap();
@@ -133,8 +189,9 @@ fn told(state: &State) -> String {
             .collect();
         let file = state.running.file_hash();
         format!(
-            r#"{{"file":"{file:016x}","image":"1","number":6,"files":{{{}}}}}"#,
-            digests.join(",")
+            r#"{{"file":"{file:016x}","image":"1","number":6,"files":{{{}}},"applied":{}}}"#,
+            digests.join(","),
+            state.files.as_ref().map_or("null", |files| files.applied),
         )
     });
     format!(
@@ -160,6 +217,14 @@ fn file(state: &mut State, sealed: &[u8], stage: bool) -> (u16, String) {
             bundle,
             files: BTreeMap::new(),
         }),
+        Some(ref mut serves) if state.files.is_some() => {
+            AnyUpdate::open(sealed.to_vec(), &old.keys, old.file_hash()).map(|update| {
+                if stage {
+                    serves.insert("web".to_owned(), update.listing("web").unwrap().digest);
+                }
+                Update::without_files(update.number().unwrap(), update.bundle())
+            })
+        }
         Some(_) => Update::open(sealed.to_vec(), &old.keys, old.file_hash()),
     };
     let read = update.map_err(|why| why.to_string()).and_then(|update| {
@@ -239,7 +304,7 @@ fn a_good_file_is_shown_staged_everywhere_and_then_adopted() {
     for says in [
         "What changes on node1 and node2:\n  group www: failback: manual -> auto\n",
         "Placement: nothing is moved.\n",
-        "node1: has it\nnode2: has it\n",
+        "node1: accepted\nnode2: accepted\n",
         "node1: runs it\n",
         "node2: runs it\n",
         "runs the file of its image again: put images",
@@ -290,7 +355,7 @@ fn a_node_that_does_not_answer_stops_it_unless_it_is_left_out() {
     let (new, file) = (cluster(&text).file_hash(), written("alone.toml", &text));
     let (code, text) = kodo(&[&one], &["apply", "--yes"], &file);
     assert_eq!(code, 2);
-    assert!(text.contains("node2 cannot be asked; nothing was changed"), "{text}");
+    assert!(text.contains("node2 did not answer; nothing was changed"), "{text}");
     assert!(text.contains("--without node2"), "{text}");
     assert_eq!(one.asked(), ["/v1/status"]);
     let (code, text) = kodo(&[&one], &["apply", "--yes", "--without", "node2"], &file);
@@ -327,7 +392,7 @@ fn what_would_move_is_told_before() {
     let (code, text) = kodo(&[&one, &two], &["diff"], &written("moves.toml", &text));
     assert_eq!(code, 0, "{text}");
     let says =
-        "Placement, beside what restarts:\n  stop www on node1\n  start www on node2 (failback)\n";
+        "Placement, besides restarts:\n  stop www on node1\n  start www on node2 (failback)\n";
     assert!(text.contains(says), "{text}");
 }
 
@@ -357,7 +422,7 @@ fn keys_change_in_three_steps_that_are_told() {
         // A node that boots the old image could not get this file.
         let last = says.contains("3 of 3");
         assert_eq!(text.contains("or apply it again after it"), !last, "{text}");
-        assert_eq!(text.contains("hears nobody"), last, "{text}");
+        assert_eq!(text.contains("cannot join the cluster"), last, "{text}");
         assert!(!text.contains(&old[..16]) && !text.contains(&new[..16]), "{text}");
     }
 }
@@ -419,5 +484,87 @@ fn pages_that_nobody_compares_are_not_called_the_same() {
     std::fs::create_dir_all(file.with_file_name("site")).unwrap();
     let (code, text) = kodo(&[&one], &words, &file);
     assert_eq!(code, 0, "{text}");
-    assert!(text.contains("What `files` names for web was not compared"), "{text}");
+    assert!(text.contains("The `files` of web were not compared"), "{text}");
+}
+
+/// A cluster file with this directory of files, and two nodes that have other files. node1 is active.
+fn with_site(site: &str, files: &[(&str, &[u8])], trial: &Trial) -> (PathBuf, [Node; 2]) {
+    let text = example().replace("# files = \"site\"", &format!("files = {site:?}"));
+    let file = written(&format!("{site}.toml"), &text);
+    std::fs::create_dir_all(file.with_file_name(site)).unwrap();
+    for (name, content) in files {
+        std::fs::write(file.with_file_name(site).join(name), content).unwrap();
+    }
+    let nodes = pair();
+    let stored = [r#"{"storage":"stored"}"#, r#"{"storage":"failed","storage_error":"too small"}"#];
+    for (node, applied) in nodes.iter().zip(stored) {
+        let mut state = node.state.lock().unwrap();
+        state.running = cluster(&text);
+        state.serves = Some(Digests::from([("web".to_owned(), 1)]));
+        state.files =
+            Some(Files { offered: None, wanted: Vec::new(), trial: trial.clone(), applied });
+    }
+    (file, nodes)
+}
+
+#[test]
+fn only_missing_files_of_a_large_site_are_sent_and_only_confirmed_storage_is_claimed() {
+    let files: [(&str, &[u8]); 2] = [("old", &vec![0; 5 << 20]), ("new", &vec![1; 1025 << 10])];
+    let (file, [one, two]) =
+        with_site("large", &files, &Trial::Passed { checked: true, probed: true });
+    let (code, text) = kodo(&[&one, &two], &["apply", "--yes"], &file);
+    assert_eq!(code, 0, "{text}");
+    for says in [
+        "node1: sent 1025 kB of files\n",
+        "node2: web passed its check command, and is healthy",
+        "\nKept through a power loss on node1.\n",
+        "NOT kept through a power loss on node2: too small.\n",
+    ] {
+        assert!(text.contains(says), "{says}: {text}");
+    }
+}
+
+#[test]
+fn failed_trial_on_the_standby_leaves_the_active_node_alone() {
+    let (file, [one, two]) =
+        with_site("broken", &[("new", b"lisen")], &Trial::Failed("unknown directive".into()));
+    let (code, text) = kodo(&[&one, &two], &["apply", "--yes"], &file);
+    assert_eq!(code, 1, "{text}");
+    assert!(
+        text.contains("node2: service web: unknown directive\nThe update was not applied"),
+        "{text}"
+    );
+    for (node, tries) in [(one, false), (two, true)] {
+        let asked = node.asked();
+        let was_asked = |what: &str| asked.iter().any(|it| it == what);
+        assert_eq!(["try web", "Cancel", "/v1/file"].map(was_asked), [tries, true, false]);
+    }
+}
+
+#[test]
+fn private_key_among_the_pages_reaches_no_node() {
+    let key = format!("-----BEGIN PRIVATE KEY-----\n{}\n", "Ab+9".repeat(16));
+    let (file, [one, two]) = with_site("leaky", &[("key.pem", key.as_bytes())], &Trial::Running);
+    for command in [&["apply", "--yes"][..], &["check"]] {
+        let (code, text) = kodo(&[&one, &two], command, &file);
+        assert_eq!(code, 1, "{text}");
+        assert!(text.contains("leaky/key.pem contains a private key"), "{text}");
+    }
+    assert!(one.asked().is_empty() && two.asked().is_empty());
+}
+
+#[test]
+fn diff_of_two_cluster_files_lists_the_pages_that_differ() {
+    let text = example().replace("# files = \"site\"", "files = \"site\"");
+    let [old, new] = [("before", ["a", "b"]), ("after", ["b", "c"])].map(|(directory, pages)| {
+        let directory = written("any", "").with_file_name(directory);
+        std::fs::create_dir_all(directory.join("site")).unwrap();
+        for (content, page) in ["1", "2"].into_iter().zip(pages) {
+            std::fs::write(directory.join("site").join(page), content).unwrap();
+        }
+        std::fs::write(directory.join("web.toml"), &text).unwrap();
+        directory.join("web.toml")
+    });
+    let says = "service web: files differ\n  changed b\n  added c\n  removed a\n";
+    assert_eq!(kodo(&[], &["diff", old.to_str().unwrap()], &new), (0, says.to_owned()));
 }

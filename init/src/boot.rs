@@ -81,7 +81,9 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Result<(Pid1, Early
     let mut early = Early::new();
     let position = identify(&cluster, &dev, &mut early)?;
     let name = &cluster.nodes[position].name;
-    let config = cluster.node(name).map_err(|error| error.to_string())?;
+    let mut config = cluster.node(name).map_err(|error| error.to_string())?;
+    let has_kodo_img = kernel::parameter(slot::PARAMETER).is_some();
+    config.engine.keeps_state |= has_kodo_img && setup::state_partition_is_free(&cluster, position);
     let starts = read_starts(&cluster)?;
     let plan = setup::plan(&cluster, position, &config, &starts)?;
     if let Err(error) = kodo_sys::machine::set_hostname(&plan.node) {
@@ -191,7 +193,7 @@ fn active(cluster: &Cluster, file: u64) -> Active {
         Some((service.name.clone(), digest))
     };
     let files = cluster.services.iter().filter_map(listing).collect();
-    Active { file, image: files::image(file, &files), number: 0, files }
+    Active { file, image: files::image(file, &files), files, ..Active::default() }
 }
 
 /// Reads how the image starts the services that have a root.

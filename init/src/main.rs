@@ -68,6 +68,7 @@ fn main() -> ExitCode {
         "net" => helpers::net::run().map_err(Into::into),
         "svc" => helpers::svc::run().map_err(Into::into),
         "disk" => helpers::disk::run().map_err(Into::into),
+        "files" => helpers::files::run().map_err(Into::into),
         "slots" => helpers::slots::run().map_err(Into::into),
         "volume" => helpers::volume::run().map_err(Into::into),
         "sync" => helpers::volume::sync_child().map_err(Into::into),

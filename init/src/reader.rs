@@ -7,20 +7,20 @@
 //! its memory is limited, and PID 1 ends it when it takes too long. An error in the file or in this
 //! process changes nothing.
 
+mod deliveries;
 pub(crate) mod messages;
 
 use std::io::{Read as _, Seek as _, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 
 use kodo_admin::relay::{Active, FILE_TEXT};
-use kodo_config::cluster::{Service, ServiceKind};
-use kodo_config::files::{Digests, File, Listing};
 use kodo_config::update::bundle::{LARGEST, NONCE};
-use kodo_config::{Bundle, Change, Cluster, Diagnostic, Severity, Update, update};
+use kodo_config::update::manifest::AnyUpdate;
+use kodo_config::{Bundle, Change, Diagnostic, Severity, Update, update};
 use kodo_engine::Key;
 
-use crate::helpers::svc::messages::Delivery;
-use crate::helpers::{Link, disk};
+use crate::helpers::Link;
+use crate::helpers::files::messages::{Delivery, Plan};
 use crate::reader::messages::{FromReader, Part, Read, Running, ToReader};
 use crate::wire::{self, MESSAGE};
 use crate::{Outcome, setup};
@@ -52,11 +52,10 @@ struct Known {
 /// The result of reading an update.
 #[derive(Debug)]
 struct Made {
-    /// Services that get new files, and the directories of these files in their roots.
-    new: Vec<(String, String)>,
+    services: Vec<Delivery>,
     read: Read,
     keeps: Running,
-    update: Update,
+    update: AnyUpdate,
 }
 
 /// Reads one update over any channel.
@@ -105,43 +104,32 @@ fn running(memory: OwnedFd) -> Outcome<Running> {
 /// Makes the parts of an update for other processes and nodes. Sends them one after the other,
 /// because files take much memory.
 fn parts(known: &Known, made: &Made, send: &mut dyn FnMut(Part, Vec<u8>) -> Outcome) -> Outcome {
-    let Made { read, update, .. } = made;
-    let new = made.new.iter().filter_map(|(service, at)| {
-        Some(Delivery {
-            service: service.clone(),
-            root: format!("/srv/{service}"),
-            at: at.clone(),
-            files: &update.files.get(service)?[..],
-        })
-    });
-    let new: Vec<Delivery<&[File]>> = new.collect();
-    if !new.is_empty() {
-        send(Part::Files, postcard::to_allocvec(&new)?)?;
-    }
+    let Made { read, update, services, .. } = made;
     let image = &known.image.config.engine.keys;
-    let seal = |update: &Update, key: &Key| -> Outcome<Vec<u8>> {
-        let mut nonce = [0; NONCE];
-        nonce[..8].copy_from_slice(&kodo_sys::machine::unique()?.to_le_bytes());
-        nonce[8..].copy_from_slice(&kodo_sys::machine::unique()?.to_le_bytes()[..4]);
-        let sealed = update.keep(key, known.active.image, nonce);
-        Ok(sealed.map_err(|why| why.to_string())?)
+    let seal = |update: &AnyUpdate, key: &Key| -> Outcome<Vec<u8>> {
+        Ok(update.keep(key, known.active.image, nonce()?).map_err(|why| why.to_string())?)
     };
-    if read.config.engine.keeps_state {
-        let whole = seal(update, &image[0])?;
-        let kept = match whole.len() <= disk::LARGEST {
-            true => whole,
-            // Too large for the disk: keep the cluster file without the service files. The other
-            // nodes have these, and their update has a higher number.
-            false => seal(
-                &Update {
-                    number: read.active.number.checked_sub(1),
-                    bundle: update.bundle.clone(),
-                    files: std::collections::BTreeMap::new(),
-                },
-                &image[0],
-            )?,
+    let keeps_state = read.config.engine.keeps_state;
+    if keeps_state || !services.is_empty() {
+        let for_disk = |update| if keeps_state { seal(update, &image[0]) } else { Ok(Vec::new()) };
+        // With a lower number, so that the node fetches the whole update from another node.
+        let number = read.active.number.saturating_sub(1);
+        let without_files = AnyUpdate::Inline(Update::without_files(number, update.bundle()));
+        let (key, inline) = match update {
+            AnyUpdate::Listed(manifest) => (manifest.key.clone(), Vec::new()),
+            AnyUpdate::Inline(update) => {
+                (Key(random()?), update.files.values().flatten().cloned().collect())
+            }
         };
-        send(Part::Disk, kept)?;
+        let plan = Plan {
+            key,
+            services: services.clone(),
+            listed: matches!(update, AnyUpdate::Listed(_)),
+            inline,
+            sealed: for_disk(update)?,
+            sealed_without_files: for_disk(&without_files)?,
+        };
+        send(Part::Files, postcard::to_allocvec(&plan)?)?;
     }
     // A node whose keys are all dropped gets nothing.
     let accepted = &read.config.engine.keys;
@@ -149,53 +137,67 @@ fn parts(known: &Known, made: &Made, send: &mut dyn FnMut(Part, Vec<u8>) -> Outc
     send(Part::Nodes, seal(update, key.unwrap_or(&accepted[0]))?)
 }
 
+/// A random nonce.
+pub(crate) fn nonce() -> kodo_sys::Result<[u8; NONCE]> {
+    random()
+}
+
+fn random<const N: usize>() -> kodo_sys::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    for part in bytes.chunks_mut(8) {
+        part.copy_from_slice(&kodo_sys::machine::unique()?.to_le_bytes()[..part.len()]);
+    }
+    Ok(bytes)
+}
+
 /// Reads a sealed update. `kept`: it was kept for nodes of this image. The error says what is wrong
 /// with it.
 fn read(known: &Known, sealed: Vec<u8>, kept: bool) -> Outcome<Made> {
     let Known { node, image, running, active } = known;
     let old = running.bundle.cluster(NAME).map_err(|items| told(&items))?;
-    let update = match kept {
-        false => Update::open(sealed, &old.keys, old.file_hash()).map_err(|why| why.to_string()),
+    let mut update = match kept {
+        false => AnyUpdate::open(sealed, &old.keys, old.file_hash()).map_err(|why| why.to_string()),
         true => {
             let keys: Vec<Key> = [&image.config.engine.keys[..], &old.keys].concat();
-            Update::kept(sealed, &keys, active.image)
+            AnyUpdate::kept(sealed, &keys, active.image)
                 .map_err(|_| "it was applied to another image than this node's".to_owned())
         }
     }?;
-    let number = update.number.unwrap_or(active.number + 1);
-    if !kept && number < active.number {
-        return Err("a newer update is active on this node: apply it again".into());
+    let number = update.number().unwrap_or(active.number + 1);
+    if number < active.number {
+        return Err("a newer update is active on this node".into());
     }
-    let new = update.bundle.cluster(NAME).map_err(|items| told(&items))?;
+    if let AnyUpdate::Inline(update) = &mut update {
+        update.number = Some(number);
+    }
+    let new = update.bundle().cluster(NAME).map_err(|items| told(&items))?;
     let changes = new.changes(&old);
     // No node counts on a node that boots, so all of its keys may change.
     if !kept {
         new.unfit(&old, &changes)?;
     }
-    let (files, others) = served(&new, &update, &active.files)?;
-    let line = |(service, _): &(String, String)| {
-        let count = update.files.get(service).map_or(0, Vec::len);
-        format!("service {service}: other files ({count})")
-    };
     let position = new.node_by_name(node).ok_or("this node is not in it")?;
-    let (config, slots) = new.node_after(node, &running.config)?;
+    let (mut config, slots) = new.node_after(node, &running.config)?;
+    // A node on a `kodo.img` has a state partition that the file need not name.
+    config.engine.keeps_state = running.config.engine.keeps_state;
     if let Some(fault) = config.engine.fault() {
         return Err(format!("no node can run it: {fault}").into());
     }
     let duties = setup::duties(&new, position, &config, &slots, &running.starts)?;
-    let changes = changes.iter().map(Change::to_string);
-    let changes = changes.chain(others.iter().map(line));
+    let services = deliveries::of(&new, &update, &changes, &duties, &running.starts)?;
+    let (files, new_files) = deliveries::digests(&new, &services, &active.files)?;
+    let changes = changes.iter().map(Change::to_string).chain(new_files);
     let read = Read {
         changes: lines(&changes.collect::<Vec<String>>()),
-        active: Active { file: config.engine.file_hash, image: active.image, number, files },
+        active: Active { file: config.engine.file_hash, number, files, ..active.clone() },
         config: config.clone(),
         duties,
     };
     if wire::encode(&FromReader::Read(Box::new(read.clone())), &mut vec![0; MESSAGE]).is_err() {
-        return Err("it is too large for a node that runs: build images of it".into());
+        return Err("it is too large for a running node: build images of it".into());
     }
-    let keeps = Running { bundle: update.bundle.clone(), config, starts: running.starts.clone() };
-    Ok(Made { new: others, read, keeps, update: Update { number: Some(number), ..update } })
+    let keeps = Running { bundle: update.bundle().clone(), config, starts: running.starts.clone() };
+    Ok(Made { services, read, keeps, update })
 }
 
 /// All errors of a refused file, as text.
@@ -203,40 +205,6 @@ fn told(items: &[Diagnostic]) -> String {
     let errors = items.iter().filter(|item| item.severity == Severity::Error);
     let errors: Vec<String> = errors.map(ToString::to_string).collect();
     errors.join("\n")
-}
-
-/// The digests of all service files after an update. Also the services that get new files, and the
-/// directories of these files in their roots.
-fn served(
-    cluster: &Cluster,
-    update: &Update,
-    known: &Digests,
-) -> Result<(Digests, Vec<(String, String)>), String> {
-    let mut digests = Digests::new();
-    let mut others = Vec::new();
-    for Service { name, kind, .. } in cluster.services.iter().filter(|one| one.files.is_some()) {
-        let at = match kind {
-            ServiceKind::Builtin => "",
-            ServiceKind::Root(root) => root.files_at.as_deref().unwrap_or_default(),
-        };
-        let new = update.files.get(name).map(|files| Listing::of(files));
-        let digest = match (&new, known.get(name)) {
-            (Some(new), old) => {
-                if old != Some(&new.digest) {
-                    others.push((name.clone(), at.trim_matches('/').to_owned()));
-                }
-                new.digest
-            }
-            (None, Some(old)) => *old,
-            (None, None) => {
-                return Err(format!(
-                    "service {name}: the image of this node has no files for it; build images of the new file and boot the nodes from them one by one"
-                ));
-            }
-        };
-        digests.insert(name.clone(), digest);
-    }
-    Ok((digests, others))
 }
 
 /// The differences, as many as fit.
@@ -279,13 +247,13 @@ pub(crate) fn content(memory: OwnedFd, most: usize) -> kodo_sys::Result<Vec<u8>>
 pub(crate) fn memory(running: &Running) -> Outcome<OwnedFd> {
     let bytes = postcard::to_allocvec(running)?;
     if bytes.len() > MOST {
-        return Err("it is larger than what is read again".into());
+        return Err("the cluster file is too large to keep in memory".into());
     }
     Ok(share(&bytes)?)
 }
 
 /// Puts bytes into memory for another process.
-fn share(bytes: &[u8]) -> kodo_sys::Result<OwnedFd> {
+pub(crate) fn share(bytes: &[u8]) -> kodo_sys::Result<OwnedFd> {
     let mut file = std::fs::File::from(kodo_sys::memory::anonymous(c"kodo-file")?);
     file.write_all(bytes)?;
     Ok(file.into())

@@ -33,6 +33,8 @@ use crate::helpers::svc::messages::{RootSetup, ServiceSetup};
 use crate::helpers::volume::messages::{HeartbeatSetup, VolumeSetup};
 use crate::start;
 
+/// The state partition of every `kodo.img`.
+const STATE_PARTITION: &str = "kodo-state";
 /// User id of the first service. The children's ids are lower.
 const FIRST_SERVICE_ID: u32 = 200;
 
@@ -45,6 +47,8 @@ pub(crate) struct Plan {
     pub(crate) lines: Vec<LineSetup>,
     /// The partition that keeps operators' orders, if any.
     pub(crate) state_partition: Option<String>,
+    /// The cluster file does not name that partition, so it may be missing.
+    pub(crate) state_is_optional: bool,
     /// Volumes, by [`VolumeId`](kodo_node::io::VolumeId). `None` for one that is never used here.
     pub(crate) volumes: Vec<Option<VolumeSetup>>,
     pub(crate) heartbeat: Option<HeartbeatSetup>,
@@ -127,6 +131,15 @@ fn id(position: usize) -> u8 {
 /// How the image starts the services that have a root, by their names.
 pub(crate) type Starts = BTreeMap<String, Start>;
 
+/// Whether a node on a `kodo.img` may use that disk's state partition although its cluster file
+/// names none. It may unless the file uses the partition for something else.
+pub(crate) fn state_partition_is_free(cluster: &Cluster, position: usize) -> bool {
+    let volumes =
+        cluster.volumes.iter().filter_map(|volume| Some(volume.partition()?.name.as_str()));
+    let heartbeats = cluster.nodes[position].heartbeat_partition.as_deref();
+    !volumes.chain(heartbeats).any(|name| name == STATE_PARTITION)
+}
+
 /// The setup of the node at `position` in the file. The node boots with this file and
 /// configuration.
 ///
@@ -145,7 +158,11 @@ pub(crate) fn plan(
         node: node.name.clone(),
         ports: ports(node),
         lines: lines(node),
-        state_partition: node.state_partition.clone(),
+        state_partition: node
+            .state_partition
+            .clone()
+            .or_else(|| config.engine.keeps_state.then(|| STATE_PARTITION.to_owned())),
+        state_is_optional: config.engine.keeps_state && node.state_partition.is_none(),
         volumes: (0..cluster.volumes.len())
             .map(|at| volumes::volume(cluster, at, position, &duties))
             .collect(),

@@ -5,14 +5,19 @@
 //! - check the file here and find every node
 //! - let each node compare the file with the one that it runs
 //! - show the differences and the resulting moves, and ask
-//! - send the file and the services' files to every node
-//! - have all nodes switch together, and wait until they have
+//! - send every node the services' files that it lacks, and have one node try them
+//! - stage the cluster file on every node
+//! - have all nodes switch together, and wait until they have, and have stored it
 //!
 //! Decides nothing: each node checks the file itself, and the nodes agree on the instant. If any
 //! node refuses, nothing changes anywhere.
 
+mod delivery;
 mod nodes;
 mod served;
+mod storage;
+
+pub(crate) use served::{check_published, differences as file_differences};
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -20,17 +25,21 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use itertools::Itertools as _;
-use kodo_api::{self as api, FileRead, Order, Status};
+use kodo_api::{self as api, FileRead, Install, Order, Status};
 use kodo_config::update::bundle::NONCE;
+use kodo_config::update::manifest::Manifest;
 use kodo_config::words::and;
 use kodo_config::{Bundle, Cluster, Update, secrets};
+use kodo_engine::Key;
 
+use self::delivery::Delivery;
 use self::nodes::{Node, Nodes};
 use self::served::Served;
+use self::storage::Stored;
 use crate::cli::Apply;
 use crate::client::{Authority, Failure, NOBODY_ANSWERS};
 use crate::exit::Error;
-use crate::offline::loaded;
+use crate::offline::{loaded, random};
 use crate::simulation::{self, Future, action};
 use crate::terminal::{agrees, say};
 
@@ -57,13 +66,19 @@ pub(crate) fn run(
     let places = nodes::places(&cluster, named).map_err(Error::Refused)?;
     let nodes = nodes::find(&cluster, places, token)?;
     check_missing(asked, &nodes)?;
-    let sealed = seal(bundle, &served, &cluster, &nodes.found).map_err(Error::Refused)?;
+    let key = Key(random().map_err(|error| Error::Refused(error.to_string()))?);
+    let sealed = seal(bundle, &served, &cluster, &nodes, &key).map_err(Error::Refused)?;
     let read = verdicts(&nodes.found, &sealed, Step::Compare)?;
     let hash = api::hash(cluster.file_hash());
     let same_file = nodes.found.iter().all(|node| node.status.file == hash);
     let compared = nodes.share_updates();
     let is_served = |status: &Status| !compared || served.is_on(status);
-    if same_file && nodes.found.iter().all(|node| is_served(&node.status)) {
+    let is_done = |status: &Status| {
+        status.file == hash && is_served(status) && install(status) == Install::Done
+    };
+    // Applying the same again is the way to retry a write that failed.
+    let retries_write = !look_only && Stored::before(&nodes.found).has_failed();
+    if nodes.found.iter().all(|node| is_done(&node.status)) && !retries_write {
         say("Every node runs this file already: nothing to do.\n");
         say(&served.not_compared(&nodes));
         return Ok(());
@@ -72,7 +87,7 @@ pub(crate) fn run(
     say(&moves(&cluster, &nodes));
     let known = knows(&cluster, token);
     if !known {
-        say("Your token is not in this file: the nodes stop to know it when they run the file.\n");
+        say("Your token is not in this file: the nodes refuse it once they run the file.\n");
     }
     if look_only {
         return Ok(());
@@ -84,7 +99,20 @@ pub(crate) fn run(
         true => Step::Serve,
         false => Step::Stage,
     };
-    verdicts(&nodes.found, &sealed, step)?;
+    let delivery = Delivery { nodes: &nodes.found, key: &key };
+    let prepared = match nodes.take_manifests() {
+        true => delivery.prepare(&sealed, &cluster, &served, &read).map_err(unchanged),
+        false => Ok(()),
+    };
+    if let Err(error) = prepared.and_then(|()| verdicts(&nodes.found, &sealed, step)) {
+        if nodes.take_manifests() {
+            delivery.cancel();
+        }
+        return Err(error);
+    }
+    if !nodes.take_manifests() && nodes.found.iter().any(|node| !is_served(&node.status)) {
+        say("The new `files` were not tested: a node runs an earlier release.\n");
+    }
     // If only the services' files differ, the nodes already serve them and need no agreement.
     if !same_file {
         let hash = hash.clone();
@@ -92,6 +120,9 @@ pub(crate) fn run(
             // The order may have arrived. The nodes' status shows whether it did.
             Ok(_) | Err(Failure::Uncertain(..)) => {}
             Err(Failure::Refused(place, error)) => {
+                if nodes.take_manifests() {
+                    delivery.cancel();
+                }
                 return Err(Error::Refused(format!(
                     "{place} refused: {}; nothing was changed\n  try: {}",
                     error.error, error.hint
@@ -100,14 +131,31 @@ pub(crate) fn run(
             Err(failure) => return Err(failure.into()),
         }
     }
-    let runs = |status: &Status| status.file == hash && is_served(status);
-    wait(&nodes.found, &runs, known, patience(&cluster))?;
-    say(&after(&asked.file, &cluster, &read, &nodes));
+    wait(&nodes.found, &is_done, known, patience(&cluster))?;
+    let stored = Stored::awaited(&nodes.found, served.size());
+    say(&after(&asked.file, &stored, &read, &nodes));
     say(&served.not_compared(&nodes));
     if !known {
         say("From now on use a token of this file: --token-file FILE or KODO_TOKEN.\n");
     }
     Ok(())
+}
+
+/// Whether a node has installed the files of its active update. An earlier release does at once.
+fn install(status: &Status) -> Install {
+    let applied = status.active.as_ref().and_then(|active| active.applied.as_ref());
+    applied.map_or(Install::Done, |applied| applied.install)
+}
+
+/// Adds to an error before the switch that the cluster is as it was.
+fn unchanged(error: Error) -> Error {
+    let unchanged =
+        |text: String| text + "\nThe update was not applied: all nodes keep their previous files.";
+    match error {
+        Error::Refused(text) => Error::Refused(unchanged(text)),
+        Error::Unknown(text) => Error::Unknown(unchanged(text)),
+        other => other,
+    }
 }
 
 fn read(path: &Path) -> Result<(Cluster, Bundle), String> {
@@ -135,7 +183,7 @@ fn check_missing(asked: &Apply, nodes: &Nodes) -> Result<(), Error> {
     }
     let mut flags = left_out.iter().map(|name| format!("--without {name}"));
     Err(Error::Unknown(format!(
-        "{} cannot be asked; nothing was changed\n  {silent}\n  try: `kodo apply {}` when they are back; or now with {}: \
+        "{} did not answer; nothing was changed\n  {silent}\n  try: `kodo apply {}` when they are back; or now with {}: \
          they get it {} when they are back",
         and(&left_out),
         asked.file.display(),
@@ -152,22 +200,25 @@ fn seal(
     bundle: Bundle,
     served: &Served,
     cluster: &Cluster,
-    nodes: &[Node],
+    nodes: &Nodes,
+    content_key: &Key,
 ) -> Result<Vec<u8>, String> {
+    let (listed, nodes) = (nodes.take_manifests(), &nodes.found);
     let hash = |node: &Node| u64::from_str_radix(&node.status.file, 16).ok();
     let running: Vec<u64> = nodes.iter().filter_map(hash).sorted().dedup().collect();
-    let nonce = crate::offline::random::<NONCE>().map_err(|error| error.to_string())?;
+    let nonce = random::<NONCE>().map_err(|error| error.to_string())?;
     let key = cluster.keys.first().ok_or("the file has no key")?;
-    let active = nodes.iter().map(|node| node.status.active.as_ref());
-    let active: Option<Vec<_>> = active.collect();
-    let sealed = match active {
-        Some(active) => Update {
-            number: active.iter().map(|active| active.number + 1).max(),
-            bundle,
-            files: served.for_nodes(nodes)?,
+    let next = |node: &Node| Some(node.status.active.as_ref()?.number + 1);
+    let numbers: Option<Vec<u64>> = nodes.iter().map(next).collect();
+    let sealed = match numbers.and_then(|numbers| numbers.into_iter().max()) {
+        Some(number) if listed => {
+            let manifest =
+                Manifest { number, bundle, key: content_key.clone(), listings: served.listings()? };
+            manifest.seal(key, &running, nonce)
         }
-        .seal(key, &running, nonce),
-        // A node of an older release takes only the cluster file.
+        Some(number) => Update { number: Some(number), bundle, files: served.inline(nodes)? }
+            .seal(key, &running, nonce),
+        // A node of the first release takes only the cluster file.
         None => bundle.seal(key, &running, nonce),
     };
     sealed.map_err(|error| error.to_string())
@@ -195,7 +246,7 @@ fn verdicts(nodes: &[Node], sealed: &[u8], step: Step) -> Result<Vec<FileRead>, 
         match patiently(|| node.client.post::<FileRead>(path, sealed)) {
             Ok(verdict) => {
                 if stage {
-                    say(&format!("{}: has it\n", node.name));
+                    say(&format!("{}: accepted\n", node.name));
                 }
                 read.push(verdict);
             }
@@ -260,8 +311,8 @@ fn moves(cluster: &Cluster, nodes: &Nodes) -> String {
     match all.find_or_first(Result::is_ok) {
         None => String::new(),
         Some(Ok(lines)) if lines.is_empty() => "Placement: nothing is moved.\n".to_owned(),
-        Some(Ok(lines)) => format!("Placement, beside what restarts:\n  {}\n", lines.join("\n  ")),
-        Some(Err(why)) => format!("Placement is not foretold: {why}\n"),
+        Some(Ok(lines)) => format!("Placement, besides restarts:\n  {}\n", lines.join("\n  ")),
+        Some(Err(why)) => format!("Placement cannot be predicted: {why}\n"),
     }
 }
 
@@ -304,6 +355,12 @@ fn wait(
                 Ok(status) if runs(&status) => {
                     say(&format!("{}: runs it\n", node.name));
                 }
+                Ok(status) if install(&status) == Install::Failed && status.staged.is_none() => {
+                    let why = status.active.and_then(|active| active.applied).unwrap_or_default();
+                    let text =
+                        format!("{} cannot install the files: {}", node.name, why.install_error);
+                    return Err(Error::Refused(text));
+                }
                 Ok(status) => {
                     given_up += usize::from(status.staged.is_none());
                     left.push(node);
@@ -322,10 +379,10 @@ fn wait(
         let names: Vec<&str> = waiting.iter().map(|node| node.name.as_str()).collect();
         if begun.elapsed() >= patience {
             return Err(Error::Unknown(format!(
-                "{} did not change within {} s{}\n  try: kodo status and kodo log there; apply the file again",
+                "{} did not switch within {} s{}\n  try: kodo status and kodo log there; apply the file again",
                 and(&names),
                 patience.as_secs(),
-                if given_up > 0 { ", and gave it up" } else { "" },
+                if given_up > 0 { ", and dropped the staged file" } else { "" },
             )));
         }
         sleep(LOOK);
@@ -333,27 +390,24 @@ fn wait(
 }
 
 /// Remarks after a successful switch.
-fn after(file: &Path, cluster: &Cluster, read: &[FileRead], nodes: &Nodes) -> String {
+fn after(file: &Path, stored: &Stored<'_>, read: &[FileRead], nodes: &Nodes) -> String {
     let file = file.display();
     let images = format!("`kodo image --cluster {file} --out DIR`");
     let changes = || read.iter().flat_map(|verdict| &verdict.changes);
     let keys = changes().find(|change| change.starts_with("cluster: key:"));
     let next = keys.and_then(|keys| next_key(keys));
     let mut text = format!("\nEvery node that answers runs {file}.\n");
-    let keep = |node: &kodo_config::cluster::Node| node.state_partition.is_some();
+    text += &stored.describe();
     let shared = nodes.share_updates();
-    text += &match (cluster.nodes.iter().all(keep), next) {
-        (true, _) => format!(
-            "State partitions keep it: a node that boots goes on with it. Build images of it when \
-             it is convenient ({images}).\n"
-        ),
+    text += &match (stored.is_everywhere(), next) {
+        (true, _) => String::new(),
         (false, Some(LAST_KEY)) => format!(
             "Put images of {file} in place now ({images}): a node that boots an image with the old \
-             key hears nobody, and cannot be given this file.\n"
+             key cannot join the cluster, and cannot be given this file.\n"
         ),
         (false, _) if shared => format!(
-            "A node that boots gets it from the others. After a loss of all power they run the file \
-             of their images: build images of this one when it is convenient ({images}).\n"
+            "A node that boots gets it from the others. Unless one of them has kept it, a power loss \
+             of all nodes undoes it: build and install images of it ({images}).\n"
         ),
         (false, _) => format!(
             "A node that boots runs the file of its image again: put images of {file} in place before \

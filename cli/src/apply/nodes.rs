@@ -38,7 +38,7 @@ pub(crate) fn places(
     named: &[Authority],
 ) -> Result<Vec<Vec<Authority>>, String> {
     let Some(admin) = &cluster.admin else {
-        return Err("the file has no [admin]: nodes that run cannot be talked to".to_owned());
+        return Err("the file has no [admin]: the nodes have no API to send it to".to_owned());
     };
     if !named.is_empty() {
         return Ok(named.iter().map(|one| vec![one.clone()]).collect());
@@ -89,6 +89,13 @@ pub(crate) fn find(
 }
 
 impl Nodes {
+    /// Whether all nodes accept an update that only lists the services' files.
+    pub(crate) fn take_manifests(&self) -> bool {
+        self.found
+            .iter()
+            .all(|node| node.status.active.as_ref().is_some_and(|it| it.applied.is_some()))
+    }
+
     /// Whether all nodes report the files that they serve, and give each other updates. Older
     /// releases do neither.
     pub(crate) fn share_updates(&self) -> bool {

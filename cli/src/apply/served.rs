@@ -1,69 +1,137 @@
-//! The files that services serve: the directories that `files` names, next to the cluster file.
-//!
-//! Decides which of them go to the nodes: all, if a running node can take that much; otherwise only
-//! those that some node lacks.
+//! The services' files: the directories that `files` names, next to the cluster file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
 use std::path::Path;
 
 use kodo_api::{self as api, Status};
 use kodo_config::Cluster;
-use kodo_config::files::{self, File, LARGEST, Listing};
+use kodo_config::cluster::Service;
+use kodo_config::files::{self, File, Id, LARGEST, Listing, published};
 use kodo_config::words::and;
 
 use super::nodes::{Node, Nodes};
 
-/// For each service, its files and their digest.
-pub(super) struct Served(BTreeMap<String, (Vec<File>, String)>);
+/// For each service, its files and their listing.
+pub(super) struct Served(BTreeMap<String, (Vec<File>, Listing)>);
+
+/// Reads the files of a service of the cluster file at `path`. `None` if it has no `files`.
+fn read(path: &Path, service: &Service) -> Option<Result<Vec<File>, String>> {
+    let directory = path.parent().unwrap_or(Path::new("")).join(service.files.as_ref()?.get_ref());
+    Some(files::read(&directory).map_err(|unread| {
+        format!("service {}: {}: {}", service.name, unread.path.display(), unread.error)
+    }))
+}
+
+/// For `kodo check`: refuses secrets among the pages. Skips directories that cannot be read: they
+/// may be generated later, and `kodo image` and `kodo apply` report them.
+///
+/// # Errors
+/// The file that would publish a secret.
+pub(crate) fn check_published(path: &Path, cluster: &Cluster) -> Result<(), String> {
+    cluster.services.iter().try_for_each(|service| match read(path, service) {
+        Some(Ok(files)) => {
+            published::check(cluster, service, &files).map_err(|why| why.to_string())
+        }
+        _ => Ok(()),
+    })
+}
+
+/// For `kodo diff OLD NEW`: one line for each service whose files differ or cannot be compared.
+pub(crate) fn differences(old: (&Path, &Cluster), new: (&Path, &Cluster)) -> Vec<String> {
+    let compare = |service: &Service| {
+        let name = &service.name;
+        let before = old.1.services.iter().find(|it| it.name == *name)?;
+        let (before, after) = match (read(old.0, before)?, read(new.0, service)?) {
+            (Ok(before), Ok(after)) => (before, after),
+            (Err(why), _) | (_, Err(why)) => {
+                return Some(format!("{why}; its files were not compared"));
+            }
+        };
+        let mut before: BTreeMap<_, _> = before.iter().map(|file| (&file.path, file)).collect();
+        let mut lines = String::new();
+        for file in &after {
+            let _ = match before.remove(&file.path) {
+                None => write!(lines, "\n  added {}", file.path),
+                Some(old) if old != file => write!(lines, "\n  changed {}", file.path),
+                Some(_) => Ok(()),
+            };
+        }
+        lines.extend(before.keys().map(|path| format!("\n  removed {path}")));
+        (!lines.is_empty()).then(|| format!("service {name}: files differ{lines}"))
+    };
+    new.1.services.iter().filter_map(compare).collect()
+}
 
 impl Served {
     /// Reads every directory that a cluster file names.
     ///
     /// # Errors
-    /// The file or directory that cannot be read.
+    /// The file that cannot be read, or would publish a secret.
     pub(super) fn read(path: &Path, cluster: &Cluster) -> Result<Served, String> {
-        let base = path.parent().unwrap_or(Path::new(""));
         let mut all = BTreeMap::new();
         for service in &cluster.services {
-            let Some(directory) = &service.files else {
-                continue;
-            };
-            let files = files::read(&base.join(directory.get_ref())).map_err(|unread| {
-                let path = unread.path.display();
-                format!("service {}: {path}: {}", service.name, unread.error)
-            })?;
-            let digest = api::hash(Listing::of(&files).digest);
-            all.insert(service.name.clone(), (files, digest));
+            if let Some(files) = read(path, service).transpose()? {
+                published::check(cluster, service, &files).map_err(|why| why.to_string())?;
+                let listing = Listing::of(&files);
+                all.insert(service.name.clone(), (files, listing));
+            }
         }
         Ok(Served(all))
     }
 
-    /// Whether a node reports that it serves exactly these files.
+    /// Whether a node reports that it has exactly these files.
     pub(super) fn is_on(&self, status: &Status) -> bool {
-        let known = status.active.as_ref();
-        known.is_some_and(|active| {
-            let mut all = self.0.iter();
-            all.all(|(name, (_, digest))| active.files.get(name) == Some(digest))
-        })
+        status.active.is_some() && self.0.keys().all(|service| !self.differ_on(service, status))
     }
 
-    /// The files to send to the nodes.
+    /// Whether a node has other files for this service.
+    pub(super) fn differ_on(&self, service: &str, status: &Status) -> bool {
+        let theirs = status.active.as_ref().and_then(|active| active.files.get(service));
+        self.0.get(service).is_some_and(|(_, ours)| theirs != Some(&api::hash(ours.digest)))
+    }
+
+    /// The size of all files in bytes.
+    pub(super) fn size(&self) -> u64 {
+        self.0.values().flat_map(|(_, listing)| &listing.entries).map(|entry| entry.size).sum()
+    }
+
+    /// The listings for a manifest.
     ///
     /// # Errors
-    /// When they are too much for running nodes.
-    pub(super) fn for_nodes(&self, nodes: &[Node]) -> Result<BTreeMap<String, Vec<File>>, String> {
+    /// When they are too long for running nodes.
+    pub(super) fn listings(&self) -> Result<BTreeMap<String, Listing>, String> {
+        let all = self.0.values().map(|(_, listing)| listing);
+        if all.clone().map(|listing| listing.to_bytes().len()).sum::<usize>() > LARGEST {
+            return Err(format!(
+                "the list of these {} files is longer than the {} MB that running nodes accept\n  \
+                 try: build an image and run `kodo update`, or keep the files on a volume",
+                all.map(|listing| listing.entries.len()).sum::<usize>(),
+                LARGEST >> 20
+            ));
+        }
+        Ok(self.0.iter().map(|(name, (_, listing))| (name.clone(), listing.clone())).collect())
+    }
+
+    /// The content of all files.
+    pub(super) fn contents(&self) -> HashMap<Id, &[u8]> {
+        let all = self.0.values().flat_map(|(files, listing)| listing.entries.iter().zip(files));
+        all.map(|(entry, file)| (entry.id, &file.content[..])).collect()
+    }
+
+    /// The files for nodes of a release that takes only whole directories: all, if these nodes
+    /// accept that much, and otherwise those of the services that some node lacks.
+    ///
+    /// # Errors
+    /// When they are too large for these nodes.
+    pub(super) fn inline(&self, nodes: &[Node]) -> Result<BTreeMap<String, Vec<File>>, String> {
         let bytes = |files: &[File]| -> usize {
             let each = files.iter();
             each.map(|file| file.path.len() + file.content.len() + 16).sum()
         };
         let all: usize = self.0.values().map(|(files, _)| bytes(files)).sum();
-        let has = |node: &Node, name: &String, digest: &String| {
-            let active = node.status.active.as_ref();
-            active.is_some_and(|active| active.files.get(name) == Some(digest))
-        };
-        let sent = self.0.iter().filter(|(name, (_, digest))| {
-            all <= LARGEST || !nodes.iter().all(|node| has(node, name, digest))
+        let sent = self.0.iter().filter(|(name, _)| {
+            all <= LARGEST || nodes.iter().any(|node| self.differ_on(name, &node.status))
         });
         let sent: BTreeMap<_, _> =
             sent.map(|(name, (files, _))| (name.clone(), files.clone())).collect();
@@ -71,26 +139,24 @@ impl Served {
         if size <= LARGEST {
             return Ok(sent);
         }
-        let mut text = format!(
-            "nodes that run take {} MB of new `files` at once, and these are more:",
-            LARGEST >> 20
-        );
+        let mut text =
+            format!("nodes of an earlier release accept only {} MB of `files`:", LARGEST >> 20);
         for (name, files) in &sent {
             let _ = write!(text, " {name} has {} kB;", bytes(files).div_ceil(1024));
         }
-        text.push_str(" build images of the file and boot the nodes from them one by one");
+        text.push_str(" upgrade all nodes first, or build an image that contains the files");
         Err(text)
     }
 
-    /// A remark that nodes of an older release do not report their files, so these were not
+    /// A remark if nodes of an earlier release do not report their files, so that these were not
     /// compared.
     pub(super) fn not_compared(&self, nodes: &Nodes) -> String {
         let names: Vec<&String> = self.0.keys().collect();
         match nodes.share_updates() || names.is_empty() {
             true => String::new(),
             false => format!(
-                "What `files` names for {} was not compared: nodes of an older release have it from \
-                 their images. Where it changed, build images and boot the nodes from them one by one.\n",
+                "The `files` of {} were not compared: nodes of an earlier release have them from \
+                 their images. If they changed, build images and boot the nodes from them one by one.\n",
                 and(&names)
             ),
         }

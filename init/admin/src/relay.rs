@@ -29,6 +29,16 @@ pub enum ToNode {
         /// Stage the file. Otherwise only compare it with the running one.
         stage: bool,
     },
+    /// The same, from an operator who will send the content of its files next.
+    Offer {
+        /// Returned with the answer.
+        token: Token,
+        /// Name of the operator, for the log.
+        operator: Name,
+    },
+    /// A sealed message about files, in memory whose descriptor comes with the datagram. When it is
+    /// done, the memory has the answer.
+    Transfer(Token),
     /// An update that another node keeps for nodes of this image, in memory whose descriptor comes
     /// with the datagram. The answer is the same as for a file.
     Handed {
@@ -108,6 +118,8 @@ pub struct Active {
     pub number: u64,
     /// For each service, the digest of its files.
     pub files: BTreeMap<String, u64>,
+    /// Whether the configuration is installed and stored.
+    pub applied: kodo_api::Applied,
 }
 
 /// A cluster file that this node can run.
@@ -134,6 +146,7 @@ impl From<Active> for kodo_api::Active {
             image: kodo_api::hash(active.image),
             number: active.number,
             files: active.files.into_iter().map(hashed).collect(),
+            applied: Some(active.applied),
         }
     }
 }

@@ -532,6 +532,7 @@ fn an_update_that_a_node_missed_comes_from_another_one() {
         image: 2,
         number,
         files: [("web".to_owned(), page)].into(),
+        applied: kodo_api::Applied::default(),
     };
     let tokens = vec!["of the cluster".to_owned()];
     let alone = || admin::Others { nodes: Vec::new(), tokens: tokens.clone() };

@@ -35,6 +35,8 @@ pub fn judge(status: &mut Status) {
         concerns.push(format!("{own} has no watchdog: if it hangs, nothing resets it"));
     }
     concerns.extend(status.volumes.iter().filter_map(|volume| volume.concern(own)));
+    let applied = status.active.iter().flat_map(|active| &active.applied);
+    concerns.extend(applied.flat_map(|applied| applied.concerns(own)));
     concerns.extend(status.witness.as_ref().and_then(witness));
     let returned = status.image.iter().filter(|slots| slots.trial == Trial::Returned);
     concerns.extend(returned.map(|Slots { image, .. }| {

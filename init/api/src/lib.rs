@@ -4,12 +4,14 @@
 //! ids are hexadecimal strings, because a JavaScript number cannot hold them. Readers skip unknown
 //! fields and read unknown words as `unknown`, so that an older `kodo` still shows a newer node.
 
+mod files;
 mod from_node;
 mod health;
 mod order;
 mod refusal;
 mod volume;
 
+pub use files::{Applied, FILES, FILES_OFFER, Install, Storage, expiry};
 pub use health::judge;
 pub use order::{DrillKind, HaltKind, Order};
 pub use refusal::{Error, FileRefused};
@@ -149,6 +151,9 @@ pub struct Active {
     pub number: u64,
     /// For each service, the digest of the files that `files` names for it.
     pub files: BTreeMap<String, String>,
+    /// Whether the configuration is installed and stored on this node; absent from an older node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub applied: Option<Applied>,
 }
 
 impl Active {

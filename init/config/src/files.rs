@@ -2,6 +2,8 @@
 //!
 //! Owns how a directory becomes a list of files, and the digest by which nodes compare their files.
 
+pub mod published;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,7 +14,7 @@ use sha2::{Digest as _, Sha256};
 
 /// The directory of an image that has the [`Listing`] of each service, by the service's name.
 pub const DIRECTORY: &str = "/etc/kodo/files";
-/// The size limit of the files that running nodes accept at once, for all services together.
+/// Size limit of the listings in an update, or of the files in the form that contains them.
 pub const LARGEST: usize = 4 << 20;
 
 /// One file of a service.
@@ -35,8 +37,57 @@ pub type Digests = BTreeMap<String, u64>;
 pub struct Listing {
     /// The digest of the paths, permissions and contents.
     pub digest: u64,
-    /// The paths, in order.
-    pub paths: Vec<String>,
+    /// The files, in the order of their paths.
+    pub entries: Vec<Entry>,
+}
+
+/// Identifies the permissions and the content of a file: their SHA-256.
+pub type Id = [u8; 32];
+
+/// A file without its content.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// As [`File::path`].
+    pub path: String,
+    /// The permissions.
+    pub mode: u32,
+    /// The size in bytes.
+    pub size: u64,
+    /// The hash by which nodes ask for the content, and verify it.
+    pub id: Id,
+}
+
+impl Entry {
+    /// The entry of a file.
+    #[must_use]
+    pub fn of(File { path, mode, content }: &File) -> Entry {
+        let mut hash = IdHasher::new(*mode);
+        hash.update(content);
+        Entry { path: path.clone(), mode: *mode, size: content.len() as u64, id: hash.finish() }
+    }
+}
+
+/// Computes the [`Id`] of a file that arrives in parts.
+#[derive(Clone, Debug)]
+pub struct IdHasher(Sha256);
+
+impl IdHasher {
+    /// Begins a file with these permissions.
+    #[must_use]
+    pub fn new(mode: u32) -> IdHasher {
+        IdHasher(Sha256::new().chain_update(mode.to_le_bytes()))
+    }
+
+    /// Adds the next part of the content.
+    pub fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    /// The id.
+    #[must_use]
+    pub fn finish(self) -> Id {
+        self.0.finalize().into()
+    }
 }
 
 /// A file or directory that cannot be read, and the reason.
@@ -97,7 +148,7 @@ impl Listing {
                 hash.update(bytes);
             }
         }
-        Listing { digest: first(hash), paths: files.iter().map(|file| file.path.clone()).collect() }
+        Listing { digest: first(hash), entries: files.iter().map(Entry::of).collect() }
     }
 
     /// Encodes the listing for an image.
@@ -133,15 +184,15 @@ fn first(hash: Sha256) -> u64 {
 }
 
 /// Encodes contents in one piece. Byte by byte, an emulated node would take seconds.
-mod bytes {
+pub(crate) mod bytes {
     use serde::de::{Deserializer, Error, Visitor};
     use serde::ser::Serializer;
 
-    pub(super) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
         to.serialize_bytes(bytes)
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
         struct Whole;
         impl Visitor<'_> for Whole {
             type Value = Vec<u8>;
@@ -176,7 +227,8 @@ mod tests {
         std::os::unix::fs::symlink("../outside", root.join("site/link")).unwrap();
         let listing = || Listing::of(&read(&root.join("site")).unwrap());
         let first = listing();
-        assert_eq!(first.paths, ["a/c.html", "b.html", "link"]);
+        let paths: Vec<&str> = first.entries.iter().map(|entry| &*entry.path).collect();
+        assert_eq!(paths, ["a/c.html", "b.html", "link"]);
         assert_eq!(listing(), first);
         assert_eq!(Listing::from_bytes(&first.to_bytes()), Some(first.clone()));
         write("outside", "changed");

@@ -19,11 +19,10 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use kodo_config::cluster::ProbeKind;
-use kodo_node::io::{ProbeError, ServiceId};
+use kodo_node::io::ProbeError;
 use kodo_node::limits::SERVICES;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -94,8 +93,6 @@ pub fn run(fd: OwnedFd) -> Result<Infallible, Error> {
 struct Asker {
     channel: Channel,
     tls: tls::Client,
-    /// For each service, the days that its certificate had left at the last warning.
-    told: [AtomicI64; SERVICES],
 }
 
 impl Asker {
@@ -106,22 +103,10 @@ impl Asker {
             let _ = self.channel.send(message).await;
         }
     }
-
-    /// Warns of a certificate that ends soon, once for each day that passes.
-    async fn tell_end(&self, service: ServiceId, days: i64) {
-        let told = self.told.get(usize::from(service.0));
-        if told.is_some_and(|told| told.swap(days, Ordering::Relaxed) != days) {
-            self.tell(&FromProbe::Certificate { service, days }).await;
-        }
-    }
 }
 
 async fn serve(fd: OwnedFd) -> Result<Infallible, Error> {
-    let asker = Arc::new(Asker {
-        channel: Channel::new(fd)?,
-        tls: tls::Client::new()?,
-        told: [const { AtomicI64::new(i64::MAX) }; SERVICES],
-    });
+    let asker = Arc::new(Asker { channel: Channel::new(fd)?, tls: tls::Client::new()? });
     let mut config = Arc::new(ProbeConfig::default());
     let places = Arc::new(Semaphore::new(IN_FLIGHT));
     let mut buffer = vec![0; DATAGRAM + 1];
@@ -153,10 +138,10 @@ async fn serve(fd: OwnedFd) -> Result<Infallible, Error> {
             };
             let token = request.token;
             let result = FromProbe::Result(ProbeResult { token, result });
-            asker.tell(&result).await;
             if let Some(days) = days {
-                asker.tell_end(request.service, days).await;
+                asker.tell(&FromProbe::Certificate { service: request.service, days }).await;
             }
+            asker.tell(&result).await;
             drop(place);
         });
     }

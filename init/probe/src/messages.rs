@@ -28,7 +28,7 @@ pub struct ProbeRequest {
 pub enum FromProbe {
     /// The answer to [`ToProbe::Ask`].
     Result(ProbeResult),
-    /// A service's certificate ends soon, or has ended. Sent once a day.
+    /// A service's certificate expires soon, or has expired. Precedes each result while that is so.
     Certificate {
         /// The service.
         service: ServiceId,

@@ -181,13 +181,15 @@ fn people_are_told_once_when_a_certificate_ends() {
     ] {
         let port = answers(certified(until, &[&TLS13]), well);
         let pid1 = Pid1::asking(&[port], None);
-        assert_eq!(pid1.verdict(0), Ok(0), "clients judge certificates");
-        if let Some(days) = told {
+        // Each check reports it, so PID 1 also learns when the certificate was renewed.
+        for _ in 0..2 {
             let service = ServiceId(0);
-            assert_eq!(pid1.hear(), FromProbe::Certificate { service, days });
+            pid1.tell(&ToProbe::Ask(ProbeRequest { token: Token(7), service }));
+            if let Some(days) = told {
+                assert_eq!(pid1.hear(), FromProbe::Certificate { service, days });
+            }
+            let answer = pid1.hear();
+            assert!(matches!(answer, FromProbe::Result(it) if it.result.is_ok()), "{answer:?}");
         }
-        // A certificate warning would come before these answers.
-        assert_eq!(pid1.verdict(0), Ok(0));
-        assert_eq!(pid1.verdict(0), Ok(0));
     }
 }

@@ -2,12 +2,13 @@
 //!
 //! Owns their common part. A helper is this same binary, started by PID 1 with one end of a channel
 //! as descriptor 3. It ends when PID 1's end is closed. PID 1 resets the machine when a helper
-//! ends, because nothing could be stopped without it. The helpers for the state partition and for
-//! images are the exception: nothing depends on them.
+//! ends, because nothing could be stopped without it. The helpers for the state partition, for
+//! images and for services' files are the exception: nothing depends on them.
 
 pub(crate) mod dev;
 pub(crate) mod disk;
 pub(crate) mod feeder;
+pub(crate) mod files;
 mod index;
 pub(crate) mod net;
 pub(crate) mod slots;

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kodo_admin::relay::{self};
-use kodo_node::io::{Input, LogLine, ServiceId, Token};
+use kodo_node::io::{Input, LogLine, Token};
 use kodo_probe::messages::ToProbe;
 use kodo_sys::poll::Interest;
 use kodo_sys::seqpacket::{self, Channel};
@@ -317,7 +317,7 @@ impl Pid1 {
                     self.give(Input::Probed(message.token, message.result));
                 }
                 Some((kodo_probe::messages::FromProbe::Certificate { service, days }, _)) => {
-                    self.certificate_ends(service, days);
+                    self.reload.files.certificate_expires(service, days);
                 }
                 None => {}
             },
@@ -355,6 +355,10 @@ impl Pid1 {
                 self.volume_order(token, &operator, &order);
             }
             relay::ToNode::Enrol(token) => self.enrol(token),
+            relay::ToNode::Offer { token, operator } => {
+                self.read_update(Asked::announced(token, operator), memory);
+            }
+            relay::ToNode::Transfer(token) => self.transfer(token, memory.as_ref()),
             relay::ToNode::Handed { token, node } => {
                 self.read_update(Asked::by_node(token, node), memory);
             }
@@ -388,20 +392,6 @@ impl Pid1 {
         let _ = self.poller.modify(channel, key, Interest::Nothing);
         io.listen = Some(clock::boottime() + PAUSE);
         message
-    }
-
-    /// Logs that a service's certificate ends soon or has ended, so that clients refuse it.
-    fn certificate_ends(&mut self, service: ServiceId, days: i64) {
-        let Some(setup) = self.plan.duties.service(service) else {
-            return;
-        };
-        let when = match days {
-            ..0 => "has expired".to_owned(),
-            0 => "expires within a day".to_owned(),
-            days => format!("expires in {days} to {} days", days.saturating_add(1)),
-        };
-        let text = format!("service {}: its certificate {when}", setup.name);
-        self.note(Level::Warn, &text);
     }
 
     /// Whether a reply belongs to a request of this process.

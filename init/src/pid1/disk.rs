@@ -1,14 +1,35 @@
 //! PID 1's side of the disk helper, which may hang or die without harm to the cluster.
 
-use kodo_node::io::Input;
-use kodo_sys::{AsFd, clock};
+use std::time::Duration;
 
-use super::reload::Asked;
+use kodo_node::io::Input;
+use kodo_sys::clock;
+
 use super::{Level, Pid1};
 use crate::helpers::disk::messages::{FromDisk, ToDisk};
+use crate::helpers::files::messages::ToFiles;
 
 /// "Try again": the helper accepts no more requests.
 const EAGAIN: i32 = 11;
+
+/// Time after boot by which an optional partition is expected. It is still used if it comes later.
+const OPTIONAL: Duration = Duration::from_secs(15);
+
+const _: () = assert!(
+    OPTIONAL.as_secs() < kodo_engine::limits::STATE_UNREAD.as_secs(),
+    "the engine must not report an optional partition as missing"
+);
+
+/// What is known of the state partition.
+#[derive(Debug, Default)]
+pub(super) struct Partition {
+    /// The cluster file does not name it, and the node is still waiting for it.
+    pub(super) optional: bool,
+    /// It was found at some time since boot.
+    found: bool,
+    /// The kernel's name for it, while it is there.
+    pub(super) device: Option<String>,
+}
 
 impl Pid1 {
     /// Lets the helper look for its disk, once all other drivers are loaded.
@@ -31,11 +52,27 @@ impl Pid1 {
         self.node.handle(clock::boottime(), answer);
     }
 
-    /// Stores the running file for the next boot, unless it is the image's or on the disk already.
-    pub(super) fn keep_file(&self) {
-        if let (Some(disk), Some(kept)) = (&self.disk, &self.reload.for_disk) {
-            // If the helper takes no requests it hangs, and the node logs that.
-            let _ = disk.send_with(&ToDisk::Keep, Some(kept.as_fd()));
+    /// Tells the files helper where to store updates. The update that is stored there is read
+    /// first, so that an older one cannot overwrite it.
+    pub(super) fn tell_partition(&mut self) {
+        if self.reload.files.has_helper() && !self.reload.reads_disk() {
+            // If this fails, the status does not show the update as stored.
+            let _ =
+                self.tell_files(&ToFiles::Partition(self.reload.partition.device.clone()), None);
+        }
+    }
+
+    /// Gives up waiting for a partition that the cluster file does not name: a `kodo.img` on a CD
+    /// has none. Called regularly.
+    pub(super) fn watch_partition(&mut self, now: Duration) {
+        let partition = &mut self.reload.partition;
+        if partition.optional && !partition.found && now >= self.start + OPTIONAL {
+            partition.optional = false;
+            self.note(
+                Level::Info,
+                "no state partition so far: nothing is kept through a power loss",
+            );
+            self.give(Input::StateGone);
         }
     }
 
@@ -52,17 +89,19 @@ impl Pid1 {
                 let name = self.plan.state_partition.as_deref().unwrap_or_default();
                 let text = format!("state partition {name}: it is {device}");
                 self.note(Level::Info, &text);
-                match kept.filter(|_| !core::mem::replace(&mut self.reload.begun, true)) {
-                    Some(kept) => self.read_update(Asked::Disk(slots), Some(kept)),
+                let partition = &mut self.reload.partition;
+                partition.device = Some(device);
+                let found_before = core::mem::replace(&mut partition.found, true);
+                match kept.filter(|_| !found_before) {
+                    Some(kept) => self.read_stored_update(slots, kept),
                     None => self.give(Input::StateFound([&slots[0], &slots[1]])),
                 }
-                // The partition may have been missing when the file changed.
-                self.keep_file();
+                self.tell_partition();
             }
             FromDisk::Written { serial, result } => {
                 self.give(Input::StateWritten(serial, result));
             }
-            FromDisk::Gone => self.give(Input::StateGone),
+            FromDisk::Gone => self.partition_gone(),
             FromDisk::Trouble(text) => self.note(Level::Alert, &text),
         }
     }
@@ -76,7 +115,15 @@ impl Pid1 {
                 Level::Alert,
                 "the disk helper died: nothing is kept on disk until this node boots again",
             );
+            self.partition_gone();
+        }
+    }
+
+    fn partition_gone(&mut self) {
+        // The engine reports by itself that a required partition was never found.
+        if self.reload.partition.device.take().is_some() {
             self.give(Input::StateGone);
+            self.tell_partition();
         }
     }
 }

@@ -16,6 +16,7 @@ pub(super) enum Key {
     Disk,
     Slots,
     Volume,
+    Files,
     Child(Child),
     Port(Port),
     Line(Line),
@@ -37,6 +38,7 @@ impl Key {
             Key::Disk => 6,
             Key::Slots => 7,
             Key::Volume => 8,
+            Key::Files => 9,
             Key::Child(child) => CHILD + child as u64,
             Key::Port(port) => PORT + u64::from(port.0),
             Key::Line(line) => LINE + u64::from(line.0),
@@ -56,6 +58,7 @@ impl Key {
                 6 => Key::Disk,
                 7 => Key::Slots,
                 8 => Key::Volume,
+                9 => Key::Files,
                 _ => return None,
             },
             CHILD => Key::Child(*Child::ALL.get(usize::from(low))?),
@@ -82,6 +85,7 @@ mod tests {
             Key::Disk,
             Key::Slots,
             Key::Volume,
+            Key::Files,
         ];
         let children = Child::ALL.map(Key::Child);
         let ports = (0..=255).map(|n| Key::Port(Port(n)));

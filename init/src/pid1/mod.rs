@@ -12,6 +12,7 @@ mod children;
 mod disk;
 mod events;
 mod fence;
+mod files;
 mod gate;
 mod helper;
 mod key;
@@ -68,7 +69,7 @@ pub(crate) struct Parts {
     pub(crate) svc: Helper,
     /// Helper for devices.
     pub(crate) dev: Helper,
-    /// Helper for the state partition, if the cluster file names one.
+    /// Helper for the state partition, if this node has one.
     pub(crate) disk: Option<Helper>,
     /// Helper for images, and the image's name, if this node started from a `kodo.img`.
     pub(crate) slots: Option<(Helper, String)>,
@@ -172,6 +173,7 @@ impl Pid1 {
             binding: None,
             buffer: Box::new([0; MESSAGE]),
         };
+        pid1.reload.partition.optional = pid1.plan.state_is_optional;
         pid1.start_children();
         for (level, text) in &parts.notes {
             pid1.give(Input::Note(*level, text));
@@ -210,6 +212,7 @@ impl Pid1 {
                 Some(Key::Disk) => self.disk_event(),
                 Some(Key::Slots) => self.slots_event(),
                 Some(Key::Volume) => self.volume_event(),
+                Some(Key::Files) => self.files_event(),
                 Some(Key::Child(child)) => self.child_event(child),
                 Some(Key::Port(port)) => self.packet(port),
                 Some(Key::Line(line)) => self.serial(line, wake.read || wake.gone, wake.write),
@@ -226,6 +229,8 @@ impl Pid1 {
             self.panel_due = now + PANEL;
             self.watch_helpers(now);
             self.children.watch(now);
+            self.watch_partition(now);
+            self.release_starts();
             self.give(Input::Operator(OWN_TOKEN, Request::Status));
         }
         Ok(())
@@ -238,6 +243,7 @@ impl Pid1 {
 
     /// Gives the node one input and carries out all its outputs.
     fn give(&mut self, input: Input<'_>) {
+        self.observe(&input);
         self.node.handle(clock::boottime(), input);
         self.drain();
     }

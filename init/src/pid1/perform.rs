@@ -70,6 +70,9 @@ impl Pid1 {
     }
 
     fn perform(&mut self, output: Output) {
+        if let Output::Probe(token, service) = output {
+            self.reload.files.probing(token, service);
+        }
         match output {
             Output::Packet(port, frame) => self.ports.send(port, &frame),
             Output::Serial(line, bytes) => self.transmit(line, &bytes),
@@ -143,6 +146,7 @@ impl Pid1 {
                 let volumes = self.volumes.as_ref().ok_or(ActError::Absent)?;
                 volumes.helper.send(&ToVolume::Act(token, action))
             }
+            action if self.hold_for_files(token, &action) => Ok(()),
             action => self.svc.send(&ToSvc::Act(token, action)),
         };
         // A helper that accepts no more requests counts as one that does not answer.

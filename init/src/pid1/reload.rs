@@ -17,10 +17,13 @@ use kodo_probe::messages::ToProbe;
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::{AsFd, BorrowedFd, clock};
 
+use super::disk::Partition;
+use super::files::Files;
 use super::helper;
 use super::key::Key;
 use super::{OWN_TOKEN, Pid1};
 use crate::child::messages::Child;
+use crate::helpers::files::messages::ToFiles;
 use crate::helpers::svc::messages::ToSvc;
 use crate::reader::messages::{FromReader, Part, Read, ToReader};
 use crate::setup::Duties;
@@ -38,12 +41,12 @@ pub(super) struct Reload {
     /// replaced.
     image: Result<OwnedFd, String>,
     running: Result<OwnedFd, String>,
-    /// The active update, sealed for this node's disk, unless it is stored there already.
-    pub(super) for_disk: Option<OwnedFd>,
     /// The active update, sealed for other nodes.
     for_nodes: Option<OwnedFd>,
-    /// Whether the state partition was found since boot.
-    pub(super) begun: bool,
+    pub(super) partition: Partition,
+    pub(super) files: Files,
+    /// The update on the state partition, while it waits for the reader.
+    stored: Option<(Slots, OwnedFd)>,
     /// The request that the reader works on.
     reading: Option<Asked>,
     /// The parts that the reader has sent so far.
@@ -72,20 +75,36 @@ pub(super) struct Question {
     by: Name,
     /// Another node has it, and this node missed it.
     kept: bool,
-    stage: bool,
+    step: Step,
     /// The differences that the reader found.
     changes: Vec<String>,
+}
+
+/// What is done with an update once it is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Compare,
+    /// Pass it to the files helper, which then accepts its content.
+    Announce,
+    Stage,
 }
 
 impl Asked {
     /// By an operator. `stage`: the file is to be staged, not only compared.
     pub(super) fn by_operator(token: Token, by: Name, stage: bool) -> Asked {
-        Asked::Question(Question { token, by, kept: false, stage, changes: Vec::new() })
+        let step = if stage { Step::Stage } else { Step::Compare };
+        Asked::Question(Question { token, by, kept: false, step, changes: Vec::new() })
+    }
+
+    /// By an operator who will send the content of its files next.
+    pub(super) fn announced(token: Token, by: Name) -> Asked {
+        let step = Step::Announce;
+        Asked::Question(Question { token, by, kept: false, step, changes: Vec::new() })
     }
 
     /// By another node, because this one missed the update.
     pub(super) fn by_node(token: Token, by: Name) -> Asked {
-        Asked::Question(Question { token, by, kept: true, stage: true, changes: Vec::new() })
+        Asked::Question(Question { token, by, kept: true, step: Step::Stage, changes: Vec::new() })
     }
 }
 
@@ -96,12 +115,13 @@ struct Staged {
     duties: Duties,
     running: OwnedFd,
     parts: Parts,
+    /// The device from which it was read, if it was.
+    stored_on: Option<String>,
 }
 
 /// The parts of an update for other processes and nodes.
 #[derive(Debug, Default)]
 struct Parts {
-    disk: Option<OwnedFd>,
     nodes: Option<OwnedFd>,
     files: Option<OwnedFd>,
 }
@@ -117,9 +137,10 @@ impl Reload {
             active,
             image,
             running,
-            for_disk: None,
             for_nodes: None,
-            begun: false,
+            partition: Partition::default(),
+            files: Files::default(),
+            stored: None,
             reading: None,
             parts: Parts::default(),
             offered: None,
@@ -133,6 +154,11 @@ impl Reload {
         Ok(running.as_fd())
     }
 
+    /// Whether the update on the state partition is still to be read.
+    pub(super) fn reads_disk(&self) -> bool {
+        self.stored.is_some() || matches!(self.reading, Some(Asked::Disk(_)))
+    }
+
     /// Whether an update is being read or staged.
     fn is_busy(&self) -> bool {
         self.reading.is_some() || self.offered.is_some()
@@ -140,6 +166,14 @@ impl Reload {
 }
 
 impl Pid1 {
+    /// Has the update on the state partition read, as soon as no reader runs.
+    pub(super) fn read_stored_update(&mut self, slots: Slots, sealed: OwnedFd) {
+        match self.children.runs(Child::Reader) || self.reload.is_busy() {
+            true => self.reload.stored = Some((slots, sealed)),
+            false => self.read_update(Asked::Disk(slots), Some(sealed)),
+        }
+    }
+
     /// Lets a reader read an update.
     pub(super) fn read_update(&mut self, asked: Asked, sealed: Option<OwnedFd>) {
         let kind = match &asked {
@@ -171,7 +205,8 @@ impl Pid1 {
             self.svc.send_with(&ToSvc::Child(Child::Reader), Some(theirs.as_fd()))?;
             Ok(ours)
         };
-        let channel = start().map_err(|error| format!("its reader does not start: {error}"))?;
+        let channel =
+            start().map_err(|error| format!("the reader process does not start: {error}"))?;
         self.children.began(Child::Reader, channel, PATIENCE);
         self.reload.parts = Parts::default();
         Ok(())
@@ -182,7 +217,6 @@ impl Pid1 {
         if let FromReader::Part(part) = answer {
             let parts = &mut self.reload.parts;
             *match part {
-                Part::Disk => &mut parts.disk,
                 Part::Nodes => &mut parts.nodes,
                 Part::Files => &mut parts.files,
             } = memory;
@@ -199,15 +233,16 @@ impl Pid1 {
         match asked {
             Asked::Question(question) => self.offer(question, read, running),
             Asked::Disk(slots) => {
-                // It comes from the disk, so it need not be written there.
-                self.reload.parts.disk = None;
-                let (config, staged) = self.staged(read, running);
-                match self.begin_with(&config, staged) {
-                    Ok(()) => self.give(Input::StateFound([&slots[0], &slots[1]])),
-                    Err((why, _)) => {
-                        self.refuse(Asked::Disk(slots), FileRefused::Wrong(why.to_string()));
-                    }
+                let (config, mut staged) = self.staged(read, running);
+                staged.stored_on.clone_from(&self.reload.partition.device);
+                if let Err((_, staged)) = self.begin_with(&config, staged) {
+                    // The disk came late: the nodes have formed a cluster with their images' file.
+                    let by = Name::try_from("state partition").unwrap_or_default();
+                    let (token, step) = (OWN_TOKEN, Step::Stage);
+                    let question = Question { token, by, kept: true, step, changes: Vec::new() };
+                    self.stage(question, &config, *staged);
                 }
+                self.give(Input::StateFound([&slots[0], &slots[1]]));
             }
         }
     }
@@ -219,6 +254,7 @@ impl Pid1 {
             duties: read.duties,
             running,
             parts: core::mem::take(&mut self.reload.parts),
+            stored_on: None,
         };
         (read.config, staged)
     }
@@ -226,8 +262,13 @@ impl Pid1 {
     fn offer(&mut self, mut question: Question, read: Read, running: OwnedFd) {
         let hash = read.active.file;
         question.changes.clone_from(&read.changes);
-        if !question.stage {
-            return self.answer_file(&question, hash, false);
+        if question.step != Step::Stage {
+            let plan = core::mem::take(&mut self.reload.parts).files;
+            let plan = plan.filter(|_| question.step == Step::Announce);
+            return match plan.map(|plan| self.tell_files(&ToFiles::Offer, Some(&plan))) {
+                Some(Err(why)) => self.refuse(Asked::Question(question), FileRefused::Wrong(why)),
+                _ => self.answer_file(&question, hash, false),
+            };
         }
         let (config, mut staged) = self.staged(read, running);
         if question.kept {
@@ -239,10 +280,16 @@ impl Pid1 {
                 Err((_, back)) => staged = *back,
             }
         }
+        self.stage(question, &config, staged);
+    }
+
+    /// Stages an update. If it was applied earlier, also orders the switch to it.
+    fn stage(&mut self, question: Question, config: &kodo_node::Config, staged: Staged) {
+        let hash = staged.active.file;
         let (token, kept, operator) = (question.token, question.kept, question.by.clone());
         self.reload.offered = Some((question, Some(staged)));
         // `file_staged` answers within this call.
-        self.give(Input::Stage(token, &config));
+        self.give(Input::Stage(token, config));
         let staged = self.reload.staged.as_ref();
         if kept && staged.is_some_and(|staged| staged.active.file == hash) {
             // The operator who applied the update ordered it for all nodes.
@@ -286,7 +333,7 @@ impl Pid1 {
         match self.reload.reading.take() {
             None => {}
             Some(disk @ Asked::Disk(_)) => {
-                let why = format!("its reader ended: {why}");
+                let why = format!("the reader process ended: {why}");
                 self.refuse(disk, FileRefused::Wrong(why));
             }
             Some(question) => {
@@ -295,6 +342,10 @@ impl Pid1 {
                 self.refuse(question, FileRefused::Unread);
             }
         }
+        if let Some((slots, sealed)) = self.reload.stored.take() {
+            self.read_stored_update(slots, sealed);
+        }
+        self.tell_partition();
     }
 
     /// The node has staged the update, or refused it.
@@ -355,14 +406,15 @@ impl Pid1 {
     /// Activates the rest of an update, which needs no agreement between nodes.
     fn activate(&mut self, staged: Staged) {
         let reload = &mut self.reload;
-        (reload.active, reload.running) = (staged.active, Ok(staged.running));
-        (reload.for_disk, reload.for_nodes) = (staged.parts.disk, staged.parts.nodes);
-        if let Some(files) = staged.parts.files {
-            // The same is true of the svc helper here.
-            let _ = self.svc.send_with(&ToSvc::Files, Some(files.as_fd()));
-        }
-        self.tell_active();
-        self.keep_file();
+        let Active { file, number, files, .. } = staged.active;
+        (reload.active.file, reload.active.number) = (file, number);
+        // New digests are reported when the files are installed.
+        reload.active.files.retain(|service, _| files.contains_key(service));
+        reload.active.applied.certificates.retain(|service, _| {
+            self.plan.duties.services.iter().flatten().any(|setup| setup.name == *service)
+        });
+        (reload.running, reload.for_nodes) = (Ok(staged.running), staged.parts.nodes);
+        self.activate_files(staged.parts.files.as_ref(), staged.stored_on);
     }
 
     /// Tells the admin child what is active, because other nodes ask for it over the API.
@@ -392,7 +444,7 @@ impl Pid1 {
                 self.reply_file(question.token, Err(refused));
             }
             Asked::Disk(slots) => {
-                let text = format!("the cluster file on the state partition is not taken: {why}");
+                let text = format!("the cluster file on the state partition is not used: {why}");
                 self.note(Level::Warn, &text);
                 self.give(Input::StateFound([&slots[0], &slots[1]]));
             }
@@ -400,6 +452,8 @@ impl Pid1 {
     }
 
     fn reply_file(&self, token: Token, verdict: Result<FileRead, FileRefused>) {
-        self.children.send(Child::Admin, &FromNode::File { token, verdict });
+        if !Pid1::is_own(token) {
+            self.children.send(Child::Admin, &FromNode::File { token, verdict });
+        }
     }
 }

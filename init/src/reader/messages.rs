@@ -36,11 +36,9 @@ pub(crate) struct Running {
 /// Further results of reading an update, each in memory of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Part {
-    /// The sealed update for this node's disk.
-    Disk,
     /// The sealed update for other nodes.
     Nodes,
-    /// New files for the svc helper, as [`Delivery`].
+    /// The plan for the files helper, if the update concerns it.
     Files,
 }
 

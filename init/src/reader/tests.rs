@@ -1,7 +1,9 @@
 //! Tests of the reader with good and bad files, sealed as operators seal them.
 
 use super::*;
-use kodo_config::Bundle;
+use kodo_config::files::{Digests, File, Listing};
+use kodo_config::update::manifest::Manifest;
+use kodo_config::{Bundle, Cluster};
 
 const FILE: &str = r#"
 schema = 1
@@ -68,7 +70,7 @@ fn node1(image: Running, running: Running) -> Known {
     let files = Digests::from([("docs".to_owned(), 1)]);
     Known {
         node: "node1".to_owned(),
-        active: Active { file, image: image.config.engine.file_hash, number: 0, files },
+        active: Active { file, image: image.config.engine.file_hash, files, ..Active::default() },
         image,
         running,
     }
@@ -259,19 +261,62 @@ fn new_files_of_a_service_come_along() {
         Update { number: Some(7), bundle, files: [("docs".to_owned(), vec![page.clone()])].into() };
     let sealed = update.seal(&cluster.keys[0], &[cluster.file_hash()], [1; 12]);
     let made = read(&known, sealed.unwrap(), false).unwrap();
-    assert_eq!(made.read.changes, ["service docs: other files (1)"]);
+    assert_eq!(made.read.changes, ["service docs: files differ (1 in all)"]);
     let digest = Listing::of(&update.files["docs"]).digest;
     assert_eq!(made.read.active.files["docs"], digest);
     assert_eq!((made.read.active.number, made.read.active.file), (7, known.active.file));
     let [(Part::Files, files), (Part::Nodes, kept)] = &parts_of(&known, &made)[..] else {
         panic!("files, and the update for other nodes");
     };
-    let files: Vec<Delivery> = wire::decode(files).unwrap();
-    assert_eq!((&*files[0].root, &files[0].files), ("/srv/docs", &vec![page]));
-    // A service that has these files already gets nothing.
+    let plan: Plan = wire::decode(files).unwrap();
+    assert_eq!((&*plan.services[0].service, plan.inline), ("docs", vec![page]));
+    assert_eq!(
+        Update::kept(kept.clone(), &cluster.keys, known.active.image),
+        Ok(update),
+        "for earlier releases"
+    );
     let mut known = known;
     known.active = made.read.active.clone();
     let again = read(&known, kept.clone(), true).unwrap();
     assert!(again.read.changes.is_empty());
-    assert_eq!(parts_of(&known, &again).len(), 1);
+}
+
+/// Reads a manifest on a node with nginx and an unnamed state partition, and returns the plan.
+fn planned(before: &str, after: &str) -> Plan {
+    let text = |settings| {
+        FILE.replace(
+            "kind = \"builtin\"",
+            &format!("recipe = \"nginx\"\nfiles = \"site\"\n{settings}"),
+        )
+    };
+    let node = || {
+        let mut running = running(&text(before), "old");
+        running.config.engine.keeps_state = true;
+        running.starts.insert("web".to_owned(), kodo_config::start::Start::default());
+        running
+    };
+    let known = node1(node(), node());
+    let (bundle, cluster) = gathered(&text(after), "old");
+    let listings = [("web".to_owned(), Listing::of(&[]))].into();
+    let manifest = Manifest { number: 1, bundle, key: Key([9; 32]), listings };
+    let sealed = manifest.seal(&cluster.keys[0], &[known.active.file], [1; 12]).unwrap();
+    let made = read(&known, sealed, false).unwrap();
+    let plan: Plan = wire::decode(&parts_of(&known, &made)[0].1).unwrap();
+    assert_eq!(
+        read(&known, plan.sealed.clone(), true).unwrap().update,
+        AnyUpdate::Listed(manifest)
+    );
+    plan
+}
+
+#[test]
+fn check_uses_the_new_arguments_and_only_an_unchanged_service_tries_files() {
+    let own = "arguments = [\"-c\", \"/var/www/html/own.conf\"]";
+    for (before, is_tried) in [(own, true), ("", false)] {
+        let web = planned(before, own).services.remove(0);
+        let command = web.check.unwrap().arguments.join(" ");
+        assert_eq!(command, "/usr/sbin/nginx -c /var/www/html/own.conf -t -q");
+        assert_eq!(web.probe_period.is_some(), is_tried);
+    }
+    assert_eq!(planned("", "check_arguments = []").services[0].check, None);
 }

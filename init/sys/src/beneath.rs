@@ -2,13 +2,12 @@
 //! resolved as for a process that has the directory as its root.
 
 use std::ffi::OsStr;
-use std::fs::{File, Permissions};
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
 
-use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags};
+use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 
 use crate::{Result, unless};
@@ -28,25 +27,38 @@ impl Beneath {
         Ok(Beneath(directory))
     }
 
-    /// Replaces a file atomically: a reader sees the old content or the new one. Creates missing
-    /// directories. Refuses absolute paths and `..` (`InvalidInput`).
-    pub fn write(&self, path: &Path, mode: u32, content: &[u8]) -> Result<()> {
+    /// Replaces a file atomically by a hard link to `source`: a reader sees the old content or the
+    /// new one. Creates missing directories. Refuses absolute paths and `..` (`InvalidInput`).
+    pub fn link(&self, path: &Path, source: &Path) -> Result<()> {
         let (parent, name) = self.parent(path)?;
-        let flags =
-            OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let file = rustix::fs::openat(&parent, UNFINISHED, flags, Mode::from_raw_mode(0o600))?;
-        let mut file = File::from(file);
-        file.write_all(content)?;
-        file.set_permissions(Permissions::from_mode(mode))?;
+        let tidy =
+            || unless(Errno::NOENT, rustix::fs::unlinkat(&parent, UNFINISHED, AtFlags::empty()));
+        tidy()?;
+        rustix::fs::linkat(CWD, source, &parent, UNFINISHED, AtFlags::empty())?;
         let rename = || rustix::fs::renameat(&parent, UNFINISHED, &parent, name);
         match rename() {
-            // A directory is in the way. It can be removed if it is empty.
-            Err(Errno::ISDIR) => {
-                rustix::fs::unlinkat(&parent, name, AtFlags::REMOVEDIR)?;
-                Ok(rename()?)
-            }
+            Err(Errno::ISDIR) => remove_directories(&parent, name).and_then(|()| Ok(rename()?)),
             renamed => Ok(renamed?),
         }
+        // Both names stay if they are links to the same file.
+        .and(tidy())
+    }
+
+    /// Makes `target` a hard link to a file here. Returns false if there is no such file.
+    pub fn link_out(&self, path: &Path, target: &Path) -> Result<bool> {
+        let (parent, name) = self.parent(path)?;
+        match rustix::fs::linkat(&parent, name, CWD, target, AtFlags::empty()) {
+            Ok(()) => Ok(true),
+            // EPERM: it is a directory.
+            Err(Errno::NOENT | Errno::PERM) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Free bytes of the file system. `None` if it has no limit.
+    pub fn free(&self) -> Result<Option<u64>> {
+        let found = rustix::fs::fstatvfs(&self.0)?;
+        Ok((found.f_blocks > 0).then(|| found.f_bavail.saturating_mul(found.f_frsize)))
     }
 
     /// Removes a file, if it exists.
@@ -83,6 +95,20 @@ impl Beneath {
     }
 }
 
+/// Removes a directory that contains nothing but directories.
+fn remove_directories(parent: &OwnedFd, name: &OsStr) -> Result<()> {
+    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let directory = rustix::fs::openat(parent, name, flags, Mode::empty())?;
+    for entry in Dir::read_from(&directory)? {
+        let entry = entry?;
+        let name = OsStr::from_bytes(entry.file_name().to_bytes());
+        if name != "." && name != ".." {
+            remove_directories(&directory, name)?;
+        }
+    }
+    Ok(rustix::fs::unlinkat(parent, name, AtFlags::REMOVEDIR)?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -93,22 +119,27 @@ mod tests {
         std::fs::create_dir_all(root.join("outside/inner")).unwrap();
         let inside = root.join("inside");
         let beneath = Beneath::open(&inside).unwrap();
-        beneath.write(Path::new("a/b/page"), 0o644, b"one").unwrap();
-        beneath.write(Path::new("a/b/page"), 0o755, b"two").unwrap();
+        let write = |path: &Path, content: &[u8]| {
+            let source = root.join("source");
+            std::fs::write(&source, content).unwrap();
+            let linked = beneath.link(path, &source).and_then(|()| beneath.link(path, &source));
+            std::fs::remove_file(source).unwrap();
+            linked
+        };
+        write(Path::new("a/b/page"), b"one").unwrap();
+        write(Path::new("a/b/page"), b"two").unwrap();
         let page = inside.join("a/b/page");
         assert_eq!(std::fs::read(&page).unwrap(), b"two");
-        let mode = std::fs::metadata(&page).unwrap().permissions().mode();
-        assert_eq!(mode & 0o777, 0o755);
         assert_eq!(std::fs::read_dir(inside.join("a/b")).unwrap().count(), 1);
 
         // In a service's root, an absolute link refers to a path in that root.
         std::os::unix::fs::symlink("/a", inside.join("absolute")).unwrap();
         std::os::unix::fs::symlink("../../outside", inside.join("a/climbs")).unwrap();
-        beneath.write(Path::new("absolute/new"), 0o644, b"x").unwrap();
+        write(Path::new("absolute/new"), b"x").unwrap();
         assert!(inside.join("a/new").exists());
-        let _ = beneath.write(Path::new("a/climbs/new"), 0o644, b"x");
+        let _ = write(Path::new("a/climbs/new"), b"x");
         for bad in ["../page", "/page", "a/../../page", ""] {
-            let error = beneath.write(Path::new(bad), 0o644, b"x").unwrap_err();
+            let error = write(Path::new(bad), b"x").unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidInput, "{bad}");
         }
         assert_eq!(std::fs::read_dir(root.join("outside")).unwrap().count(), 1);
@@ -116,7 +147,7 @@ mod tests {
         beneath.remove(Path::new("a/b/page")).unwrap();
         beneath.remove(Path::new("a/b/page")).unwrap();
         assert!(!page.exists());
-        beneath.write(Path::new("a/b"), 0o644, b"a file").unwrap();
+        write(Path::new("a/b"), b"a file").unwrap();
         assert!(inside.join("a/b").is_file());
         std::fs::remove_dir_all(&root).unwrap();
     }

@@ -19,6 +19,8 @@
 //! | `POST /v1/file` | a sealed update, to be staged | [`api::FileRead`](kodo_api::FileRead) |
 //! | `POST /v1/file/diff` | a sealed update, only to be compared with the running file | `FileRead` |
 //! | `POST /v1/file/adopt` | `{"hash": "0123456789abcdef"}` | `Done` |
+//! | `POST /v1/files/offer` | a sealed update whose files will be sent | `null` |
+//! | `POST /v1/files` | a sealed message about those files | a sealed message; also for other nodes |
 //! | `POST /v1/image?at=N` | a part of a new image, the first one with 0 | `null` |
 //! | `POST /v1/image/start` | | `null`: the node starts the image next |
 //! | `POST /v1/enrol` | | `null`: the machine stores the cluster's keys |
@@ -35,6 +37,7 @@
 
 mod auth;
 mod events;
+mod files;
 mod gate;
 pub mod limits;
 mod node;
@@ -96,6 +99,7 @@ pub fn run(fd: OwnedFd, config: AdminConfig) -> Result<Infallible, Error> {
         let node = Arc::new(node::Node::new(fd)?);
         let app = Arc::new(routes::App::new(config, Arc::clone(&node)));
         serve::start(&app);
+        tokio::spawn(files::fetch_missing(Arc::clone(&app)));
         tokio::spawn(others::listen(app));
         Err(node.pump().await)
     })

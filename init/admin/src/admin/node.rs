@@ -87,6 +87,16 @@ impl Node {
         }
     }
 
+    /// Sends PID 1 a sealed message about files, and returns the sealed answer or the refusal.
+    pub(super) async fn transfer(&self, sealed: &[u8]) -> Result<Result<Bytes, String>, NoAnswer> {
+        let memory = memory(sealed).map_err(|_| NoAnswer::Busy)?;
+        match self.exchange_with(ToNode::Transfer, Some(&memory), limits::FILE_TIMEOUT).await? {
+            FromNode::Done { result: Err(why), .. } => Ok(Err(why)),
+            FromNode::Done { .. } => content(memory).map(Ok).map_err(|_| NoAnswer::Silent),
+            _ => Err(NoAnswer::Silent),
+        }
+    }
+
     /// Sends PID 1 a sealed update, from an operator or from another node, and waits for the
     /// verdict.
     pub(super) async fn file(
@@ -108,13 +118,22 @@ impl Node {
         limit: Duration,
     ) -> Result<FromNode, NoAnswer> {
         let memory = bytes.map(memory).transpose().map_err(|_| NoAnswer::Busy)?;
+        self.exchange_with(message, memory.as_ref(), limit).await
+    }
+
+    async fn exchange_with(
+        &self,
+        message: impl FnOnce(Token) -> ToNode,
+        memory: Option<&OwnedFd>,
+        limit: Duration,
+    ) -> Result<FromNode, NoAnswer> {
         let (answer, waiting) = oneshot::channel();
         let ticket = self.enter(answer).ok_or(NoAnswer::Busy)?;
         let asked = async {
             let mut buffer = [0; 1024];
             let message = message(Token(ticket.token));
             let datagram = relay::encode(&message, &mut buffer).map_err(|_| NoAnswer::Silent)?;
-            let sent = match &memory {
+            let sent = match memory {
                 None => self.channel.send(datagram).await,
                 Some(memory) => self.channel.send_with(datagram, memory).await,
             };

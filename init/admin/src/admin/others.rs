@@ -8,8 +8,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::body::Bytes;
-use axum::http::{Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Collected, Empty, Limited};
+use axum::http::{Method, Request, StatusCode, header};
+use http_body_util::{BodyExt as _, Collected, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use kodo_api::{self as api, Active, FileRefused, PeerReport};
@@ -83,7 +83,7 @@ pub(super) async fn listen(app: Arc<App>) {
             let ask = async |path, limit, bytes| {
                 for address in addresses {
                     let address = SocketAddr::new(*address, *port);
-                    let answer = timeout(limit, get(address, path, token, bytes));
+                    let answer = timeout(limit, request(address, path, token, None, bytes));
                     if let Ok(Some(answer)) = answer.await {
                         return Some(answer);
                     }
@@ -129,15 +129,23 @@ pub(super) async fn listen(app: Arc<App>) {
     }
 }
 
-/// The body of an answer with status 200.
-async fn get(address: SocketAddr, path: &str, token: &str, bytes: usize) -> Option<Bytes> {
+/// Sends a GET, or a POST of `body`. Returns the body of an answer with status 200.
+pub(super) async fn request(
+    address: SocketAddr,
+    path: &str,
+    token: &str,
+    body: Option<Bytes>,
+    bytes: usize,
+) -> Option<Bytes> {
     let stream = TcpStream::connect(address).await.ok()?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
     let connection = tokio::spawn(connection);
-    let request = Request::get(path)
+    let request = Request::builder()
+        .method(if body.is_some() { Method::POST } else { Method::GET })
+        .uri(path)
         .header(header::HOST, address.to_string())
         .header(header::AUTHORIZATION, format!("Bearer {token}"))
-        .body(Empty::<Bytes>::new());
+        .body(Full::new(body.unwrap_or_default()));
     let response = sender.send_request(request.ok()?).await.ok()?;
     let good = response.status() == StatusCode::OK;
     let body = Limited::new(response.into_body(), bytes).collect().await;

@@ -175,6 +175,7 @@ pub(super) fn router(app: Arc<App>) -> Router {
         .route(api::FILE, post(file).layer(large(limits::FILE)))
         .route(api::FILE_DIFF, post(file).layer(large(limits::FILE)))
         .route(api::IMAGE, post(image).layer(large(limits::PART)))
+        .merge(super::files::routes())
         .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
         .layer(DefaultBodyLimit::max(limits::BODY))
@@ -361,7 +362,7 @@ async fn not_found() -> Failure {
         StatusCode::NOT_FOUND,
         "no such endpoint",
         "the API is under /v1: status, log, standby, move, maintenance, manage, takeover-anyway, \
-         cleanup, reload, drill, halt, file, file/diff, file/adopt, image, image/start, enrol, volume",
+         cleanup, reload, drill, halt, file, file/diff, file/adopt, files, files/offer, image, image/start, enrol, volume",
     )
 }
 
@@ -374,7 +375,7 @@ async fn wrong_method() -> Failure {
 }
 
 /// An operator with a valid token. The token is checked before the body is read.
-struct Operator(Name);
+pub(super) struct Operator(pub(super) Name);
 
 impl FromRequestParts<Arc<App>> for Operator {
     type Rejection = Failure;
@@ -392,6 +393,18 @@ impl FromRequestParts<Arc<App>> for Member {
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Member, Failure> {
         app.identify(parts, &app.members).await.map(|_| Member)
+    }
+}
+
+/// An operator, or another node of this cluster.
+pub(super) struct OperatorOrMember;
+
+impl FromRequestParts<Arc<App>> for OperatorOrMember {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Failure> {
+        let tokens = [&app.config.tokens[..], &app.members].concat();
+        app.identify(parts, &tokens).await.map(|_| OperatorOrMember)
     }
 }
 
@@ -425,7 +438,7 @@ impl App {
 }
 
 /// A body of any bytes.
-struct Sealed(Bytes);
+pub(super) struct Sealed(pub(super) Bytes);
 
 impl FromRequest<Arc<App>> for Sealed {
     type Rejection = Failure;

@@ -79,7 +79,7 @@ impl fmt::Display for TooLarge {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "the file and its secrets have more than {} kB, which is all that a running node takes; shorten its comments",
+            "the cluster file and its secrets are larger than the {} kB that a running node accepts; shorten its comments",
             LARGEST / 1024
         )
     }
@@ -152,6 +152,11 @@ impl Bundle {
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         encoded(self)
+    }
+
+    /// Fails if the bundle alone is larger than a node accepts.
+    pub(crate) fn fits(&self) -> Result<(), TooLarge> {
+        if self.to_bytes().len() > LARGEST { Err(TooLarge) } else { Ok(()) }
     }
 
     /// Decodes the bytes of [`Bundle::to_bytes`]; `None` for anything else.

@@ -1,12 +1,15 @@
 //! A config update for running nodes: a cluster file, and the files that its services serve.
 //!
-//! Owns the sealed form. The older form is a [`Bundle`] alone. Nodes still read it, and `kodo`
-//! sends it to nodes that know no other. A node stores an update, and passes it on, sealed for the
+//! There are three sealed forms: a [`manifest::Manifest`], and the older [`Update`] and [`Bundle`].
+//! Nodes read all of them, and `kodo` sends the newest that all nodes know.
+//! A node stores an update, and passes it on, sealed for the
 //! image from which it booted. An image that is built later is newer than the update.
 
 pub mod bundle;
+pub mod manifest;
 mod seal;
 pub mod slot;
+pub mod transfer;
 
 use std::collections::BTreeMap;
 
@@ -40,6 +43,12 @@ pub struct Update {
 }
 
 impl Update {
+    /// An update that leaves the files of all services as they are.
+    #[must_use]
+    pub fn without_files(number: u64, bundle: &Bundle) -> Update {
+        Update { number: Some(number), bundle: bundle.clone(), files: BTreeMap::new() }
+    }
+
     /// Seals the update with a cluster key. It may replace the cluster files with these hashes.
     ///
     /// # Errors
@@ -92,10 +101,8 @@ impl Update {
         replaces: &[u64],
         nonce: [u8; NONCE],
     ) -> Result<Vec<u8>, TooLarge> {
-        match self.bundle.to_bytes().len() > bundle::LARGEST {
-            true => Err(TooLarge),
-            false => kind.seal(key, replaces, nonce, self),
-        }
+        self.bundle.fits()?;
+        kind.seal(key, replaces, nonce, self)
     }
 }
 

@@ -47,6 +47,8 @@ struct Writing {
 enum Standing {
     /// The file gives this node no partition.
     Without,
+    /// The node looked for an optional partition in vain. It may still appear.
+    Absent,
     /// Not read yet.
     Unread,
     Works,
@@ -83,7 +85,7 @@ impl StatePartition {
     /// The state of the disk for this node's heartbeats.
     pub(super) fn disk(&self) -> Disk {
         match self.standing {
-            Standing::Without => Disk::None,
+            Standing::Without | Standing::Absent => Disk::None,
             Standing::Unread | Standing::Fails { .. } => Disk::Failing,
             Standing::Works => Disk::Holds(self.on_disk),
         }
@@ -127,12 +129,17 @@ impl Engine {
         self.decide(now);
     }
 
-    /// The state partition is gone, or no process can write to it any more.
+    /// The state partition is gone, or no process can write to it any more. Before it was read,
+    /// this means that the node has none, which is not a fault.
     pub fn handle_state_gone(&mut self, now: Now) {
         self.enter(now);
-        if self.partition.standing != Standing::Without {
-            self.partition.writing = None;
-            self.disk_fails(DiskTrouble::Gone, false);
+        match self.partition.standing {
+            Standing::Without | Standing::Absent => {}
+            Standing::Unread => self.partition.standing = Standing::Absent,
+            Standing::Works | Standing::Fails { .. } => {
+                self.partition.writing = None;
+                self.disk_fails(DiskTrouble::Gone, false);
+            }
         }
         self.decide(now);
     }
@@ -232,7 +239,7 @@ impl Engine {
     /// long ago. Also handles overdue writes.
     pub(super) fn keep(&mut self, now: Now) {
         match (self.partition.standing, self.partition.writing) {
-            (Standing::Without, _)
+            (Standing::Without | Standing::Absent, _)
             | (Standing::Fails { .. }, Some(_))
             | (Standing::Fails { read: false }, None) => {}
             (Standing::Unread, _) => {

@@ -14,8 +14,6 @@ pub(crate) enum ToDisk {
         /// The table. It fits into a slot.
         table: Vec<u8>,
     },
-    /// Keep the attached sealed cluster file for the next boot. Errors are reported as `Trouble`.
-    Keep,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

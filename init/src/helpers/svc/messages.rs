@@ -1,7 +1,6 @@
 //! Messages between PID 1 and the svc helper.
 
 use kodo_config::cluster::{Bounds, Signal};
-use kodo_config::files::File;
 use kodo_config::start::Identity;
 use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
 use serde::{Deserialize, Serialize};
@@ -22,8 +21,7 @@ pub(crate) enum ToSvc {
     Probe(Token, ServiceId),
     /// Send a service its reload signal. Not answered.
     Reload(ServiceId),
-    /// Replace files of services by those attached, which are [`Delivery`] in memory, and send
-    /// these services their reload signals. Not answered.
+    /// Start the files helper. Its channel is attached. Not answered.
     Files,
     /// Kill the main process of every service, for an operator's drill. Not answered.
     Drill,
@@ -109,15 +107,4 @@ pub(crate) enum FromSvc {
     },
     Pong,
     Trouble(String),
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Delivery<F = Vec<File>> {
-    pub(crate) service: String,
-    /// The service's root. The files never leave it.
-    pub(crate) root: String,
-    /// The directory in it where they belong.
-    pub(crate) at: String,
-    /// All files of the service.
-    pub(crate) files: F,
 }

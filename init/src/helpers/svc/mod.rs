@@ -7,7 +7,7 @@
 //! after boot, because a fork may wait for memory.
 
 mod cgroup;
-mod files;
+pub(crate) mod check;
 pub(crate) mod messages;
 mod output;
 mod room;
@@ -29,7 +29,7 @@ use self::cgroup::Tree;
 use self::room::Rooms;
 use self::service::{OwnChild, Purpose, Service};
 use self::talk::Closed;
-use super::{Link, PRIORITY, exit};
+use super::{CHANNEL, Link, PRIORITY, exit, give, own_process};
 use crate::child::messages::Child;
 use crate::helpers::svc::messages::{FromSvc, ServiceSetup, ToSvc};
 
@@ -152,14 +152,7 @@ impl Helper {
                 }
                 Ok(())
             }
-            ToSvc::Files => match files::replace(descriptor) {
-                Ok(names) => {
-                    let has_new = |service: &&Service| names.contains(&service.setup.name);
-                    self.services.iter().filter(has_new).for_each(Service::reload);
-                    Ok(())
-                }
-                Err(why) => self.trouble(&format!("new files are not in place: {why}")),
-            },
+            ToSvc::Files => self.start_files(descriptor.as_ref()),
             ToSvc::Drill => {
                 for service in &self.services {
                     service.kill_main();
@@ -249,6 +242,17 @@ impl Helper {
         self.poller.add(&service.cgroup.events, KEY_GROUP + number, Interest::Priority)?;
         self.services.push(service);
         Ok(())
+    }
+
+    /// Starts the files helper. PID 1 learns of its end when the channel closes.
+    fn start_files(&mut self, channel: Option<&OwnedFd>) -> Result<()> {
+        let kernel_log = std::fs::OpenOptions::new().write(true).open("/dev/kmsg");
+        let mut descriptors = Vec::from_iter(channel.map(|channel| give(CHANNEL, channel)));
+        descriptors.extend(kernel_log.iter().map(|log| give(2, log)));
+        match own_process(&["init".to_owned(), "files".to_owned()], &descriptors).start() {
+            Ok(_) => Ok(()),
+            Err(error) => self.trouble(&format!("the files helper does not start: {error}")),
+        }
     }
 
     fn start_child(&mut self, child: Child, channel: Option<OwnedFd>) -> Result<()> {

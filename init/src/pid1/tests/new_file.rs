@@ -2,8 +2,10 @@
 
 use kodo_config::Update;
 use kodo_config::files::File;
+use kodo_node::io::{Action, ServiceId};
 
 use super::*;
+use crate::helpers::files::messages::{FromFiles, Report, ToFiles};
 
 /// A file that an operator sent, with the channels to follow it.
 struct Sent {
@@ -12,6 +14,13 @@ struct Sent {
 }
 
 impl Bench {
+    /// The channel of the files helper, which the loop has just asked the svc helper to start.
+    fn files_helper(&self) -> Channel {
+        let request =
+            core::iter::from_fn(|| next(&self.svc)).find(|(it, _)| matches!(it, ToSvc::Files));
+        Channel::from_fd(request.unwrap().1.unwrap())
+    }
+
     /// Sends a file as the admin child does.
     fn send(&mut self, admin: &Channel, token: u32, sealed: &[u8]) {
         let memory = memory(sealed);
@@ -114,14 +123,38 @@ fn new_pages_alone_are_served_at_once() {
     let _reader = read(bench.child(Child::Reader));
     bench.turn();
     let told = verdict(&admin).unwrap().unwrap();
-    assert_eq!(told.changes, ["service web: other files (1)"]);
-    assert!(matches!(next(&bench.svc), Some((ToSvc::Files, Some(_)))));
+    assert_eq!(told.changes, ["service web: files differ (1 in all)"]);
+    let files = bench.files_helper();
+    assert!(matches!(next(&files), Some((ToFiles::Activate { serial: 1, .. }, Some(_)))));
     assert!(next::<ToSvc>(&bench.svc).is_none(), "nothing else changed");
     let Some((relay::FromNode::Active(active), Some(_))) = next(&admin) else {
         panic!("others do not hear of it");
     };
     assert_eq!((active.file, active.number), (cluster.file_hash(), 4));
-    assert_ne!(active.files["web"], 1);
+    assert_eq!(active.files["web"], 1, "not installed yet");
+
+    // A service that starts now waits for its files.
+    let spawn = Action::Spawn(ServiceId(0), kodo_engine::surface::Reason::Start);
+    assert!(bench.pid1.hold_for_files(Token(70), &spawn));
+    let report = Report { serial: 1, digests: [("web".to_owned(), 2)].into(), ..Report::default() };
+    helper::send(&files, &FromFiles::Report(report)).unwrap();
+    bench.turn();
+    assert!(matches!(next(&bench.svc), Some((ToSvc::Act(Token(70), _), None))));
+    assert_eq!(bench.pid1.reload.active.files["web"], 2);
+
+    // It may miss a reload signal until it is up.
+    helper::send(&files, &FromFiles::Reload(ServiceId(0))).unwrap();
+    bench.turn();
+    assert!(matches!(next(&bench.svc), Some((ToSvc::Reload(_), None))));
+    for (days, reloads) in [(Some(9), true), (None, false)] {
+        bench.pid1.reload.files.probing(Token(71), ServiceId(0));
+        if let Some(days) = days {
+            bench.pid1.reload.files.certificate_expires(ServiceId(0), days);
+        }
+        bench.pid1.observe(&Input::Probed(Token(71), Ok(0)));
+        assert_eq!(matches!(next(&bench.svc), Some((ToSvc::Reload(_), None))), reloads);
+        assert_eq!(bench.pid1.reload.active.applied.certificates.get("web"), days.as_ref());
+    }
 }
 
 #[test]
@@ -180,7 +213,71 @@ fn a_node_begins_with_the_file_that_its_disk_kept() {
         assert_eq!(running == next_file.file_hash(), begins);
         assert_eq!(running == image.file_hash(), !begins);
         let lines = bench.lines();
-        let refused = lines.iter().any(|line| line.contains("is not taken: it was applied"));
+        let refused = lines.iter().any(|line| line.contains("is not used: it was applied"));
         assert_eq!(refused, !begins, "{lines:?}");
     }
+}
+
+/// An update for nodes of the image with a state partition, as nodes keep it.
+fn kept(number: u64, operator: &str) -> (Vec<u8>, u64) {
+    let (_, image) = gathered(&with_disk());
+    let (bundle, file) = gathered(&with_disk().replace("\"ada\"", &format!("{operator:?}")));
+    let sealed =
+        Update::without_files(number, &bundle).keep(&image.keys[0], image.file_hash(), [1; 12]);
+    (sealed.unwrap(), file.file_hash())
+}
+
+fn hand_over(bench: &mut Bench, admin: &Channel, sealed: &[u8]) -> Channel {
+    let handed = relay::ToNode::Handed { token: Token(3), node: "node2".try_into().unwrap() };
+    helper::send_with(admin, &handed, Some(memory(sealed).as_fd())).unwrap();
+    bench.turn();
+    bench.child(Child::Reader)
+}
+
+#[test]
+fn update_from_a_peer_before_the_drivers_are_loaded_is_stored_when_the_disk_is_found() {
+    let (mut bench, disk) = Bench::with_disk();
+    let admin = bench.admin();
+    let _reader = read(hand_over(&mut bench, &admin, &kept(1, "bob").0));
+    bench.turn();
+    let files = bench.files_helper();
+    bench.settle();
+    assert!(matches!(next(&disk), Some((ToDisk::Find(_), None))), "it exits on any other request");
+    helper::send(&disk, &found()).unwrap();
+    bench.turn();
+    let last = core::iter::from_fn(|| next::<ToFiles>(&files)).last();
+    assert!(matches!(last, Some((ToFiles::Partition(Some(_)), None))));
+}
+
+#[test]
+fn newer_of_the_updates_from_peer_and_disk_wins_when_they_arrive_together() {
+    for (on_disk, winner) in [(1, "bob"), (3, "eve")] {
+        let (mut bench, disk) = Bench::with_disk();
+        let admin = bench.admin();
+        let reader = hand_over(&mut bench, &admin, &kept(2, "bob").0);
+        helper::send_with(&disk, &found(), Some(memory(&kept(on_disk, "eve").0).as_fd())).unwrap();
+        bench.turn();
+        let _reader = read(reader);
+        helper::send(&bench.svc, &FromSvc::ChildEnded(Child::Reader, "exit status 0".into()))
+            .unwrap();
+        bench.turn();
+        let mut requests = core::iter::from_fn(|| next(&bench.svc));
+        let started = requests.find(|(it, _)| matches!(it, ToSvc::Child(Child::Reader)));
+        let _reader = read(Channel::from_fd(started.unwrap().1.unwrap()));
+        bench.turn();
+        assert_eq!(bench.pid1.reload.active.file, kept(0, winner).1);
+    }
+}
+
+#[test]
+fn missing_optional_partition_is_no_fault_and_a_late_one_is_used() {
+    let (mut bench, disk) = Bench::with_disk();
+    bench.pid1.reload.partition.optional = true;
+    let state = |bench: &Bench| kodo_api::Status::from(&bench.pid1.node.status()).nodes[0].disk;
+    assert_eq!(state(&bench), kodo_api::Disk::Failing);
+    bench.pid1.watch_partition(bench.pid1.start + Duration::from_secs(15));
+    assert_eq!(state(&bench), kodo_api::Disk::None);
+    helper::send(&disk, &found()).unwrap();
+    bench.turn();
+    assert!(matches!(next(&disk), Some((ToDisk::Write { serial: 1, .. }, None))));
 }

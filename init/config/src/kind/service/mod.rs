@@ -131,6 +131,13 @@ impl Serialize for Service {
 }
 
 impl Service {
+    /// Whether it has a command that tests its files.
+    #[must_use]
+    pub fn has_check(&self) -> bool {
+        let arguments = self.kind.root().and_then(|root| root.check_arguments.as_ref());
+        arguments.is_some_and(|arguments| !arguments.is_empty())
+    }
+
     /// Whether one of its instances has a role that the others do not have.
     pub(crate) fn has_role(&self) -> bool {
         self.promotable || self.everywhere

@@ -1,0 +1,174 @@
+//! Sends nodes the content that they lack, and has one node try each service's new files, before
+//! anything becomes active.
+
+use std::collections::HashMap;
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+use kodo_api::{self as api, FileRead, GroupState};
+use kodo_config::Cluster;
+use kodo_config::cluster::Service;
+use kodo_config::files::Id;
+use kodo_config::update::transfer::{Extent, Message, Range, Trial};
+use kodo_engine::Key;
+
+use super::nodes::Node;
+use super::served::Served;
+use super::{LOOK, patiently};
+use crate::client::Failure;
+use crate::exit::Error;
+use crate::offline::random;
+use crate::terminal::say;
+
+/// Time for a node's check command, with room to spare.
+const CHECK: Duration = Duration::from_secs(60);
+/// The most results of a health check that a trial needs.
+const PROBES: u32 = 6;
+
+/// An update whose content travels separately.
+pub(super) struct Delivery<'a> {
+    pub(super) nodes: &'a [Node],
+    /// The key of its manifest.
+    pub(super) key: &'a Key,
+}
+
+impl Delivery<'_> {
+    /// Brings the content to all nodes and runs the trials. `read` are the nodes' differences.
+    ///
+    /// # Errors
+    /// When a node refuses the files, or a trial fails. Call [`Delivery::cancel`] then.
+    pub(super) fn prepare(
+        &self,
+        sealed: &[u8],
+        cluster: &Cluster,
+        served: &Served,
+        read: &[FileRead],
+    ) -> Result<(), Error> {
+        let is_affected = |service: &&Service| {
+            let place = format!("service {}: ", service.name);
+            let mut changes = read.iter().flat_map(|verdict| &verdict.changes);
+            self.nodes.iter().any(|node| served.differ_on(&service.name, &node.status))
+                || (service.has_check() && changes.any(|change| change.starts_with(&place)))
+        };
+        let affected: Vec<&Service> = cluster.services.iter().filter(is_affected).collect();
+        if affected.is_empty() {
+            return Ok(());
+        }
+        let contents = &served.contents();
+        let sent = thread::scope(|scope| {
+            let upload = |node| scope.spawn(move || self.upload(node, sealed, contents));
+            let uploads: Vec<_> = self.nodes.iter().map(upload).collect();
+            let join = |it: thread::ScopedJoinHandle<'_, _>| {
+                it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            };
+            uploads.into_iter().map(join).collect::<Result<Vec<u64>, Error>>()
+        })?;
+        for (node, bytes) in self.nodes.iter().zip(sent).filter(|(_, bytes)| *bytes > 0) {
+            say(&format!("{}: sent {} kB of files\n", node.name, bytes.div_ceil(1024)));
+        }
+        affected.into_iter().try_for_each(|service| self.try_service(service, served))
+    }
+
+    /// Has the nodes drop the content and restore files that are on trial. A node that misses this
+    /// does both by itself after a while.
+    pub(super) fn cancel(&self) {
+        for node in self.nodes {
+            let _ = self.exchange(node, &Message::Cancel);
+        }
+    }
+
+    /// Returns the number of bytes that the node lacked.
+    fn upload(
+        &self,
+        node: &Node,
+        sealed: &[u8],
+        contents: &HashMap<Id, &[u8]>,
+    ) -> Result<u64, Error> {
+        patiently(|| node.client.post::<()>(api::FILES_OFFER, sealed))
+            .map_err(|it| failed(node, it))?;
+        let extent = |&Range { id, offset, length }: &Range| {
+            let (start, length) = (usize::try_from(offset).ok()?, usize::try_from(length).ok()?);
+            let bytes = contents.get(&id)?.get(start..)?.get(..length)?.to_vec();
+            Some(Extent { id, offset, bytes })
+        };
+        let (mut message, mut sent, mut previous) = (Message::Ask, 0, Vec::new());
+        loop {
+            let wanted = match self.exchange(node, &message)? {
+                Message::Want(wanted) if wanted.is_empty() => return Ok(sent),
+                Message::Want(wanted) if wanted != previous => wanted,
+                _ => return Err(unexpected(node)),
+            };
+            let extents: Option<Vec<Extent>> = wanted.iter().map(extent).collect();
+            message = Message::Content(extents.ok_or_else(|| unexpected(node))?);
+            sent += wanted.iter().map(|range| range.length).sum::<u64>();
+            previous = wanted;
+        }
+    }
+
+    /// Has one node try the files: if possible one that runs the service, and serves no clients.
+    fn try_service(&self, service: &Service, served: &Served) -> Result<(), Error> {
+        let name = &service.name;
+        let rank = |node: &&Node| {
+            let groups = &node.status.groups;
+            let mut members = groups.iter().flat_map(|group| &group.members);
+            let runs = members.any(|it| it.name == *name && it.state == GroupState::Started);
+            let is_active = groups.iter().any(|group| group.holder.as_ref() == Some(&node.name));
+            (!served.differ_on(name, &node.status), !runs, is_active)
+        };
+        let Some(node) = self.nodes.iter().min_by_key(rank) else { return Ok(()) };
+        let deadline =
+            Instant::now() + CHECK + (service.probe.interval + service.probe.timeout) * PROBES;
+        let (checked, probed) = loop {
+            match self.exchange(node, &Message::Try(name.clone()))? {
+                Message::Trial(Trial::Running) if Instant::now() < deadline => sleep(LOOK),
+                Message::Trial(Trial::Running) => {
+                    return Err(Error::Unknown(format!(
+                        "{}: the trial of {name} did not end",
+                        node.name
+                    )));
+                }
+                Message::Trial(Trial::Passed { checked, probed }) => break (checked, probed),
+                Message::Trial(Trial::Failed(why)) => {
+                    return Err(Error::Refused(format!("{}: service {name}: {why}", node.name)));
+                }
+                _ => return Err(unexpected(node)),
+            }
+        };
+        let result = match (checked, probed) {
+            (true, true) => "passed its check command, and is healthy with the new files",
+            (false, true) => "is healthy with the new files",
+            (true, false) => "passed its check command; it was not tried while running",
+            (false, false) => {
+                "was not tested: it has no check command, and could not be tried while running"
+            }
+        };
+        say(&format!("{}: {name} {result}\n", node.name));
+        if service.reload_signal.is_none() && service.kind.root().is_some() && probed {
+            say(&format!(
+                "{name} has no `reload_signal`: files that it reads only at its start take effect, untried, at the next one\n"
+            ));
+        }
+        Ok(())
+    }
+
+    fn exchange(&self, node: &Node, message: &Message) -> Result<Message, Error> {
+        let nonce = random().map_err(|error| Error::Refused(error.to_string()))?;
+        let sealed = message.seal(self.key, nonce).map_err(|_| unexpected(node))?;
+        let answer = patiently(|| node.client.post_for_bytes(api::FILES, &sealed));
+        Message::open(answer.map_err(|it| failed(node, it))?, self.key)
+            .ok_or_else(|| unexpected(node))
+    }
+}
+
+fn failed(node: &Node, failure: Failure) -> Error {
+    match failure {
+        Failure::Refused(_, error) => {
+            Error::Refused(format!("{} refuses the files: {}", node.name, error.error))
+        }
+        failure => Error::Unknown(format!("{}: {failure}", node.name)),
+    }
+}
+
+fn unexpected(node: &Node) -> Error {
+    Error::Unknown(format!("{} sent an unexpected response about the files", node.name))
+}

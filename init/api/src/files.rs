@@ -1,0 +1,98 @@
+//! The state of the applied configuration on one node: whether the services' files are installed,
+//! whether a power loss would undo the update, and certificates that expire.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// `POST`: announces a sealed update, so that the node accepts the content of its files.
+pub const FILES_OFFER: &str = "/v1/files/offer";
+/// `POST`: a sealed message about the files of the announced or the active update. The answer is
+/// one too.
+pub const FILES: &str = "/v1/files";
+
+/// The state of the applied configuration on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Applied {
+    /// Whether the services have the files of the active update.
+    pub install: Install,
+    /// Why not, if `install` is `failed`.
+    pub install_error: String,
+    /// Whether the active update survives a power loss of all nodes.
+    pub storage: Storage,
+    /// Why not, if `storage` is `failed`.
+    pub storage_error: String,
+    /// Whole days left for each service whose certificate expires soon; negative once it has.
+    pub certificates: BTreeMap<String, i64>,
+}
+
+/// Whether the services have the files of the active update.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Install {
+    /// They have.
+    #[default]
+    Done,
+    /// The files are being read from the state partition, or installed.
+    Working,
+    /// Content is missing. The node fetches it from a node that has it.
+    Missing,
+    /// An error prevents it.
+    #[serde(other)]
+    Failed,
+}
+
+/// Whether the active update is on the node's state partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Storage {
+    /// The node has no state partition, or nothing was applied.
+    #[default]
+    None,
+    /// Not yet.
+    Writing,
+    /// It is, with all files.
+    Stored,
+    /// The partition is too small, or writing failed.
+    #[serde(other)]
+    Failed,
+}
+
+impl Applied {
+    /// What is wrong on the node with this name.
+    pub(crate) fn concerns(&self, node: &str) -> Vec<String> {
+        let mut all = Vec::from_iter(match self.install {
+            Install::Done => None,
+            Install::Working => Some(format!("{node} is installing the applied `files`")),
+            Install::Missing => Some(format!(
+                "{node} serves older `files` than were applied, and is waiting for another node \
+                 to send them; if none has them, run `kodo apply` again"
+            )),
+            Install::Failed => {
+                Some(format!("{node} cannot install the applied `files`: {}", self.install_error))
+            }
+        });
+        if self.storage == Storage::Failed {
+            let why = &self.storage_error;
+            all.push(format!(
+                "{node} does not keep the last `kodo apply` through a power loss: {why}"
+            ));
+        }
+        all.extend(self.certificates.iter().map(|(service, days)| {
+            let when = expiry(*days);
+            format!("the certificate of {service} on {node} {when}: renew it, then `kodo apply`")
+        }));
+        all
+    }
+}
+
+/// Describes when a certificate with this many whole days left expires.
+#[must_use]
+pub fn expiry(days: i64) -> String {
+    match days {
+        ..0 => "has expired".to_owned(),
+        0 => "expires within a day".to_owned(),
+        days => format!("expires in {days} to {} days", days.saturating_add(1)),
+    }
+}

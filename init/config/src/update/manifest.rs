@@ -1,0 +1,119 @@
+//! The form of an update that lists the services' files instead of containing them.
+//!
+//! The content travels separately, and only where it is missing: see [`super::transfer`].
+
+use std::collections::BTreeMap;
+
+use kodo_engine::Key;
+use serde::{Deserialize, Serialize};
+
+use super::bundle::{Bundle, NONCE, TooLarge, Unopened};
+use super::seal::Kind;
+use super::{LARGEST, Update};
+use crate::files::Listing;
+
+const SEALED: Kind = Kind { magic: b"kodo file 3\0", purpose: b"kodo file 3", largest: LARGEST };
+const KEPT: Kind = Kind { magic: b"kodo kept 2\0", purpose: b"kodo kept 2", largest: LARGEST };
+
+/// A cluster file, and the listings of its services' files.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Manifest {
+    /// The number of the update, counted since the image was built.
+    pub number: u64,
+    /// The cluster file.
+    pub bundle: Bundle,
+    /// A random key that seals the content of this update's files, in transit and on disk.
+    pub key: Key,
+    /// The listing of each service that has `files`, by the service's name.
+    pub listings: BTreeMap<String, Listing>,
+}
+
+impl Manifest {
+    /// Seals the manifest with a cluster key. It may replace the cluster files with these hashes.
+    ///
+    /// # Errors
+    /// If it is larger than a node accepts.
+    pub fn seal(
+        &self,
+        key: &Key,
+        replaces: &[u64],
+        nonce: [u8; NONCE],
+    ) -> Result<Vec<u8>, TooLarge> {
+        self.bundle.fits()?;
+        SEALED.seal(key, replaces, nonce, self)
+    }
+}
+
+/// An update in either form.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AnyUpdate {
+    /// From or for a release that sends whole directories.
+    Inline(Update),
+    /// With listings.
+    Listed(Manifest),
+}
+
+impl AnyUpdate {
+    /// As [`Update::open`].
+    ///
+    /// # Errors
+    /// Why this node refuses it.
+    pub fn open(sealed: Vec<u8>, keys: &[Key], running: u64) -> Result<AnyUpdate, Unopened> {
+        match sealed.starts_with(SEALED.magic) {
+            true => SEALED.open(keys, running, sealed).map(AnyUpdate::Listed),
+            false => Update::open(sealed, keys, running).map(AnyUpdate::Inline),
+        }
+    }
+
+    /// As [`Update::kept`].
+    ///
+    /// # Errors
+    /// Why it is not for this image.
+    pub fn kept(sealed: Vec<u8>, keys: &[Key], image: u64) -> Result<AnyUpdate, Unopened> {
+        match sealed.starts_with(KEPT.magic) {
+            true => KEPT.open(keys, image, sealed).map(AnyUpdate::Listed),
+            false => Update::kept(sealed, keys, image).map(AnyUpdate::Inline),
+        }
+    }
+
+    /// As [`Update::keep`]. Uses the inline form where possible, which earlier releases can read.
+    ///
+    /// # Errors
+    /// If it is larger than a node accepts.
+    pub fn keep(&self, key: &Key, image: u64, nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
+        match self {
+            AnyUpdate::Inline(update) => update.keep(key, image, nonce),
+            AnyUpdate::Listed(Manifest { number, bundle, listings, .. }) if listings.is_empty() => {
+                Update::without_files(*number, bundle).keep(key, image, nonce)
+            }
+            AnyUpdate::Listed(manifest) => KEPT.seal(key, &[image], nonce, manifest),
+        }
+    }
+
+    /// The number of the update. The oldest form has none.
+    #[must_use]
+    pub fn number(&self) -> Option<u64> {
+        match self {
+            AnyUpdate::Inline(update) => update.number,
+            AnyUpdate::Listed(manifest) => Some(manifest.number),
+        }
+    }
+
+    /// The cluster file.
+    #[must_use]
+    pub fn bundle(&self) -> &Bundle {
+        match self {
+            AnyUpdate::Inline(update) => &update.bundle,
+            AnyUpdate::Listed(manifest) => &manifest.bundle,
+        }
+    }
+
+    /// The listing of a service's files. `None` if the service keeps the files that it has.
+    #[must_use]
+    pub fn listing(&self, service: &str) -> Option<Listing> {
+        match self {
+            AnyUpdate::Inline(update) => update.files.get(service).map(|files| Listing::of(files)),
+            AnyUpdate::Listed(manifest) => manifest.listings.get(service).cloned(),
+        }
+    }
+}

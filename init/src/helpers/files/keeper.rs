@@ -1,0 +1,121 @@
+//! Writes the active update to the state partition, and reads its files back after a boot.
+//!
+//! Runs in a thread of its own, so a disk that hangs does not prevent changes.
+
+use std::io::{Error, ErrorKind};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{self, SyncSender};
+
+use kodo_config::update::transfer::{self, Message, OVERHEAD, Range};
+use kodo_sys::Result;
+use kodo_sys::disk::{Disk, PAGE};
+
+use super::messages::Plan;
+use super::{Event, seal, store};
+use crate::helpers::disk::record::{self, Record};
+
+enum Job {
+    Load,
+    Keep { number: u64, files: Vec<Range> },
+}
+
+pub(super) struct Keeper {
+    jobs: mpsc::Sender<(Job, PathBuf, Arc<Plan>)>,
+    /// The number of the only write that is still wanted.
+    latest: Arc<AtomicU64>,
+}
+
+impl Keeper {
+    /// Starts the thread. `store` is the directory of the store.
+    pub(super) fn start(store: PathBuf, events: SyncSender<Event>) -> Result<Keeper> {
+        let (jobs, queue) = mpsc::channel::<(Job, PathBuf, Arc<Plan>)>();
+        let latest = Arc::new(AtomicU64::new(0));
+        let wanted = Arc::clone(&latest);
+        std::thread::Builder::new().spawn(move || {
+            for (job, device, plan) in queue {
+                let disk = Disk::open(&device);
+                let event = match job {
+                    Job::Load => Event::Loaded(disk.and_then(|disk| load(&disk, &plan, &events))),
+                    Job::Keep { number, files } => {
+                        let read = |ranges: &[Range]| match wanted.load(Ordering::Relaxed) == number
+                        {
+                            true => {
+                                seal(&Message::Content(store::read(&store, ranges)?), &plan.key)
+                            }
+                            false => Err(ErrorKind::Interrupted.into()),
+                        };
+                        Event::Kept(number, disk.and_then(|disk| keep(&disk, &plan, files, read)))
+                    }
+                };
+                if events.send(event).is_err() {
+                    return;
+                }
+            }
+        })?;
+        Ok(Keeper { jobs, latest })
+    }
+
+    /// Reads the stored content. Answered by `Event::Content` for each piece, and `Event::Loaded`.
+    pub(super) fn load(&self, device: PathBuf, plan: &Arc<Plan>) {
+        // The thread ends only with this process.
+        let _ = self.jobs.send((Job::Load, device, Arc::clone(plan)));
+    }
+
+    /// Stores an update with these files. Answered by `Event::Kept`.
+    pub(super) fn keep(&self, device: PathBuf, plan: &Arc<Plan>, files: Vec<Range>) {
+        let _ =
+            self.jobs.send((Job::Keep { number: self.cancel(), files }, device, Arc::clone(plan)));
+    }
+
+    /// Abandons the write under way. Returns the number for the next one.
+    pub(super) fn cancel(&self) -> u64 {
+        self.latest.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    pub(super) fn is_latest(&self, number: u64) -> bool {
+        self.latest.load(Ordering::Relaxed) == number
+    }
+}
+
+fn load(disk: &Disk, plan: &Plan, events: &SyncSender<Event>) -> Result<()> {
+    let record = Record::newest(disk)?.ok_or(ErrorKind::NotFound)?;
+    record.pieces(disk, |sealed| match Message::open(sealed, &plan.key) {
+        Some(Message::Content(extents)) => {
+            events.send(Event::Content(extents)).map_err(|_| ErrorKind::BrokenPipe.into())
+        }
+        _ => Err(Error::new(ErrorKind::InvalidData, "the stored files are damaged")),
+    })
+}
+
+fn keep(
+    disk: &Disk,
+    plan: &Plan,
+    files: Vec<Range>,
+    read: impl Fn(&[Range]) -> Result<Vec<u8>>,
+) -> Result<()> {
+    let pieces: Vec<Vec<Range>> = transfer::pieces(files).collect();
+    let bytes = |piece: &Vec<Range>| piece.iter().map(|it| it.length + OVERHEAD).sum::<u64>();
+    let content: u64 = pieces.iter().map(|piece| record::pages(bytes(piece) + OVERHEAD)).sum();
+    let capacity = record::capacity(disk)?;
+    let fits = |pages: u64| u32::try_from(pages).ok().filter(|pages| *pages <= capacity);
+    let pages = |sealed: &[u8]| record::pages(sealed.len() as u64);
+    let needed = pages(&plan.sealed) + content;
+    if let Some(most) = fits(needed) {
+        return Record::write(disk, most, &plan.sealed, pieces.iter().map(|piece| read(piece)));
+    }
+    // The cluster file is kept in any case: a revoked token must stay revoked. With the listings,
+    // the node also knows after a boot that it lacks files.
+    let mut smaller = [&plan.sealed, &plan.sealed_without_files].into_iter();
+    let smaller = smaller.find_map(|sealed| Some((sealed, fits(pages(sealed))?)));
+    let (sealed, most) = smaller.ok_or(ErrorKind::StorageFull)?;
+    Record::write(disk, most, sealed, core::iter::empty())?;
+    let kilobytes = |pages: u64| pages * (PAGE as u64 >> 10);
+    Err(Error::other(format!(
+        "the files need {} kB, and the state partition has room for {} kB, so only the cluster file \
+         is stored; install an image that contains the files, or enlarge the partition",
+        kilobytes(needed),
+        kilobytes(capacity.into()),
+    )))
+}

@@ -1,0 +1,478 @@
+//! The files helper: receives, tries, installs and stores the files of services.
+//!
+//! It starts with the first update that needs it. The reader has authenticated and parsed each
+//! update; of outside input, this process only opens messages that are sealed with an update's key.
+//! Nothing else waits for it, and its end is an alert.
+
+mod keeper;
+pub(crate) mod messages;
+mod offer;
+mod site;
+mod store;
+mod watch;
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs::{self, File};
+use std::io::{Error, ErrorKind};
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
+use std::time::Duration;
+
+use kodo_api::{Applied, Install, Storage};
+use kodo_config::files::{DIRECTORY, Entry, Id, Listing};
+use kodo_config::update::transfer::{self, Extent, Message, Range};
+use kodo_engine::Key;
+use kodo_sys::beneath::Beneath;
+use kodo_sys::disk::PAGE;
+use kodo_sys::seqpacket::Channel;
+use kodo_sys::{Result, clock};
+
+use self::keeper::Keeper;
+use self::messages::{Delivery, FromFiles, Plan, Report, ToFiles};
+use self::offer::Offer;
+use self::site::Site;
+use self::store::{Store, Wanted};
+use super::Link;
+use super::svc::{self, messages::ServiceSetup};
+use crate::reader::{content, nonce};
+use crate::wire;
+
+/// Size limit of a [`Plan`]: an update, sealed and in clear, with room to spare.
+const PLAN: usize = 4 * kodo_config::update::LARGEST;
+/// Bytes of memory that new files must leave to the services and the node.
+const RESERVE: u64 = 24 << 20;
+/// Interval at which the deadlines of an offer are checked.
+const TICK: Duration = Duration::from_millis(500);
+
+/// What the helper uses of the machine.
+pub(crate) struct Host {
+    /// The parent directory of the services' roots.
+    roots: PathBuf,
+    /// The listings of the image.
+    listings: PathBuf,
+    /// A directory of its own, in the same file system as `roots`.
+    work: PathBuf,
+    devices: PathBuf,
+    check: fn(ServiceSetup) -> std::result::Result<(), String>,
+}
+
+pub(crate) fn run() -> Result<()> {
+    let host = Host {
+        roots: "/srv".into(),
+        listings: DIRECTORY.into(),
+        work: "/var/lib/kodo".into(),
+        devices: "/dev".into(),
+        check: svc::check::run,
+    };
+    serve(Link::inherit("kodo-files")?, host)
+}
+
+enum Event {
+    /// `None` when PID 1's end is closed.
+    Pid1(Option<(ToFiles, Option<OwnedFd>)>),
+    /// The result of the check of a service, for the offer with this key.
+    Checked(Key, String, std::result::Result<(), String>),
+    /// A piece from the state partition.
+    Content(Vec<Extent>),
+    Loaded(Result<()>),
+    Kept(u64, Result<()>),
+}
+
+struct Update {
+    plan: Arc<Plan>,
+    wanted: Wanted,
+}
+
+struct Helper {
+    pid1: Link,
+    host: Host,
+    events: SyncSender<Event>,
+    store: Store,
+    keeper: Keeper,
+    sites: BTreeMap<String, Site>,
+    offer: Option<Offer>,
+    active: Option<Update>,
+    /// The serial number of the active update.
+    serial: u64,
+    applied: Applied,
+    /// The device of the state partition.
+    partition: Option<String>,
+    /// Whether the active update is on that partition, or was given to the keeper.
+    written: bool,
+    /// Whether the keeper is reading the partition.
+    loading: bool,
+    /// Whether a check command runs.
+    checking: bool,
+    reported: Report,
+}
+
+fn serve(pid1: Link, host: Host) -> Result<()> {
+    // The limit holds the keeper back, so that it does not read the whole partition into memory.
+    let (events, queue) = mpsc::sync_channel(2);
+    let mut requests = Link::new(Channel::from_fd(pid1.as_fd().try_clone_to_owned()?));
+    let forward = events.clone();
+    std::thread::Builder::new().spawn(move || {
+        while let Ok(Some(request)) = requests.receive() {
+            let _ = forward.send(Event::Pid1(Some(request)));
+        }
+        let _ = forward.send(Event::Pid1(None));
+    })?;
+    let store = Store::new(host.work.join("store"))?;
+    let mut helper = Helper {
+        keeper: Keeper::start(store.directory().to_owned(), events.clone())?,
+        pid1,
+        host,
+        events,
+        store,
+        sites: BTreeMap::new(),
+        offer: None,
+        active: None,
+        serial: 0,
+        applied: Applied::default(),
+        partition: None,
+        written: false,
+        loading: false,
+        checking: false,
+        reported: Report::default(),
+    };
+    loop {
+        match queue.recv_timeout(if helper.offer.is_some() { TICK } else { Duration::MAX }) {
+            Ok(Event::Pid1(None)) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
+            Ok(event) => helper.handle(event)?,
+            Err(RecvTimeoutError::Timeout) => helper.watch(None),
+        }
+        helper.advance()?;
+    }
+}
+
+impl Helper {
+    fn handle(&mut self, event: Event) -> Result<()> {
+        match event {
+            Event::Pid1(None) => {}
+            Event::Pid1(Some((request, memory))) => return self.request(request, memory),
+            Event::Checked(key, service, result) => {
+                self.checking = false;
+                if self.offer.as_ref().is_some_and(|offer| offer.update.plan.key == key) {
+                    self.checked(&service, result);
+                }
+            }
+            Event::Content(extents) => {
+                if let Some(Err(error)) =
+                    self.active.as_ref().map(|it| it.receive(&mut self.store, &extents))
+                {
+                    self.install_failed(error.to_string());
+                }
+            }
+            Event::Loaded(result) => {
+                self.loading = false;
+                if let Err(error) = result {
+                    self.log(format!("reading files from the state partition: {error}"), true);
+                }
+            }
+            Event::Kept(number, _) if !self.keeper.is_latest(number) => {}
+            Event::Kept(_, Ok(())) => self.stored(),
+            Event::Kept(_, Err(error)) => self.storage_failed(error.to_string()),
+        }
+        Ok(())
+    }
+
+    fn request(&mut self, request: ToFiles, memory: Option<OwnedFd>) -> Result<()> {
+        match request {
+            ToFiles::Offer => {
+                // The content of an interrupted transfer is kept for this one.
+                if let Some(previous) = self.offer.take() {
+                    self.roll_back(&previous.update.plan.services);
+                }
+                let (update, opened) = self.open(memory)?;
+                self.offer = Some(Offer::new(update, None));
+                self.collect_garbage();
+                let room = |it: &Offer| opened.and_then(|()| self.check_memory(&it.update));
+                let refusal = self.offer.as_ref().map(room).and_then(Result::err);
+                if let Some(offer) = &mut self.offer {
+                    offer.refusal = refusal.map(|error| error.to_string());
+                }
+            }
+            ToFiles::Activate { serial, stored_on } => {
+                let (update, opened) = self.open(memory)?;
+                if let Some(offer) =
+                    self.offer.take().filter(|it| it.update.plan.key != update.plan.key)
+                {
+                    self.roll_back(&offer.update.plan.services);
+                }
+                self.keeper.cancel();
+                self.serial = serial;
+                self.applied = Applied { install: Install::Working, ..Applied::default() };
+                self.written = stored_on.is_some();
+                if let Some(device) = stored_on {
+                    self.keeper.load(self.host.devices.join(&device), &update.plan);
+                    (self.partition, self.loading) = (Some(device), true);
+                }
+                self.active = Some(update);
+                self.collect_garbage();
+                let room = |it: &Update| opened.and_then(|()| self.check_memory(it));
+                if let Some(Err(error)) = self.active.as_ref().map(room) {
+                    self.install_failed(error.to_string());
+                }
+            }
+            ToFiles::Partition(device) if device == self.partition => {}
+            ToFiles::Partition(device) => {
+                self.keeper.cancel();
+                (self.partition, self.written) = (device, false);
+                self.applied.storage = Storage::None;
+            }
+            ToFiles::Transfer(token) => {
+                let result = self.transfer(memory).map_err(|error| error.to_string());
+                // The admin process must see that nothing is missing before it asks for more.
+                self.advance()?;
+                self.pid1.send(&FromFiles::Done(token, result))?;
+            }
+            ToFiles::Health(service, result) => self.watch(Some(&(service, result))),
+        }
+        Ok(())
+    }
+
+    /// Decodes a plan. The inner result is that of taking over the content that is here already.
+    fn open(&mut self, memory: Option<OwnedFd>) -> Result<(Update, Result<()>)> {
+        let mut plan: Plan = wire::decode(&content(memory.ok_or(ErrorKind::InvalidInput)?, PLAN)?)?;
+        let opened = plan.services.iter().try_for_each(|delivery| self.open_site(delivery));
+        let inline = core::mem::take(&mut plan.inline);
+        let put =
+            |file: &kodo_config::files::File| self.store.put(&Entry::of(file), 0, &file.content);
+        let opened = opened.and_then(|()| inline.iter().try_for_each(put));
+        let entries = plan.services.iter().flat_map(|it| &it.listing).flat_map(|it| &it.entries);
+        let wanted = entries.map(|entry| (entry.id, entry.clone())).collect();
+        Ok((Update { plan: Arc::new(plan), wanted }, opened))
+    }
+
+    fn open_site(&mut self, Delivery { service, at, .. }: &Delivery) -> Result<()> {
+        if !self.sites.contains_key(service) {
+            let image = fs::read(self.host.listings.join(service)).ok();
+            let image = image.and_then(|bytes| Listing::from_bytes(&bytes)).unwrap_or_default();
+            let originals = self.host.work.join("originals").join(service);
+            let site =
+                Site::open(self.host.roots.join(service), at, originals, image, &mut self.store)?;
+            self.sites.insert(service.clone(), site);
+        }
+        Ok(())
+    }
+
+    /// Fails if the missing content of an update does not fit into memory.
+    fn check_memory(&self, update: &Update) -> Result<()> {
+        let missing = self.store.missing(&update.wanted);
+        let needed: u64 = missing.map(|range| range.length.next_multiple_of(PAGE as u64)).sum();
+        let free = available_memory()?.saturating_sub(RESERVE);
+        let free = Beneath::open(self.store.directory())?.free()?.map_or(free, |it| it.min(free));
+        match needed <= free {
+            true => Ok(()),
+            false => Err(Error::other(format!(
+                "the new files need {} MB of memory, and {} MB are free for files; add memory, or \
+                 remove old files with an earlier `kodo apply`",
+                needed.div_ceil(1 << 20),
+                free >> 20
+            ))),
+        }
+    }
+
+    /// Answers a sealed message in the same memory.
+    fn transfer(&mut self, memory: Option<OwnedFd>) -> Result<()> {
+        let memory = memory.ok_or(ErrorKind::InvalidInput)?;
+        let sealed = content(memory.try_clone()?, transfer::LARGEST)?;
+        let unknown =
+            || Error::other("this node does not know the update, or another one replaced it");
+        let offered = self.offer.as_mut().and_then(|offer| {
+            let message = Message::open(sealed.clone(), &offer.update.plan.key)?;
+            offer.asked_at = clock::boottime();
+            Some((message, &offer.update, offer.refusal.clone()))
+        });
+        let is_offer = offered.is_some();
+        let active = || {
+            let update = self.active.as_ref()?;
+            // The admin process of this node has no key to seal its question.
+            let message = if sealed.is_empty() {
+                Message::Ask
+            } else {
+                Message::open(sealed, &update.plan.key)?
+            };
+            Some((message, update, None))
+        };
+        let (message, update, refusal) = offered.or_else(active).ok_or_else(unknown)?;
+        let key = update.plan.key.clone();
+        let answer = match (message, refusal) {
+            (Message::Cancel, _) if is_offer => {
+                self.withdraw();
+                Message::Cancel
+            }
+            (_, Some(why)) => return Err(Error::other(why)),
+            (Message::Ask, _) => update.next_wanted(&self.store),
+            (Message::Content(extents), _) => {
+                update.receive(&mut self.store, &extents)?;
+                update.next_wanted(&self.store)
+            }
+            (Message::Want(ranges), _) => {
+                let ranges = transfer::pieces(ranges).next().unwrap_or_default();
+                if !ranges
+                    .iter()
+                    .all(|it| update.wanted.contains_key(&it.id) && self.store.has(&it.id))
+                {
+                    return Err(Error::other("this node does not have these files either"));
+                }
+                Message::Content(store::read(self.store.directory(), &ranges)?)
+            }
+            (Message::Try(service), _) if is_offer => Message::Trial(self.try_service(&service)?),
+            _ => return Err(unknown()),
+        };
+        let memory = File::from(memory);
+        memory.set_len(0)?;
+        memory.write_all_at(&seal(&answer, &key)?, 0)
+    }
+
+    /// Installs and stores the active update as far as possible, and reports changes.
+    fn advance(&mut self) -> Result<()> {
+        if let Some(active) = self.active.as_ref().filter(|_| !self.loading) {
+            let plan = Arc::clone(&active.plan);
+            if matches!(self.applied.install, Install::Working | Install::Missing) {
+                match self.store.missing(&active.wanted).count() {
+                    0 => self.commit(&plan),
+                    _ => (self.applied.install, self.written) = (Install::Missing, false),
+                }
+            }
+            self.keep(&plan);
+        }
+        let services = self.active.iter().flat_map(|active| &active.plan.services);
+        let sites = services.filter_map(|it| self.sites.get_key_value(&it.service));
+        let installed = sites.filter(|(_, site)| site.active != Listing::default());
+        let report = Report {
+            serial: self.serial,
+            digests: installed.map(|(name, site)| (name.clone(), site.active.digest)).collect(),
+            applied: self.applied.clone(),
+            watching: self.offer.as_ref().is_some_and(Offer::is_watching),
+        };
+        if report != self.reported {
+            self.pid1.send(&FromFiles::Report(report.clone()))?;
+            self.reported = report;
+        }
+        Ok(())
+    }
+
+    /// Installs the files of the active update, which are complete.
+    fn commit(&mut self, plan: &Plan) {
+        self.applied.install = Install::Done;
+        for delivery in &plan.services {
+            let (service, Some(listing)) = (&delivery.service, &delivery.listing) else { continue };
+            if let Err(error) = self.install(delivery, Some(listing)) {
+                self.install_failed(format!("{service}: {error}"));
+            } else if let Some(site) =
+                self.sites.get_mut(service).filter(|it| it.active != *listing)
+            {
+                site.active = listing.clone();
+                let count = listing.entries.len();
+                self.log(format!("service {service}: new files installed ({count} in all)"), false);
+            }
+        }
+        self.collect_garbage();
+        if self.written {
+            self.stored();
+        }
+    }
+
+    /// Installs these files, or else those of the active update. Returns whether anything changed.
+    fn install(&mut self, delivery: &Delivery, listing: Option<&Listing>) -> Result<bool> {
+        let Some(site) = self.sites.get_mut(&delivery.service) else { return Ok(false) };
+        let listing = listing.unwrap_or(&site.active).clone();
+        let changed = site.install(&listing, &self.store)?;
+        if changed {
+            self.pid1.send(&FromFiles::Reload(delivery.id))?;
+        }
+        Ok(changed)
+    }
+
+    /// Has the active update written to the state partition, if that is due.
+    fn keep(&mut self, plan: &Arc<Plan>) {
+        let (Some(device), Some(active), false) = (&self.partition, &self.active, self.written)
+        else {
+            return;
+        };
+        if self.applied.install == Install::Missing || plan.sealed.is_empty() {
+            return;
+        }
+        // The image brings its own files at each boot, and an inline update contains its files.
+        let sites = plan.services.iter().filter_map(|it| self.sites.get(&it.service));
+        let in_image: HashSet<Id> =
+            sites.flat_map(|it| &it.image.entries).map(|it| it.id).collect();
+        let files = active.wanted.values().filter(|it| plan.listed && !in_image.contains(&it.id));
+        let files = files.map(|it| Range { id: it.id, offset: 0, length: it.size });
+        self.keeper.keep(self.host.devices.join(device), plan, files.collect());
+        (self.written, self.applied.storage) = (true, Storage::Writing);
+    }
+
+    /// The active update is on the state partition.
+    fn stored(&mut self) {
+        let is_left_out = |delivery: &&Delivery| {
+            let site = self.sites.get(&delivery.service);
+            delivery.listing.is_none() && site.is_some_and(|site| site.active != site.image)
+        };
+        match self.active.iter().flat_map(|it| &it.plan.services).find(is_left_out) {
+            None => self.applied.storage = Storage::Stored,
+            Some(Delivery { service, .. }) => self.storage_failed(format!(
+                "the update did not include the files of {service}; apply it with a current `kodo`"
+            )),
+        }
+    }
+
+    fn collect_garbage(&mut self) {
+        let updates = self.active.iter().chain(self.offer.iter().map(|offer| &offer.update));
+        let installed = self.sites.values().flat_map(|site| &site.active.entries).map(|it| &it.id);
+        let used =
+            updates.flat_map(|update| update.wanted.keys()).chain(installed).copied().collect();
+        if let Err(error) = self.store.retain(&used) {
+            self.log(format!("removing unused files: {error}"), true);
+        }
+    }
+
+    fn install_failed(&mut self, why: String) {
+        self.log(format!("the applied files are not installed: {why}"), true);
+        (self.applied.install, self.applied.install_error) = (Install::Failed, why);
+    }
+
+    fn storage_failed(&mut self, why: String) {
+        self.log(format!("the update is not kept through a power loss: {why}"), true);
+        (self.applied.storage, self.applied.storage_error) = (Storage::Failed, why);
+    }
+
+    fn log(&mut self, text: String, warning: bool) {
+        // This fails only if PID 1 is gone, which the next report notices.
+        let _ = self.pid1.send(&FromFiles::Log(text, warning));
+    }
+}
+
+impl Update {
+    fn next_wanted(&self, store: &Store) -> Message {
+        Message::Want(transfer::pieces(store.missing(&self.wanted)).next().unwrap_or_default())
+    }
+
+    /// Stores the extents that belong to this update.
+    fn receive(&self, store: &mut Store, extents: &[Extent]) -> Result<()> {
+        extents.iter().try_for_each(|Extent { id, offset, bytes }| match self.wanted.get(id) {
+            Some(entry) => store.put(entry, *offset, bytes),
+            None => Ok(()),
+        })
+    }
+}
+
+fn seal(message: &Message, key: &Key) -> Result<Vec<u8>> {
+    message.seal(key, nonce()?).map_err(|_| ErrorKind::FileTooLarge.into())
+}
+
+/// The kernel's estimate of the memory that new processes and files can use, in bytes.
+fn available_memory() -> Result<u64> {
+    let text = fs::read_to_string("/proc/meminfo")?;
+    let line = text.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
+    let kilobytes = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
+    Ok(kilobytes.ok_or(ErrorKind::InvalidData)? << 10)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,136 @@
+//! The files of one service in its root file system.
+//!
+//! Replaces each changed file atomically, and only below that root. A file of a package or a
+//! recipe that one of them replaced comes back when it is removed.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{Error, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use kodo_config::files::{Id, Listing};
+use kodo_config::secrets::{hex, sha256};
+use kodo_sys::Result;
+use kodo_sys::beneath::Beneath;
+
+use super::store::Store;
+
+#[derive(Clone)]
+pub(super) struct Site {
+    root: PathBuf,
+    /// The directory of the files, relative to the root.
+    at: PathBuf,
+    /// The directory that saves replaced files of packages and recipes.
+    originals: PathBuf,
+    /// The files that are there now, by path.
+    installed: BTreeMap<String, Id>,
+    /// The files that the image has.
+    pub(super) image: Listing,
+    /// The files of the active update. Others are installed only during a trial.
+    pub(super) active: Listing,
+}
+
+impl Site {
+    /// Takes over the files of the image, and adds them to the store.
+    pub(super) fn open(
+        root: PathBuf,
+        at: &str,
+        originals: PathBuf,
+        image: Listing,
+        store: &mut Store,
+    ) -> Result<Site> {
+        fs::create_dir_all(&originals)?;
+        let (beneath, at) = (Beneath::open(&root)?, PathBuf::from(at));
+        for entry in &image.entries {
+            store.adopt(entry.id, &beneath, &at.join(&entry.path))?;
+        }
+        let installed = image.entries.iter().map(|it| (it.path.clone(), it.id)).collect();
+        Ok(Site { root, at, originals, installed, active: image.clone(), image })
+    }
+
+    /// Installs files that the store has. Returns whether anything changed.
+    pub(super) fn install(&mut self, listing: &Listing, store: &Store) -> Result<bool> {
+        let root = Beneath::open(&self.root)?;
+        let new: BTreeMap<&str, Id> = listing.entries.iter().map(|it| (&*it.path, it.id)).collect();
+        // Old files go last, because old pages may refer to them, unless they are in the way.
+        let is_in_the_way = |old: &String| {
+            let directory = format!("{old}/");
+            let next = new.range(directory.as_str()..).next();
+            next.is_some_and(|(path, _)| path.starts_with(&directory))
+                || old.match_indices('/').any(|(end, _)| new.contains_key(&old[..end]))
+        };
+        let gone = self.installed.keys().filter(|path| !new.contains_key(path.as_str()));
+        let (first, last): (Vec<String>, Vec<String>) = gone.cloned().partition(is_in_the_way);
+        let mut changed = !first.is_empty() || !last.is_empty();
+        let named = |path: &str, error: Error| Error::new(error.kind(), format!("{path}: {error}"));
+        for path in &first {
+            self.remove(&root, path).map_err(|error| named(path, error))?;
+        }
+        for (path, id) in &new {
+            if self.installed.get(*path) != Some(id) {
+                self.put(&root, path, *id, store).map_err(|error| named(path, error))?;
+                changed = true;
+            }
+        }
+        for path in &last {
+            self.remove(&root, path).map_err(|error| named(path, error))?;
+        }
+        Ok(changed)
+    }
+
+    fn original(&self, path: &str) -> PathBuf {
+        self.originals.join(hex(&sha256(path)))
+    }
+
+    fn put(&mut self, root: &Beneath, path: &str, id: Id, store: &Store) -> Result<()> {
+        let (place, original) = (self.at.join(path), self.original(path));
+        if !self.installed.contains_key(path) && !original.is_symlink() && !original.exists() {
+            root.link_out(&place, &original)?;
+        }
+        root.link(&place, &store.path(&id))?;
+        self.installed.insert(path.to_owned(), id);
+        Ok(())
+    }
+
+    fn remove(&mut self, root: &Beneath, path: &str) -> Result<()> {
+        let (place, original) = (self.at.join(path), self.original(path));
+        match original.is_symlink() || original.exists() {
+            true => root.link(&place, &original)?,
+            false => root.remove(&place)?,
+        }
+        self.installed.remove(path);
+        Ok(())
+    }
+
+    /// Creates a twin of the whole root in `directory`, with other files. The service is not
+    /// affected.
+    pub(super) fn stage(&self, directory: &Path, listing: &Listing, store: &Store) -> Result<()> {
+        discard(directory)?;
+        mirror(&self.root, directory)?;
+        Site { root: directory.to_owned(), ..self.clone() }.install(listing, store).map(drop)
+    }
+}
+
+/// Removes a staged root.
+pub(super) fn discard(directory: &Path) -> Result<()> {
+    match fs::remove_dir_all(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+/// Copies a tree of directories, with hard links to everything in them.
+fn mirror(from: &Path, to: &Path) -> Result<()> {
+    let metadata = fs::symlink_metadata(from)?;
+    if !metadata.is_dir() {
+        return fs::hard_link(from, to);
+    }
+    fs::create_dir(to)?;
+    fs::set_permissions(to, metadata.permissions())?;
+    std::os::unix::fs::chown(to, Some(metadata.uid()), Some(metadata.gid()))?;
+    fs::read_dir(from)?.try_for_each(|entry| {
+        let name = entry?.file_name();
+        mirror(&from.join(&name), &to.join(&name))
+    })
+}

@@ -1,0 +1,123 @@
+//! The content of services' files, in memory, by its hash.
+//!
+//! Services' roots have hard links to it, so a file takes memory once, and installing or restoring
+//! a site copies nothing. A file counts as present only after its hash was verified.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::fs::{self, File, OpenOptions, Permissions};
+use std::io::{Error, ErrorKind, Write as _};
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use kodo_config::files::{Entry, Id, IdHasher};
+use kodo_config::secrets::hex;
+use kodo_config::update::transfer::{Extent, Range};
+use kodo_sys::Result;
+use kodo_sys::beneath::Beneath;
+
+/// The distinct files of an update.
+pub(super) type Wanted = BTreeMap<Id, Entry>;
+
+pub(super) struct Store {
+    directory: PathBuf,
+    complete: HashSet<Id>,
+    /// Files that are being received: the bytes so far, and their hash.
+    partial: HashMap<Id, (u64, IdHasher)>,
+}
+
+impl Store {
+    pub(super) fn new(directory: PathBuf) -> Result<Store> {
+        fs::create_dir_all(&directory)?;
+        Ok(Store { directory, complete: HashSet::new(), partial: HashMap::new() })
+    }
+
+    pub(super) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    pub(super) fn path(&self, id: &Id) -> PathBuf {
+        self.directory.join(hex(id))
+    }
+
+    pub(super) fn has(&self, id: &Id) -> bool {
+        self.complete.contains(id)
+    }
+
+    /// Adds a file of the image, which is at this path of a service's root.
+    pub(super) fn adopt(&mut self, id: Id, root: &Beneath, path: &Path) -> Result<()> {
+        if !self.has(&id) {
+            self.remove(&id)?;
+            if root.link_out(path, &self.path(&id))? {
+                self.complete.insert(id);
+            }
+        }
+        Ok(())
+    }
+
+    /// The ranges that are still needed.
+    pub(super) fn missing(&self, wanted: &Wanted) -> impl Iterator<Item = Range> {
+        wanted.values().filter(|entry| !self.has(&entry.id)).map(|entry| {
+            let offset = self.partial.get(&entry.id).map_or(0, |(length, _)| *length);
+            Range { id: entry.id, offset, length: entry.size.saturating_sub(offset) }
+        })
+    }
+
+    /// Appends to a file. Ignores bytes that it has already, and bytes after a gap.
+    pub(super) fn put(&mut self, entry: &Entry, offset: u64, bytes: &[u8]) -> Result<()> {
+        let (id, path) = (entry.id, self.path(&entry.id));
+        let length = self.partial.get(&id).map_or(0, |(length, _)| *length);
+        let known = length.checked_sub(offset).and_then(|known| usize::try_from(known).ok());
+        let Some(new) = known.and_then(|known| bytes.get(known..)).filter(|_| !self.has(&id))
+        else {
+            return Ok(());
+        };
+        let append = || {
+            let mut file = OpenOptions::new().create(true).append(true).open(&path)?;
+            file.set_permissions(Permissions::from_mode(entry.mode & 0o755))?;
+            file.write_all(new)
+        };
+        if let Err(error) = append() {
+            return self.remove(&id).and(Err(error));
+        }
+        let (_, mut hash) =
+            self.partial.remove(&id).unwrap_or_else(|| (0, IdHasher::new(entry.mode)));
+        hash.update(new);
+        let length = length + new.len() as u64;
+        if length < entry.size {
+            self.partial.insert(id, (length, hash));
+        } else if hash.finish() == id {
+            self.complete.insert(id);
+        } else {
+            self.remove(&id)?;
+            let text = format!("{}: the content does not match its hash", entry.path);
+            return Err(Error::new(ErrorKind::InvalidData, text));
+        }
+        Ok(())
+    }
+
+    /// Removes all files but these.
+    pub(super) fn retain(&mut self, used: &HashSet<Id>) -> Result<()> {
+        let all = self.complete.iter().chain(self.partial.keys());
+        let unused: Vec<Id> = all.filter(|id| !used.contains(*id)).copied().collect();
+        unused.iter().try_for_each(|id| self.remove(id))
+    }
+
+    fn remove(&mut self, id: &Id) -> Result<()> {
+        self.complete.remove(id);
+        self.partial.remove(id);
+        match fs::remove_file(self.path(id)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            result => result,
+        }
+    }
+}
+
+/// Reads ranges of complete files from the store in `directory`. Any thread may do that.
+pub(super) fn read(directory: &Path, ranges: &[Range]) -> Result<Vec<Extent>> {
+    let read = |&Range { id, offset, length }: &Range| {
+        let mut bytes = vec![0; usize::try_from(length).map_err(Error::other)?];
+        File::open(directory.join(hex(&id)))?.read_exact_at(&mut bytes, offset)?;
+        Ok(Extent { id, offset, bytes })
+    };
+    ranges.iter().map(read).collect()
+}

@@ -1,0 +1,84 @@
+//! Decides from health checks whether a running service works with new files. No I/O.
+
+use std::time::Duration;
+
+/// Time after the reload signal in which a successful check may still be the old configuration's.
+const RELOADING: Duration = Duration::from_secs(3);
+/// Successful checks after that time.
+const SUCCESSES: u8 = 2;
+/// Time for a result to arrive, beyond the period of the health check.
+const SLACK: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Watch {
+    period: Duration,
+    /// When the next result is overdue.
+    deadline: Duration,
+    /// When the new files were installed. Before that, the service must prove healthy with the old
+    /// ones: otherwise a failure would say nothing, and a repair would be rolled back.
+    installed: Option<Duration>,
+    successes: u8,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Wait,
+    /// Install the new files now, and send the reload signal.
+    Install,
+    /// The service does not run here, or is unhealthy already.
+    NotRunning,
+    Healthy,
+    Unhealthy(String),
+}
+
+impl Watch {
+    pub(super) fn new(now: Duration, period: Duration) -> Watch {
+        Watch { period, deadline: now + period + SLACK, installed: None, successes: 0 }
+    }
+
+    pub(super) fn handle_health(&mut self, now: Duration, result: Result<(), String>) -> Verdict {
+        self.deadline = now + self.period + SLACK;
+        match (self.installed, result) {
+            (None, Ok(())) => Verdict::Install,
+            (None, Err(_)) => Verdict::NotRunning,
+            (Some(_), Err(why)) => Verdict::Unhealthy(why),
+            (Some(installed), Ok(())) => {
+                self.successes += u8::from(now >= installed + RELOADING);
+                if self.successes >= SUCCESSES { Verdict::Healthy } else { Verdict::Wait }
+            }
+        }
+    }
+
+    pub(super) fn handle_installed(&mut self, now: Duration) {
+        (self.installed, self.deadline) = (Some(now), now + self.period + SLACK);
+    }
+
+    pub(super) fn handle_time(&self, now: Duration) -> Verdict {
+        match self.installed {
+            _ if now < self.deadline => Verdict::Wait,
+            None => Verdict::NotRunning,
+            Some(_) => Verdict::Unhealthy("its health check gave no result".to_owned()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn checks_right_after_the_reload_do_not_count_and_silence_is_a_failure() {
+        let mut watch = Watch::new(Duration::ZERO, SECOND);
+        assert_eq!(watch.handle_time(3 * SECOND), Verdict::NotRunning);
+        assert_eq!(watch.handle_health(SECOND, Err("down".into())), Verdict::NotRunning);
+        assert_eq!(watch.handle_health(SECOND, Ok(())), Verdict::Install);
+        watch.handle_installed(SECOND);
+        for second in 2..5 {
+            assert_eq!(watch.handle_health(second * SECOND, Ok(())), Verdict::Wait);
+        }
+        assert!(matches!(watch.handle_time(7 * SECOND), Verdict::Unhealthy(_)));
+        assert_eq!(watch.handle_health(5 * SECOND, Ok(())), Verdict::Healthy);
+    }
+}

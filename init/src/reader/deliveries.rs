@@ -1,0 +1,88 @@
+//! Translates an update into the files helper's tasks for each service.
+
+use kodo_config::changes::Takes;
+use kodo_config::cluster::Service;
+use kodo_config::files::Digests;
+use kodo_config::update::manifest::AnyUpdate;
+use kodo_config::{Change, Cluster};
+use kodo_node::io::ServiceId;
+
+use crate::helpers::files::messages::Delivery;
+use crate::helpers::svc::messages::ServiceSetup;
+use crate::setup::{Duties, Starts};
+
+/// One delivery for each service of the new file that has `files` or a check command.
+pub(super) fn of(
+    cluster: &Cluster,
+    update: &AnyUpdate,
+    changes: &[Change],
+    duties: &Duties,
+    starts: &Starts,
+) -> Result<Vec<Delivery>, String> {
+    let mut all = Vec::new();
+    for (id, setup) in (0..).zip(&duties.services) {
+        let Some(setup) = setup else { continue };
+        let mut services =
+            cluster.services.iter().filter(|it| it.files.is_some() || it.has_check());
+        let Some(service) = services.find(|it| it.name == setup.name) else { continue };
+        let redefines = |change: &Change| {
+            let key = change.place.strip_prefix(&format!("service {}", service.name));
+            key.is_some_and(|key| {
+                matches!(key, "" | ": probe")
+                    || (key.starts_with(':') && change.takes != Takes::Nothing)
+            })
+        };
+        let at = service.kind.root().and_then(|root| root.files_at.as_deref()).unwrap_or_default();
+        all.push(Delivery {
+            service: service.name.clone(),
+            id: ServiceId(id),
+            at: at.trim_matches('/').to_owned(),
+            listing: service.files.as_ref().and_then(|_| update.listing(&service.name)),
+            check: check(service, setup, starts)?,
+            probe_period: (!changes.iter().any(redefines))
+                .then_some(service.probe.interval + service.probe.timeout),
+        });
+    }
+    Ok(all)
+}
+
+/// The check command of a service: its own command line with `check_arguments` appended. A service
+/// with a volume has none, because its files may refer to the volume, which the check must not touch.
+fn check(
+    service: &Service,
+    setup: &ServiceSetup,
+    starts: &Starts,
+) -> Result<Option<ServiceSetup>, String> {
+    let has_volume = setup.root.as_ref().is_some_and(|root| root.volume.is_some());
+    let root = service.kind.root().filter(|_| service.has_check() && !has_volume);
+    let Some((root, start)) = root.zip(starts.get(&service.name)) else { return Ok(None) };
+    let mut launch = root.launch(start)?;
+    launch.arguments.extend(root.check_arguments.iter().flatten().cloned());
+    let (program, arguments) = (launch.command, launch.arguments);
+    Ok(Some(ServiceSetup { program, arguments, notifies: false, ..setup.clone() }))
+}
+
+/// The digests of all services' files after the update, and a line for each that changes.
+pub(super) fn digests(
+    cluster: &Cluster,
+    deliveries: &[Delivery],
+    known: &Digests,
+) -> Result<(Digests, Vec<String>), String> {
+    let (mut digests, mut lines) = (Digests::new(), Vec::new());
+    for Service { name, .. } in cluster.services.iter().filter(|it| it.files.is_some()) {
+        let new =
+            deliveries.iter().find(|it| it.service == *name).and_then(|it| it.listing.as_ref());
+        let old = known.get(name).copied();
+        if let Some(new) = new.filter(|new| Some(new.digest) != old) {
+            lines.push(format!("service {name}: files differ ({} in all)", new.entries.len()));
+        }
+        let digest = new.map(|new| new.digest).or(old).ok_or_else(|| {
+            format!(
+                "service {name}: the image of this node has no files for it; build images of the \
+                 new file and boot the nodes from them one by one"
+            )
+        })?;
+        digests.insert(name.clone(), digest);
+    }
+    Ok((digests, lines))
+}
