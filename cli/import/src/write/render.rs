@@ -44,7 +44,7 @@ pub(super) fn render(draft: &Draft, lan: &Lan<'_>) -> String {
     let cluster = draft.cluster.as_deref().unwrap_or("imported");
     let _ = write!(
         out,
-        "# Written by `kodo import`. Edit the lines marked REPLACE: the old files lack their values.\n\
+        "# Written by `kodo import`. Edit the lines marked REPLACE; the old files lack their values.\n\
          # The notes at the end list what was not imported, with its place and the reason.\n\
          # Then run: kodo check FILE\n\nschema = 1\n\n[cluster]\nname = \"{cluster}\"\n\
          # REPLACE: a placeholder. Run `kodo keygen cluster.key`, then set key_file = \"cluster.key\"\n\
