@@ -48,7 +48,7 @@ impl Parse for BootRange {
 
     fn parse(text: &str) -> Result<Self, ParseError> {
         text.parse().map_err(|help: &str| ParseError {
-            message: format!("{text:?} is no range of IPv4 addresses"),
+            message: format!("{text:?} is not a range of IPv4 addresses"),
             help: Some(help.into()),
             fix: None,
         })

@@ -78,7 +78,8 @@ impl Cluster {
         let fixed: String = fixed(changes).map(|change| format!("\n  {change}")).collect();
         if !fixed.is_empty() {
             return Err(format!(
-                "running nodes cannot change this:{fixed}\nbuild images of the new file and boot the nodes from them one by one"
+                "running nodes cannot apply these changes:{fixed}\nbuild images of the new \
+                 file and boot the nodes from them one by one"
             ));
         }
         self.hears(old)
@@ -93,10 +94,12 @@ impl Cluster {
             return Err(NEW_KEY.to_owned());
         }
         if !accepts(self, old) {
-            return Err("the new file does not accept the key with which the running one signs: \
-                 nodes that have not changed yet would not be heard; keep it as the second line of \
-                 the key file until the new key signs everywhere"
-                .to_owned());
+            return Err(
+                "the new file does not accept the key with which the running one signs, so \
+                 updated nodes would reject heartbeats from the others; keep the old key as \
+                 the second line of the key file until all nodes sign with the new key"
+                    .to_owned(),
+            );
         }
         Ok(())
     }
@@ -120,9 +123,9 @@ impl Cluster {
 }
 
 /// The reason to refuse a file whose first key is not in the running file.
-pub(crate) const NEW_KEY: &str = "the new file signs with a key that the running one does not accept, \
-     so nodes that have changed would not be heard; change keys in three steps: accept the new \
-     one, sign with it, drop the old one";
+pub(crate) const NEW_KEY: &str = "the new file signs with a key that the running one does not accept, so the other nodes \
+     would reject heartbeats from updated nodes; change keys in three steps: accept the new \
+     key, sign with it, remove the old key";
 
 /// The changes that need new images.
 fn fixed(changes: &[Change]) -> impl Iterator<Item = &Change> {

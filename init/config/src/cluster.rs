@@ -336,7 +336,7 @@ impl fmt::Display for NicId {
         match self {
             Self::Mac(mac) => write!(f, "{mac}"),
             Self::Pci(PciAddress(pci)) => write!(f, "PCI {pci}"),
-            Self::Order(n) => write!(f, "port number {n}"),
+            Self::Order(n) => write!(f, "NIC number {n}"),
         }
     }
 }

@@ -250,8 +250,8 @@ impl<'a> Sink<'a> {
         }
         items.sort_by_key(|item| (item.severity, item.span.start));
         if self.more {
-            self.warning(0..0, "there is more to tell than this")
-                .help("correct what is told here, then check again");
+            self.warning(0..0, "further messages are not shown")
+                .help("correct the errors above, then check again");
             items.append(&mut self.items);
         }
         items
@@ -314,7 +314,7 @@ mod tests {
         }
         let items = sink.finish();
         assert_eq!(items.len(), MESSAGES + 2);
-        assert_eq!(items[MESSAGES + 1].message, "there is more to tell than this");
+        assert_eq!(items[MESSAGES + 1].message, "further messages are not shown");
         let long = &items[MESSAGES];
         assert!(long.message.len() < TEXT + 10 && long.message.contains(" ... "));
         assert_eq!(long.fix, None);

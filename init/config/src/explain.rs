@@ -41,10 +41,10 @@ fn settings(page: &mut Page, cluster: &Cluster) {
     let timing = &cluster.timing;
     let written = timing.written;
     let profile = format!("From profile \"{}\".", timing.profile.word());
-    page.heading("What the file says");
+    page.heading("Settings");
     let mut row = |name, value, what: &str, written, otherwise: &str| {
         let origin = match written {
-            true => "Written in the file.",
+            true => "Set in the file.",
             false => otherwise,
         };
         page.row(name, &Show(value).to_string(), &format!("{what} {origin}"));
@@ -52,14 +52,14 @@ fn settings(page: &mut Page, cluster: &Cluster) {
     row(
         "keepalive",
         timing.keepalive,
-        "Every node sends a heartbeat on every path this often.",
+        "Interval between heartbeats on every path.",
         written.keepalive,
         &profile,
     );
     row(
         "warntime",
         timing.warntime,
-        "Silence after which a node is called late.",
+        "Silence after which a node is reported as late.",
         written.warntime,
         match timing.profile {
             Profile::Prompt => "Half of deadtime, or one and a half keepalives if that is more.",
@@ -69,27 +69,27 @@ fn settings(page: &mut Page, cluster: &Cluster) {
     row(
         "deadtime",
         timing.deadtime,
-        "Silence on every path after which a node is called dead.",
+        "Silence on every path after which a node is declared dead.",
         written.deadtime,
         &profile,
     );
     let others = match cluster.nodes.len() {
-        2 => "the other one before it decides alone",
-        _ => "the others before it decides without them",
+        2 => "the other node before it decides alone",
+        _ => "the other nodes before it decides without them",
     };
     row(
         "initdead",
         cluster.initdead(),
         &format!(
-            "After its boot a node waits this long for {others}. It counts from the moment at \
-             which every path had carrier for deadtime, at the latest after linkwait."
+            "After booting, a node waits this long for {others}. The wait starts when every \
+             path has had carrier for deadtime, or after linkwait at the latest."
         ),
         written.initdead,
         match cluster.split_brain {
             SplitBrain::Accept | SplitBrain::Fence if cluster.nodes.len() > 1 => {
-                "Twice deadtime, at least 32s: a switch port under classic spanning tree passes \
-                 nothing for 30s after its carrier came, and with this policy silence is all that \
-                 a node goes by. Where no port blocks, write 10s."
+                "Twice deadtime, at least 32s: with classic spanning tree a switch port \
+                 forwards nothing for 30s after link-up, and this policy relies on silence \
+                 alone. If no port blocks, write 10s."
             }
             _ => "Twice deadtime, at least 10s.",
         },
@@ -97,23 +97,23 @@ fn settings(page: &mut Page, cluster: &Cluster) {
     row(
         "linkwait",
         timing.linkwait,
-        "How long a missing carrier can delay that.",
+        "The longest that a missing carrier can delay that wait.",
         written.linkwait,
-        "10s outlast gigabit negotiation.",
+        "10s is longer than gigabit autonegotiation.",
     );
     row(
         "release",
         timing.release,
-        "R: the longest that taking a VIP off the network may last.",
+        "R: the longest time that removing a VIP from the network may take.",
         written.release,
         &profile,
     );
     page.row(
         "watchdog",
         &Show(cluster.watchdog.timeout).to_string(),
-        "The watchdog resets a node whose decision loop makes no progress so long after its last \
-         feeding. Some hardware takes longer, Intel's TCO at least 6s: the node's status says how \
-         long, and a node that would be reset too late runs no guarded group.",
+        "The watchdog resets a node whose decision loop has not fed it for this long. Some \
+         hardware takes longer, Intel's TCO at least 6s: the node's status shows the real \
+         timeout, and a node that would be reset too late runs no guarded group.",
     );
 }
 
@@ -132,23 +132,22 @@ fn paths(page: &mut Page, cluster: &Cluster) {
         };
         let text = match (path.kind, baud) {
             (PathKind::Crossover, _) if path.ends.len() == 2 => {
-                "A cable between the nodes: a heartbeat so often.".to_owned()
+                "Heartbeat interval on the cable between the nodes.".to_owned()
             }
             (PathKind::Crossover, _) => format!(
-                "A switch between {} nodes and nobody else: a heartbeat so often.",
+                "Heartbeat interval on the private switch between {} nodes.",
                 path.ends.len()
             ),
-            (PathKind::Lan, _) => "The public network: a heartbeat so often.".to_owned(),
-            (PathKind::Disk, _) => {
-                "A shared disk: each node writes a heartbeat so often.".to_owned()
-            }
+            (PathKind::Lan, _) => "Heartbeat interval on the public network.".to_owned(),
+            (PathKind::Disk, _) => "Heartbeat interval on the shared disk.".to_owned(),
             (PathKind::Serial, baud) => {
                 let baud = baud.unwrap_or(1).max(1);
                 let share = u128::from(serial_bits(path.budget)) * 100_000
                     / path.keepalive.as_millis().max(1)
                     / u128::from(baud);
                 format!(
-                    "{baud} baud; heartbeats of up to {} bytes use {share}% of it, 50% are allowed.",
+                    "{baud} baud; heartbeats of up to {} bytes use {share}% of the link, 50% \
+                     is allowed.",
                     path.budget
                 )
             }
@@ -157,7 +156,8 @@ fn paths(page: &mut Page, cluster: &Cluster) {
     }
     page.paragraph("");
     page.paragraph(&format!(
-        "A path counts as down after {MISSED} of its own intervals without a heartbeat, at once when its carrier is lost. \
-         That raises an alert and moves nothing while another path is up."
+        "A path is down after {MISSED} of its intervals without a heartbeat, or at once when \
+         it loses carrier. That raises an alert, but causes no failover while another path is \
+         up."
     ));
 }

@@ -15,23 +15,23 @@ use crate::value::{NO_DHCP, nearest};
 const OF_PORTS: [(&[&str], &str); 8] = [
     (
         &["vlan", "vlans", "vlan_id", "vid"],
-        "a node speaks without VLAN tags: let the switch's port carry this VLAN untagged",
+        "VLAN tags are not supported: configure the switch port to carry this VLAN untagged",
     ),
     (
         &["bond", "bonds", "bonding", "team", "bridge", "slaves"],
-        "a node uses each port by itself: describe the one that clients are to use. Groups move to \
-         another node when it fails; heartbeats also use every other port that has a `[[node.nic]]`",
+        "bonding is not supported: define the NIC that clients use. Groups fail over when it \
+         fails; heartbeats also use every other `[[node.nic]]`",
     ),
     (&["dhcp", "dhcp4", "dhcp6"], NO_DHCP),
-    (&["mtu"], "a node leaves the MTU as the port's driver sets it, 1500 bytes: remove this line"),
+    (&["mtu"], "the MTU is the driver's default of 1500 bytes: remove this line"),
     (
         &["route", "routes"],
-        "a node knows the networks of its addresses and one default `gateway`: let that router lead \
-         to the other networks",
+        "a node has routes only to its own networks and to one default `gateway`: let that \
+         router reach the other networks",
     ),
     (
         &["dns", "nameserver", "nameservers", "search"],
-        "a node asks no name server, and the cluster file has numeric addresses only: remove this line",
+        "nodes do not use DNS, and the cluster file has numeric addresses only: remove this line",
     ),
     (
         &["ip", "ipaddr", "ipv4", "ipv6", "netmask", "prefix"],
@@ -39,7 +39,7 @@ const OF_PORTS: [(&[&str], &str); 8] = [
     ),
     (
         &["name", "device", "interface", "ifname"],
-        "the kernel may exchange the names of ports: say which one it is by `mac` or `pci`",
+        "interface names are not stable: identify the NIC by `mac` or `pci`",
     ),
 ];
 
@@ -70,9 +70,12 @@ const OF_MOUNTS: [(&[&str], &str); 6] = [
 
 /// Settings of other programs' fencing devices, and what to do instead.
 const OF_CONTROLLERS: [(&[&str], &str); 5] = [
-    (&["ip", "ipaddr", "host", "hostname"], "write `address`, the controller's own IP address"),
-    (&["username", "login"], "write `user`, who may switch the machine"),
-    (&["pass", "passwd", "passwd_script"], "write `password_file`, a file with the password alone"),
+    (&["ip", "ipaddr", "host", "hostname"], "write `address`, the BMC's IP address"),
+    (&["username", "login"], "write `user`, a BMC user who may control power"),
+    (
+        &["pass", "passwd", "passwd_script"],
+        "write `password_file`, a file that contains only the password",
+    ),
     (&["systems_uri", "plug"], "write `system`, the last part of the system's path"),
     (
         &["lanplus", "cipher", "privlvl", "ssl", "ssl_insecure", "auth"],
@@ -180,12 +183,12 @@ pub(crate) fn wrong_type(
             item.help("write square brackets around it").fix(format!("[{text}]"))
         }
         ("a string", "true or false") if matches!(unquoted, "true" | "false") => {
-            item.help("leave out the quotes").fix(unquoted)
+            item.help("remove the quotes").fix(unquoted)
         }
         ("a string", wanted)
             if wanted.starts_with("a whole number") && unquoted.parse::<u32>().is_ok() =>
         {
-            item.help("leave out the quotes").fix(unquoted)
+            item.help("remove the quotes").fix(unquoted)
         }
         ("a list", wanted) if wanted.contains("in quotes") => {
             item.help("write a single value without brackets")

@@ -24,13 +24,13 @@ impl fmt::Display for IdentityError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unknown => f.write_str(
-                "neither a hardware address nor the serial number of this machine is in the \
-                 cluster file; correct `mac` or `serial_number` there, or boot with kodo.node=NAME",
+                "the cluster file has neither a MAC address nor the serial number of this \
+                 machine; correct `mac` or `serial_number` there, or boot with kodo.node=NAME",
             ),
             Self::Ambiguous { nodes: [a, b] } => write!(
                 f,
-                "this machine has hardware addresses of both {a} and {b}; \
-                 correct `mac` in the cluster file, or boot with kodo.node=NAME"
+                "this machine has MAC addresses of both {a} and {b}; correct `mac` in the \
+                 cluster file, or boot with kodo.node=NAME"
             ),
         }
     }

@@ -28,7 +28,7 @@ impl Parse for PartitionName {
         }
         let odd = |c: &char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '_' | '.');
         if let Some(odd) = text.chars().find(odd) {
-            return Err(error(format!("the partition's name contains {odd:?}")));
+            return Err(error(format!("the partition name contains {odd:?}")));
         }
         Ok(Self(text.into()))
     }

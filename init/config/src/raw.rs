@@ -211,12 +211,12 @@ impl Choice for SplitBrain {
 }
 
 impl Choice for EvenSplit {
-    const WHAT: &'static str = "a rule for two halves";
+    const WHAT: &'static str = "a policy for an even split";
     const WORDS: &'static [(&'static str, Self)] = &[("none", Self::None), ("first", Self::First)];
 }
 
 impl Choice for Firmware {
-    const WHAT: &'static str = "a choice of firmware";
+    const WHAT: &'static str = "a firmware selection";
     const WORDS: &'static [(&'static str, Self)] = &[("found", Self::Found), ("all", Self::All)];
 }
 
@@ -233,7 +233,7 @@ impl Choice for Failback {
 }
 
 impl Choice for HealthRule {
-    const WHAT: &'static str = "a rule for ill nodes";
+    const WHAT: &'static str = "a policy for unhealthy nodes";
     const WORDS: &'static [(&'static str, Self)] = &[
         ("none", Self::None),
         ("migrate-on-red", Self::MigrateOnRed),
@@ -242,13 +242,13 @@ impl Choice for HealthRule {
 }
 
 impl Choice for OnStopFailure {
-    const WHAT: &'static str = "a rule for stops that fail";
+    const WHAT: &'static str = "a policy for failed stops";
     const WORDS: &'static [(&'static str, Self)] =
         &[("fence", Self::Fence), ("block", Self::Block)];
 }
 
 impl Choice for OrderKind {
-    const WHAT: &'static str = "a kind of order";
+    const WHAT: &'static str = "a kind of order constraint";
     const WORDS: &'static [(&'static str, Self)] =
         &[("must", Self::Must), ("should", Self::Should)];
 }

@@ -130,9 +130,8 @@ fn parse<'a>(sink: &mut Sink<'a>) -> Option<DeTable<'a>> {
     let values = document.values().map(count).sum::<usize>();
     if values > VALUES {
         let message = format!("there are {values} values");
-        let help = format!(
-            "the largest cluster needs fewer than {VALUES}: look for lines that were written again and again"
-        );
+        let help =
+            format!("the largest cluster needs fewer than {VALUES}: look for repeated lines");
         sink.error(0..0, message).help(help);
         return None;
     }
@@ -206,20 +205,26 @@ fn schema(sink: &mut Sink<'_>, root: &mut Table<'_>) {
     let help = format!("write `schema = {SCHEMA}` as the first line");
     match root.keys.remove("schema") {
         None => {
-            sink.error(0..0, "the file does not say its `schema`")
-                .because("it names the version of the file's shape, so that a later kodo reads an old file right")
+            sink.error(0..0, "`schema` is missing")
+                .because(
+                    "it is the version of the file format, which lets a later kodo read an old \
+                     file correctly",
+                )
                 .help(help);
         }
         Some(value) => match i64::deserialize(ValueDeserializer::from(value.clone())) {
             Ok(SCHEMA) => {}
             Err(_) if value.get_ref().as_str() == Some("1") => {
                 sink.error(&value, "`schema` must be a number")
-                    .help("leave out the quotes")
+                    .help("remove the quotes")
                     .fix(SCHEMA.to_string());
             }
             _ => {
-                sink.error(&value, format!("this kodo reads schema {SCHEMA} only"))
-                    .help("use the kodo that belongs to the file, or change the file to this version's shape");
+                sink.error(&value, format!("this release of kodo supports only schema {SCHEMA}"))
+                    .help(
+                        "use the release that the file was written for, or convert the file to \
+                         this schema",
+                    );
             }
         },
     }
@@ -251,7 +256,7 @@ impl<'a> Table<'a> {
         match value.into_inner() {
             DeValue::Table(keys) => return Some(Self { header, span, keys }),
             DeValue::Array(_) => sink
-                .error(span, format!("there is only one `{header}`"))
+                .error(span, format!("there can be only one `{header}`"))
                 .help(format!("write `{header}` with single brackets, once")),
             _ => sink
                 .error(span, format!("`{key}` is a table"))

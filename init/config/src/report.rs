@@ -76,7 +76,7 @@ pub fn load(path: &Path, style: Style) -> Result<(Cluster, String), String> {
     let text = text::read(path).map_err(|why| {
         let help = match path.is_file() {
             true => "",
-            false => "help: give the path of an existing file, such as image/examples/web.toml\n",
+            false => "help: give the path of an existing file, or create one with `kodo init`\n",
         };
         format!("error: the cluster file {name} cannot be read: {why}\n{help}")
     })?;
@@ -108,7 +108,7 @@ fn missing_files(cluster: &Cluster, path: &Path, text: &str) -> Vec<Diagnostic> 
         let directory = path.parent().unwrap_or(Path::new("")).join(files.get_ref());
         if !directory.is_dir() {
             sink.error(files, format!("there is no directory {}", directory.display()))
-                .because("the image carries a copy of it, and the service serves from there")
+                .because("the image contains a copy of this directory for the service")
                 .help("create it, or correct the path; it is relative to the cluster file");
         }
     }
@@ -122,7 +122,7 @@ fn missing_files(cluster: &Cluster, path: &Path, text: &str) -> Vec<Diagnostic> 
         let file = path.parent().unwrap_or(Path::new("")).join(file);
         if !file.is_file() {
             sink.error(&root.origin, format!("there is no file {}", file.display()))
-                .because("the service's root is made from it")
+                .because("the service's root file system is built from it")
                 .help("create it, or correct the path; it is relative to the cluster file");
         }
     }
@@ -274,8 +274,7 @@ mod tests {
         assert!(refused.contains("cannot be read") && refused.contains("\"none\""), "{refused}");
         std::fs::write(&profile, "{\n\"defaultAction\": \"ALLOW\"}").unwrap();
         let refused = load(&file, Style::Plain).unwrap_err();
-        for part in
-            [".json has a mistake", ".json:2:24: unknown variant `ALLOW`", "refused: 1 error"]
+        for part in [".json is invalid", ".json:2:24: unknown variant `ALLOW`", "refused: 1 error"]
         {
             assert!(refused.contains(part), "{refused}");
         }
@@ -283,7 +282,7 @@ mod tests {
         let misspelt = format!("{{\"defaultAction\": \"SCMP_ACT_ALLOW\", \"syscalls\": [{rule}]}}");
         std::fs::write(&profile, misspelt).unwrap();
         let (_, remarks) = load(&file, Style::Plain).unwrap();
-        assert!(remarks.contains("write `keyctl`"), "{remarks}");
+        assert!(remarks.contains("did you mean `keyctl`"), "{remarks}");
         for path in [file, profile] {
             std::fs::remove_file(path).unwrap();
         }

@@ -52,7 +52,7 @@ pub fn compile(profile: &str) -> Result<Filter, String> {
     })?;
     let (verdicts, unknown) = profile.verdicts();
     let program = program::assemble(&verdicts)
-        .ok_or("1:1: it is longer than the kernel takes; it has too many conditions")?;
+        .ok_or("1:1: the filter is too long for the kernel; it has too many conditions")?;
     Ok(Filter { program, unknown })
 }
 
@@ -83,7 +83,8 @@ pub fn filters(
             Err(error) => {
                 let wrong = format!("the seccomp profile {path} cannot be read: {error}");
                 sink.error(place, wrong).help(
-                    "correct the path, relative to the cluster file; \"none\" is no profile at all",
+                    "correct the path, which is relative to the cluster file; \"none\" \
+                     disables the profile",
                 );
                 continue;
             }
@@ -99,11 +100,9 @@ pub fn filters(
                 all.insert(service.name.clone(), filter);
             }
             Err(why) => {
-                sink.error(place, format!("the seccomp profile {path} has a mistake"))
+                sink.error(place, format!("the seccomp profile {path} is invalid"))
                     .because(format!("{path}:{why}"))
-                    .help(
-                        "write it as podman and Docker read it; image/seccomp.json is an example",
-                    );
+                    .help("use the format of podman and Docker; image/seccomp.json is an example");
             }
         }
     }
@@ -116,11 +115,11 @@ pub fn filters(
 fn stranger(sink: &mut Sink<'_>, place: core::ops::Range<usize>, path: &str, name: &str) {
     let known = x86_64::Sysno::iter().map(|call| call.name());
     let help = match nearest(name, known) {
-        Some(near) => format!("write `{near}`, if that is meant; otherwise leave it"),
-        None => "leave it, if it is a newer kernel's".to_owned(),
+        Some(near) => format!("did you mean `{near}`?"),
+        None => "ignore this if it is a system call of a newer kernel".to_owned(),
     };
-    let wrong = format!("the seccomp profile {path} names `{name}`, which is no system call here");
-    sink.warning(place, wrong).because("that name in it changes nothing").help(help);
+    let wrong = format!("the seccomp profile {path} names the unknown system call `{name}`");
+    sink.warning(place, wrong).because("this entry has no effect").help(help);
 }
 
 /// What the kernel does with a call: `SECCOMP_RET_*` and its data.
@@ -211,7 +210,7 @@ impl<'de> Deserialize<'de> for Name {
         let text = String::deserialize(from)?;
         let is = |number: &u16| Errno::new(i32::from(*number)).name() == Some(&text);
         let found = (1..200).find(is).map(Name);
-        found.ok_or_else(|| D::Error::custom(format!("`{text}` is not the name of an error")))
+        found.ok_or_else(|| D::Error::custom(format!("`{text}` is not an errno name")))
     }
 }
 
@@ -233,7 +232,7 @@ fn argument<'de, D: Deserializer<'de>>(from: D) -> Result<u8, D::Error> {
     let index = u8::deserialize(from)?;
     match index {
         0..6 => Ok(index),
-        _ => Err(D::Error::custom("a call has arguments 0 to 5")),
+        _ => Err(D::Error::custom("a system call has arguments 0 to 5")),
     }
 }
 
@@ -271,7 +270,8 @@ fn version<'de, D: Deserializer<'de>>(from: D) -> Result<Option<(u32, u32)>, D::
     };
     let parts = text.split_once('.');
     let read = parts.and_then(|(major, minor)| Some((major.parse().ok()?, minor.parse().ok()?)));
-    let read = read.ok_or_else(|| D::Error::custom(format!("`{text}` is no version like 4.8")))?;
+    let read =
+        read.ok_or_else(|| D::Error::custom(format!("`{text}` is not a version such as 4.8")))?;
     Ok(Some(read))
 }
 

@@ -27,7 +27,9 @@ impl Parse for SerialNumber {
         let error = |message: String| ParseError {
             message,
             help: Some(
-                "write what `dmidecode -s system-serial-number` or the machine's label says".into(),
+                "write what `dmidecode -s system-serial-number` prints, or what is on the \
+                 machine's label"
+                    .into(),
             ),
             fix: None,
         };
@@ -41,7 +43,9 @@ impl Parse for SerialNumber {
         let text = text.to_ascii_lowercase();
         let first = text.chars().next();
         if FILLERS.contains(&text.as_str()) || text.chars().all(|c| Some(c) == first) {
-            return Err(error(format!("{text:?} is no serial number: many machines say so")));
+            return Err(error(format!(
+                "{text:?} is a placeholder that many machines report, not a serial number"
+            )));
         }
         Ok(Self(text))
     }

@@ -17,11 +17,11 @@ const LOOKALIKES: [(&[char], &str, &str); 4] = [
     (&['“', '”', '„', '‟', '«', '»', '‘', '’', '‚', '‛', '＂', '´'], "a typographic quote", "\""),
     (
         &['\u{a0}', '\u{2002}', '\u{2003}', '\u{2007}', '\u{2009}', '\u{202f}', '\u{3000}'],
-        "no ordinary space",
+        "not an ordinary space",
         " ",
     ),
     (&['\u{200b}', '\u{200c}', '\u{200d}', '\u{2060}', '\u{feff}'], "an invisible character", ""),
-    (&['＝'], "no ordinary equals sign", "="),
+    (&['＝'], "not an ordinary equals sign", "="),
 ];
 /// The crate refuses a dotted key with this many parts.
 const PARTS: usize = 80;
@@ -63,17 +63,20 @@ pub(crate) fn tell(sink: &mut Sink<'_>, document: &Spanned<DeTable<'_>>, errors:
         let first = keys.iter().filter(|(known, place)| known == key && place.start < span.start);
         let first = first.map(|(_, place)| place).max_by_key(|place| place.start);
         let item = sink
-            .error(span.clone(), format!("{title} is written twice"))
-            .because("one of the two would silently win")
+            .error(span.clone(), format!("{title} is defined twice"))
+            .because("one definition would silently override the other")
             .help(match header {
                 Some(header) if !header.starts_with("[[") => {
                     "put the keys of both below one header"
                 }
-                Some(_) => "a table of this name is above: write single or double brackets at both",
+                Some(_) => {
+                    "a table of this name is defined above: use the same brackets, single or \
+                     double, for both"
+                }
                 None => "remove one of them",
             });
         if let Some(first) = first {
-            item.see(first, "here first");
+            item.see(first, "first defined here");
         }
     }
 }
@@ -110,11 +113,11 @@ fn foreign(sink: &mut Sink<'_>, span: &Range<usize>) -> Option<usize> {
     let start = whole.get(..span.start)?.rfind('\n').map_or(0, |at| at + 1);
     let line = whole[start..].split('\n').next()?;
     if line.starts_with("```") {
-        sink.error(start..start + line.len(), "this line belongs to Markdown")
-            .help("remove it: the file begins and ends with its own lines");
+        sink.error(start..start + line.len(), "this line is a Markdown code fence")
+            .help("remove it: it is not part of the cluster file");
     } else if let Some(at) = line.trim_end().find('\r') {
-        sink.error(start + at..start + at + 1, "a carriage return alone ends no line")
-            .help("save the file with the line ends of Linux or Windows");
+        sink.error(start + at..start + at + 1, "a carriage return alone is not a valid line end")
+            .help("save the file with Linux or Windows line ends");
     } else {
         lookalikes(sink, line, start)?;
     }
@@ -144,8 +147,11 @@ fn lookalikes(sink: &mut Sink<'_>, line: &str, start: usize) -> Option<()> {
         _ => format!("`{character}` is {what}"),
     };
     sink.error(place, message)
-        .because("word processors, chats and web pages write it, and TOML does not know it")
-        .help("type it anew")
+        .because(
+            "word processors, chats and web pages insert this character, and it is not valid \
+             in TOML",
+        )
+        .help("retype it")
         .fix(right);
     Some(())
 }
@@ -210,7 +216,7 @@ fn reworded<'s>(sink: &'s mut Sink<'_>, message: &str, span: Range<usize>) -> &'
     }
     if starts(&["invalid basic string", "invalid literal string"]) {
         return sink
-            .error(span, "the string does not end on its line")
+            .error(span, "the string is not closed on its line")
             .help("add the closing quote");
     }
     if starts(&["key with no value"]) {
@@ -226,8 +232,8 @@ fn reworded<'s>(sink: &'s mut Sink<'_>, message: &str, span: Range<usize>) -> &'
     }
     if starts(&["cannot recurse further"]) {
         return sink
-            .error(span, "too many brackets within each other")
-            .help("a list holds values, and no other lists");
+            .error(span, "brackets are nested too deeply")
+            .help("a list contains values, not other lists");
     }
     let item = sink.error(span, what);
     if starts(&["unclosed"]) {
@@ -235,7 +241,7 @@ fn reworded<'s>(sink: &'s mut Sink<'_>, message: &str, span: Range<usize>) -> &'
     } else if expected.is_empty() {
         item.help("see https://toml.io for the file's syntax")
     } else {
-        item.help(format!("TOML wants {expected} here"))
+        item.help(format!("TOML expects {expected} here"))
     }
 }
 

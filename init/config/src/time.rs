@@ -48,7 +48,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
         let Some((_, scale)) = UNITS.iter().find(|(name, _)| *name == unit) else {
             return Err(match unit {
                 "us" | "ns" => {
-                    format!("\"{unit}\" is finer than the clock of the protocol, one millisecond")
+                    format!("\"{unit}\" is finer than the protocol's resolution of one millisecond")
                 }
                 _ => format!("\"{unit}\" is not a unit"),
             });
@@ -71,7 +71,7 @@ fn fraction_of(digits: &str, scale: u64) -> Result<u64, String> {
         return Ok(0);
     }
     if digits.len() > 9 {
-        return Err("too many digits after the point".into());
+        return Err("too many decimal places".into());
     }
     let mut numerator = 0_u64;
     let mut denominator = 1_u64;
@@ -144,7 +144,7 @@ mod tests {
             ("99999999999999999999s", "too large"),
             ("18446744073709551615h", "30 days"),
             ("31d", "30 days"),
-            ("0.0000000001s", "too many digits"),
+            ("0.0000000001s", "too many decimal places"),
         ] {
             let error = parse(text).unwrap_err();
             assert!(error.contains(why), "{text}: {error}");

@@ -234,8 +234,9 @@ impl Parse for Worth {
         match text {
             "never" => Ok(Self::Never),
             "must" | "INFINITY" | "+INFINITY" => Err(ParseError::new(
-                format!("\"{text}\" is not what a node can be worth"),
-                "a group that runs on this node only names it alone in its `prefer`; here write a number, or \"never\"",
+                format!("\"{text}\" is not a location score"),
+                "to run a group only on this node, list only this node in its `prefer`; here \
+                 write a number, or \"never\"",
             )),
             _ => Err(no_score(text, &["never"])),
         }
@@ -272,7 +273,7 @@ fn no_score(text: &str, words: &[&str]) -> ParseError {
         message: format!("\"{text}\" is not a score"),
         help: Some(match near {
             Some(near) => {
-                format!("did you mean \"{near}\"? It can be {all}, or a number without quotes")
+                format!("did you mean \"{near}\"? Valid values: {all}, or a number without quotes")
             }
             None => format!("write {all}, or a number without quotes"),
         }),
@@ -299,9 +300,9 @@ impl Parse for IpAddr {
             (Ok(address), true) => Ok(address),
             (Ok(address), false) => Err(ParseError {
                 message: format!(
-                    "\"{text}\" carries a prefix length; a single address is wanted here"
+                    "\"{text}\" has a prefix length, but a single address is expected"
                 ),
-                help: Some("leave out the part from the slash on".into()),
+                help: Some("remove the slash and the prefix length".into()),
                 fix: Some(address.to_string()),
             }),
             (Err(_), _) => Err(not_an_address(text)),
@@ -345,14 +346,14 @@ fn netmask(text: &str) -> Option<u32> {
 }
 
 /// The advice for "dhcp".
-pub(crate) const NO_DHCP: &str = "a node has no DHCP client: write a fixed address with its prefix length, such as \
-     \"192.168.0.18/24\", that the DHCP server gives to nobody else";
+pub(crate) const NO_DHCP: &str = "a node has no DHCP client: write a static address with its prefix length, such as \
+     \"192.168.0.18/24\", outside the DHCP server's pool";
 
 fn not_an_address(text: &str) -> ParseError {
     let help = if text.eq_ignore_ascii_case("dhcp") {
         NO_DHCP
     } else if text.starts_with(|c: char| c.is_ascii_alphabetic()) && !text.contains(':') {
-        "write the numeric address: host names would need a name service while failing over"
+        "write the numeric address: a host name would make failover depend on DNS"
     } else {
         "write four numbers from 0 to 255 (192.168.0.18), or an IPv6 address (fd00::18)"
     };
@@ -360,26 +361,23 @@ fn not_an_address(text: &str) -> ParseError {
 }
 
 impl Parse for Mac {
-    const WHAT: &'static str = "a hardware address in quotes, such as \"52:54:00:00:01:01\"";
+    const WHAT: &'static str = "a MAC address in quotes, such as \"52:54:00:00:01:01\"";
     fn parse(text: &str) -> Result<Self, ParseError> {
-        let help =
-            "write six pairs of hex digits with colons, as printed on the card or by a boot screen";
+        let help = "write six pairs of hex digits with colons, as on the NIC's label or the \
+             firmware's boot screen";
         let octets: Option<Vec<u8>> = text
             .split([':', '-'])
             .map(|pair| (pair.len() == 2).then(|| u8::from_str_radix(pair, 16).ok()).flatten())
             .collect();
         let Some(octets) = octets.and_then(|octets| <[u8; 6]>::try_from(octets).ok()) else {
-            return Err(ParseError::new(
-                format!("\"{text}\" is not a hardware (MAC) address"),
-                help,
-            ));
+            return Err(ParseError::new(format!("\"{text}\" is not a MAC address"), help));
         };
         if octets == [0; 6] {
-            return Err(ParseError::new("the hardware address is all zero", help));
+            return Err(ParseError::new("the MAC address is all zeros", help));
         }
         if octets[0] & 1 == 1 {
             return Err(ParseError::new(
-                format!("\"{text}\" is a multicast address; no card has it as its own"),
+                format!("\"{text}\" is a multicast address, which no NIC has as its own"),
                 "check the first pair: its lowest bit must be 0",
             ));
         }
@@ -428,7 +426,7 @@ impl fmt::Debug for Hex256 {
 impl Parse for Hex256 {
     const WHAT: &'static str = "64 hex digits in quotes";
     fn parse(text: &str) -> Result<Self, ParseError> {
-        let help = "it is 64 digits of 0-9 and a-f; `kodo keygen` makes one";
+        let help = "write 64 digits of 0-9 and a-f; `kodo keygen` creates them";
         let digits: Vec<char> = text.chars().collect();
         if digits.len() != 64 {
             return Err(ParseError::new(

@@ -98,7 +98,7 @@ fn one_to_thirty_two_nodes_are_accepted_and_lowered() {
         }
     }
     let alone = plain("\"accept\"", 1);
-    assert!(refused(&alone).contains("no other node has a crossover port"));
+    assert!(refused(&alone).contains("no other node has a crossover NIC"));
     let (before, rest) = alone.split_once("[[node.nic]]\nrole = \"crossover\"").unwrap();
     let (_, after) = rest.split_once("[[service]]").unwrap();
     let alone = accepted(&format!("{before}[[service]]{after}"));
@@ -228,9 +228,9 @@ fn the_witness_is_lowered_and_its_key_is_a_secret() {
         assert_ne!(accepted(&text.replace(old, new)).file_hash(), hash);
     }
     let same = text.replace("key_file = \"witness.key\"", &format!("key = \"{KEY}\""));
-    assert!(refused(&same).contains("the witness has the cluster's key"));
+    assert!(refused(&same).contains("the witness key is the same as the cluster key"));
     let both = text.replace("witness.key", "both.key");
-    assert!(refused(&both).contains("holds two keys"));
+    assert!(refused(&both).contains("contains two keys"));
     assert!(accepted(&plain("\"accept\"", 2)).node("node1").unwrap().engine.witness_key.is_none());
 }
 

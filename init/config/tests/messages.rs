@@ -98,16 +98,15 @@ fn example(name: &str, expected: &[(&str, &str)]) {
 fn the_examples_pass_with_exactly_their_remarks() {
     let key = ("warning", "this is the key of the published example");
     let token = ("warning", "this is the token of the published example");
-    let drills = ("note", "operators may break nodes on purpose");
-    let ping = ("note", "in a split, the side that reaches the ping group serves");
+    let drills = ("note", "failure drills are enabled");
+    let ping = ("note", "in a network partition, the side that reaches the ping targets serves");
     let quorum = ("note", "in a split, the part with more than half of the 3 votes serves");
-    let witness = ("note", "in a split, the half that the witness speaks for serves");
+    let witness = ("note", "in a network partition, the half that the witness votes for serves");
     example("web.toml", &[key, token, ping, drills]);
     example("services.toml", &[key, token, ping, drills]);
     example("three.toml", &[key, token, quorum, drills]);
     example("promotable.toml", &[key, token, quorum, drills]);
-    let hangs =
-        "where PID 1 hangs, an instance may stay promoted for up to 5s beside its successor";
+    let hangs = "if PID 1 hangs, two instances may be promoted for up to 5s";
     example("postgresql.toml", &[key, token, quorum, drills, ("note", hangs)]);
     example("voter.toml", &[key, token, quorum, drills]);
     example("mutual.toml", &[key, token, ping, drills]);
@@ -128,7 +127,7 @@ fn the_example_for_real_servers_has_no_warning() {
     let cluster = Cluster::parse("servers.toml", text, &secrets)
         .unwrap_or_else(|items| panic!("{}", render(&items, text, Style::Plain)));
     let said: Vec<_> = cluster.notes.iter().map(|note| note.message.as_str()).collect();
-    assert_eq!(said, ["in a split, the side that reaches the ping group serves"]);
+    assert_eq!(said, ["in a network partition, the side that reaches the ping targets serves"]);
 }
 
 #[test]
@@ -138,4 +137,24 @@ fn a_release_too_short_for_a_kill_is_warned_of() {
     let notes = Cluster::parse("postgresql.toml", &text, &no_secrets).unwrap().notes;
     let warning = "profile \"prompt\" leaves 5ms to kill a promoted instance";
     assert!(notes.iter().any(|note| note.message == warning), "{notes:#?}");
+}
+
+#[test]
+fn doubtful_secret_files_get_a_warning() {
+    let fence = "[[node.fence]]\nkind = \"ipmi\"\naddress = \"192.168.0.201\"\nuser = \"power\"\n\
+                 password_file = \"bmc.password\"\n\n[[service]]";
+    let text = include_str!("../../../image/examples/servers.toml").replace("[[service]]", fence);
+    let secrets = |secret, _: &str| match secret {
+        Secret::Key => Ok(kodo_config::secrets::hex(b"kodo import, not a key. Replace.")),
+        Secret::Password => Ok("sesame \n".to_owned()),
+        _ => Ok(String::new()),
+    };
+    let notes = Cluster::parse("servers.toml", &text, &secrets).unwrap().notes;
+    for warning in [
+        "this is the placeholder key of `kodo import`",
+        "the password begins or ends with a space",
+        "the tokens file contains no token",
+    ] {
+        assert!(notes.iter().any(|note| note.message == warning), "{notes:#?}");
+    }
 }

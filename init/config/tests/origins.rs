@@ -144,12 +144,12 @@ fn mistakes_of_a_recipe_are_told_where_it_is_named() {
         ("debian = [\"X\"]", "./mine/recipe.toml:1:11: error: \"X\" is not the name"),
         ("debian = ", "./mine/recipe.toml:1:10"),
         ("packages = []", "the recipe has no key `packages`"),
-        ("[probe]\nfall = 0", "would judge before asking"),
+        ("[probe]\nfall = 0", "`fall` cannot be 0"),
         ("command = 3", "must be an absolute path"),
     ] {
         let items = parse("recipe = \"./mine\"", recipe).unwrap_err();
         let told = items[0].to_string();
-        assert!(told.contains("the recipe `./mine` has a mistake") && told.contains(why), "{told}");
+        assert!(told.contains("the recipe `./mine` is invalid") && told.contains(why), "{told}");
     }
     let items = parse("recipe = \"./mine\"", "keep = [\"/x\"]").unwrap_err();
     assert!(
@@ -213,10 +213,13 @@ fn the_file_comes_before_the_image() {
     assert_eq!((own.command.as_str(), own.arguments), ("/bin/own", vec!["/bin/own".to_owned()]));
     assert_eq!((own.environment[1].as_str(), own.directory.as_str()), ("X=2", "/"));
     assert!(
-        root("oci = \"i.tar\"").launch(&Start::default()).unwrap_err().contains("nothing says")
+        root("oci = \"i.tar\"")
+            .launch(&Start::default())
+            .unwrap_err()
+            .contains("no program to start")
     );
     let long = Start { arguments: vec!["x".repeat(BYTES)], ..start };
-    assert!(root("oci = \"i.tar\"").launch(&long).unwrap_err().contains("bytes long"));
+    assert!(root("oci = \"i.tar\"").launch(&long).unwrap_err().contains("bytes; the limit is"));
 }
 
 #[test]

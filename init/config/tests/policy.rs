@@ -189,16 +189,16 @@ enum Rule {
 impl Rule {
     fn text(&self) -> String {
         match self {
-            Rule::Capacity(node, units) => format!("node{} carries {units}", node + 1),
-            Rule::Weight(group, units) => format!("`group{group}` weighs {units}"),
+            Rule::Capacity(node, units) => format!("node{} has a capacity of {units}", node + 1),
+            Rule::Weight(group, units) => format!("`group{group}` has a weight of {units}"),
             Rule::Prefer(group, nodes) => {
                 let nodes: Vec<_> = nodes.iter().map(|node| format!("node{}", node + 1)).collect();
                 let nodes = kodo_config::words::and(&nodes);
                 format!("`group{group}` runs on {nodes} only")
             }
             Rule::Never(group, node) => format!("`group{group}` never runs on node{}", node + 1),
-            Rule::Must(group, with) => format!("`group{group}` must be with `group{with}`"),
-            Rule::Apart(group, with) => format!("`group{group}` is never with `group{with}`"),
+            Rule::Must(group, with) => format!("`group{group}` must run with `group{with}`"),
+            Rule::Apart(group, with) => format!("`group{group}` never runs with `group{with}`"),
         }
     }
 }

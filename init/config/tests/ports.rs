@@ -17,8 +17,8 @@ fn with(addresses: &str, gateway: &str) -> Result<(), String> {
 fn a_router_is_reached_by_its_link_local_address() {
     let both = r#"["192.168.0.18/24", "fd00::18/64"]"#;
     assert_eq!(with(both, r#"["192.168.0.1", "fe80::1"]"#), Ok(()));
-    let wrong = Err("the gateway fe80::1 is in none of this port's networks".to_owned());
+    let wrong = Err("the gateway fe80::1 is not in any network of this NIC".to_owned());
     assert_eq!(with(r#"["192.168.0.18/24"]"#, r#"["fe80::1"]"#), wrong);
-    let wrong = Err("the gateway fd01::1 is in none of this port's networks".to_owned());
+    let wrong = Err("the gateway fd01::1 is not in any network of this NIC".to_owned());
     assert_eq!(with(both, r#"["fd01::1"]"#), wrong);
 }

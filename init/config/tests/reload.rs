@@ -134,7 +134,9 @@ fn how_a_service_is_asked_changes_at_once() {
     let change = |words: &str| told(&example(), &asked(words));
     assert_eq!(
         change("path = \"/health\"\nstatus = 200\nbody = \"well\"\n"),
-        ["service web: probe: the page / -> the page /health with status 200 that holds \"well\""]
+        [
+            "service web: probe: the page / -> the page /health with status 200 that contains \"well\""
+        ]
     );
     assert_eq!(change("kind = \"tcp\"\n"), ["service web: probe: the page / -> a connection"]);
 }
@@ -224,7 +226,7 @@ fn what_a_running_cluster_takes_over() {
         (
             "drills = true",
             "drills = true\nquarantine_exits = 3",
-            "quarantine: new, 3 deaths, each within 10min",
+            "quarantine: new, 3 node failures, each within 10min",
         ),
         (
             "[[node]]\nname = \"node1\"",
@@ -301,13 +303,13 @@ fn no_difference_is_silent() {
 #[test]
 fn keys_are_told_by_what_becomes_of_them_and_never_shown() {
     for (old, new, says) in [
-        ("old", "old+new", "one key -> signs with the one that signed, accepts a fresh one too"),
+        ("old", "old+new", "one key -> signs with the previous signing key, accepts a new key too"),
         (
             "old+new",
             "new+old",
-            "two keys -> signs with the one that was accepted, accepts the one that signed too",
+            "two keys -> signs with the previously accepted key, accepts the previous signing key too",
         ),
-        ("new+old", "new", "two keys -> signs with the one that signed, accepts no other"),
+        ("new+old", "new", "two keys -> signs with the previous signing key, accepts no other key"),
     ] {
         let list = told(&keyed(old), &keyed(new));
         assert_eq!(list, [format!("cluster: key: {says}")]);

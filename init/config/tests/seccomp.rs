@@ -173,7 +173,7 @@ fn mistakes_are_told_with_their_place() {
         ("{\"defaultAction\": \"SCMP_ACT_ALLOW\", \"rules\": []}", "1:43: unknown field `rules`"),
         (
             "{\"defaultAction\": \"SCMP_ACT_ERRNO\", \"defaultErrno\": \"ENO\"}",
-            "`ENO` is not the name of an error",
+            "`ENO` is not an errno name",
         ),
     ] {
         let told = compile(profile).unwrap_err();

@@ -58,7 +58,7 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
     arbiter(list, old.witness.as_ref(), new.witness.as_ref());
     let [was, becomes] = both.map(|it| {
         let Quarantine { exits, window } = it.quarantine?;
-        Some(format!("{exits} deaths, each within {}", Show(window)))
+        Some(format!("{exits} node failures, each within {}", Show(window)))
     });
     list.push("quarantine".to_owned(), was, becomes, live);
     let rest = |it: &Cluster| {
@@ -96,14 +96,14 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
 /// is accepted.
 fn rotation(old: &[Key], new: &[Key]) -> [String; 2] {
     let part = |key: &Key| match old.iter().position(|own| own == key) {
-        Some(0) => "the one that signed",
-        Some(_) => "the one that was accepted",
-        None => "a fresh one",
+        Some(0) => "the previous signing key",
+        Some(_) => "the previously accepted key",
+        None => "a new key",
     };
     let signs = new.first().map_or("none", part);
     let accepts = match new.get(1) {
         Some(other) => format!("accepts {} too", part(other)),
-        None => "accepts no other".to_owned(),
+        None => "accepts no other key".to_owned(),
     };
     let was = match old.len() {
         1 => "one key",

@@ -27,19 +27,20 @@ pub(crate) fn validate(
     too_many(sink, "ping targets", &general.ping, limit);
     match (policy.map(|policy| (*policy.get_ref(), policy.span())), witness) {
         (Some((SplitBrain::Ping, place)), _) if general.ping_span.is_none() => {
-            sink.error(place, "`split_brain = \"ping\"` needs somebody to ping")
-                .because("the side that still reaches the ping group may go on; without one nobody may")
+            sink.error(place, "`split_brain = \"ping\"` needs ping targets")
+                .because("in a network partition, only a node that reaches a ping target may continue")
                 .help("write `ping = [\"192.168.0.1\"]` with addresses that every client depends on: the gateway, the switch");
         }
         (Some((SplitBrain::Witness, place)), None) if readable => {
             sink.error(place, "`split_brain = \"witness\"` needs a witness")
-                .because("the half that the witness speaks for may go on; without one neither may")
+                .because("in a network partition, only the half that gets the witness's vote may \
+                     continue")
                 .help("write a `[witness]` table with the `address` of a third machine that runs `kodo witness`, and its `key_file`");
         }
         (Some((policy, place)), Some(witness)) if policy != SplitBrain::Witness => {
-            sink.error(&witness.span, "nobody asks this witness")
-                .see(place, "this decides instead")
-                .because("one rule decides in a split, not two")
+            sink.error(&witness.span, "this witness is never queried")
+                .see(place, "this policy applies instead")
+                .because("only one policy decides in a network partition")
                 .help("write `split_brain = \"witness\"`, or remove the table");
         }
         _ => {}
@@ -47,7 +48,7 @@ pub(crate) fn validate(
     let mut seen = Unique::new();
     for target in &general.ping {
         if let Some(first) = seen.insert(*target.get_ref(), target.span()) {
-            sink.error(target, format!("{} is named twice", target.get_ref()))
+            sink.error(target, format!("{} is listed twice", target.get_ref()))
                 .see(first, "here")
                 .help("remove one of the two");
         }
@@ -67,17 +68,17 @@ struct Words {
 }
 
 const PING: Words = Words {
-    nowhere: "cannot prove that the network is there",
-    inside: "the ping group decides between the nodes, so none of them may be in it",
+    nowhere: "is not a usable ping target",
+    inside: "the ping targets decide between the nodes, so a node cannot be one of them",
     instead: "write the address of a router or switch on the LAN",
-    within_reach: "write a target on the LAN itself, or give the lan ports a `gateway`",
+    within_reach: "write a target on the LAN itself, or give the LAN NICs a `gateway`",
 };
 
 const WITNESS: Words = Words {
-    nowhere: "is nobody's address on a network",
-    inside: "the witness decides between the nodes, so it runs on none of them",
+    nowhere: "is not a unicast address on a network",
+    inside: "the witness decides between the nodes, so it must not run on one of them",
     instead: "write the address of a third machine that runs `kodo witness`",
-    within_reach: "write the address of a machine on the LAN itself, or give the lan ports a `gateway`",
+    within_reach: "write the address of a machine on the LAN itself, or give the LAN NICs a `gateway`",
 };
 
 /// Refuses an address that belongs to the cluster, or that a node cannot reach.
@@ -104,7 +105,7 @@ fn outside(
     if let Some(vip) = vips.find(|vip| vip.get_ref().address == address) {
         sink.error(target, format!("{address} is a VIP"))
             .see(vip, "given here")
-            .because("its holder would always reach it, whatever happened to the network")
+            .because("the active node would always reach it, whatever the state of the network")
             .help(words.instead);
         return;
     }
@@ -124,8 +125,8 @@ fn outside(
     if !lost.is_empty() {
         let titles: Vec<_> = lost.iter().map(|node| node.title()).collect();
         let item = sink
-            .error(target.span(), format!("no way from {} to {address}", and(&titles)))
-            .because("no lan port there has such a network, or a gateway of that family")
+            .error(target.span(), format!("no route from {} to {address}", and(&titles)))
+            .because("no LAN NIC there is in that network, or has a gateway of that address family")
             .help(words.within_reach);
         for node in lost {
             item.see(&node.span, "from here");

@@ -17,8 +17,11 @@ pub(crate) fn no_key_in_text(
     written: impl Iterator<Item = Range<usize>>,
 ) {
     for key in written {
-        sink.error(key, "everybody on the LAN could read this key")
-            .see(enrolled, "machines fetch this file, and keep the keys themselves")
+        sink.error(key, "anyone on the LAN could read this key")
+            .see(
+                enrolled,
+                "network-booted machines download this file; their keys are enrolled in firmware",
+            )
             .help("run `kodo keygen FILE`, and write `key_file = \"FILE\"` instead");
     }
 }
@@ -31,9 +34,15 @@ pub(crate) fn no_password_in_image(
 ) {
     if let Some(node) = cluster.nodes.iter().find(|node| !node.fences.is_empty()) {
         let name = &node.name;
-        sink.error(enrolled, format!("everybody on the LAN could read how to switch {name} off"))
-            .because("machines fetch their files over the network, and the passwords of controllers are in them")
-            .help("start the nodes from kodo.img without `enrolled`, or remove every `[[node.fence]]`");
+        sink.error(enrolled, format!("anyone on the LAN could read the BMC password of {name}"))
+            .because(
+                "network-booted machines download their boot files, which contain the BMC \
+                 passwords",
+            )
+            .help(
+                "boot the nodes from kodo.img without `enrolled`, or remove every \
+                 `[[node.fence]]`",
+            );
     }
 }
 
@@ -55,9 +64,15 @@ pub(crate) fn validate(sink: &mut Sink<'_>, range: &Spanned<BootRange>, cluster:
         let mut ports = ports.filter(|cidr| cidr.address.is_ipv4());
         let ends = [range.first, range.last].map(IpAddr::from);
         if !ports.any(|cidr| ends.iter().all(|end| cidr.contains(*end))) {
-            sink.error(place(), format!("{} is not on the LAN of these addresses", node.name))
-                .because("a node gives them to machines on its own network, which fetch their files from its address there")
-                .help("write free addresses of the network that all nodes have a static `address` in");
+            sink.error(place(), format!("{} is not on the LAN of this address range", node.name))
+                .because(
+                    "a node leases these addresses to machines on its own network, which then \
+                     download their boot files from it",
+                )
+                .help(
+                    "write unused addresses of the network in which all nodes have a static \
+                     `address`",
+                );
             return;
         }
     }
@@ -69,9 +84,9 @@ pub(crate) fn validate(sink: &mut Sink<'_>, range: &Spanned<BootRange>, cluster:
         IpAddr::V6(_) => false,
     });
     if let Some(taken) = taken {
-        sink.error(place(), format!("{taken} is in use already"))
-            .because("a machine that starts would have it too")
-            .help("write addresses that nobody has");
+        sink.error(place(), format!("{taken} is already in use"))
+            .because("a booting machine could get the same address")
+            .help("write a range of unused addresses");
         return;
     }
     if let Some(node) = cluster.nodes_without_lan_mac().next() {
@@ -82,11 +97,12 @@ pub(crate) fn validate(sink: &mut Sink<'_>, range: &Spanned<BootRange>, cluster:
     if cluster.enrolled {
         return;
     }
-    sink.warning(place(), "everybody on the LAN can fetch the cluster key")
-        .because(
-            "it is in the files that start a node, and firmware asks for them without a password",
-        )
-        .help("use a network that only servers and operators have, or write `enrolled = true`");
+    sink.warning(place(), "anyone on the LAN can download the cluster key")
+        .because("the key is in the boot files, and network boot (PXE) has no authentication")
+        .help(
+            "use a network that only servers and operators can access, or write `enrolled = \
+             true`",
+        );
 }
 
 #[cfg(test)]

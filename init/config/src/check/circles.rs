@@ -19,17 +19,17 @@ pub(crate) struct Edge {
 /// Reports cycles of orders, and of groups that must run with each other.
 pub(crate) fn validate(sink: &mut Sink<'_>, groups: &Groups, [orders, follows]: &[Vec<Edge>; 2]) {
     for circle in closed(orders) {
-        tell(sink, groups, &circle, "wait for each other in a circle", "starts before")
-            .because("each starts after the one before it: none of them could be first")
-            .help("remove one of these orders");
+        tell(sink, groups, &circle, "have a cyclic start order", "starts before")
+            .because("each group starts after another one in the cycle, so none can start first")
+            .help("remove one of these order constraints");
     }
     for circle in closed(follows) {
-        tell(sink, groups, &circle, "follow each other in a circle", "follows")
+        tell(sink, groups, &circle, "have cyclic colocations", "follows")
             .because(
-                "a group that must be with another one gets its place after it: none of them could be first. \
-                 One direction is enough: the follower goes where the other one is",
+                "a group is placed after the group that it must run with, so none can be \
+                 placed first. One direction is enough: the dependent group follows the other",
             )
-            .help("remove one of these; the more important group is the one named by `with`");
+            .help("remove one of these colocations; name the more important group in `with`");
     }
 }
 

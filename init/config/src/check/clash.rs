@@ -102,22 +102,28 @@ fn tell(sink: &mut Sink<'_>, cluster: &Cluster, clash: &[Rule], homeless: &[usiz
         more => format!("all {more} nodes"),
     };
     let (message, rules, other) = match rest {
-        [] => (format!("{groups} {has} no place"), "this rule", "without it there is one"),
+        [] => (
+            format!("{groups} {has} no placement"),
+            "this rule",
+            "without this rule a placement exists",
+        ),
         _ => (
-            format!("{groups} {has} no place: {} rules clash", clash.len()),
+            format!("{groups} {has} no placement: {} rules conflict", clash.len()),
             "all of these rules",
-            "without any one of them there is one",
+            "without any one of them a placement exists",
         ),
     };
-    let why = format!(
-        "with {nodes} healthy the cluster finds no arrangement of the groups that follows {rules}; {other}"
-    );
+    let why =
+        format!("with {nodes} healthy, no placement of the groups satisfies {rules}; {other}");
     let heavy = |rule: &Rule| matches!(rule.what, What::Capacity(_) | What::Weight(_));
     let help = match clash.iter().any(heavy) {
         true => "add a node, raise a `capacity` or lower a `weight`, or let a group run elsewhere",
-        false if rest.is_empty() => "remove it, or write a number if it is only a preference",
+        false if rest.is_empty() => {
+            "remove the rule, or write a numeric score if it is only a preference"
+        }
         false => {
-            "change one of them; a \"must\" or \"never\" that is only a preference is a number"
+            "change one of them; if a \"must\" or \"never\" is only a preference, write a \
+             numeric score"
         }
     };
     let item =
@@ -154,20 +160,23 @@ fn spare(
     let node = &cluster.nodes[node.index()].name;
     let (what, help) = match room {
         true => (
-            "room",
-            "give the other nodes more `capacity` or add one; `priority` decides who runs while there is too little",
+            "node with enough capacity",
+            "give the other nodes more `capacity`, or add a node; `priority` decides which \
+             groups run while capacity is short",
         ),
-        false => {
-            ("place", "let it run on another node, or turn a \"must\" or \"never\" into a number")
-        }
+        false => (
+            "placement",
+            "let it run on another node, or replace a \"must\" or \"never\" by a numeric \
+                 score",
+        ),
     };
     sink.warning(
         &names[group],
         format!(
-            "n+1 does not hold: if {node} fails, `{}` has no {what}",
+            "no N+1 redundancy: if {node} fails, `{}` has no {what}",
             cluster.groups[group].name
         ),
     )
-    .because("with one node less the others cannot run all groups by these rules")
+    .because("the remaining nodes cannot run all groups under these rules")
     .help(help);
 }

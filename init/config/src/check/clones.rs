@@ -28,14 +28,20 @@ pub(crate) fn members(
     let vip = |member: &&Spanned<Member>| matches!(member.get_ref(), Member::Vip(_));
     if let Some(vip) = members.iter().find(vip) {
         sink.error(clones, "a group with a VIP cannot be a clone")
-            .see(vip, "an address is on one node at a time")
-            .because("a clone runs on several nodes at once, so nothing in it may be exclusive")
-            .help("put the VIP into a group of its own, and a `[[colocation]]` with this one: `score = \"must\"`");
+            .see(vip, "a VIP is on one node at a time")
+            .because("a clone runs on several nodes at once, so it cannot have exclusive members")
+            .help(
+                "move the VIP to its own group, and add a `[[colocation]]` with this group and \
+                 `score = \"must\"`",
+            );
     }
     if let Some(guarded) = guarded {
         sink.error(clones, "a guarded group cannot be a clone")
             .see(guarded, "it runs on one node at a time")
-            .because("`guarded` promises one owner for data, `clones` several")
+            .because(
+                "`guarded` guarantees a single owner of the data, but a clone has several \
+                 instances",
+            )
             .help("remove one of the two");
     }
 }
@@ -68,9 +74,10 @@ pub(crate) fn count(sink: &mut Sink<'_>, nodes: &Nodes, groups: &mut Groups) {
             };
             let wrong = format!("`{}` cannot run on {wanted} nodes", group.name);
             sink.error(place, wrong)
-                .because(format!("{nodes} may run it, and each runs it once"))
+                .because(format!("{nodes} may run it, and a node runs at most one instance"))
                 .help(format!(
-                    "write {may} or less, or \"all\"; or let more nodes run it by `prefer` and `[[location]]`"
+                    "write {may} or less, or \"all\"; or allow more nodes with `prefer` and \
+                     `[[location]]`"
                 ));
         }
     }

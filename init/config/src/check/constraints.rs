@@ -91,9 +91,9 @@ pub(crate) fn named(
         let item = sink.error(&place, format!("there is no group `{name}`"));
         match known[..] {
             _ if node => item.help(format!(
-                "`{name}` is a node; what nodes are worth to a group is said in a `[[location]]`"
+                "`{name}` is a node; use a `[[location]]` to relate a group to a node"
             )),
-            [] => item.help("describe it in a `[[group]]` table"),
+            [] => item.help("define it in a `[[group]]` table"),
             _ => suggest(item, &name, &known),
         };
     }
@@ -112,7 +112,7 @@ fn pair(
     let (one, other) = (one?, other?);
     if one.get_ref() == other.get_ref() {
         let name = &groups.list[*one.get_ref()].name;
-        sink.error(&other, format!("this joins `{name}` with itself"))
+        sink.error(&other, format!("this constraint relates `{name}` to itself"))
             .see(&one, "the same group")
             .help(format!("name two groups, or remove the {what}"));
         return None;
@@ -134,10 +134,13 @@ fn follows(
         return;
     }
     let name = &groups.list[*group.get_ref()].name;
-    sink.error(group, format!("the clone `{name}` follows no other group"))
+    sink.error(group, format!("the clone `{name}` cannot follow another group"))
         .see(clones, "it runs on several nodes at once")
-        .because("clones get their places first, each by itself, so what they would follow has none yet")
-        .help("exchange `group` and `with`: then the other group goes where the clone runs; or write \"never\"");
+        .because("clones are placed first, so the other group has no node yet")
+        .help(
+            "swap `group` and `with`, so that the other group follows the clone; or write \
+             \"never\"",
+        );
 }
 
 /// Reports pairs that are joined twice. Leaves a "must" with a "never" to `clash`, which explains
@@ -158,7 +161,7 @@ fn twice(sink: &mut Sink<'_>, groups: &Groups, all: &Constraints) {
                 sink,
                 colocation.span(),
                 first,
-                format!("`{}` and `{}` are joined already", name(group), name(with)),
+                format!("`{}` and `{}` already have a colocation", name(group), name(with)),
             );
         }
     }
@@ -170,7 +173,7 @@ fn twice(sink: &mut Sink<'_>, groups: &Groups, all: &Constraints) {
                 sink,
                 order.span(),
                 place,
-                format!("`{}` comes before `{}` already", name(first), name(then)),
+                format!("`{}` is already ordered before `{}`", name(first), name(then)),
             );
         }
     }

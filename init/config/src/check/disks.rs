@@ -18,11 +18,12 @@ pub(crate) fn validate(sink: &mut Sink<'_>, nodes: &Nodes) {
     if !without.is_empty() {
         sink.warning(
             first,
-            format!("{} keeps no orders of operators on disk", without.join(" and ")),
+            format!("{} does not store operator settings on disk", without.join(" and ")),
         )
         .because(
-            "after a loss of power of all nodes, operators' orders are known again only once a node with a \
-             state partition is back; orders given before that lose against what it brings",
+            "after a power loss of all nodes, operator settings return only when a node with a \
+             state partition is back; its settings then override any that were made in the \
+             meantime",
         )
         .help("give every node a `state_partition`, or none");
     }

@@ -13,13 +13,18 @@ pub(crate) fn read(sink: &mut Sink<'_>, table: &raw::Group, group: &mut Group) -
     if let Some(stop) = &table.on_stop_failure {
         let stop = take(sink, stop.clone())?;
         if *stop.get_ref() == OnStopFailure::Block {
-            sink.note(&stop, "what cannot be stopped stays where it is, and nobody takes it over")
+            sink.note(&stop, "a group that fails to stop stays on its node and does not fail over")
                 .because(
-                    "with \"block\" a node goes on although a stop failed there. As long as an address, or anything of a guarded \
-                     group, may still act on it, no other node takes the group, until an operator says `kodo cleanup`. A node that is \
-                     cut off from the others, or told to leave, is reset all the same: the others count on it",
+                    "with \"block\" a node keeps running after a failed stop. While a VIP or \
+                     any member of a guarded group may still be active there, no other node \
+                     starts the group until an operator runs `kodo cleanup`. A node that is \
+                     isolated or told to leave is still reset, because the other nodes rely on \
+                     that",
                 )
-                .help("\"fence\" resets the node at once, and another one serves; it is what is done without this line");
+                .help(
+                    "the default, \"fence\", resets the node at once so that another node \
+                     takes over",
+                );
         }
         group.on_stop_failure = stop.into_inner();
     }

@@ -1,4 +1,4 @@
-//! `[[node.fence]]`: the management controllers that switch a node off.
+//! `[[node.fence]]`: the BMCs that power a node off.
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -41,14 +41,14 @@ impl FenceKind {
     }
 }
 
-/// Reads the controllers of one node.
+/// Parses one node's `[[node.fence]]` tables.
 pub(super) fn read(
     sink: &mut Sink<'_>,
     tables: Vec<Entry<raw::Fence>>,
     load: Loader<'_>,
 ) -> Vec<Spanned<Fence>> {
     if let Some(first) = tables.get(DEVICES) {
-        sink.error(&first.span, format!("there are {} controllers for one node", tables.len()))
+        sink.error(&first.span, format!("there are {} BMCs for one node", tables.len()))
             .help(format!("keep {DEVICES} of them"));
     }
     tables.into_iter().take(DEVICES).filter_map(|table| one(sink, table, load)).collect()
@@ -60,19 +60,19 @@ fn one(sink: &mut Sink<'_>, table: Entry<raw::Fence>, load: Loader<'_>) -> Optio
     let address = take(sink, raw.address).filter(|address| is_host(sink, address));
     let standard = kind.as_ref().map_or(FenceKind::Ipmi, |kind| *kind.get_ref()).port();
     let port =
-        port(sink, raw.port, standard, "leave it out, unless the controller has another one");
+        port(sink, raw.port, standard, "omit `port`, unless the BMC uses a non-standard one");
     let password = secret(sink, &table.span, (raw.password, raw.password_file), load);
     let timeout = at_least(sink, raw.timeout, "timeout", TIMEOUT, SHORTEST);
     if let Some(long) = timeout.filter(|timeout| *timeout > LONGEST) {
         let place = table.keys.iter().find(|(key, _)| key == "timeout");
         let place = place.map_or(span.clone(), |(_, place)| place.clone());
         sink.error(place, format!("a `timeout` of {} is too long", Show(long)))
-            .because("nobody serves before the controller has confirmed that the machine is off")
+            .because("no node serves until the BMC has confirmed the power-off")
             .help(format!("write {} or less", Show(LONGEST)));
     }
     let level = raw.level.unwrap_or_else(|| Spanned::new(span.clone(), 1));
     if *level.get_ref() == 0 {
-        sink.error(&level, "levels are counted from 1").help("write 1 for what is tried first");
+        sink.error(&level, "levels start at 1").help("write 1 for the BMC that is tried first");
     }
     let user = raw.user;
     let kind = kind?.into_inner();
@@ -86,16 +86,16 @@ fn one(sink: &mut Sink<'_>, table: Entry<raw::Fence>, load: Loader<'_>) -> Optio
     };
     let name = user.get_ref();
     if !is_text(name) || name.len() > longest || odd.is_some_and(|odd| name.contains(odd)) {
-        sink.error(&user, format!("{name:?} is not the name of a controller's user"))
-            .help(format!("write up to {longest} letters, digits and signs, without spaces"));
+        sink.error(&user, format!("{name:?} is not a valid BMC user name"))
+            .help(format!("write up to {longest} printable ASCII characters, without spaces"));
     }
     if let Some(system) = &raw.system {
         let id = system.get_ref();
         if kind == FenceKind::Ipmi {
-            sink.error(system, "an IPMI controller has one system")
+            sink.error(system, "an IPMI BMC manages only one system")
                 .help("remove `system`; it is for `kind = \"redfish\"`");
         } else if !is_text(id) || id.contains(['/', '?', '#', '%']) {
-            sink.error(system, format!("{id:?} is not the id of a system"))
+            sink.error(system, format!("{id:?} is not a valid system ID"))
                 .help("write the last part of its path: \"1\" for /redfish/v1/Systems/1");
         }
     }
@@ -103,7 +103,7 @@ fn one(sink: &mut Sink<'_>, table: Entry<raw::Fence>, load: Loader<'_>) -> Optio
     let longest = if kind == FenceKind::Ipmi { IPMI_PASSWORD } else { TEXT };
     if password.get_ref().0.len() > longest {
         sink.error(&password, format!("this password has more than {longest} bytes"))
-            .help("give the controller's user a shorter one");
+            .help("set a shorter password for the BMC's user");
     }
     let fence = Fence {
         kind,
@@ -123,8 +123,8 @@ fn is_host(sink: &mut Sink<'_>, address: &Spanned<IpAddr>) -> bool {
     let ip = *address.get_ref();
     let odd = ip.is_unspecified() || ip.is_multicast() || ip == IpAddr::from([255; 4]);
     if odd {
-        sink.error(address, format!("{ip} is not the address of a controller"))
-            .help("write the address that the controller has on its network");
+        sink.error(address, format!("{ip} is not a valid BMC address"))
+            .help("write the BMC's own IP address");
     }
     !odd
 }
@@ -139,14 +139,14 @@ fn secret(
     match given {
         (Some(inline), Some(file)) => {
             sink.error(&file, "the password is given twice")
-                .see(&inline, "as text here")
-                .help("keep `password_file`: this file can then be shown to others");
+                .see(&inline, "inline here")
+                .help("keep `password_file`, so that the cluster file contains no secret");
             None
         }
         (None, None) => {
-            sink.error(table, "this controller has no password")
-                .because("it switches machines only for users who prove who they are")
-                .help("write it alone into a file, and here `password_file = \"FILE\"`");
+            sink.error(table, "this BMC has no password")
+                .because("a BMC accepts power commands only from authenticated users")
+                .help("save the password in its own file, and write `password_file = \"FILE\"`");
             None
         }
         (Some(inline), None) => {
@@ -165,11 +165,20 @@ fn secret(
                 .map_err(|why| format!("it cannot be read: {why}"))
                 .and_then(|text| password::read(&text));
             match read {
-                Ok(password) => Some(Spanned::new(file.span(), password)),
+                Ok(password) => {
+                    if password.0.trim() != password.0 {
+                        sink.warning(&file, "the password begins or ends with a space")
+                            .because("the whole line is sent to the BMC, including such spaces")
+                            .help(
+                                "remove them from the file, unless they are part of the password",
+                            );
+                    }
+                    Some(Spanned::new(file.span(), password))
+                }
                 Err(why) => {
-                    sink.error(&file, "the password file is no good")
+                    sink.error(&file, "the password file is not usable")
                         .because(why)
-                        .help("write the password alone into this file, on one line");
+                        .help("the file must contain only the password, on one line");
                     None
                 }
             }
@@ -186,20 +195,20 @@ pub(super) fn validate(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
             (other.address, other.port, &other.system) == (one.address, one.port, &one.system)
         };
         if let Some((other, first)) = all().take(at).find(|(_, other)| same(other.get_ref())) {
-            let item = sink.error(&place, format!("{} has this controller too", other.title()));
+            let item = sink.error(&place, format!("{} has the same BMC", other.title()));
             item.see(first.span(), "the first one");
             match other.span == node.span {
                 true => item.help("remove one of the two"),
                 false => item
-                    .because(format!("whoever switched {} off would hit the other", node.title()))
-                    .help("correct `address`, or `system` if one controller has several systems"),
+                    .because(format!("fencing {} would power off the other node", node.title()))
+                    .help("correct `address`, or `system` if one BMC manages several systems"),
             };
         }
         if let Some((owner, own)) = nodes.owner(one.address) {
             sink.error(&place, format!("{} is an address of {}", one.address, owner.title()))
-                .see(own, "it is this port's")
-                .because("a machine that hangs cannot switch itself off; its controller has an address of its own")
-                .help("write the controller's address, which the machine's firmware shows");
+                .see(own, "assigned here")
+                .because("a hung machine cannot power itself off; its BMC has a separate address")
+                .help("write the BMC's address, which the firmware setup shows");
             continue;
         }
         unreachable_from(sink, nodes, node, fence);
@@ -210,8 +219,8 @@ pub(super) fn validate(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
     if let (Some((_, first)), Some(node)) = (all().next(), bare.next())
         && policy != Some(SplitBrain::Fence)
     {
-        sink.warning(&node.span, format!("nobody can switch {} off", node.title()))
-            .see(first.span(), "other nodes have a controller")
+        sink.warning(&node.span, format!("{} cannot be fenced", node.title()))
+            .see(first.span(), "other nodes have a BMC")
             .help("give it a `[[node.fence]]` as well");
     }
 }
@@ -225,8 +234,11 @@ fn unreachable_from(
 ) {
     let address = fence.get_ref().address;
     if address.is_loopback() {
-        sink.warning(fence, format!("every node would look for {address} within itself"))
-            .help("write the address that the controller has on its network");
+        sink.warning(
+            fence,
+            format!("{address} is a loopback address, so every node would contact itself"),
+        )
+        .help("write the BMC's own IP address");
         return;
     }
     let leads = |node: &super::nodes::Node| {
@@ -237,15 +249,15 @@ fn unreachable_from(
     };
     let mut others = nodes.list.iter().filter(|node| node.span != of.span);
     if let Some(lost) = others.find(|node| !leads(node)) {
-        sink.error(fence, format!("{} has no way to {address}", lost.title()))
-            .see(&lost.span, "none of its ports is in that network, and it has no gateway")
-            .because(format!("it must reach the controller to switch {} off", of.title()))
-            .help("add an `address` in the controller's network, or a `gateway`");
+        sink.error(fence, format!("{} has no route to {address}", lost.title()))
+            .see(&lost.span, "none of its NICs is in that network, and it has no gateway")
+            .because(format!("it must reach the BMC to fence {}", of.title()))
+            .help("add an `address` in the BMC's network, or a `gateway`");
     }
 }
 
 impl Choice for FenceKind {
-    const WHAT: &'static str = "a kind of controller";
+    const WHAT: &'static str = "a kind of BMC";
     const WORDS: &'static [(&'static str, Self)] =
         &[("ipmi", Self::Ipmi), ("redfish", Self::Redfish)];
 }

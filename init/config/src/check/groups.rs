@@ -133,7 +133,7 @@ pub(crate) fn read(
     }
     if empty && readable {
         sink.warning(0..0, "the file has no `[[group]]`")
-            .because("groups are what the cluster keeps running; without one it only watches")
+            .because("the cluster runs only groups; without one it only monitors the nodes")
             .help("write a `[[group]]` with the services and VIPs that belong together as its `members`");
     }
     (groups, promotes)
@@ -148,19 +148,20 @@ fn called(
 ) {
     let (place, word) = (name.span(), name.get_ref().0.as_str());
     if let Some(first) = names.insert(word.to_lowercase(), place.clone()) {
-        sink.error(name, format!("two groups are called `{word}`"))
+        sink.error(name, format!("two groups are named `{word}`"))
             .see(first, "the first one")
-            .help("give every group its own name; capitals make no difference");
+            .help("give every group a unique name; letter case is ignored");
     }
     if let Some(first) = tags.insert(tag(word), place.clone())
         && !sink.text(first.clone()).eq_ignore_ascii_case(sink.text(place))
     {
-        sink.error(name, format!("the name `{word}` has a twin"))
+        sink.error(name, format!("the name `{word}` has a hash collision"))
             .see(first, "this one")
             .because(
-                "heartbeats name a group by a short hash of its name, and the two have the same",
+                "heartbeats identify a group by a short hash of its name, and these two names \
+                 have the same hash",
             )
-            .help("change one of the names in any letter");
+            .help("rename one of the two groups");
     }
 }
 
@@ -177,7 +178,7 @@ fn members(
         if table.promotes.is_none() {
             *complete = false;
             sink.error(list, "the group has no members")
-                .help("name its services and VIPs in the order in which they are started");
+                .help("list its services and VIPs in start order");
         }
         return Vec::new();
     }
@@ -211,9 +212,12 @@ fn members(
     let last = members.iter().rposition(begins).unwrap_or(0);
     let mut early = members[..last].iter();
     if let Some(member) = early.find(|member| matches!(member.get_ref(), Member::Vip(_))) {
-        sink.note(member, "this VIP is up before the service behind it")
-            .because("members are started first to last and stopped last to first; until the service is ready, clients are refused")
-            .help("name the VIP after its service");
+        sink.note(member, "this VIP starts before its service")
+            .because(
+                "members start in the listed order and stop in reverse; clients are refused \
+                 until the service is ready",
+            )
+            .help("list the VIP after its service");
     }
     members
 }
@@ -223,7 +227,7 @@ fn unknown(sink: &mut Sink<'_>, place: Range<usize>, name: &str, resources: &Res
     let known: Vec<&str> = known.map(|(name, _)| name.get_ref().as_str()).collect();
     let item = sink.error(place, format!("there is no service, VIP or volume `{name}`"));
     match known[..] {
-        [] => item.help("describe it in a `[[service]]`, `[[vip]]` or `[[volume]]` table"),
+        [] => item.help("define it in a `[[service]]`, `[[vip]]` or `[[volume]]` table"),
         _ => suggest(item, name, &known),
     };
 }
@@ -241,14 +245,14 @@ fn prefer(
     let mut order = Vec::new();
     let mut sound = true;
     for text in list.into_inner() {
-        let wanted = "`prefer` names the nodes that may run the group";
+        let wanted = "`prefer` lists the nodes that may run the group";
         let Some(node) = nodes.named(sink, text, wanted) else {
             sound = false;
             continue;
         };
         let (place, position) = (node.span(), node.into_inner());
         if let Some(first) = seen.insert(position, place.clone()) {
-            sink.error(place, format!("`{}` is named twice", nodes.list[position].title()))
+            sink.error(place, format!("`{}` is listed twice", nodes.list[position].title()))
                 .see(first, "here")
                 .help("remove one of the two");
             sound = false;
@@ -259,12 +263,12 @@ fn prefer(
     let runners = nodes.list.iter().filter(|node| node.runs()).count();
     let all = match runners {
         2 => "name both nodes, the better one first",
-        _ => "name several nodes, the best one first",
+        _ => "list several nodes, the preferred one first",
     };
     if sound && order.is_empty() {
-        sink.error(span, "`prefer` names no node")
-            .because("only the nodes that it names may run the group")
-            .help(format!("{all}, or leave the line out for the file's order"));
+        sink.error(span, "`prefer` is empty")
+            .because("only the listed nodes may run the group")
+            .help(format!("{all}, or omit `prefer` to use the order of the file"));
     } else if sound && order.len() == 1 && runners > 1 {
         sink.warning(span, "the group can run on one node only")
             .because("only the nodes that `prefer` names may run it: nothing takes over when that one fails")
@@ -284,8 +288,8 @@ fn unused(sink: &mut Sink<'_>, resources: &Resources, used: &Unique<Member>) {
                 .because("a volume has its copies on the two nodes that may run its group")
                 .help("name it first in the `members` of the group whose services use it");
         } else {
-            sink.warning(name, "no group has this as a member")
-                .because("only groups are started")
+            sink.warning(name, "this resource is not in any group")
+                .because("only members of groups are started")
                 .help("add it to the `members` of a group, or remove it");
         }
     }

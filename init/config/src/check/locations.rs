@@ -24,8 +24,8 @@ pub(crate) fn read(
         let both = raw.node.as_ref().map(Spanned::span);
         let both = both.zip(raw.nodes.as_ref().map(Spanned::span));
         if let Some((one, several)) = both {
-            sink.error(several, "this location names nodes twice")
-                .see(one, "here already")
+            sink.error(several, "this location has both `node` and `nodes`")
+                .see(one, "already listed here")
                 .help("write `node` for one, or `nodes` for several");
             continue;
         }
@@ -36,7 +36,7 @@ pub(crate) fn read(
                 .help("write `node = \"...\"` for one, or `nodes = [...]` for several");
             continue;
         }
-        let wanted = "a location tells what a node is worth to a group that could run there";
+        let wanted = "a location gives a score to a node that can run the group";
         let found: Vec<_> =
             names.into_iter().filter_map(|text| nodes.named(sink, text, wanted)).collect();
         let (Some(group), Some(worth)) = (group, worth) else {
@@ -80,8 +80,11 @@ fn enter(
         && let Some(prefer) = &places.prefer
     {
         sink.error(node, format!("`{}` never runs on `{title}`", group.name))
-            .see(prefer, "not one of these")
-            .because("`prefer` names the nodes that may run a group; a location only weighs these against each other, or takes one away")
+            .see(prefer, "not listed here")
+            .because(
+                "`prefer` lists the nodes that may run a group; a location only scores or bans \
+                 one of them",
+            )
             .help(format!("add `{title}` to its `prefer`, or remove the location"));
         return;
     }

@@ -187,7 +187,7 @@ pub(crate) fn suggest<'s>(
 ) -> &'s mut Diagnostic {
     match nearest(name, known.iter().copied()) {
         Some(near) => item.help(format!("did you mean `{near}`?")).fix(format!("\"{near}\"")),
-        None => item.help(format!("the file has: {}", known.join(", "))),
+        None => item.help(format!("the file defines: {}", known.join(", "))),
     }
 }
 

@@ -126,7 +126,7 @@ impl Nodes {
         };
         if let Some(voter) = &self.list[position].voter {
             sink.error(place, format!("`{name}` is a voter"))
-                .see(voter, "it runs nothing")
+                .see(voter, "a voter runs no groups")
                 .because(wanted)
                 .help("remove it here, or remove its `voter`");
             return None;
@@ -156,8 +156,8 @@ pub(crate) fn read(
     }
     if complete {
         for node in list.iter().filter(|node| node.ports(NicRole::Lan).next().is_none()) {
-            sink.error(&node.span, format!("{} has no lan port", node.title()))
-                .because("clients, VIPs, pings and operators reach a node through it")
+            sink.error(&node.span, format!("{} has no LAN NIC", node.title()))
+                .because("clients, VIPs, pings and operators use a node's LAN NIC")
                 .help("add a `[[node.nic]]` with `role = \"lan\"`, `mac` and `address`");
             complete = false;
         }
@@ -174,12 +174,12 @@ fn somebody_runs(sink: &mut Sink<'_>, list: &[Node]) -> bool {
         [] => {
             let place = list.first().and_then(|node| node.voter.clone());
             sink.error(place.unwrap_or(0..0), "every node is a voter")
-                .because("a voter runs nothing, so nothing would ever run")
+                .because("a voter runs no groups, so nothing would ever run")
                 .help("remove `voter` from the nodes that run groups");
         }
         [only] => {
             sink.warning(&only.span, format!("{} is the only node that runs groups", only.title()))
-                .because("nothing takes over when it fails")
+                .because("there is no failover when it fails")
                 .help("write a `[[node]]` table for a second machine");
         }
         _ => {}
@@ -207,23 +207,23 @@ fn one(sink: &mut Sink<'_>, table: NodeEntry, load: Loader<'_>, complete: &mut b
     if *votes.get_ref() > VOTES {
         *complete = false;
         sink.error(&votes, format!("{} votes are too many for one node", votes.get_ref()))
-            .help(format!("write 0 to {VOTES}; only the proportion between the nodes counts"));
+            .help(format!("write 0 to {VOTES}; only the ratio between the nodes matters"));
     }
     if let Some(voter) = &voter
         && *votes.get_ref() == 0
     {
         sink.error(&votes, "this voter has no vote")
-            .see(voter, "it runs nothing either")
+            .see(voter, "a voter runs no groups either")
             .help("give it 1 vote, or remove the node");
     }
     if let Some((voter, capacity)) = voter.as_ref().zip(capacity.as_ref()) {
         sink.error(capacity, "a voter has no capacity")
-            .see(voter, "it runs nothing")
+            .see(voter, "a voter runs no groups")
             .help("remove `capacity` here, or `voter` if the node runs groups");
     }
-    too_many(sink, "ports on one node", &table.nics, node::PORTS);
+    too_many(sink, "NICs on one node", &table.nics, node::PORTS);
     let lines = node::LINES - usize::from(heartbeat_partition.is_some());
-    too_many(sink, "serial lines on one node", &table.serial, lines);
+    too_many(sink, "serial links on one node", &table.serial, lines);
     let read = Node {
         span: table.span,
         name: name.map(string),

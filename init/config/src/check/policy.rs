@@ -82,23 +82,31 @@ pub(crate) fn general(
     if let Some(last) = raw.last_man_standing
         && *last.get_ref()
     {
-        sink.error(&last, "`last_man_standing` cannot be kept")
+        sink.error(&last, "`last_man_standing` is not supported")
             .because(
-                "each node that is lost would take its votes with it, down to the last one. A node must then remember \
-                 across its own power loss that it was among the lost, or it begins anew with the old votes while \
-                 the last one serves; these nodes are diskless and forget everything",
+                "each lost node would take its votes with it, down to the last node. A lost \
+                 node must remember this across a power loss, or it would boot with the old \
+                 votes while the last node serves; diskless nodes cannot remember it",
             )
             .help(
-                "leave it out; after a loss that leaves no majority an operator who knows that the others are dead \
-                 says so with `kodo takeover-anyway`",
+                "remove it; when no majority is left, an operator who knows that the other \
+                 nodes are down runs `kodo takeover-anyway`",
             );
     }
     let policy_written = raw.split_brain.is_some();
     let split_brain = raw.split_brain.and_then(|text| take(sink, text));
     if !policy_written {
-        sink.error(&span, "the file does not say who decides in a split: `split_brain`")
-            .because("two nodes that live but do not hear each other cannot both be right, and no default fits everybody")
-            .help("three votes or more: write `split_brain = \"quorum\"`. A pair: \"witness\" with a `[witness]` on a third machine, or \"ping\" with `ping = [\"192.168.0.1\"]`. Or \"accept\" to accept two owners");
+        sink.error(&span, "`split_brain` is missing")
+            .because(
+                "it selects which side serves in a network partition, and no default is safe \
+                 for every cluster",
+            )
+            .help(
+                "with three or more votes, write `split_brain = \"quorum\"`. For a pair: \
+                 \"witness\" with a `[witness]` on a third machine, \"fence\" with a BMC for \
+                 each node, or \"ping\" with `ping = [\"192.168.0.1\"]`. \"accept\" allows \
+                 split brain",
+            );
     }
     let ping_span = raw.ping.as_ref().filter(|list| !list.get_ref().is_empty()).map(Spanned::span);
     let ping = take_all(sink, raw.ping.map(Spanned::into_inner));
@@ -136,16 +144,18 @@ impl Wanted {
     const CLUSTER: Self = Self {
         secret: Secret::Key,
         whose: "cluster",
-        signs: "heartbeats are signed with it; without one any machine on the LAN could give orders",
+        signs: "the key signs heartbeats; without one, any machine on the LAN could control the \
+             cluster",
         file: "cluster.key",
         forge: "heartbeats",
     };
     const WITNESS: Self = Self {
         secret: Secret::Witness,
         whose: "witness",
-        signs: "questions to the witness and its answers are signed with it; without one any machine on the way could decide",
+        signs: "the key signs requests to the witness and its votes; without one, any machine on \
+             the route could forge a vote",
         file: "witness.key",
-        forge: "the witness's answers",
+        forge: "the witness's votes",
     };
 }
 
@@ -158,7 +168,7 @@ pub(crate) fn witness(
 ) -> WitnessChecked {
     let (span, raw) = (table.span, table.value);
     let address = take(sink, raw.address);
-    let port = port(sink, raw.port, WITNESS_PORT, "write 5581, or leave it out");
+    let port = port(sink, raw.port, WITNESS_PORT, "write 5581, or omit `port`");
     let written = raw.key.as_ref().map(Spanned::span);
     let place = match (&raw.key, &raw.key_file) {
         (Some(key), _) => key.span(),
@@ -169,14 +179,20 @@ pub(crate) fn witness(
     let own = self::keys(sink, &Wanted::WITNESS, &span, given, load);
     let key = match &own[..] {
         [_, _, ..] => {
-            sink.error(place, "the witness's key file holds two keys")
-                .because("the nodes sign with one; it is the witness that accepts an old and a new key while they change")
-                .help("keep the new one here, and give the witness both");
+            sink.error(place, "the witness key file contains two keys")
+                .because(
+                    "nodes sign with one key; only the witness accepts both an old and a new \
+                     key during a key change",
+                )
+                .help("keep the new key here, and give both keys to the witness");
             None
         }
         [key] if keys.contains(key) => {
-            sink.error(place, "the witness has the cluster's key")
-                .because("the witness runs on a machine outside the cluster; whoever reads its key there could forge heartbeats")
+            sink.error(place, "the witness key is the same as the cluster key")
+                .because(
+                    "the witness runs outside the cluster; anyone who reads its key there \
+                     could forge heartbeats",
+                )
                 .help("run `kodo keygen witness.key` and write `key_file = \"witness.key\"`");
             None
         }
@@ -202,8 +218,8 @@ fn keys(
     let (span, read) = match given {
         (Some(inline), Some(file)) => {
             sink.error(&file, "the key is given twice")
-                .see(&inline, "as text here")
-                .help("keep `key_file`: this file can then be shown to others");
+                .see(&inline, "inline here")
+                .help("keep `key_file`, so that the cluster file contains no secret");
             return Vec::new();
         }
         (None, None) => {
@@ -236,15 +252,15 @@ fn keys(
             let is_used = |prefix| keys.iter().any(|key| key.0.starts_with(prefix));
             if let Some((_, message)) = published.into_iter().find(|(prefix, _)| is_used(prefix)) {
                 sink.warning(span, message)
-                    .because(format!("everybody knows it: anyone on the network can forge {forge}"))
-                    .help(format!("for anything but a lab {make}"));
+                    .because(format!("the key is public: anyone on the network can forge {forge}"))
+                    .help(format!("outside a lab, {make}"));
             }
             keys
         }
         Err(why) => {
-            sink.error(span, format!("the {whose} key is no good"))
+            sink.error(span, format!("the {whose} key is not usable"))
                 .because(why)
-                .help(format!("`kodo keygen {name}` makes one; a key is 64 hex digits"));
+                .help(format!("create one with `kodo keygen {name}`; a key is 64 hex digits"));
             Vec::new()
         }
     }
@@ -258,7 +274,7 @@ pub(crate) fn admin(
 ) -> AdminChecked {
     let (span, raw) = (table.span, table.value);
     let place = raw.port.as_ref().map_or(span.clone(), Spanned::span);
-    let port = port(sink, raw.port, ADMIN_PORT, "write 5580, or leave it out");
+    let port = port(sink, raw.port, ADMIN_PORT, "write 5580, or omit `port`");
     let mut all: Vec<Token> = Vec::new();
     let mut names = Unique::new();
     let inline = !tokens.is_empty();
@@ -268,36 +284,42 @@ pub(crate) fn admin(
             continue;
         };
         if let Some(first) = names.insert(name.get_ref().0.clone(), name.span()) {
-            sink.error(&name, format!("`{}` has a token already", name.get_ref().0))
+            sink.error(&name, format!("`{}` already has a token", name.get_ref().0))
                 .see(first, "the first one")
-                .help("give every operator a name of their own");
+                .help("give every operator a unique name");
         }
         if hash.get_ref().0 == secrets::sha256(EXAMPLE_TOKEN) {
             sink.warning(&hash, "this is the token of the published example")
-                .because("everybody knows it: anyone on the LAN can move groups")
-                .help("for anything but a lab run `kodo keygen --token NAME`");
+                .because("the token is public: anyone on the LAN can operate the cluster")
+                .help("outside a lab, run `kodo keygen --token NAME`");
         }
         all.push(Token { name: name.into_inner().0, sha256: hash.into_inner().0 });
     }
     if let Some(file) = raw.tokens_file {
         if inline {
-            sink.error(&file, "tokens are given in a file and in this file")
-                .help("keep `tokens_file`: this file can then be shown to others");
+            sink.error(&file, "tokens are given both inline and in `tokens_file`")
+                .help("keep `tokens_file`, so that the cluster file contains no secret");
         }
         let read = load(Secret::Tokens, file.get_ref())
             .map_err(|why| format!("it cannot be read: {why}"))
             .and_then(|text| secrets::parse_tokens(&text));
         match read {
+            Ok(tokens) if tokens.is_empty() => {
+                sink.warning(&file, "the tokens file contains no token")
+                    .because("every request must be authenticated, so the API would be unusable")
+                    .help("add one with `kodo keygen --token NAME FILE`");
+            }
             Ok(tokens) => all = tokens,
             Err(why) => {
-                sink.error(&file, "the tokens file is no good")
-                    .because(why)
-                    .help("`kodo keygen --token NAME` makes a token and its line; a line is a name and 64 hex digits");
+                sink.error(&file, "the tokens file is not usable").because(why).help(
+                    "`kodo keygen --token NAME FILE` creates a token and adds its line; a \
+                         line is a name and 64 hex digits",
+                );
             }
         }
     } else if !inline {
-        sink.error(&span, "the operators' API has no tokens")
-            .because("every call must say whose it is; without tokens nobody could use it")
+        sink.error(&span, "the admin API has no tokens")
+            .because("every request must be authenticated, so the API would be unusable")
             .help("run `kodo keygen --token NAME`, or remove `[admin]`");
     }
     AdminChecked { value: Admin { port, tokens: all }, port: place }
@@ -328,20 +350,26 @@ pub(crate) fn watchdog(
         || value < Duration::from_secs(1)
         || value > Duration::from_secs(60)
     {
-        sink.error(&timeout, format!("{} is not a watchdog timeout", Show(value)))
-            .because("watchdog hardware counts whole seconds, and a node that is stuck stays so until it fires")
+        sink.error(&timeout, format!("{} is not a valid watchdog timeout", Show(value)))
+            .because(
+                "hardware watchdogs count whole seconds, and a hung node stays hung until its \
+                 watchdog fires",
+            )
             .help("write 1s to 60s; 2s suits real machines")
-            .fix(format!("\"{}s\"", (value.as_secs() + u64::from(value.subsec_nanos() != 0)).clamp(1, 60)));
+            .fix(format!(
+                "\"{}s\"",
+                (value.as_secs() + u64::from(value.subsec_nanos() != 0)).clamp(1, 60)
+            ));
     }
     if let Some(timing) = timing
         && value < timing.value.keepalive * 3
     {
         sink.error(
             &timeout,
-            format!("the watchdog's {} is less than three keepalives", Show(value)),
+            format!("the watchdog timeout of {} is less than three keepalives", Show(value)),
         )
-        .see(&timing.keepalive, "keepalive follows from here")
-        .because("it is fed once in each round of heartbeats")
+        .see(&timing.keepalive, "keepalive is derived from this")
+        .because("the watchdog is fed once per keepalive")
         .help(format!("write {}s or more", (timing.value.keepalive * 3).as_secs() + 1));
     }
     Some(checked(value))

@@ -30,18 +30,19 @@ pub(crate) fn read(
     };
     let Some(exits) = exits else {
         if let Some(place) = place {
-            sink.error(place, "`quarantine_window` counts nothing here")
-                .because(
-                    "no node is put into quarantine unless the file says after how many deaths",
-                )
+            sink.error(place, "`quarantine_window` has no effect")
+                .because("quarantine is off unless `quarantine_exits` is set")
                 .help("add a line such as `quarantine_exits = 3`, or remove this one");
         }
         return None;
     };
     if *exits.get_ref() == 0 {
-        sink.error(&exits, "0 deaths would put every node into quarantine")
-            .because("a node that is in quarantine runs nothing until `kodo online`")
-            .help("write 3 for the third death in a row, or leave it out: then a node may die as often as it likes")
+        sink.error(&exits, "0 failures would quarantine every node")
+            .because("a quarantined node runs nothing until `kodo online`")
+            .help(
+                "write 3 for the third consecutive node failure, or omit the key to disable \
+                 quarantine",
+            )
             .fix("3");
     }
     Some(Quarantine { exits: exits.into_inner(), window: time? })
@@ -52,9 +53,12 @@ fn bounded(sink: &mut Sink<'_>, time: &Spanned<Duration>) -> Duration {
     if value < SHORTEST {
         sink.error(
             time,
-            format!("deaths are forgotten after {}, before they can add up", Show(value)),
+            format!("node failures expire after {}, before they can add up", Show(value)),
         )
-        .because("each must come so soon after the one before; but a machine has to boot, and be noticed, before it can die again")
+        .because(
+            "each failure must follow the previous one within this time, but a machine has to \
+             boot and rejoin before it can fail again",
+        )
         .help(format!("write {} or more", Show(SHORTEST)))
         .fix(format!("\"{}\"", Show(SHORTEST)));
     }

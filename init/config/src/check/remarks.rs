@@ -38,19 +38,22 @@ pub(crate) fn tell(
     if let Some(drills) = &general.drills
         && *drills.get_ref()
     {
-        sink.note(drills, "operators may break nodes on purpose")
-            .because("`kodo drill` kills services, panics the kernel or hangs PID 1 of a node for whoever has a token")
-            .help("leave `drills` out once the cluster has proved itself");
+        sink.note(drills, "failure drills are enabled")
+            .because(
+                "anyone with a token can use `kodo drill` to kill services, panic the kernel \
+                 or hang PID 1 of a node",
+            )
+            .help("remove `drills` when testing is finished");
     }
     if let (Some((timing, watchdog)), Some(place)) = (clocks, &groups.bare) {
         let timeout = Show(watchdog.value.timeout);
         sink.note(
             place,
-            format!("where PID 1 hangs, this group may run for up to {timeout} beside its successor"),
+            format!("if PID 1 hangs, this group may run on two nodes for up to {timeout}"),
         )
         .because(format!(
-            "no gate on the NIC silences a group without a VIP: its processes go on until the watchdog ({timeout}) resets \
-             the machine, and another node takes over after {}",
+            "the NIC's gate cannot silence a group without a VIP: its processes run until the \
+             watchdog ({timeout}) resets the machine, and another node takes over after {}",
             Show(timing.value.deadtime)
         ))
         .help("give it a VIP, or write `guarded = true` if it must never run twice");
@@ -69,15 +72,17 @@ pub(crate) fn tell(
         let timeout = Show(watchdog.value.timeout);
         sink.note(
             place,
-            format!("where PID 1 hangs, an instance may stay promoted for up to {timeout} beside its successor"),
+            format!("if PID 1 hangs, two instances may be promoted for up to {timeout}"),
         )
         .because(format!(
-            "the gate on the NIC silences the VIP, so clients find one of them; but the process goes on until the watchdog \
-             ({timeout}) resets the machine, and another one is promoted after {}",
+            "the NIC's gate silences the VIP, so clients reach only one instance; but the old \
+             process runs until the watchdog ({timeout}) resets the machine, and another \
+             instance is promoted after {}",
             Show(timing.value.deadtime)
         ))
         .help(format!(
-            "write `guarded = true` if two must never be promoted at once: a successor then waits for {}",
+            "write `guarded = true` if two instances must never be promoted at once; promotion \
+             then waits for {}",
             Show(timing::ceil_ms(wait_bound(timing.value.lease, guard)))
         ));
     }
@@ -86,38 +91,45 @@ pub(crate) fn tell(
 fn accept(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, nodes: &Nodes) {
     let (message, both, better) = if nodes.list.len() > 2 {
         (
-            "in a split, every part will run the groups",
-            "several parts of the cluster live, each answers",
+            "in a network partition, every side runs the groups (split brain)",
+            "several sides are up, each answers",
             "quorum",
         )
     } else {
-        ("in a split, both nodes will run the groups", "both nodes live, both answer", "ping")
+        (
+            "in a network partition, both nodes run the groups (split brain)",
+            "both nodes are up, both answer",
+            "ping",
+        )
     };
     let evidence = match general.ping.is_empty() {
-        true => "Without `ping` targets only a lost carrier shows that a node is off the LAN",
+        true => "Without `ping` targets, only a lost carrier shows that a node is off the LAN",
         false => "The `ping` targets still move groups away from a node that is off the LAN",
     };
     sink.note(policy, message)
         .because(format!(
-            "\"accept\" promises that a node that hears nobody always serves, whatever else failed. \
-             It cannot promise one owner: when every heartbeat path is cut and {both} for \
-             the VIPs until a path returns. Harmless for pages that are the same on both, never for data"
+            "\"accept\" guarantees that an isolated node always serves. It does not prevent \
+             split brain: when every heartbeat path is cut and {both} for the VIPs until a \
+             path returns. This is harmless for static pages, but never for data"
         ))
-        .help(format!(
-            "add independent heartbeat paths, or use \"{better}\". {evidence}"
-        ));
+        .help(format!("add independent heartbeat paths, or use \"{better}\". {evidence}"));
 }
 
 fn ping(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General) {
     let targets: Vec<_> = general.ping.iter().map(|target| target.get_ref().to_string()).collect();
-    sink.note(policy, "in a split, the side that reaches the ping group serves")
+    sink.note(policy, "in a network partition, the side that reaches the ping targets serves")
         .because(format!(
-            "\"ping\" promises that a node that does not reach {} gives its groups up before the other takes them. \
-             It proves isolation, not exclusivity: when every heartbeat path is cut and both nodes still reach the \
-             targets (a switch that drops our frames but passes IP), both serve; when neither does, neither serves",
+            "\"ping\" guarantees that a node that cannot reach {} releases its groups before \
+             the other node takes them. It detects isolation, but does not prevent split \
+             brain: if every heartbeat path is cut and both nodes still reach the targets (a \
+             switch that drops heartbeat frames but passes IP), both serve; if neither does, \
+             neither serves",
             targets.join(", ")
         ))
-        .help("keep a crossover or serial path beside the LAN, so that no single cut is a split");
+        .help(
+            "keep a crossover cable or serial link beside the LAN, so that no single fault \
+             partitions the cluster",
+        );
 }
 
 fn quorum(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, nodes: &Nodes) {
@@ -126,12 +138,14 @@ fn quorum(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, 
     let even = general.even_split.as_ref().map(|rule| *rule.get_ref());
     let first = nodes.list.first().map_or("the first node", |node| node.title());
     let (who, help) = match even {
-        Some(EvenSplit::First) => {
-            (format!("with neither {need} of {total} votes nor half of them and {first}"), SPREAD)
-        }
+        Some(EvenSplit::First) => (
+            format!("that has neither {need} of {total} votes nor half of them including {first}"),
+            SPREAD,
+        ),
         None if total.is_multiple_of(2) => (
             format!("without {need} of {total} votes"),
-            "two halves of the votes both stop: make their number odd, or write `even_split = \"first\"` for the half with the first node of the file",
+            "in an even split both halves stop: use an odd number of votes, or write \
+             `even_split = \"first\"` to favour the half with the first node of the file",
         ),
         _ => (format!("without {need} of {total} votes"), SPREAD),
     };
@@ -147,21 +161,23 @@ fn quorum(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, 
 }
 
 fn fence(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>) {
-    sink.note(policy, "in a split, one node switches the other one off")
+    sink.note(policy, "in a network partition, one node powers off the other (STONITH)")
         .because(
-            "\"fence\" promises one owner: a node takes a group over only when the other machine is off for certain. It \
-             cannot promise service: when a machine loses its power together with its controller, nobody takes over \
-             until an operator says `kodo takeover-anyway`",
+            "\"fence\" prevents split brain: a node takes over a group only after the other \
+             machine is confirmed off. It does not guarantee service: if a machine loses power \
+             together with its BMC, there is no failover until an operator runs `kodo \
+             takeover-anyway`",
         )
-        .help("give the controllers a power feed and a switch that do not fail with the nodes");
+        .help("give the BMCs a power feed and a switch that do not fail with the nodes");
 }
 
 fn witness(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>) {
-    sink.note(policy, "in a split, the half that the witness speaks for serves")
+    sink.note(policy, "in a network partition, the half that the witness votes for serves")
         .because(
-            "\"witness\" promises one owner: the witness speaks for at most one half at a time, and the other half gives \
-             its groups up before that. It cannot promise service: a half that hears neither the other nor the \
-             witness stops. The loss of the witness alone changes nothing",
+            "\"witness\" prevents split brain: the witness votes for at most one half at a \
+             time, and the other half releases its groups first. It does not guarantee \
+             service: a half that reaches neither the other half nor the witness stops. Losing \
+             only the witness has no effect",
         )
         .help("run `kodo witness` on a machine that shares neither power feed nor switch with the nodes");
 }

@@ -16,12 +16,13 @@ pub(crate) fn validate(sink: &mut Sink<'_>, nodes: &Nodes, groups: &Groups) {
         };
         sum += u32::from(group.weight);
         if sum >= u32::from(u16::MAX) {
-            sink.error(place, format!("the groups weigh {sum} together"))
+            sink.error(place, format!("the total weight of the groups is {sum}"))
                 .because(format!(
-                    "a node without a `capacity` carries {}, and none of them can be refused there",
+                    "a node without `capacity` has a capacity of {}, and all groups must fit \
+                     on it",
                     u16::MAX - 1
                 ))
-                .help("count weights and capacities in larger units");
+                .help("use larger units for weights and capacities");
             return;
         }
         let may = (0..nodes.list.len()).filter(|node| group.may_run(*node));
@@ -36,13 +37,16 @@ pub(crate) fn validate(sink: &mut Sink<'_>, nodes: &Nodes, groups: &Groups) {
         let Some(largest) = largest.filter(|largest| *largest.get_ref() < group.weight) else {
             continue;
         };
-        sink.error(place, format!("`{}` weighs more than any node carries", group.name))
-            .see(largest, "the most, of the nodes that may run it")
-            .because(format!(
-                "it takes {} of a node's capacity, and the largest has {}: it could never run",
-                group.weight,
-                largest.get_ref()
-            ))
-            .help("correct its `weight`, the nodes' `capacity`, or let a larger node run it");
+        sink.error(
+            place,
+            format!("the weight of `{}` exceeds the capacity of every node", group.name),
+        )
+        .see(largest, "the largest capacity among the nodes that may run it")
+        .because(format!(
+            "its weight is {}, and the largest capacity is {}, so it could never run",
+            group.weight,
+            largest.get_ref()
+        ))
+        .help("correct its `weight` or the nodes' `capacity`, or allow a larger node to run it");
     }
 }

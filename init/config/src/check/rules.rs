@@ -64,7 +64,7 @@ pub(crate) fn all(nodes: &Nodes, groups: &Groups, constraints: &Constraints) -> 
     };
     for (at, node) in nodes.list.iter().enumerate() {
         if let Some(capacity) = &node.capacity {
-            let text = format!("{} carries {}", title(at), capacity.get_ref());
+            let text = format!("{} has a capacity of {}", title(at), capacity.get_ref());
             add(What::Capacity(at), &capacity.span(), text);
         }
     }
@@ -76,7 +76,7 @@ pub(crate) fn all(nodes: &Nodes, groups: &Groups, constraints: &Constraints) -> 
             add(What::Prefer(at), place, text);
         }
         if let Some(place) = &places.weight {
-            let text = format!("`{name}` weighs {}", group.weight);
+            let text = format!("`{name}` has a weight of {}", group.weight);
             add(What::Weight(at), place, text);
         }
         if let Some((place, count)) = places.clones.as_ref().zip(group.clones) {
@@ -92,8 +92,8 @@ pub(crate) fn all(nodes: &Nodes, groups: &Groups, constraints: &Constraints) -> 
         let name = |group: usize| &groups.list[group].name;
         let (one, other) = (name(pair.get_ref().group), name(pair.get_ref().with));
         let text = match pair.get_ref().affinity {
-            Affinity::Must => format!("`{one}` must be with `{other}`"),
-            Affinity::Never => format!("`{one}` is never with `{other}`"),
+            Affinity::Must => format!("`{one}` must run with `{other}`"),
+            Affinity::Never => format!("`{one}` never runs with `{other}`"),
             Affinity::Score(_) => continue,
         };
         add(What::Colocation(at), &pair.span(), text);

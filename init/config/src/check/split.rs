@@ -37,8 +37,8 @@ pub(crate) fn validate(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
     if let Some(even) = &general.even_split
         && *policy.get_ref() != SplitBrain::Quorum
     {
-        sink.error(even, "`even_split` belongs to `split_brain = \"quorum\"`")
-            .see(policy, "this decides about halves too")
+        sink.error(even, "`even_split` requires `split_brain = \"quorum\"`")
+            .see(policy, "this policy also decides an even split")
             .help("remove the line");
     }
     if !nodes.complete {
@@ -59,12 +59,12 @@ fn idle_votes(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) 
     let votes =
         nodes.list.iter().find(|node| node.votes.span() != node.span).map(|node| node.votes.span());
     let (place, what, help) = match (voter, votes) {
-        (Some(voter), _) => (voter, "this voter decides nothing", "remove the node"),
-        (None, Some(votes)) => (votes, "these votes decide nothing", "remove the line"),
+        (Some(voter), _) => (voter, "this voter has no effect", "remove the node"),
+        (None, Some(votes)) => (votes, "these votes have no effect", "remove the line"),
         (None, None) => return,
     };
     sink.warning(place, what)
-        .see(policy, "nobody counts votes here")
+        .see(policy, "this policy does not count votes")
         .help(format!("write `split_brain = \"quorum\"`, or {help}"));
 }
 
@@ -73,14 +73,17 @@ fn fence(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
     let runners = nodes.list.iter().filter(|node| node.runs()).count();
     if (nodes.list.len(), runners) != (2, 2) {
         sink.error(policy, "`split_brain = \"fence\"` is for two nodes that both run groups")
-            .because("of three parts that hear nothing, a small one could switch the others off")
-            .help("write `split_brain = \"quorum\"`: with a third vote no power-off is needed");
+            .because(
+                "with three sides in a network partition, a minority could power off the \
+                 majority",
+            )
+            .help("write `split_brain = \"quorum\"`: with a third vote no fencing is needed");
         return;
     }
     if let Some(bare) = nodes.list.iter().find(|node| node.fences.is_empty()) {
-        sink.error(&bare.span, format!("nobody can switch {} off", bare.title()))
-            .see(policy, "only that proves that it holds nothing")
-            .help("name its management controller in a `[[node.fence]]`");
+        sink.error(&bare.span, format!("{} cannot be fenced", bare.title()))
+            .see(policy, "this policy fails over only after a confirmed power-off")
+            .help("add its BMC in a `[[node.fence]]`");
     }
     idle_votes(sink, policy, nodes);
 }
@@ -88,29 +91,30 @@ fn fence(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
 fn ping(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
     let runners = nodes.list.iter().filter(|node| node.runs()).count();
     if (nodes.list.len(), runners) != (2, 2) {
-        let item = sink.error(
-            policy,
-            "`split_brain = \"ping\"` is for two nodes that both run groups",
-        )
-        .because(
-            "a ping group answers everybody who reaches it: it tells which of two nodes is cut off, \
-             and says nothing about several parts that all reach it",
-        );
+        let item = sink
+            .error(policy, "`split_brain = \"ping\"` is for two nodes that both run groups")
+            .because(
+                "ping targets answer every node that reaches them: they show which of two nodes is \
+             isolated, but cannot choose among several sides",
+            );
         match total(nodes) {
-            0..3 => item.help("write `split_brain = \"accept\"`: nobody can disagree"),
-            _ => item.help("write `split_brain = \"quorum\"`; the `ping` targets may stay, they still move groups away from a node that is off the LAN"),
+            0..3 => {
+                item.help("write `split_brain = \"accept\"`: a single node cannot be partitioned")
+            }
+            _ => item.help(
+                "write `split_brain = \"quorum\"`; the `ping` targets may stay, and still move \
+                 groups away from a node that is off the LAN",
+            ),
         };
         return;
     }
     if let Some(odd) = nodes.list.iter().find(|node| weight(node) != 1) {
-        sink.error(
-            &odd.votes,
-            "with \"ping\" each of the two nodes has one vote",
-        )
-        .because(
-            "the node with more votes would decide alone, and the ping group would never be asked",
-        )
-        .help("remove the line");
+        sink.error(&odd.votes, "with \"ping\" each of the two nodes has one vote")
+            .because(
+                "the node with more votes would decide alone, and the ping targets would never be \
+             used",
+            )
+            .help("remove the line");
     }
 }
 
@@ -121,10 +125,13 @@ fn quorum(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, 
     }
     if total == 2 {
         sink.error(policy, "`split_brain = \"quorum\"` with 2 votes in the file")
-            .because("more than half of two votes is both: the loss of either node would stop the other one")
+            .because(
+                "a majority of two votes needs both, so the loss of either node would stop the \
+                 other",
+            )
             .help(
-                "add a third node, if only a small one with `voter = true` that runs nothing; or for two nodes write \
-                 \"witness\" or \"ping\"",
+                "add a third node, which may be a small one with `voter = true`; or for two \
+                 nodes write \"witness\", \"fence\" or \"ping\"",
             );
         return;
     }
@@ -132,8 +139,8 @@ fn quorum(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, 
     if let Some(rule) = &general.even_split
         && !even
     {
-        sink.error(rule, format!("{total} votes have no half"))
-            .because("in every split one part has more than the other")
+        sink.error(rule, format!("{total} votes cannot split evenly"))
+            .because("with an odd number of votes, one of two sides always has a majority")
             .help("remove the line");
         return;
     }
@@ -153,8 +160,11 @@ fn witness(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
         return too_few(sink, policy, nodes);
     }
     if !total.is_multiple_of(2) {
-        sink.error(policy, format!("with {total} votes nobody ever asks the witness"))
-            .because("it decides between two halves, and only an even number of votes has halves")
+        sink.error(policy, format!("with {total} votes the witness is never queried"))
+            .because(
+                "the witness breaks a tie between two halves, which needs an even number of \
+                 votes",
+            )
             .help("write `split_brain = \"quorum\"` without a `[witness]`, or change `votes`");
         return;
     }
@@ -171,13 +181,13 @@ fn too_few(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
             policy.span(),
             match total {
                 0 => "no node has a vote".to_owned(),
-                _ => "there is one vote only".to_owned(),
+                _ => "there is only one vote".to_owned(),
             },
         )
-        .because("this policy counts the votes of the nodes that hear each other");
+        .because("this policy counts the votes of the nodes that can reach each other");
     match nodes.list.len() {
-        1 => item.help("write `split_brain = \"accept\"`: nobody can disagree"),
-        _ => item.help("give the nodes one vote each: leave `votes` out"),
+        1 => item.help("write `split_brain = \"accept\"`: a single node cannot be partitioned"),
+        _ => item.help("omit `votes`, so that each node has one vote"),
     };
 }
 
@@ -185,9 +195,13 @@ fn too_few(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
 fn indispensable(sink: &mut Sink<'_>, node: &Node, total: u32) {
     sink.warning(
         &node.votes,
-        format!("without {} nobody serves: it has {} of {total} votes", node.title(), weight(node)),
+        format!(
+            "{} is a single point of failure: it has {} of {total} votes",
+            node.title(),
+            weight(node)
+        ),
     )
-    .because("the others together have no majority, so when it fails nobody takes over")
+    .because("the other nodes together have no quorum, so there is no failover when it fails")
     .help("give it fewer votes, or the others more");
 }
 
@@ -214,7 +228,8 @@ pub(crate) fn clocks(
             ),
         )
         .because(
-            "a witness that was restarted has forgotten what it granted, and grants nothing until that is over",
+            "a restarted witness has forgotten its votes, and casts none until its hold-off \
+             has expired",
         )
         .help(format!("write a deadtime of {} or less", Show(HOLD_OFF)));
     } else if let Some(place) = &groups.guarded
@@ -224,14 +239,16 @@ pub(crate) fn clocks(
         sink.error(
             place,
             format!(
-                "a guarded group is safe to take after {}, longer than a witness's hold-off of {}",
+                "a guarded group may fail over only after {}, longer than a witness's hold-off \
+                 of {}",
                 Show(timing::ceil_ms(guarded)),
                 Show(HOLD_OFF)
             ),
         )
-        .see(&timing.deadtime, "the lease follows from here")
+        .see(&timing.deadtime, "the lease is derived from this")
         .because(
-            "a witness that was restarted has forgotten what it granted, and grants nothing until that is over",
+            "a restarted witness has forgotten its votes, and casts none until its hold-off \
+             has expired",
         )
         .help("write a shorter watchdog `timeout`, or a shorter `deadtime`");
     }
@@ -248,11 +265,11 @@ fn guarded(
     place: &core::ops::Range<usize>,
 ) {
     if let Some(softdog) = &watchdog.softdog {
-        sink.error(place, "a guarded group needs a watchdog of hardware")
-            .see(softdog, "here the kernel's own timer may stand in for it")
+        sink.error(place, "a guarded group needs a hardware watchdog")
+            .see(softdog, "this allows the kernel's software watchdog instead")
             .because(
-                "another node takes the group over when the watchdog must have reset this one; the kernel's timer \
-                 stands still when the kernel does",
+                "another node takes over when the watchdog must have reset this node, but the \
+                 software watchdog stops if the kernel hangs",
             )
             .help("remove `softdog`, or `guarded`");
     }
@@ -261,15 +278,22 @@ fn guarded(
     };
     match policy.get_ref() {
         SplitBrain::Accept => {
-            sink.error(place, "nobody guards this group")
-                .see(policy, "in a split every part runs it")
-                .because("`guarded` promises one owner of its data, and \"accept\" gives that up")
+            sink.error(place, "`guarded` cannot protect this group")
+                .see(policy, "in a network partition every side runs it")
+                .because(
+                    "`guarded` guarantees a single owner of the data, but \"accept\" allows \
+                     split brain",
+                )
                 .help("write `split_brain = \"quorum\"` or \"witness\", or remove `guarded`");
         }
         SplitBrain::Ping => {
-            sink.warning(place, "this guarded group can have two owners")
-                .see(policy, "when both nodes reach the ping group")
-                .because("a ping group proves isolation, not exclusivity: both nodes own the data when every heartbeat path is cut and both still reach it")
+            sink.warning(place, "this guarded group can run on both nodes")
+                .see(policy, "if both nodes reach the ping targets")
+                .because(
+                    "ping targets detect isolation, but do not prevent split brain: both nodes \
+                     own the data if every heartbeat path is cut and both still reach the \
+                     targets",
+                )
                 .help("write \"witness\", or add a third vote and write \"quorum\"");
         }
         SplitBrain::Quorum | SplitBrain::Witness | SplitBrain::Fence => {}

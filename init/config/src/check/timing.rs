@@ -141,9 +141,7 @@ fn relations(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>) {
 
     if keepalive < KEEPALIVE_MIN {
         sink.error(at("keepalive"), format!("{keepalive_text} is too short"))
-            .because(
-                "below 10ms the scheduling of a busy machine decides, not the health of the peer",
-            )
+            .because("below 10ms, scheduling delays on a busy machine look like a failed peer")
             .help("write 10ms or more");
         return;
     }
@@ -156,7 +154,7 @@ fn relations(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>) {
         let place =
             if written.deadtime || !written.keepalive { at("deadtime") } else { at("keepalive") };
         sink.error(place, format!("{deadtime_text} is not more than twice {keepalive_text}"))
-            .because("a single lost heartbeat would pass for a dead node")
+            .because("a single lost heartbeat would be taken for a node failure")
             .help(format!(
                 "write a deadtime of four keepalives or more ({}), or a shorter keepalive",
                 Show(keepalive * 4)
@@ -170,7 +168,8 @@ fn relations(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>) {
             format!("{deadtime_text} spans {beats} heartbeats at {keepalive_text}"),
         )
         .because(format!(
-            "a node remembers when it sent the last {BEATS_PER_DEADTIME}, to judge the echo of each"
+            "a node remembers the send times of only its last {BEATS_PER_DEADTIME} heartbeats, \
+             to match their acknowledgements"
         ))
         .help(format!(
             "write a keepalive of {} or more",
@@ -180,17 +179,26 @@ fn relations(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>) {
     if warntime <= keepalive || warntime >= deadtime {
         sink.error(
             at("warntime"),
-            format!("`warntime` {} is not between {keepalive_text} and {deadtime_text}", Show(warntime)),
+            format!(
+                "`warntime` {} is not between {keepalive_text} and {deadtime_text}",
+                Show(warntime)
+            ),
         )
-        .because("it is the silence that is worth a warning: longer than one heartbeat, shorter than death")
-        .help(format!("leave it out for half of deadtime ({}), or write a value between them", Show(deadtime / 2)));
+        .because(
+            "warntime is the silence after which a warning is logged: longer than one \
+             heartbeat interval, shorter than deadtime",
+        )
+        .help(format!(
+            "omit it to get half of deadtime ({}), or write a value between the two",
+            Show(deadtime / 2)
+        ));
     }
     if initdead < deadtime {
         sink.error(
             at("initdead"),
             format!("`initdead` {} is shorter than {deadtime_text}", Show(initdead)),
         )
-        .because("a fresh node would take over from a peer that it had no time to hear")
+        .because("a booting node would take over before it could receive a heartbeat from its peer")
         .help(format!(
             "write {} or more; {} suits most machines",
             Show(deadtime),
@@ -208,18 +216,24 @@ fn lease(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>, deadtime_text: &str) 
     if written.lease {
         let wait = wait_bound(lease, release);
         if wait > deadtime {
-            let item = sink.error(
-                at("lease"),
-                format!("`lease` {} needs a wait of {}, longer than {deadtime_text}", Show(lease), Show(ceil_ms(wait))),
-            )
-            .because(format!(
-                "the peer may take over only when the lease has run out by the slowest clock ({RHO_PERCENT}% off) and {} were spent on releasing",
-                Show(release)
-            ));
+            let item = sink
+                .error(
+                    at("lease"),
+                    format!(
+                        "`lease` {} needs a wait of {}, longer than {deadtime_text}",
+                        Show(lease),
+                        Show(ceil_ms(wait))
+                    ),
+                )
+                .because(format!(
+                    "the peer may take over only after the lease has expired on the slowest clock \
+                 ({RHO_PERCENT}% drift), plus {} to release the resources",
+                    Show(release)
+                ));
             let largest = floor_ms(largest);
             item.help(match largest > minimum {
                 true => format!(
-                    "write {} or less, or leave it out for the largest that fits",
+                    "write {} or less, or omit it to get the longest lease that fits",
                     Show(largest)
                 ),
                 false => "write a longer deadtime, or a shorter release".to_owned(),
@@ -234,7 +248,7 @@ fn lease(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>, deadtime_text: &str) 
                 ),
             )
             .because(ECHO)
-            .help("leave it out for the largest that fits deadtime");
+            .help("omit it to get the longest lease that fits into deadtime");
         } else if spare_beats(lease, keepalive) == 0 {
             short_lease(sink, at("lease"), lease, keepalive);
         }
@@ -258,20 +272,20 @@ fn lease(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>, deadtime_text: &str) 
     }
 }
 
-const ECHO: &str = "a heartbeat is sent once per keepalive, and on a slow line it takes half of one more until it is \
-                    confirmed: a healthy holder would give up its groups";
+const ECHO: &str = "a heartbeat is sent once per keepalive, and on a slow link its acknowledgement takes \
+     another half: a healthy active node would release its groups";
 
 fn short_lease(sink: &mut Sink<'_>, at: Range<usize>, lease: Duration, keepalive: Duration) {
     sink.warning(
         at,
         format!(
-            "the lease of {} is shorter than two keepalives of {} and the {} of an answer",
+            "the lease of {} is shorter than two keepalives of {} plus {} for an acknowledgement",
             Show(lease),
             Show(keepalive),
             Show(ANSWER)
         ),
     )
-    .because("a single heartbeat lost on every path makes a healthy holder give up its groups")
+    .because("a single heartbeat lost on every path makes a healthy active node release its groups")
     .help("write a longer deadtime or a shorter keepalive");
 }
 

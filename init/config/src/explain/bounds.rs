@@ -80,105 +80,167 @@ impl Bounds {
     /// Writes the limits to the page.
     pub(super) fn tell(&self, page: &mut Page, cluster: &Cluster) {
         let light = cluster.groups.iter().any(|group| !group.guarded);
-        page.heading("What follows");
+        page.heading("Derived values");
         self.lease(page, cluster);
         if light || self.guarded.is_none() {
-            page.row("wait W", &ms(self.wait).to_string(), &format!(
-                "1.{RHO_PERCENT:02} * (L / 0.{:02} + R), for clocks that run up to {RHO_PERCENT}% wrong. No node takes over \
-                 from a silent holder earlier. It fits into deadtime, so deadtime is what decides.",
-                100 - RHO_PERCENT));
+            page.row(
+                "wait W",
+                &ms(self.wait).to_string(),
+                &format!(
+                    "1.{RHO_PERCENT:02} * (L / 0.{:02} + R), allowing for {RHO_PERCENT}% clock \
+                 drift. No node takes over from a silent lease holder earlier. W fits into \
+                 deadtime, so deadtime decides.",
+                    100 - RHO_PERCENT
+                ),
+            );
         }
-        page.row("gate", &ms(self.lease).to_string(),
-            "Each packet of a VIP, in or out, passes a gate on the NIC that closes by itself when the lease ends. Only a \
-             decision loop that makes progress moves it on: what stops PID 1 silences its VIPs within L, whatever else \
-             the kernel does.");
+        page.row(
+            "gate",
+            &ms(self.lease).to_string(),
+            "Every packet to or from a VIP passes a gate on the NIC, which closes when the \
+             lease expires. Only a running decision loop renews it, so if PID 1 stalls, its \
+             VIPs are silent within L, whatever the kernel does.",
+        );
         if let Some(wait) = self.guarded {
-            page.row("guard", &ms(self.guard).to_string(), &format!(
-                "R of a guarded group: release, one last keepalive in which the watchdog was fed, and the watchdog's {}. \
-                 Its data may be written until the node is reset, so until then it counts as held.",
-                Show(cluster.watchdog.timeout)));
-            page.row("guarded wait", &ms(wait).to_string(), &format!(
-                "W with that: 1.{RHO_PERCENT:02} * (L / 0.{:02} + guard). A guarded group is taken over after it, or \
-                 earlier when its node says that it stopped, is heard in a new life, or is vouched for by an operator.",
-                100 - RHO_PERCENT));
+            page.row(
+                "guard",
+                &ms(self.guard).to_string(),
+                &format!(
+                    "R of a guarded group: release, one last keepalive in which the watchdog was \
+                 fed, and the watchdog timeout of {}. The node may write the group's data \
+                 until it is reset, so it counts as active until then.",
+                    Show(cluster.watchdog.timeout)
+                ),
+            );
+            page.row(
+                "guarded wait",
+                &ms(wait).to_string(),
+                &format!(
+                    "W of a guarded group: 1.{RHO_PERCENT:02} * (L / 0.{:02} + guard). The group \
+                 fails over after this time, or earlier if its node reports that it stopped, \
+                 is seen to have rebooted, or an operator confirms that it is down.",
+                    100 - RHO_PERCENT
+                ),
+            );
         }
-        page.row("hold-back", &ms(self.hold_back).to_string(),
-            "The longest wait of the file. A node that boots neither votes nor grants for so long: an earlier life of it may \
-             have granted something that it cannot remember.");
+        page.row(
+            "hold-back",
+            &ms(self.hold_back).to_string(),
+            "The longest wait in the file. After booting, a node neither votes nor grants \
+             leases for this long, because it cannot remember what it granted before the \
+             reboot.",
+        );
         if !self.agreement.is_zero() {
-            page.row("agreement", &format!("<{}", Show(self.agreement)), &format!(
-                "The survivors agree on who is left: a proposal, the answers, the plan, each sent at once or {} after the one \
-                 before. Another node that falls silent meanwhile costs up to deadtime more.",
-                ms(self.keepalive / EXTRA_BEATS)));
+            page.row(
+                "agreement",
+                &format!("<{}", Show(self.agreement)),
+                &format!(
+                    "The surviving nodes agree on the membership: a proposal, the answers and the \
+                 plan, each sent at once or {} after the previous message. If another node \
+                 fails meanwhile, this takes up to deadtime longer.",
+                    ms(self.keepalive / EXTRA_BEATS)
+                ),
+            );
         }
         if !self.question.is_zero() {
-            page.row("question", &format!("<{}", Show(self.question)),
-                "The half that is left asks the witness once per keepalive, and again once it may take over.");
+            page.row(
+                "question",
+                &format!("<{}", Show(self.question)),
+                "The surviving half queries the witness once per keepalive, and again when it \
+                 may take over.",
+            );
         }
         if !self.fence.is_zero() {
-            page.row("power-off", &Show(self.fence).to_string(),
-                "A node without groups waits this long before it has the silent one switched off: if that one lives, it \
-                 does the same at once. The controller itself takes some seconds more.");
+            page.row(
+                "power-off",
+                &Show(self.fence).to_string(),
+                "A node without groups waits this long before it fences the silent node, so \
+                 that the active node wins if it is still up. The BMC needs a few more \
+                 seconds.",
+            );
         }
         let confirmed = match wants_answers(self.lease, self.keepalive) {
             true => {
-                "The others answer a holder's heartbeat at once, because its lease is shorter than three keepalives."
+                "The other nodes acknowledge a lease holder's heartbeat at once, because its \
+                 lease is shorter than three keepalives."
             }
             false => {
-                "A heartbeat is confirmed by the next one of another node, up to a keepalive later."
+                "A heartbeat is acknowledged by another node's next heartbeat, up to a \
+                 keepalive later."
             }
         };
         page.row(
             "spare beats",
             &spare_beats(self.lease, self.keepalive).to_string(),
-            &format!("So many heartbeats in a row may be lost on every path at once before a healthy holder gives up. {confirmed}"),
+            &format!(
+                "The number of consecutive heartbeats that may be lost on all paths before a \
+                 healthy active node releases its groups. {confirmed}"
+            ),
         );
-        page.row("address search", &Show(SEARCH).to_string(),
-            "So often nodes look whether a foreign host uses a VIP that may come to them; a takeover need not wait for it. Only where the file has no \
-             hardware address of a node's LAN port does the search begin at warntime.");
+        page.row(
+            "address probe",
+            &Show(SEARCH).to_string(),
+            "Interval at which nodes probe for a foreign host that uses a VIP they may take \
+             over, so that a failover need not wait for the probe. If the file lacks the MAC \
+             address of a node's LAN NIC, probing starts at warntime instead.",
+        );
         if cluster.runners().count() < 2 {
             return;
         }
         for (guarded, whose) in kinds(cluster) {
             let [_, latest] = self.takeover(guarded);
-            page.row("takeover", &ms(latest).to_string(), &format!(
-                "{}{}{}: from a silent failure of the holder to the start of its groups elsewhere, at the latest{whose}.",
-                if guarded { "The guarded wait" } else { "deadtime" },
-                if self.agreement.is_zero() { "" } else { " and agreement" },
-                match (self.question.is_zero(), self.fence.is_zero()) {
-                    (false, _) => " and the question",
-                    (_, false) => " and the wait before the power-off",
-                    _ => "",
-                },
-            ));
+            page.row(
+                "failover",
+                &ms(latest).to_string(),
+                &format!(
+                    "{}{}{}: the longest time from a silent failure of the active node to the \
+                 start of its groups elsewhere{whose}.",
+                    if guarded { "The guarded wait" } else { "deadtime" },
+                    if self.agreement.is_zero() { "" } else { " and agreement" },
+                    match (self.question.is_zero(), self.fence.is_zero()) {
+                        (false, _) => " and the witness query",
+                        (_, false) => " and the fencing delay",
+                        _ => "",
+                    },
+                ),
+            );
         }
     }
 
     fn lease(&self, page: &mut Page, cluster: &Cluster) {
         let origin = match cluster.timing.written.lease {
-            true => "Written in the file.".to_owned(),
+            true => "Set in the file.".to_owned(),
             false => format!(
-                "The largest that fits: (deadtime / 1.{RHO_PERCENT:02} - R) * 0.{:02}.",
+                "The longest that fits: (deadtime / 1.{RHO_PERCENT:02} - R) * 0.{:02}.",
                 100 - RHO_PERCENT
             ),
         };
-        let confirmed = match (cluster.split_brain, cluster.nodes.len()) {
-            (SplitBrain::Accept | SplitBrain::Fence, _) => {
-                page.row("lease L", &ms(self.lease).to_string(), &format!(
-                    "With this `split_brain` silence ends no lease; L is how long the gate stays open once the loop of a holder stops. {origin}"));
-                return;
-            }
-            (SplitBrain::Ping, _) => {
-                "nobody confirmed to hear, neither the other node nor the ping group,"
-            }
-            (SplitBrain::Witness, _) => {
-                "no majority confirmed to hear, nor half of the votes with the witness,"
-            }
-            (SplitBrain::Quorum, _) => "no majority confirmed to hear",
-        };
-        page.row("lease L", &ms(self.lease).to_string(), &format!(
-            "A holder that {confirmed} for this long gives its VIPs up by itself, within R. It counts from the moment it \
-             sent the last confirmed heartbeat. {origin}"));
+        let confirmed =
+            match (cluster.split_brain, cluster.nodes.len()) {
+                (SplitBrain::Accept | SplitBrain::Fence, _) => {
+                    page.row("lease L", &ms(self.lease).to_string(), &format!(
+                    "With this `split_brain` a lease does not expire through silence; L is how \
+                     long the gate stays open after the active node's decision loop stalls. \
+                     {origin}"));
+                    return;
+                }
+                (SplitBrain::Ping, _) => {
+                    "gets no acknowledgement from the other node or the ping targets"
+                }
+                (SplitBrain::Witness, _) => {
+                    "gets no acknowledgement from a majority, or from half of the votes and the \
+                 witness,"
+                }
+                (SplitBrain::Quorum, _) => "gets no acknowledgement from a majority",
+            };
+        page.row(
+            "lease L",
+            &ms(self.lease).to_string(),
+            &format!(
+                "An active node that {confirmed} for this long releases its VIPs, within R. L \
+             counts from the sending of the last acknowledged heartbeat. {origin}"
+            ),
+        );
     }
 }
 

@@ -11,17 +11,18 @@ pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
         1 => "again".to_owned(),
         _ => format!("on {}", other(cluster)),
     };
-    page.heading("What clients wait, by what fails");
+    page.heading("Outage for clients, by failure");
     page.paragraph(&format!(
-        "S is the time that the members of the group need to start {place}, one after the other: \
-         for the built-in server tens of milliseconds on real machines, tenths of a second under emulation. \
-         Connections that were open are lost; new ones succeed after the time given here."
+        "S is the time that the members of the group need to start {place}, one after the \
+         other: for the built-in server tens of milliseconds on real machines, tenths of a \
+         second under emulation. Open connections are lost; new ones succeed after the time \
+         shown."
     ));
     if cluster.runners().count() < 2 {
         page.case(
             "The only node that runs groups fails",
             "until it is back",
-            "Nothing takes over: no other node may run them.",
+            "No failover: no other node may run the groups.",
         );
     } else {
         silent(page, cluster, bounds);
@@ -35,7 +36,7 @@ pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
         page.case(
             "The preferred node returns (failback = \"auto\")",
             "as with kodo move",
-            "One move, once it is a healthy member.",
+            "One switchover, when the node is a healthy member.",
         );
     }
     let delayed = |group: &Group| matches!(group.failback, Failback::Delayed(_));
@@ -43,7 +44,8 @@ pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
         page.case(
             "The preferred node returns (failback = \"delayed\")",
             "as with kodo move",
-            "One move, once it has been a healthy member for the group's failback_delay.",
+            "One switchover, when the node has been a healthy member for the group's \
+             failback_delay.",
         );
     }
 }
@@ -68,29 +70,34 @@ fn moved(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
             &format!("kodo move, kodo standby or a failback of {}", names.join(", ")),
             "none",
             &format!(
-                "The old node answers until {other} does, and connections end where they began. After 2s without the group \
-                 its services stop; those that run everywhere have 30s for it."
+                "The old node answers until {other} does, and open connections finish on the \
+                 old node. Its services stop 2s after the group has left, or 30s for services \
+                 that run everywhere."
             ),
         );
     }
     page.case(
         match (names.is_empty(), others) {
-            (true, _) => "kodo move, kodo standby, orderly shutdown",
-            (false, true) => "The same of other groups, and an orderly shutdown",
-            (false, false) => "Orderly shutdown",
+            (true, _) => "kodo move, kodo standby, graceful shutdown",
+            (false, true) => "The same for other groups, and a graceful shutdown",
+            (false, false) => "Graceful shutdown",
         },
         "stop + S",
         &format!(
-            "The members stop in order, the VIP first when it comes last; one heartbeat, sent at once, tells {other}. \
-             A service that does not stop on TERM is killed after its stop_timeout."
+            "The members stop in reverse order, so a VIP that is listed last stops first; an \
+             immediate heartbeat notifies {other}. A service that ignores TERM is killed after \
+             its stop_timeout."
         ),
     );
     let lan = match cluster.ping.is_empty() {
-        true => "The carrier must stay away for so long; then the groups stop there and start anew. A LAN that fails behind the \
-                 switch is not noticed: the file has no `ping` targets.".to_owned(),
+        true => "The carrier must stay down for this long; then the groups fail over. A LAN \
+             failure behind the switch is not detected, because the file has no `ping` \
+             targets."
+            .to_owned(),
         false => format!(
-            "The carrier must stay away for so long; then the groups stop there and start anew. When the LAN fails behind the switch \
-             the carrier stays, and the missing answers of the ping group are the evidence: up to {} more.",
+            "The carrier must stay down for this long; then the groups fail over. If the LAN \
+             fails behind the switch, the carrier stays up and unanswered pings detect the \
+             failure, which takes up to {} longer.",
             Show(kodo_engine::limits::PING_SILENCE * bounds.deadtime + cluster.timing.warntime)
         ),
     };
@@ -111,40 +118,42 @@ fn other(cluster: &Cluster) -> &'static str {
 fn silent(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
     let kinds = kinds(cluster);
     let heard = match cluster.nodes.len() {
-        2 => "The other node hears",
-        _ => "The others hear",
+        2 => "The other node receives",
+        _ => "The other nodes receive",
     };
     for (guarded, whose) in &kinds {
         let wait = match guarded {
             false => "deadtime",
-            true => "nothing tells them that its data is not being written, so the guarded wait",
+            true => "the data might still be written, so the guarded wait",
         };
         page.case(
             &format!("Power loss or kernel panic of the active node{whose}"),
             &bounds.range(*guarded),
             &format!(
-                "{heard} nothing more: {wait}, counted from the last heartbeat, which came up to one keepalive before the \
-                 failure."
+                "{heard} no more heartbeats: {wait}, counted from the last heartbeat, which \
+                 arrived up to one keepalive before the failure."
             ),
         );
     }
     for (guarded, whose) in &kinds {
         let [_, latest] = bounds.takeover(*guarded);
         page.case(
-            &format!("The active node restarts in less than that{whose}"),
+            &format!("The active node reboots in less than that{whose}"),
             &format!("at most {} + S", ms(latest)),
-            "The first heartbeat of its new life proves that the old one ended; nobody waits for the rest.",
+            "Its first heartbeat after the reboot proves that its groups have stopped, so the \
+             wait ends early.",
         );
     }
     for (guarded, whose) in &kinds {
         let stuck = match guarded {
             false => format!(
-                "As with power loss. Its kernel goes on, but the gate on its NIC closes for the VIPs {} after {}; the \
-                 watchdog resets it within {}.",
+                "As with power loss. Its kernel keeps running, but the gate on its NIC blocks \
+                 the VIPs {} after {}; the watchdog resets the node within {}.",
                 ms(bounds.lease),
                 match cluster.split_brain {
-                    SplitBrain::Accept | SplitBrain::Fence => "the last turn of its loop",
-                    _ => "the last heartbeat that was confirmed",
+                    SplitBrain::Accept | SplitBrain::Fence =>
+                        "the last iteration of its decision loop",
+                    _ => "the last acknowledged heartbeat",
                 },
                 ms(cluster.watchdog.timeout + bounds.keepalive)
             ),
@@ -175,12 +184,12 @@ fn crash(page: &mut Page, cluster: &Cluster, service: &Service) {
     let threshold = match own {
         _ if has_standby => {
             format!(
-                " Meanwhile its clients go to the instance on {}, if that is well.",
+                " Meanwhile its clients go to the instance on {}, if that instance is healthy.",
                 other(cluster)
             )
         }
         Some(group) => format!(
-            " After {} failures the group {}; {} without one clears the count.",
+            " After {} failures the group {}; the count is cleared after {} without a failure.",
             group.migration_threshold,
             match cluster.runners().count() {
                 1 => "stays down".to_owned(),
@@ -197,7 +206,8 @@ fn crash(page: &mut Page, cluster: &Cluster, service: &Service) {
             false => format!("{} + its start", Show(service.backoff_min)),
         },
         &format!(
-            "Seen at once, restarted in place after backoff_min; repeated crashes wait longer, up to {}.{threshold}",
+            "Detected at once and restarted in place after backoff_min; repeated crashes wait \
+             longer, up to {}.{threshold}",
             Show(service.backoff_max)
         ),
     );
@@ -211,7 +221,8 @@ fn crash(page: &mut Page, cluster: &Cluster, service: &Service) {
             false => format!("up to {} + its start", Show(noticed + service.backoff_min)),
         },
         &format!(
-            "{fall} unanswered probes in a row: one every {}, each given up after {}. Then it is killed and restarted.",
+            "{fall} consecutive failed health checks, one every {}, each with a timeout of {}. \
+             Then it is killed and restarted.",
             Show(probe.interval),
             Show(probe.timeout)
         ),
@@ -223,32 +234,36 @@ fn lonely(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
     let timing = &cluster.timing;
     let longest = (timing.linkwait + cluster.initdead()).max(bounds.hold_back);
     let wait = format!("up to {} + S", ms(longest));
-    let end =
-        "An operator who knows that the others are dead ends the wait with kodo takeover-anyway.";
+    let end = "An operator who knows that the other nodes are down can end the wait with kodo \
+         takeover-anyway.";
     let (what, why) = match (cluster.split_brain, cluster.nodes.len()) {
         (_, 1) => return,
         (SplitBrain::Quorum, _) => (
-            "A majority boots, the other nodes are really dead",
-            "linkwait and initdead, from the end of the kernel's boot. Fewer wait until a majority is there.",
+            "A majority boots, the other nodes are down",
+            "linkwait and initdead, from the end of the kernel's boot. A minority waits until \
+             it has quorum.",
         ),
         (SplitBrain::Witness, _) => (
-            "One half boots, the other one is really dead",
-            "linkwait and initdead, from the end of the kernel's boot, if the witness speaks for it.",
+            "One half boots, the other half is down",
+            "linkwait and initdead, from the end of the kernel's boot, if the witness votes \
+             for it.",
         ),
         (SplitBrain::Ping, _) => (
-            "One node boots alone, the other one is really dead",
-            "linkwait and initdead, from the end of the kernel's boot, if it reaches the ping group.",
+            "One node boots alone, the other node is down",
+            "linkwait and initdead, from the end of the kernel's boot, if it reaches the ping \
+             targets.",
         ),
         (SplitBrain::Fence, _) => (
-            "One node boots alone, the other one is off",
-            "linkwait and initdead, from the end of the kernel's boot; then the controller confirms that the other one is off.",
+            "One node boots alone, the other node is off",
+            "linkwait and initdead, from the end of the kernel's boot; then the BMC confirms \
+             that the other node is off.",
         ),
         (SplitBrain::Accept, 2) => (
-            "One node boots alone, the other one is really dead",
+            "One node boots alone, the other node is down",
             "linkwait and initdead, from the end of the kernel's boot.",
         ),
         (SplitBrain::Accept, _) => (
-            "Some nodes boot, the others are really dead",
+            "Some nodes boot, the others are down",
             "linkwait and initdead, from the end of the kernel's boot.",
         ),
     };
@@ -261,43 +276,62 @@ pub(super) fn split(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
         return;
     }
     page.heading(match cluster.nodes.len() {
-        2 => "When every path between two live nodes is cut",
-        _ => "When every path between two parts of the cluster is cut",
+        2 => "Network partition between two running nodes",
+        _ => "Network partition between two parts of the cluster",
     });
     match cluster.split_brain {
         SplitBrain::Accept => page.paragraph(
-            "split_brain = \"accept\": the holder keeps its groups, and each part without it takes them too after deadtime. \
-             Several nodes answer for the VIPs until a path returns; then all but one give way within one keepalive.",
+            "split_brain = \"accept\": the active node keeps its groups, and every other side \
+             also starts them after deadtime (split brain). Several nodes answer for the VIPs \
+             until a path returns; then all but one release them within one keepalive.",
         ),
         SplitBrain::Fence => page.paragraph(
-            "split_brain = \"fence\": the holder keeps its groups and has the other node switched off. If both hold groups, the \
-             first node of the file does it. A holder whose controller confirms nothing keeps them too, and nobody takes over.",
+            "split_brain = \"fence\": the active node keeps its groups and fences the other \
+             node. If both are active, the first node of the file fences. If the BMC confirms \
+             nothing, the active node still keeps its groups, and there is no failover.",
         ),
-        SplitBrain::Ping => decided(page, cluster, bounds, &Words {
-            rule: "\"ping\": the node that reaches the ping group decides. When both do, both serve until a path returns; \
-                   then one gives way within one keepalive.",
-            keeps: "The holder reaches the ping group, the other node does not",
-            loses: "The other node reaches the ping group, the holder does not",
-            neither: "Neither reaches the ping group",
-            lost: Some("The ping group alone is lost"),
-        }),
-        SplitBrain::Quorum => decided(page, cluster, bounds, &Words {
-            rule: "\"quorum\": the part with more than half of the votes decides; of two halves, the one that `even_split` \
-                   names, or neither.",
-            keeps: "The holder is in the part that decides",
-            loses: "The holder is in another part",
-            neither: "No part decides",
-            lost: None,
-        }),
-        SplitBrain::Witness => decided(page, cluster, bounds, &Words {
-            rule: "\"witness\": the part with more than half of the votes decides; of two halves, the one that the witness \
-                   speaks for. A holder asks it as soon as nobody else confirms to hear it, so where both halves reach \
-                   the witness the holder's has its word.",
-            keeps: "The holder's half reaches the witness",
-            loses: "Only the other half reaches the witness",
-            neither: "Neither half reaches the witness",
-            lost: Some("The witness alone is lost"),
-        }),
+        SplitBrain::Ping => decided(
+            page,
+            cluster,
+            bounds,
+            &Words {
+                rule: "\"ping\": the node that reaches the ping targets serves. If both do, both \
+                 serve until a path returns; then one releases its groups within one \
+                 keepalive.",
+                keeps: "The active node reaches the ping targets, the other node does not",
+                loses: "The other node reaches the ping targets, the active node does not",
+                neither: "Neither node reaches the ping targets",
+                lost: Some("Only the ping targets are lost"),
+            },
+        ),
+        SplitBrain::Quorum => decided(
+            page,
+            cluster,
+            bounds,
+            &Words {
+                rule: "\"quorum\": the side with more than half of the votes serves; in an even \
+                 split, the half that `even_split` selects, or neither.",
+                keeps: "The active node is on the side with quorum",
+                loses: "The active node is on another side",
+                neither: "No side has quorum",
+                lost: None,
+            },
+        ),
+        SplitBrain::Witness => decided(
+            page,
+            cluster,
+            bounds,
+            &Words {
+                rule: "\"witness\": the side with more than half of the votes serves; in an even \
+                 split, the half that the witness votes for. The active node queries the \
+                 witness as soon as its heartbeats go unacknowledged, so its half gets the \
+                 vote if both halves reach the witness.",
+                keeps: "The active node's half reaches the witness",
+                loses: "Only the other half reaches the witness",
+                neither: "Neither half reaches the witness",
+                lost: Some("Only the witness is lost"),
+            },
+        ),
     }
 }
 
@@ -316,12 +350,12 @@ fn decided(page: &mut Page, cluster: &Cluster, bounds: &Bounds, words: &Words) {
     for (guarded, whose) in kinds(cluster) {
         let stops = match guarded {
             false => format!(
-                "its VIPs are silent {} (L and R) after the last heartbeat that was confirmed",
+                "its VIPs are silent {} (L and R) after the last acknowledged heartbeat",
                 ms(bounds.lease + bounds.release)
             ),
             true => format!(
-                "its VIPs are silent {} (L and R), and all of it is stopped or its node reset {} (L and guard), after the \
-                 last heartbeat that was confirmed",
+                "its VIPs are silent {} (L and R), and all members are stopped or the node is \
+                 reset {} (L and guard), after the last acknowledged heartbeat",
                 ms(bounds.lease + bounds.release),
                 ms(bounds.lease + bounds.guard)
             ),
@@ -330,18 +364,19 @@ fn decided(page: &mut Page, cluster: &Cluster, bounds: &Bounds, words: &Words) {
             &format!("{}{whose}", words.loses),
             &bounds.range(guarded),
             &format!(
-                "The holder gives up by itself: {stops}. The side that decides takes over as with power loss."
+                "The active node releases its groups: {stops}. The other side takes over as \
+                 with power loss."
             ),
         );
     }
     page.case(
         words.neither,
         "until it ends",
-        "The holder gives up by itself and nobody takes over, until a path returns or an operator who knows that the \
-         others are dead says kodo takeover-anyway.",
+        "The active node releases its groups, and there is no failover until a path returns or \
+         an operator who knows that the other nodes are down runs kodo takeover-anyway.",
     );
     if let Some(lost) = words.lost {
-        page.case(lost, "none", "Nothing moves while the nodes hear each other.");
+        page.case(lost, "none", "Nothing moves while the nodes exchange heartbeats.");
     }
 }
 
@@ -349,7 +384,7 @@ fn decided(page: &mut Page, cluster: &Cluster, bounds: &Bounds, words: &Words) {
 pub(super) fn fast(page: &mut Page) {
     page.paragraph("");
     page.paragraph(
-        "Profile \"fast\" leaves little room for a busy machine. Prove it on yours, `cargo xtask bench quiet --from fast` \
-         counts false alarms, before you trust it.",
+        "Profile \"fast\" leaves little margin on a busy machine. Test it on your hardware \
+         first: `cargo xtask bench quiet --from fast` counts false alarms.",
     );
 }

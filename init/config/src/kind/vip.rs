@@ -63,7 +63,7 @@ pub(crate) fn read(
         {
             sink.error(&address, "the VIPs are on different LANs")
                 .see(place, "the first VIP")
-                .because("this version judges by one public network whether a node can serve")
+                .because("kodo uses one public network to decide whether a node can serve")
                 .help("put all VIPs on one of the LANs");
         }
         all.vips.push(Vip { name, address: *address.get_ref(), lan });
@@ -88,27 +88,31 @@ fn home(sink: &mut Sink<'_>, name: &str, vip: &Spanned<Cidr>, nodes: &Nodes) -> 
         runners().map(lans).reduce(|a, b| a.into_iter().filter(|lan| b.contains(lan)).collect());
     let Some(lan) = common.unwrap_or_default().first().copied() else {
         let wrong = match runners().find(|node| lans(node).is_empty()) {
-            Some(node) => format!("is in no LAN network of {}", node.title()),
+            Some(node) => format!("is not in any LAN network of {}", node.title()),
             None => "is in different LANs on the nodes".to_owned(),
         };
-        let item = sink.error(vip, format!("the VIP `{name}` {address} {wrong}"))
-            .because("clients look for it on the network of the lan ports; elsewhere nobody would hear it answer");
+        let item = sink
+            .error(vip, format!("the VIP `{name}` {address} {wrong}"))
+            .because("clients can reach a VIP only in the network of the LAN NICs");
         for nic in runners().flat_map(|node| node.ports(NicRole::Lan)) {
             for own in &nic.addresses {
                 item.see(own, "a LAN address");
             }
         }
-        item.help("write an address of that network that no machine has");
+        item.help("write an unused address of that network");
         return None;
     };
     let mut ports = runners().flat_map(|node| node.ports(NicRole::Lan));
     let own = ports.find_map(|nic| nic.toward(address));
     if let Some(own) = own.filter(|own| own.get_ref().prefix != prefix) {
         let right = own.get_ref().prefix;
-        sink.error(vip, format!("the VIP `{name}` says /{prefix}, its LAN is a /{right}"))
-            .see(own, "the LAN's prefix length")
-            .help("write the LAN's prefix length")
-            .fix(format!("\"{address}/{right}\""));
+        sink.error(
+            vip,
+            format!("the VIP `{name}` has the prefix length /{prefix}, but its LAN is a /{right}"),
+        )
+        .see(own, "the LAN's prefix length")
+        .help("write the LAN's prefix length")
+        .fix(format!("\"{address}/{right}\""));
     }
     Some(lan)
 }
@@ -127,14 +131,14 @@ fn collisions(sink: &mut Sink<'_>, vips: &[Spanned<Cidr>], nodes: &Nodes) {
             sink.error(vip, format!("the VIP {address} is {}'s own address", node.title()))
                 .see(place, "given here")
                 .because("a VIP moves between the nodes; a node's own address stays")
-                .help("choose an address that no machine has");
+                .help("choose an unused address");
         }
         let nics = nodes.list.iter().flat_map(|node| &node.nics);
         let mut gateways = nics.flat_map(|nic| &nic.gateways);
         if let Some(gateway) = gateways.find(|gateway| *gateway.get_ref() == address) {
             sink.error(vip, format!("the VIP {address} is the gateway"))
                 .see(gateway, "named here")
-                .help("choose an address that no machine has");
+                .help("choose an unused address");
         }
     }
 }

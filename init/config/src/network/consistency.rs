@@ -16,9 +16,9 @@ pub(crate) fn distinct(sink: &mut Sink<'_>, nodes: &[Node]) {
         if let Some(name) = &node.name
             && let Some(first) = names.insert(name.get_ref().to_lowercase(), name.span())
         {
-            sink.error(name, format!("two nodes are called `{}`", name.get_ref()))
+            sink.error(name, format!("two nodes are named `{}`", name.get_ref()))
                 .see(first, "the first one")
-                .help("give every node its own name; capitals make no difference");
+                .help("give every node a unique name; letter case is ignored");
         }
         if let Some(number) = &node.serial_number
             && let Some(first) = machines.insert(number.get_ref().0.clone(), number.span())
@@ -28,8 +28,8 @@ pub(crate) fn distinct(sink: &mut Sink<'_>, nodes: &[Node]) {
                 format!("two nodes have the serial number {:?}", number.get_ref().0),
             )
             .see(first, "the first one")
-            .because("a machine finds out by it which node it is")
-            .help("read the right one from the machine's label");
+            .because("a machine identifies itself by its serial number")
+            .help("read the correct one from the machine's label");
         }
         let mut here = Unique::new();
         let mut devices = Unique::new();
@@ -40,10 +40,16 @@ pub(crate) fn distinct(sink: &mut Sink<'_>, nodes: &[Node]) {
                     other => here.insert(other.clone(), id.span()),
                 };
                 if let Some(first) = first {
-                    sink.error(id, format!("two ports are found by {}", id.get_ref()))
+                    sink.error(id, format!("two NICs are identified by {}", id.get_ref()))
                         .see(first, "the first one")
-                        .because("a machine finds out by its ports which node it is and what each cable is for")
-                        .help("read the right one from the card's label or the firmware's boot screen");
+                        .because(
+                            "a machine uses its NICs to identify itself and the role of each \
+                             cable",
+                        )
+                        .help(
+                            "read the correct value from the NIC's label or the firmware's \
+                             boot screen",
+                        );
                 }
             }
             for address in &nic.addresses {
@@ -53,13 +59,13 @@ pub(crate) fn distinct(sink: &mut Sink<'_>, nodes: &[Node]) {
                         format!("the address {} is given twice", address.get_ref().address),
                     )
                     .see(first, "the first time")
-                    .help("give every port its own address");
+                    .help("give every NIC its own address");
                 }
             }
         }
         for line in &node.serial {
             if let Some(first) = devices.insert(line.device.get_ref().clone(), line.device.span()) {
-                sink.error(&line.device, format!("two lines use {}", line.device.get_ref()))
+                sink.error(&line.device, format!("two serial links use {}", line.device.get_ref()))
                     .see(first, "the first one")
                     .help("name the other serial port, or remove this table");
             }
@@ -79,11 +85,11 @@ pub(crate) fn own_networks(sink: &mut Sink<'_>, node: &Node) {
             if let Some(clash) = clash {
                 sink.error(
                     address,
-                    format!("{} is in the network of another port", address.get_ref()),
+                    format!("{} is in the network of another NIC", address.get_ref()),
                 )
-                .see(clash, "that port's address")
-                .because("the kernel would send to that network through either of the two")
-                .help("use separate networks; a crossover needs no address for its heartbeats");
+                .see(clash, "that NIC's address")
+                .because("the kernel could route to that network through either NIC")
+                .help("use separate networks; a crossover NIC needs no address for heartbeats");
             }
         }
     }
@@ -101,10 +107,20 @@ pub(crate) fn same_networks(sink: &mut Sink<'_>, nodes: &[Node]) {
                             && theirs.get_ref().prefix != address.get_ref().prefix
                     });
                     if let Some(unequal) = unequal {
-                        sink.error(address, format!("{} and {} share a network but not its prefix length", address.get_ref(), unequal.get_ref()))
-                            .see(unequal, format!("on {}", first.title()))
-                            .because("one of the two nodes would take neighbours for strangers behind the gateway")
-                            .help("write the network's prefix length at both");
+                        sink.error(
+                            address,
+                            format!(
+                                "{} and {} are in one network but have different prefix lengths",
+                                address.get_ref(),
+                                unequal.get_ref()
+                            ),
+                        )
+                        .see(unequal, format!("on {}", first.title()))
+                        .because(
+                            "one of the two nodes would send traffic for its neighbours to \
+                                 the gateway",
+                        )
+                        .help("write the network's prefix length in both");
                     }
                 }
             }

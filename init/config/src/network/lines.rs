@@ -79,13 +79,15 @@ pub(crate) fn derive(
                 let place = (&line.table.span, &nodes[has]);
                 let why = match nodes.len() {
                     2 => {
-                        "the first serial line of every node is one path, the second ones another, and so on"
+                        "the first serial links of all nodes form one path, the second ones \
+                         another, and so on"
                     }
                     _ => {
-                        "the first lines of two nodes to each other are one path, the second ones another, and so on"
+                        "the first serial links between two nodes form one path, the second \
+                         ones another, and so on"
                     }
                 };
-                no_other_end(sink, place, &[&nodes[lacks]], ("serial line", why), paired);
+                no_other_end(sink, place, &[&nodes[lacks]], ("serial link", why), paired);
                 *whole = false;
             }
             for (index, (a, b)) in here.iter().zip(&there).enumerate() {
@@ -117,11 +119,11 @@ fn other_end(sink: &mut Sink<'_>, nodes: &[Node], node: usize, line: &Serial) ->
         match others[..] {
             [only] => return Some(only),
             [] => sink
-                .error(line.span.clone(), "there is no node at the other end of this line")
+                .error(line.span.clone(), "there is no node at the other end of this serial link")
                 .help("remove it, or write a `[[node]]` table for the other machine"),
             _ => sink
-                .error(line.span.clone(), "this line does not say which node is at its other end")
-                .because("a null-modem cable joins two nodes, and the file has more")
+                .error(line.span.clone(), "this serial link has no `peer`")
+                .because("a null-modem cable joins two nodes, and the file has more than two")
                 .help(format!(
                     "add `peer = \"{}\"`, or another of {}",
                     titles[0],
@@ -164,22 +166,23 @@ fn pace(
             format!("{} baud here, {} at the other end", b.baud.get_ref(), a.baud.get_ref()),
         )
         .see(&a.baud, "the other end")
-        .because("the two ends of a line must speak at one rate")
-        .help("write the same `baud` at both");
+        .because("both ends of a serial link must use the same baud rate")
+        .help("write the same `baud` at both ends");
     }
     let written: Vec<&Spanned<Duration>> =
         ends.iter().filter_map(|end| end.keepalive.as_ref()).collect();
     if let [one, other] = written[..]
         && one.get_ref() != other.get_ref()
     {
-        sink.error(other, "the two ends of this line have different keepalives")
+        sink.error(other, "the two ends of this serial link have different keepalives")
             .see(one, "the other end")
-            .help("write it once, or the same at both");
+            .help("write it at one end only, or the same value at both");
     }
     let baud = (*a.baud.get_ref()).min(*b.baud.get_ref());
     let (fits, keepalive) = (shortest(budget, baud), timing.value.keepalive);
     let why = format!(
-        "a heartbeat takes up to {} bits on the line, and heartbeats may use half of its rate, so that none waits behind the one before",
+        "a heartbeat takes up to {} bits, and heartbeats may use half of the link's rate, so \
+         that they never queue",
         serial_bits(budget)
     );
     let chosen = match written.first() {
@@ -189,19 +192,19 @@ fn pace(
                 format!("this keepalive is shorter than the cluster's {}", Show(keepalive)),
             )
             .see(&timing.keepalive, "the cluster's")
-            .help("leave it out, or write a longer one");
+            .help("omit it, or write a longer one");
             return keepalive;
         }
         Some(written) if *written.get_ref() < fits => {
             sink.error(
                 written,
                 format!(
-                    "{} needs more than half of the line's {baud} baud",
+                    "{} needs more than half of the link's {baud} baud",
                     Show(*written.get_ref())
                 ),
             )
             .because(why)
-            .help(format!("write {} or more, leave it out, or raise `baud`", Show(fits)));
+            .help(format!("write {} or more, omit it, or raise `baud`", Show(fits)));
             return fits;
         }
         Some(written) => *written.get_ref(),
@@ -212,19 +215,20 @@ fn pace(
         sink.error(
             &a.baud,
             format!(
-                "this line is too slow: a heartbeat every {}, and `deadtime` is {}",
+                "this serial link is too slow: it carries a heartbeat every {}, and `deadtime` \
+                 is {}",
                 Show(chosen),
                 Show(timing.value.deadtime)
             ),
         )
-        .see(&timing.deadtime, "deadtime follows from here")
-        .because(format!("deadtime must be more than two heartbeats of every path; {why}"))
-        .help("raise `baud` at both ends, write a longer `deadtime`, or remove the line");
+        .see(&timing.deadtime, "deadtime is derived from this")
+        .because(format!("deadtime must be more than two heartbeat intervals of every path; {why}"))
+        .help("raise `baud` at both ends, write a longer `deadtime`, or remove the link");
     } else if chosen > keepalive && written.is_empty() {
         sink.note(
             &a.span,
             format!(
-                "heartbeats on this line go every {}, not every {}",
+                "heartbeats on this serial link are sent every {}, not every {}",
                 Show(chosen),
                 Show(keepalive)
             ),

@@ -51,25 +51,28 @@ pub(crate) fn port(
     if let Some(order) = raw.order {
         let limit = u8::try_from(node::PORTS).unwrap_or(u8::MAX);
         if (1..=limit).contains(order.get_ref()) {
-            sink.warning(&order, "a port found by `order` is for labs")
-                .because("the kernel numbers ports as their drivers happen to appear: a new card or kernel may exchange them")
+            sink.warning(&order, "identifying a NIC by `order` is only for labs")
+                .because(
+                    "the kernel numbers NICs in the order in which their drivers load: a new \
+                     NIC or kernel may change it",
+                )
                 .help("write `mac` or `pci` instead");
             ids.push(Spanned::new(order.span(), NicId::Order(*order.get_ref())));
         } else {
-            sink.error(&order, format!("`order` counts the ports of a node from 1 to {limit}"))
-                .help("write 1 for the first port");
+            sink.error(&order, format!("`order` numbers the NICs of a node from 1 to {limit}"))
+                .help("write 1 for the first NIC");
         }
     }
     let ways = ways.into_iter().filter(|way| *way).count();
     if ways != 1 {
         let place = ids.last().map_or(span.clone(), Spanned::span);
         let wrong = match ways {
-            0 => "this port says neither `mac` nor `pci`",
-            _ => "this port is described in more than one way",
+            0 => "this NIC has neither `mac` nor `pci`",
+            _ => "this NIC is identified in more than one way",
         };
         sink.error(place, wrong)
-            .because("every port is found in exactly one way")
-            .help("write `mac = \"52:54:00:00:01:01\"` or `pci = \"0000:03:00.0\"`, one of them");
+            .because("every NIC is identified in exactly one way")
+            .help("write either `mac = \"52:54:00:00:01:01\"` or `pci = \"0000:03:00.0\"`");
     }
     let role = take(sink, raw.role);
     let lost = !addressed && role.as_ref().is_some_and(|role| *role.get_ref() == NicRole::Lan);
@@ -82,20 +85,20 @@ pub(crate) fn port(
 /// Checks a port's addresses and gateways by themselves.
 fn addresses_of(sink: &mut Sink<'_>, nic: &Nic, addressed: bool) {
     let limit = kodo_netstack::limits::ADDRESSES;
-    too_many(sink, "addresses on one port", &nic.addresses, limit);
+    too_many(sink, "addresses on one NIC", &nic.addresses, limit);
     let odd = nic.addresses.iter().filter(|address| !usable(sink, address));
     let sound = odd.count() == 0;
     match nic.role.get_ref() {
         NicRole::Lan if !addressed => {
-            sink.error(&nic.span, "this lan port has no `address`")
-                .because("pings to the ping group and the operators' API use the node's own address, not the VIP")
+            sink.error(&nic.span, "this LAN NIC has no `address`")
+                .because("pings and the admin API use the node's own address, not the VIP")
                 .help("write `address = [\"192.168.0.18/24\"]` with an address that no other machine has");
         }
         NicRole::Crossover => {
             if let Some(gateway) = nic.gateways.first() {
-                sink.error(gateway, "a crossover port has no gateway")
-                    .because("it leads to other nodes only; nothing is routed through it")
-                    .help("move `gateway` to the lan port");
+                sink.error(gateway, "a crossover NIC cannot have a gateway")
+                    .because("it connects only the nodes; nothing is routed through it")
+                    .help("move `gateway` to the LAN NIC");
                 return;
             }
         }
@@ -105,13 +108,13 @@ fn addresses_of(sink: &mut Sink<'_>, nic: &Nic, addressed: bool) {
     for gateway in &nic.gateways {
         let address = *gateway.get_ref();
         if let Some(first) = families.insert(address.is_ipv4(), gateway.span()) {
-            sink.error(gateway, "a second default gateway of the same family")
+            sink.error(gateway, "a second default gateway of the same address family")
                 .see(first, "the first one")
-                .because("the kernel would use one of the two")
+                .because("the kernel would use only one of the two")
                 .help("keep one");
         }
         if nic.addresses.iter().any(|own| own.get_ref().address == address) {
-            sink.error(gateway, format!("the gateway {address} is this port's own address"))
+            sink.error(gateway, format!("the gateway {address} is this NIC's own address"))
                 .help("write the router's address");
         } else if sound
             && !nic.addresses.is_empty()
@@ -122,15 +125,12 @@ fn addresses_of(sink: &mut Sink<'_>, nic: &Nic, addressed: bool) {
         {
             let networks = nic.addresses.iter().map(|own| own.get_ref().to_string());
             let networks: Vec<_> = networks.collect();
-            sink.error(
-                gateway,
-                format!("the gateway {address} is in none of this port's networks"),
-            )
-            .because(format!(
-                "a gateway must be reachable directly; the port has {}",
-                networks.join(", ")
-            ))
-            .help("correct the gateway, or the prefix length of the address");
+            sink.error(gateway, format!("the gateway {address} is not in any network of this NIC"))
+                .because(format!(
+                    "a gateway must be directly reachable; the NIC has {}",
+                    networks.join(", ")
+                ))
+                .help("correct the gateway, or the prefix length of the address");
         }
     }
 }
@@ -144,23 +144,23 @@ fn on_link(own: &Cidr, gateway: IpAddr) -> bool {
 pub(crate) fn usable(sink: &mut Sink<'_>, address: &Spanned<Cidr>) -> bool {
     let Cidr { address: ip, prefix } = *address.get_ref();
     let odd = match ip {
-        _ if ip.is_unspecified() => Some("means \"no address\""),
-        _ if ip.is_loopback() => Some("never leaves its machine"),
-        _ if ip.is_multicast() => Some("is a multicast group"),
+        _ if ip.is_unspecified() => Some("is the unspecified address"),
+        _ if ip.is_loopback() => Some("is a loopback address"),
+        _ if ip.is_multicast() => Some("is a multicast address"),
         IpAddr::V4(v4) if v4.is_broadcast() => Some("is the broadcast address"),
         IpAddr::V4(v4) if v4.is_link_local() => {
-            Some("is link-local: hosts make these up for themselves")
+            Some("is link-local: hosts assign such addresses themselves")
         }
         IpAddr::V6(v6) if v6.is_unicast_link_local() => {
-            Some("is link-local: every port makes one for itself")
+            Some("is link-local: every NIC generates its own")
         }
         _ if address.get_ref().is_network_or_broadcast() => {
-            Some("is its network's own or broadcast address")
+            Some("is the network or broadcast address of its subnet")
         }
         _ => None,
     };
     let Some(odd) = odd else { return true };
     sink.error(address, format!("{ip}/{prefix} {odd}"))
-        .help("write an address that your network plan gives to this host");
+        .help("write the address that is assigned to this host");
     false
 }

@@ -93,11 +93,15 @@ fn networks(sink: &mut Sink<'_>, nodes: &[Node], role: NicRole, whole: &mut bool
             let named = role == NicRole::Lan || nodes.len() == 2;
             let lacking = |at: &usize| named && ends.iter().all(|(end, _)| end.node != *at);
             let without: Vec<_> = (0..nodes.len()).filter(lacking).map(|at| &nodes[at]).collect();
-            let noun = format!("{} port", role.word());
+            let noun = match role {
+                NicRole::Lan => "LAN NIC",
+                NicRole::Crossover => "crossover NIC",
+            };
             let why = format!(
-                "the first {noun} of every node is one path, the second ones another, and so on"
+                "the first {noun}s of all nodes form one path, the second ones another, and so \
+                 on"
             );
-            no_other_end(sink, (place, &nodes[end.node]), &without, (&noun, &why), index);
+            no_other_end(sink, (place, &nodes[end.node]), &without, (noun, &why), index);
             *whole = false;
             // One message for each role: the following ports are paired wrongly because of this
             // one.
@@ -143,25 +147,29 @@ fn distinguishable(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node]) {
         let place = end.map_or(0..0, |node| node.span.clone());
         if let Some(twin) = twin {
             if twin.name == path.name {
-                sink.error(place, format!("two paths are called `{}`", path.name))
-                    .because("a serial line is called after its two nodes")
+                sink.error(place, format!("two paths are named `{}`", path.name))
+                    .because("a serial link is named after its two nodes")
             } else {
                 sink.error(
                     place,
-                    format!("the path `{}` has a twin, `{}`", path.name, twin.name),
+                    format!(
+                        "the path names `{}` and `{}` have a hash collision",
+                        path.name, twin.name
+                    ),
                 )
                 .because(
-                    "heartbeats name a path by a short hash of its name, and the two have the same",
+                    "heartbeats identify a path by a short hash of its name, and these two \
+                     names have the same hash",
                 )
             }
-            .help("change the name of a node in any letter");
+            .help("rename one of the nodes");
         } else if path.name.len() > limits::NAME {
             sink.error(
                 place,
                 format!("the path `{}` has a name of {} bytes", path.name, path.name.len()),
             )
             .because(format!(
-                "a serial line is called after its two nodes, and a name has room for {} bytes",
+                "a serial link is named after its two nodes, and a name is limited to {} bytes",
                 limits::NAME
             ))
             .help("give the nodes shorter names");
@@ -178,7 +186,7 @@ fn enough(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node]) {
                 "a node has room for {}; every table in it has a fixed size",
                 limits::PATHS
             ))
-            .help("remove ports or lines from the nodes");
+            .help("remove NICs or serial links from the nodes");
         return;
     }
     let of =
@@ -192,16 +200,16 @@ fn enough(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node]) {
         1 => return,
         2 => sink
             .warning(first.span.clone(), format!("`{}` is the only heartbeat path", only.name))
-            .because("when it fails, both nodes live and each thinks that the other is dead")
-            .help("add a crossover cable or a serial line; cables are cheaper than split brains"),
+            .because("if it fails, both nodes are up and each considers the other dead")
+            .help("add a crossover cable or a serial link, to avoid split brain"),
         _ => {
             let names: Vec<_> = thin.iter().map(|node| nodes[*node].title()).collect();
             sink.warning(
                 &nodes[at].span,
                 format!("`{}` is the only heartbeat path of {}", only.name, and(&names)),
             )
-            .because("when it fails, a node that is well is lost to the cluster")
-            .help("add a `crossover` port on a switch of its own, or serial lines")
+            .because("if it fails, the cluster loses a healthy node")
+            .help("add a `crossover` NIC on a separate switch, or serial links")
         }
     };
 }

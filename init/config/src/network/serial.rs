@@ -37,7 +37,7 @@ pub(crate) fn line(
     let baud = raw.baud.unwrap_or_else(|| Spanned::new(span.clone(), 115_200));
     if !BAUDS.contains(baud.get_ref()) {
         let rates: Vec<_> = BAUDS.iter().map(u32::to_string).collect();
-        sink.error(&baud, format!("{} baud is not a rate that serial ports have", baud.get_ref()))
+        sink.error(&baud, format!("{} is not a standard baud rate", baud.get_ref()))
             .help(format!("write one of {}", rates.join(", ")));
     }
     let device = raw.device.get_ref();
@@ -54,12 +54,12 @@ pub(crate) fn line(
             .help("write its name under /dev, such as \"ttyS1\" or \"ttyUSB0\"");
     } else if name == "ttyS0" {
         sink.error(place, "ttyS0 is the node's console")
-            .because("the kernel writes its messages there, between the heartbeats")
-            .help("use the second port")
+            .because("kernel messages would be mixed with the heartbeats")
+            .help("use the second serial port")
             .fix("\"ttyS1\"");
     } else if name != device {
-        sink.error(place, format!("\"{device}\" is a path; a name under /dev is wanted"))
-            .help("leave out /dev/")
+        sink.error(place, format!("\"{device}\" is a path; write only the name under /dev"))
+            .help("omit /dev/")
             .fix(format!("\"{name}\""));
     } else {
         return Some(Serial { span, device: raw.device, baud, peer, keepalive });

@@ -70,7 +70,7 @@ pub(crate) fn split(
     }
     if groups.list.len() > written {
         let spans: Vec<_> = groups.places.iter().map(|of| of.name.clone()).collect();
-        let what = "groups, with those of services that run everywhere";
+        let what = "groups, including those of services that run everywhere";
         too_many(sink, what, &spans, limits::GROUPS);
     }
 }
@@ -88,15 +88,18 @@ fn refused(
     let place = resources.name(Member::Service(first));
     let name = place.get_ref();
     if let Some(clones) = &of.clones {
-        sink.error(place, format!("`{name}` runs on several nodes already"))
-            .see(clones, "so its group says")
+        sink.error(place, format!("`{name}` already runs on several nodes"))
+            .see(clones, "its group is a clone")
             .help("remove `mode`");
         return true;
     }
     if group.guarded {
         sink.error(place, format!("`{name}` cannot run everywhere"))
             .see(&of.name, "its group is guarded")
-            .because("`guarded` promises that one node at a time has the data, and all of the group with it")
+            .because(
+                "`guarded` guarantees that the whole group, with its data, is on one node at a \
+                 time",
+            )
             .help("remove `mode`, or `guarded`");
         return true;
     }
@@ -110,8 +113,8 @@ fn refused(
     if group.promotes.is_some() {
         sink.error(place, format!("`{name}` cannot run everywhere"))
             .see(&of.name, "its group promotes an instance of a clone")
-            .because("a group goes where one clone is well; it could not follow two")
-            .help(format!("give `{name}` a group of its own with `clones = \"all\"`"));
+            .because("a group can follow only one clone")
+            .help(format!("move `{name}` to its own group with `clones = \"all\"`"));
         return true;
     }
     let mut members = group.members.iter().filter_map(|member| member.service());
@@ -120,16 +123,22 @@ fn refused(
     if let (Some(early), Some(late)) = (early, late) {
         let place = resources.name(Member::Service(late));
         let name = place.get_ref();
-        sink.error(place, format!("`{name}` cannot wait for what is before it in `{own}`"))
+        sink.error(place, format!("`{name}` cannot wait for earlier members of `{own}`"))
             .see(resources.name(Member::Service(early)), "this runs on one node only")
-            .because("what runs everywhere is started on every node before the rest of the group is started on one")
-            .help(format!("name `{name}` before it in `members`"));
+            .because(
+                "a service that runs everywhere starts on all nodes before the rest of its \
+                 group starts on one",
+            )
+            .help(format!("list `{name}` before it in `members`"));
         return true;
     }
     if group.members.len() == services.len() {
-        sink.error(place, format!("`{own}` has nothing that is on one node at a time"))
-            .see(&of.name, "all of it runs everywhere")
-            .help("add the VIP by which clients reach it, or write `clones = \"all\"` in the group instead of `mode`");
+        sink.error(place, format!("`{own}` has no member that runs on a single node"))
+            .see(&of.name, "all its members run everywhere")
+            .help(
+                "add the VIP that clients use, or write `clones = \"all\"` in the group \
+                 instead of `mode`",
+            );
         return true;
     }
     let known = groups.list.iter().zip(&groups.places);
@@ -139,11 +148,11 @@ fn refused(
     if let Some((other, of)) = twin {
         sink.error(
             place,
-            format!("`{name}` runs everywhere as a group of its own, and that name is taken"),
+            format!("`{name}` runs everywhere as its own group, and a group of that name exists"),
         )
         .see(&of.name, format!("by `{}`", other.name))
-        .because("operators see where it runs, and what of it failed, by that name")
-        .help("call the group or the service something else");
+        .because("the status shows its instances and failures under that name")
+        .help("rename the group or the service");
     }
     twin.is_some()
 }

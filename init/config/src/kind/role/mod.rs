@@ -43,10 +43,10 @@ pub(crate) fn read(
         let (place, of) = (clone.span(), *clone.get_ref());
         if let Some(first) = taken.insert(of, place.clone()) {
             let name = &groups.list[of].name;
-            sink.error(place, format!("`{name}` is promoted already"))
+            sink.error(place, format!("`{name}` is already promoted by another group"))
                 .see(first, "here")
-                .because("two groups could promote two instances of it at once")
-                .help("keep one of the two; further VIPs can be its members");
+                .because("two groups could promote two instances at once")
+                .help("keep one of the two groups; it can have several VIPs");
         } else if let Some(service) = promotable(sink, groups, resources, group, &clone) {
             let member = Spanned::new(place, Member::Service(service));
             let (list, places) = (&groups.list[group], &groups.places[group]);
@@ -64,7 +64,12 @@ pub(crate) fn read(
     }
     for (group, clone) in &promotes {
         let spans = vec![clone.span(); groups.list[*group].members.len() + 1];
-        too_many(sink, "members with its role in this group", &spans, limits::MEMBERS);
+        too_many(
+            sink,
+            "members in this group, including the promoted role",
+            &spans,
+            limits::MEMBERS,
+        );
     }
     if whole {
         idle(sink, groups, resources);
@@ -101,16 +106,16 @@ fn promotable(
         return None;
     }
     if let Some(clones) = &groups.places[group].clones {
-        sink.error(clone, "a clone promotes nothing")
+        sink.error(clone, "a clone cannot promote another group")
             .see(clones, "it runs on several nodes at once")
-            .because("the promoted instance is one, as an address is on one node at a time")
-            .help("remove `clones` here: the group that promotes is held by one node");
+            .because("only one instance is promoted at a time")
+            .help("remove `clones` here: the promoting group runs on one node");
         return None;
     }
     if groups.places[of].clones.is_none() {
-        sink.error(clone, format!("`{name}` is no clone"))
+        sink.error(clone, format!("`{name}` is not a clone"))
             .see(&groups.places[of].name, "it runs on one node at a time")
-            .because("one of several running instances is promoted; the others stand by")
+            .because("one of several running instances is promoted; the others are standbys")
             .help(format!("write `clones = \"all\"` in `{name}`, or put its members into `{own}`"));
         return None;
     }
@@ -122,16 +127,19 @@ fn promotable(
         [service] => Some(service),
         [] => {
             sink.error(clone, format!("nothing in `{name}` can be promoted"))
-                .see(&groups.places[of].name, "its members have one role each")
-                .help("write `promotable = true` in the `[[service]]` that has two roles");
+                .see(&groups.places[of].name, "none of its members is promotable")
+                .help("write `promotable = true` in the `[[service]]` that supports promotion");
             None
         }
         [one, other, ..] => {
-            sink.error(clone, format!("`{name}` has two services that can be promoted"))
+            sink.error(clone, format!("`{name}` has two promotable services"))
                 .see(resources.name(Member::Service(one)), "this one")
                 .see(resources.name(Member::Service(other)), "and this one")
-                .because("a group gives one role: the two might have it on different nodes")
-                .help("give each a clone of its own, and a group that promotes it");
+                .because(
+                    "a group promotes one service, because two services might be promoted on \
+                     different nodes",
+                )
+                .help("give each service its own clone, and a group that promotes it");
             None
         }
     }
@@ -146,7 +154,7 @@ fn idle(sink: &mut Sink<'_>, groups: &Groups, resources: &Resources) {
         let promoted = promoted.any(|clone| groups.list[clone].members.contains(member));
         if promotable && !promoted && !sink.failed() {
             sink.warning(name, format!("`{}` is never promoted", name.get_ref()))
-                .because("it can be, but no group says so: every instance stays an ordinary one")
+                .because("it is promotable, but no group promotes it")
                 .help("write a `[[group]]` that `promotes` its clone, or remove `promotable`");
         }
     }

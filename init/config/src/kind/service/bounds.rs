@@ -74,8 +74,11 @@ pub(crate) fn memory(sink: &mut Sink<'_>, text: Option<Text<Size>>) -> Option<u6
     let memory = take(sink, text?)?;
     let bytes = memory.get_ref().0;
     if bytes < MEMORY_MIN {
-        sink.error(&memory, format!("{} holds no program", size::show(bytes)))
-            .because("`memory` is all that the service's processes may take together, and ends it when they need more")
+        sink.error(&memory, format!("{} is too little memory for a program", size::show(bytes)))
+            .because(
+                "`memory` limits all processes of the service together; the service is killed \
+                 if it exceeds the limit",
+            )
             .help(format!("write {} or more", size::show(MEMORY_MIN)));
     }
     Some(bytes)
@@ -99,7 +102,7 @@ fn number(
     let value = value?;
     if !(1..=most).contains(value.get_ref()) {
         let wrong = format!("`{word}` cannot be {}", value.get_ref());
-        sink.error(&value, wrong).help(format!("write how many {what} it may take, 1 to {most}"));
+        sink.error(&value, wrong).help(format!("write how many {what} it may use, 1 to {most}"));
     }
     Some(value.into_inner())
 }

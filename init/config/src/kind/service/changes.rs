@@ -71,7 +71,7 @@ impl Named for Service {
 fn kind(kind: &ServiceKind) -> &'static str {
     match kind {
         ServiceKind::Builtin => "builtin",
-        ServiceKind::Root(_) => "in a root of its own",
+        ServiceKind::Root(_) => "in its own root file system",
     }
 }
 
@@ -82,7 +82,7 @@ fn asked(probe: &Probe) -> [Row; 5] {
         ProbeKind::Http { secure, path, status, body } => {
             let over = if *secure { " over TLS" } else { "" };
             let status = status.map(|status| format!(" with status {status}"));
-            let body = body.as_ref().map(|body| format!(" that holds {body:?}"));
+            let body = body.as_ref().map(|body| format!(" that contains {body:?}"));
             let rest = [status, body].into_iter().flatten().collect::<String>();
             format!("the page {path}{over}{rest}")
         }

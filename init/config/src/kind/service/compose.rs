@@ -28,14 +28,14 @@ pub(crate) fn kind(
         return without_origin(sink, &words.need_origin, recipe).then_some(ServiceKind::Builtin);
     };
     if let Some(place) = builtin {
-        sink.error(place, "the built-in web server needs no origin")
+        sink.error(place, "the built-in web server cannot have an origin")
             .see(&origin, "the origin")
-            .help("remove `kind`, or the origin and the words that go with it");
+            .help("remove `kind`, or remove the origin and its related keys");
     }
     let written = &words.need_origin;
     if let (Origin::Oci(_), Some(place)) = (origin.get_ref(), place(written, "keep")) {
-        sink.error(place, "a container image is taken whole")
-            .because("`keep` saves files from being left out, and nothing of it is")
+        sink.error(place, "a container image is always included completely")
+            .because("`keep` selects files that would otherwise be omitted")
             .help("remove `keep`");
     }
     let agent = agent(sink, words.agent, words.parameters, &origin, written);
@@ -48,8 +48,8 @@ pub(crate) fn kind(
     };
     match (origin.get_ref(), &command) {
         (Origin::Debian(_), None) if !names_start(written) => {
-            sink.error(&origin, "nothing says what is started")
-                .because("packages hold many programs")
+            sink.error(&origin, "the service has no program to start")
+                .because("a package may contain many programs")
                 .help(match recipe.as_ref().map(Spanned::get_ref) {
                     Some(Recipe::Ready(name)) if name == "lsb" => {
                         "add `lsb`, the init script's name in /etc/init.d: \"apache2\""
@@ -61,19 +61,19 @@ pub(crate) fn kind(
                 });
         }
         (Origin::Program(_), Some(command)) if agent.is_none() => {
-            sink.error(command, "the program itself is what is started")
+            sink.error(command, "`program` is the executable that is started")
                 .see(&origin, "the program")
-                .help("remove `command`; what follows it goes into `arguments`");
+                .help("remove `command`, and put its arguments into `arguments`");
         }
         _ => {}
     }
     match (files, &words.files_at) {
         (Some(files), None) => {
-            sink.error(files, "nothing says where in the service's root these files go")
+            sink.error(files, "`files` has no destination in the service's root file system")
                 .help("add `files_at`, such as \"/var/www/html\"");
         }
         (None, Some(at)) if own_files_at => {
-            sink.error(at, "there are no files to put there")
+            sink.error(at, "`files_at` has no effect without `files`")
                 .help("add `files`, a directory relative to this file, or remove `files_at`");
         }
         _ => {}
@@ -88,9 +88,15 @@ pub(crate) fn kind(
             || files.is_some() && words.files_at.as_ref().is_some_and(hides)
     });
     if let Some(hidden) = hidden {
-        sink.error(span, format!("the writable {} would hide what is below it", hidden.get_ref()))
-            .because("a writable directory is memory, empty at each start; the program or its files lie there")
-            .help("name a directory below it that is empty");
+        sink.error(
+            span,
+            format!("the writable directory {} would hide the files below it", hidden.get_ref()),
+        )
+        .because(
+            "a writable directory is a tmpfs, empty at each start, but the program or its \
+                 files are there",
+        )
+        .help("name an empty subdirectory instead");
     }
     let mut paths: Vec<String> = writable.into_iter().map(Spanned::into_inner).collect();
     paths.sort();
@@ -138,49 +144,51 @@ fn agent(
     let written = |word: &str| place(words, word);
     let Some(named) = named else {
         if let Some(place) = written("parameters") {
-            sink.error(place, "only OCF agents have `parameters`")
-                .help("add `ocf`, the agent, or tell the program by `arguments` and `environment`");
+            sink.error(place, "only OCF agents have `parameters`").help(
+                "add `ocf` with the agent, or configure the program with `arguments` and \
+                     `environment`",
+            );
         }
         return None;
     };
     let AgentName { provider, kind } = named.into_inner();
     let what = provider.what();
     if let Origin::Program(_) = origin.get_ref() {
-        sink.error(origin, "one program is not all that an agent needs")
-            .because("agents are scripts: they need their shell, and programs that they call")
+        sink.error(origin, "an agent needs more than a single program")
+            .because("agents are scripts: they need a shell and the programs that they call")
             .help("write `debian` or `oci` instead, or a recipe that has them");
     }
     let (strangers, told): (&[&str], _) = match provider {
         Provider::Ocf(_) => {
-            (&["command", "arguments"], "what the agent must know goes into `[service.parameters]`")
+            (&["command", "arguments"], "configure the agent in `[service.parameters]`")
         }
         Provider::Lsb => (
             &["command", "arguments", "parameters"],
-            "what the script must know goes into `environment`, or into the files that it reads",
+            "configure the script with `environment`, or in the files that it reads",
         ),
-        Provider::ResourceD => (
-            &["command", "parameters"],
-            "what the script must know goes into `arguments`, in its order",
-        ),
+        Provider::ResourceD => {
+            (&["command", "parameters"], "pass the script's parameters in `arguments`")
+        }
     };
     for word in strangers {
         if let Some(place) = written(word) {
-            sink.error(place, format!("`{word}` says nothing of {what}"))
-                .because("the agent is what is started, with the names of its actions")
+            sink.error(place, format!("`{word}` does not apply to {what}"))
+                .because("the agent is run with the name of each action")
                 .help(format!("remove `{word}`; {told}"));
         }
     }
-    let (start, stop) = ("its start action does all of that", "its stop action does all of that");
+    let (start, stop) =
+        ("its start action is responsible for that", "its stop action is responsible for that");
     for (word, why) in [
         ("stop_signal", stop),
         ("before_stop", stop),
         ("before_start", start),
         ("ready", start),
         ("check_arguments", "the agent is only called with the names of its actions"),
-        ("reload_signal", "it is told everything by its actions"),
+        ("reload_signal", "it is controlled only through its actions"),
     ] {
         if let Some(place) = written(word) {
-            sink.error(place, format!("`{word}` says nothing of {what}"))
+            sink.error(place, format!("`{word}` does not apply to {what}"))
                 .because(why)
                 .help(format!("remove `{word}`"));
         }
@@ -206,20 +214,27 @@ fn without_origin(
     }
     for (word, place) in words {
         if *word == "ocf" {
-            sink.error(place, "nothing brings the agent")
-                .because("a node has no agents, and no shell to run them with")
-                .help("add an origin that does: a recipe, such as \"ocf-dummy\", or `debian = [\"resource-agents\", ...]` with what the agent calls in `keep`");
+            sink.error(place, "no origin provides the agent")
+                .because("a node has no agents, and no shell to run them")
+                .help(
+                    "add an origin that provides it: a recipe, such as \"ocf-dummy\", or \
+                     `debian = [\"resource-agents\", ...]` with the programs that the agent \
+                     calls in `keep`",
+                );
             continue;
         }
         if let "lsb" | "resource_d" = word.as_str() {
             let recipe = word.replace('_', "-");
-            sink.error(place, "nothing brings the script")
-                .because("a node has no scripts, and no shell to run them with")
-                .help(format!("add `recipe = \"{recipe}\"`, which brings the shell, and the package that has the script: `debian = [...]`"));
+            sink.error(place, "no origin provides the script")
+                .because("a node has no scripts, and no shell to run them")
+                .help(format!(
+                    "add `recipe = \"{recipe}\"`, which provides the shell, and the package \
+                     that contains the script: `debian = [...]`"
+                ));
             continue;
         }
-        sink.error(place, format!("`{word}` says nothing of the built-in web server"))
-            .because("the service has no origin, so the image's own web server runs")
+        sink.error(place, format!("`{word}` does not apply to the built-in web server"))
+            .because("the service has no origin, so it runs the built-in web server")
             .help("add an origin: `program`, `debian`, `oci`, or a `recipe` that has one");
     }
     words.is_empty()
@@ -230,7 +245,7 @@ fn bounded(sink: &mut Sink<'_>, span: &Range<usize>, root: &Root) {
     let stand_in = start::Start { entrypoint: vec![String::new()], ..start::Start::default() };
     if let Err(why) = root.launch(&stand_in) {
         sink.error(span, why)
-            .because("all that a service is started with travels in one bounded message")
-            .help("put what is long into a file of the service's root");
+            .because("the start parameters of a service must fit into one message of limited size")
+            .help("move long values to a file in the service's root file system");
     }
 }

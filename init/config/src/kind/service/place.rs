@@ -49,7 +49,7 @@ fn sound(text: &str, what: &str) -> Result<String, ParseError> {
     }
     if text.len() > PATH_MAX || text.contains(|c: char| c.is_control()) {
         return Err(ParseError::new(
-            "this is not a path",
+            "this is not a valid path",
             format!("write up to {PATH_MAX} bytes without control characters"),
         ));
     }
@@ -67,7 +67,7 @@ fn sound(text: &str, what: &str) -> Result<String, ParseError> {
 pub(crate) struct Package(pub(crate) String);
 
 impl Parse for Package {
-    const WHAT: &'static str = "a package's name in quotes";
+    const WHAT: &'static str = "a package name in quotes";
     fn parse(text: &str) -> Result<Self, ParseError> {
         // The names that Debian policy 5.6.1 allows. They cannot be taken for options of the
         // package client.
@@ -77,7 +77,8 @@ impl Parse for Package {
         if text.len() < 2 || text.len() > 128 || !begins || !text.chars().all(plain) {
             return Err(ParseError::new(
                 format!("\"{text}\" is not the name of a Debian package"),
-                "write the binary package's name alone, such as \"apache2-bin\"; `apt-cache search WORD` finds it",
+                "write only the binary package's name, such as \"apache2-bin\"; `apt-cache \
+                 search WORD` finds it",
             ));
         }
         Ok(Self(text.into()))
@@ -129,12 +130,12 @@ fn script(text: &str, provider: Provider) -> Result<AgentName, ParseError> {
     let directory = provider.directory();
     let (message, help) = match provider {
         Provider::ResourceD if text.contains("::") => (
-            format!("\"{text}\" is more than a script's name"),
-            "write what follows the name into `arguments`, each by itself".into(),
+            format!("\"{text}\" is more than a script name"),
+            "write each parameter as a separate entry of `arguments`".into(),
         ),
         _ => (
             format!("\"{text}\" is not the name of a script"),
-            format!("write its file's name in {directory}, without the path"),
+            format!("write its file name in {directory}, without the path"),
         ),
     };
     let likely = match text.split_once("::") {
@@ -176,9 +177,12 @@ impl Parse for AgentName {
                 format!("write resource_d = \"{kind}\" for the resource script of that name")
             }
             [other, ..] if OTHERS.contains(&other) => format!(
-                "of Pacemaker's classes of agents only OCF's run here, not \"{other}\"; for a program of your own leave `ocf` out and write `command`"
+                "`ocf` supports only OCF agents, not the class \"{other}\"; for your own \
+                 program omit `ocf` and write `command`"
             ),
-            _ => "write its provider and its name, as the directories below /usr/lib/ocf/resource.d are called: \"heartbeat:apache\"".into(),
+            _ => "write its provider and name, as below /usr/lib/ocf/resource.d: \
+                 \"heartbeat:apache\""
+                .into(),
         };
         Err(ParseError {
             message: format!("\"{text}\" is not an OCF agent"),
@@ -195,7 +199,7 @@ const OTHERS: [&str; 7] =
 const AGENT_MAX: usize = 64;
 
 impl Parse for User {
-    const WHAT: &'static str = "a user's name in quotes, or a number";
+    const WHAT: &'static str = "a user name in quotes, or a UID";
     fn parse(text: &str) -> Result<Self, ParseError> {
         if let Ok(number) = text.parse::<u32>() {
             return id(i64::from(number));
@@ -204,8 +208,8 @@ impl Parse for User {
         let begins = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
         if text.len() > USER_MAX || !begins || !text.chars().all(plain) {
             return Err(ParseError::new(
-                format!("\"{text}\" is not a user's name"),
-                "write a name that stands in /etc/passwd of the service's root, or a number",
+                format!("\"{text}\" is not a user name"),
+                "write a name from /etc/passwd in the service's root file system, or a UID",
             ));
         }
         if text == "root" {
@@ -220,8 +224,8 @@ impl Parse for User {
 
 fn root() -> ParseError {
     ParseError::new(
-        "no service runs as root",
-        "leave `user` out: the service then has a user of its own, and may still bind ports below 1024",
+        "a service cannot run as root",
+        "omit `user`: the service then gets its own UID, and may still bind ports below 1024",
     )
 }
 
@@ -229,12 +233,12 @@ fn id(number: i64) -> Result<User, ParseError> {
     match u32::try_from(number) {
         Ok(0) => Err(root()),
         Ok(id) if OWN_IDS.contains(&id) => Err(ParseError::new(
-            format!("the user {id} is taken by the node itself"),
+            format!("the UID {id} is reserved for the node"),
             format!("write a number outside {} to {}", OWN_IDS.start(), OWN_IDS.end()),
         )),
         Ok(id) if id <= ID_MAX => Ok(User::Id(id)),
         _ => Err(ParseError::new(
-            format!("{number} is not a user's number"),
+            format!("{number} is not a valid UID"),
             format!("write 1 to {ID_MAX}"),
         )),
     }

@@ -41,7 +41,7 @@ pub(crate) enum ProbeWord {
 }
 
 impl Choice for ProbeWord {
-    const WHAT: &'static str = "a kind of probe";
+    const WHAT: &'static str = "a kind of health check";
     const WORDS: &'static [(&'static str, Self)] =
         &[("http", Self::Http), ("https", Self::Https), ("tcp", Self::Tcp), ("exec", Self::Exec)];
 }
@@ -130,9 +130,7 @@ pub(crate) fn read(
     let mut count = |value: Option<&Spanned<u8>>, what: &str| {
         let value = value?;
         if *value.get_ref() == 0 {
-            sink.error(value, format!("`{what}` of 0 would judge before asking"))
-                .help("write 1 or more")
-                .fix("1");
+            sink.error(value, format!("`{what}` cannot be 0")).help("write 1 or more").fix("1");
         }
         Some(*value.get_ref())
     };
@@ -154,16 +152,16 @@ fn by_agent(
 ) -> ProbeKind {
     let (action, instead) = match agent {
         Provider::Ocf(_) => {
-            ("monitor", "; if the agent can ask for a page, its parameters say which")
+            ("monitor", "; if the agent can check a page, set that in its parameters")
         }
         Provider::Lsb | Provider::ResourceD => ("status", ""),
     };
     let own = own.and_then(|text| take(sink, text));
     let kind = own.map(|kind| ("kind", kind.span()));
     for (word, place) in kind.into_iter().chain(written) {
-        let wrong = format!("{} is not asked in another way", agent.what());
+        let wrong = format!("{} has its own health check", agent.what());
         sink.error(place, wrong)
-            .because(format!("its {action} action says whether the service is well"))
+            .because(format!("its {action} action reports whether the service is healthy"))
             .help(format!("remove `{word}`{instead}"));
     }
     ProbeKind::Agent
@@ -191,18 +189,20 @@ fn kind(
     if let Some((word, place)) = stray {
         let (what, fits) = match *word {
             "command" => ("runs a program", "exec"),
-            _ => ("asks for a page", "http"),
+            _ => ("requests a page", "http"),
         };
-        sink.error(place, format!("this probe has no `{word}`"))
-            .because(format!("only one of kind = \"{fits}\" {what}"))
+        sink.error(place, format!("`{word}` does not apply to this health check"))
+            .because(format!("only a health check of kind = \"{fits}\" {what}"))
             .help(format!("remove `{word}`, or write kind = \"{fits}\""));
     }
     match (kind, table.command) {
         (ProbeWord::Tcp, _) => ProbeKind::Tcp,
         (ProbeWord::Exec, Some(command)) => ProbeKind::Exec(words::program(sink, command)),
         (ProbeWord::Exec, None) => {
-            sink.error(place, "the probe runs nothing")
-                .help("add `command`, a program in the service's root and its arguments: [\"/usr/bin/check\"]");
+            sink.error(place, "the health check has no command").help(
+                "add `command`, a program in the service's root file system and its \
+                     arguments: [\"/usr/bin/check\"]",
+            );
             ProbeKind::Tcp
         }
         (ProbeWord::Http | ProbeWord::Https, _) => ProbeKind::Http {
@@ -216,17 +216,19 @@ fn kind(
 
 fn sound_status(sink: &mut Sink<'_>, status: &Spanned<u16>) -> u16 {
     if !(200..=599).contains(status.get_ref()) {
-        let wrong = format!("{} is not the status of a whole answer", status.get_ref());
-        sink.error(status, wrong)
-            .help("write the one that is right, 200 to 599; without `status` all below 400 are");
+        let wrong = format!("{} is not a final HTTP status", status.get_ref());
+        sink.error(status, wrong).help(
+            "write the expected status, 200 to 599; without `status`, any status below 400 \
+                 is healthy",
+        );
     }
     *status.get_ref()
 }
 
 fn sound_body(sink: &mut Sink<'_>, body: Spanned<String>) -> String {
     if !(1..=PROBE_PATH_MAX).contains(&body.get_ref().len()) {
-        sink.error(&body, "this is no text to look for")
-            .because("the probe looks for it in the first 256K of the page")
+        sink.error(&body, "this is not a valid search text")
+            .because("the health check searches the first 256K of the page")
             .help(format!("write 1 to {PROBE_PATH_MAX} bytes of the page as it is sent"));
     }
     body.into_inner()

@@ -78,9 +78,9 @@ impl Recipe {
         }
         let ready = one_of(names());
         Err(match nearest(text, names()) {
-            Some(near) => format!("did you mean \"{near}\"? Ready are {ready}"),
+            Some(near) => format!("did you mean \"{near}\"? Built-in recipes: {ready}"),
             None => format!(
-                "write {ready}, or the path of a recipe's directory with a slash: \"./mine\""
+                "write {ready}, or the path of a recipe directory, with a slash: \"./mine\""
             ),
         })
     }
@@ -145,7 +145,8 @@ pub(crate) fn follow(
             .because(
                 "a recipe is a directory with a file `recipe.toml`, relative to the cluster file",
             )
-            .help("correct the path, or copy one of image/recipes there");
+            .help("correct the path, or copy a built-in recipe there with `kodo init --recipe \
+                 NAME`");
             return None;
         }
     };
@@ -161,7 +162,7 @@ pub(crate) fn follow(
     }
     let mistakes = inner.finish();
     if let Some(first) = mistakes.iter().find(|item| item.severity == Severity::Error) {
-        sink.error(named, format!("the recipe `{}` has a mistake", named.get_ref()))
+        sink.error(named, format!("the recipe `{}` is invalid", named.get_ref()))
             .because(first.to_string())
             .help("correct the recipe");
         return None;

@@ -85,7 +85,7 @@ impl Start {
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, String> {
         let read = whole(bytes);
         read.ok_or_else(|| {
-            "it is damaged, or of another version of kodo; build the image anew".into()
+            "it is damaged, or from another release of kodo; rebuild the image".into()
         })
     }
 }
@@ -149,7 +149,7 @@ impl Root {
             Some(_) => (own.collect(), &[]),
             None => (start.entrypoint.clone(), &start.arguments),
         };
-        let command = arguments.first().cloned().ok_or("nothing says what is started")?;
+        let command = arguments.first().cloned().ok_or("the service has no program to start")?;
         arguments.extend_from_slice(self.arguments.as_deref().unwrap_or(known));
         let mut environment = BTreeMap::from([("PATH".to_owned(), PATH.to_owned())]);
         environment.extend(start.environment.clone());
@@ -175,7 +175,8 @@ impl Root {
         let bytes: usize = strings.map(String::len).sum();
         if bytes > BYTES {
             return Err(format!(
-                "arguments, environment and writable paths are {bytes} bytes long together; {BYTES} are possible"
+                "arguments, environment and writable paths total {bytes} bytes; the limit is \
+                 {BYTES}"
             ));
         }
         Ok(launch)

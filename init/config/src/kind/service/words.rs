@@ -58,7 +58,7 @@ pub(crate) enum Ready {
 }
 
 impl Choice for Ready {
-    const WHAT: &'static str = "a sign that a service is up";
+    const WHAT: &'static str = "a readiness mechanism";
     const WORDS: &'static [(&'static str, Self)] =
         &[("probe", Self::Probe), ("notify", Self::Notify)];
 }
@@ -161,7 +161,7 @@ fn joined(
         }
         (Origin::Debian(_), _) | (_, Origin::Debian(_)) => {
             sink.error(&own, "the service has two origins")
-                .see(&base, "this recipe brings the other")
+                .see(&base, "this recipe sets the other origin")
                 .help("remove one of them");
             Some(own)
         }
@@ -182,8 +182,10 @@ pub(crate) fn check(sink: &mut Sink<'_>, keys: &[(String, Range<usize>)], table:
     });
     let command = take_place(sink, table.command);
     if let Some(command) = command.as_ref().filter(|command| command.get_ref() == "/") {
-        sink.error(command, "the root itself is no program")
-            .help("write the program's path in the service's root, such as \"/usr/sbin/nginx\"");
+        sink.error(command, "the root directory is not a program").help(
+            "write the program's path in the service's root file system, such as \
+                 \"/usr/sbin/nginx\"",
+        );
     }
     let keep = list(sink, table.keep, "keep", LIST_MAX);
     Words {
@@ -240,8 +242,8 @@ fn agent(
     if let [first, second, ..] = &found[..] {
         sink.error(second, "the service has two agents")
             .see(first, "the first")
-            .because("one of `ocf`, `lsb` and `resource_d` starts and stops it")
-            .help("remove one of them, or make it a service of its own");
+            .because("exactly one of `ocf`, `lsb` and `resource_d` starts and stops a service")
+            .help("remove one of them, or move it to its own service");
     }
     found.into_iter().next()
 }
@@ -258,16 +260,16 @@ fn origin(
     {
         let Some(path) = path else { continue };
         if path.get_ref().is_empty() || path.get_ref().contains('\0') {
-            sink.error(&path, format!("`{word}` names no file"))
-                .help("write a file's path relative to this file");
+            sink.error(&path, format!("`{word}` is empty"))
+                .help("write a file path relative to this file");
         }
         found.push(Spanned::new(path.span(), make(path.into_inner())));
     }
     if let Some(packages) = debian {
         let span = packages.span();
         if packages.get_ref().is_empty() {
-            sink.error(&span, "`debian` names no package")
-                .help("write the packages that hold the program: [\"apache2-bin\"]");
+            sink.error(&span, "`debian` is empty")
+                .help("list the packages that contain the program: [\"apache2-bin\"]");
         }
         let names = list(sink, Some(packages), "debian", LIST_MAX);
         let names = names.into_iter().map(|name| name.into_inner().0).collect();
@@ -277,7 +279,7 @@ fn origin(
     if let [first, second, ..] = &found[..] {
         sink.error(second, "the service has two origins")
             .see(first, "the first")
-            .because("its root is made from one of `program`, `debian` and `oci`")
+            .because("its root file system is built from one of `program`, `debian` and `oci`")
             .help("remove one of them");
     }
     found.into_iter().next()
@@ -294,7 +296,7 @@ fn list<T>(
     };
     if texts.get_ref().len() > limit {
         sink.error(&texts, format!("`{word}` has more than {limit} entries"))
-            .help("write fewer; a pattern stands for many files");
+            .help("write fewer entries; one pattern can match many files");
     }
     take_all(sink, Some(texts.into_inner()))
 }
@@ -302,7 +304,8 @@ fn list<T>(
 fn arguments(sink: &mut Sink<'_>, list: Spanned<Vec<Spanned<String>>>) -> Vec<String> {
     for argument in list.get_ref() {
         if argument.get_ref().contains('\0') {
-            sink.error(argument, "an argument cannot hold a zero byte").help("write it without");
+            sink.error(argument, "an argument cannot contain a null byte")
+                .help("remove the null byte");
         }
     }
     list.into_inner().into_iter().map(Spanned::into_inner).collect()
@@ -315,8 +318,11 @@ pub(crate) fn program(sink: &mut Sink<'_>, list: Spanned<Vec<Spanned<String>>>) 
         .is_some_and(|first| matches!(Place::parse(first.get_ref()), Ok(Place(at)) if at != "/"))
     {
         let place = first.map_or(list.span(), Spanned::span);
-        sink.error(place, "this names no program")
-            .because("no shell looks for it: the first entry is a path in the service's root, the others are its arguments")
+        sink.error(place, "this command has no program")
+            .because(
+                "there is no shell and no search path: the first entry is a path in the \
+                 service's root file system, the others are its arguments",
+            )
             .help("write both: [\"/usr/bin/check\", \"--quick\"]");
     }
     arguments(sink, list)
@@ -336,12 +342,12 @@ fn environment(
         if !is_variable(name) || value.get_ref().contains('\0') {
             sink.error(
                 value,
-                format!("{name:?} is not the name of a variable, or its value holds a zero byte"),
+                format!("{name:?} is not a valid variable name, or its value contains a null byte"),
             )
             .help("write a name of letters, digits and '_', such as LANG = \"C.UTF-8\"");
         } else if name.starts_with("KODO_") {
-            sink.error(value, format!("the variable {name} is the node's own"))
-                .because("with KODO_ variables every service is told where and why it runs")
+            sink.error(value, format!("the variable {name} is reserved"))
+                .because("the node sets the KODO_ variables for every service")
                 .help("choose another name");
         }
     }
@@ -361,8 +367,11 @@ fn links(
                 all.insert(from, to);
             }
             _ => {
-                sink.error(&to, format!("{from:?} cannot be such a link"))
-                    .because("a link and what it leads to are absolute paths in the service's root")
+                sink.error(&to, format!("{from:?} is not a valid link"))
+                    .because(
+                        "a link and its target are absolute paths in the service's root file \
+                         system",
+                    )
                     .help("write both: { \"/usr/bin/awk\" = \"/usr/bin/mawk\" }");
             }
         }
@@ -376,23 +385,25 @@ fn parameters(
 ) -> BTreeMap<String, String> {
     for (name, value) in table.get_ref() {
         if !is_variable(name) {
-            let wrong = format!("{name:?} is not the name of an agent's parameter");
+            let wrong = format!("{name:?} is not a valid parameter name");
             sink.error(value, wrong).help(
-                "write a name of letters, digits and '_', as the agent's meta-data has it, without OCF_RESKEY_",
+                "write a name of letters, digits and '_', as in the agent's meta-data, without \
+                 OCF_RESKEY_",
             );
         } else if name.starts_with("OCF_RESKEY_") {
-            let wrong = format!("{name:?} has its prefix already");
+            let wrong = format!("{name:?} already has the prefix");
             let short = name.trim_start_matches("OCF_RESKEY_");
             sink.error(value, wrong)
-                .because("the node puts OCF_RESKEY_ before every parameter's name")
+                .because("the node adds OCF_RESKEY_ to every parameter name")
                 .help(format!("write `{short}`"));
         } else if name.starts_with("CRM_meta_") || name.starts_with("crm_") {
-            let wrong = format!("{name:?} is the cluster's to say, not the file's");
+            let wrong = format!("{name:?} is set by the cluster");
             sink.error(value, wrong)
-                .because("agents are told timeouts, intervals and roles as the node has them")
+                .because("the node passes timeouts, intervals and roles to the agent")
                 .help("write `start_timeout`, `stop_timeout` and `[service.probe]` instead");
         } else if value.get_ref().contains('\0') {
-            sink.error(value, "a parameter cannot hold a zero byte").help("write it without");
+            sink.error(value, "a parameter cannot contain a null byte")
+                .help("remove the null byte");
         }
     }
     let table = table.into_inner().into_iter();
@@ -406,13 +417,13 @@ fn writable(sink: &mut Sink<'_>, texts: Option<Spanned<Vec<Text<Place>>>>) -> Ve
         let (span, path) = (place.span(), place.into_inner().0);
         let within = |outer: &str| below(&path, outer);
         if path == "/" {
-            sink.error(&span, "the whole root cannot be writable")
-                .because("what a service can change of itself, an intruder can change as well")
-                .help("name the directories that it writes to: [\"/run/NAME\", \"/tmp\"]");
+            sink.error(&span, "the whole root file system cannot be writable")
+                .because("an intruder could modify the service's own programs")
+                .help("list the directories that it writes to: [\"/run/NAME\", \"/tmp\"]");
         } else if let Some(own) = OWN.into_iter().find(|own| within(own)) {
             sink.error(&span, format!("{path} cannot be made writable"))
                 .because(format!("every service gets its {own} from the node"))
-                .help("name another directory, or leave it out");
+                .help("name another directory, or remove this one");
         }
         all.push(Spanned::new(span, path));
     }
@@ -425,7 +436,7 @@ fn seccomp(sink: &mut Sink<'_>, word: Spanned<String>) -> Seccomp {
         return Seccomp::None;
     }
     if word.get_ref().is_empty() || word.get_ref().contains('\0') {
-        sink.error(&word, "`seccomp` names no file")
+        sink.error(&word, "`seccomp` is empty")
             .help("write a profile's path relative to this file, or \"none\"");
     }
     Seccomp::Profile(word)
