@@ -162,7 +162,7 @@ fn read(path: &Path) -> Result<(Cluster, Bundle), String> {
     // Prints errors with their lines, and makes the checks that only this host can make.
     loaded(path)?;
     let name = path.display().to_string();
-    let text = std::fs::read_to_string(path).map_err(|error| format!("{name}: {error}"))?;
+    let text = kodo_config::text::read(path).map_err(|error| format!("{name}: {error}"))?;
     let read = Bundle::gather(&name, &text, &secrets::beside(path));
     let (bundle, cluster) = read.map_err(|items| items.iter().join("\n"))?;
     Ok((cluster, bundle))

@@ -59,11 +59,14 @@ impl fmt::Display for Unopened {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Unopened::NoBundle => f.write_str(
-                "this is not a cluster file as `kodo apply` sends it; apply it with a `kodo` of the node's version",
+                "this is not a cluster file as `kodo apply` sends it; use a `kodo` of the \
+                 node's release",
             ),
-            Unopened::Key => write!(f, "{NEW_KEY}. If it does accept the key, the update was damaged on its way"),
+            Unopened::Key => {
+                write!(f, "{NEW_KEY}. If it does accept the key, the update was damaged in transit")
+            }
             Unopened::Replaces => f.write_str(
-                "it was made to replace another file than the one that runs here; apply it again",
+                "it was built to replace a different file than the running one; apply it again",
             ),
         }
     }
