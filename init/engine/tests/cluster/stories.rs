@@ -734,7 +734,7 @@ fn a_stranger_that_has_gone_bars_nobody() {
 
 #[test]
 fn an_address_that_can_be_bound_again_bars_nobody() {
-    let mut world = World::new(|_| {});
+    let mut world = World::new(|config| config.groups[0].retry_when_down = false);
     world.machines[A].manners[VIP.index()].outcome = Report::StartFailed;
     world.power_on(A);
     world.until("given up", ms(4000), |w| w.engine(A).group(WWW).banned);
