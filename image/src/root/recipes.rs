@@ -33,7 +33,7 @@ const READY: &[Overlay] = overlay! {
     "postgresql": "etc/passwd", "etc/postgresql/pg_hba.conf", "etc/postgresql/postgresql.conf",
         "usr/lib/ocf/resource.d/kodo/postgresql";
     "postgresql-volume": "etc/passwd", "etc/postgresql/pg_hba.conf", "etc/postgresql/postgresql.conf",
-        "usr/bin/prepare-database";
+        "usr/bin/check-database", "usr/bin/postgres", "usr/bin/prepare-database";
 };
 
 /// The overlay of a recipe for one service; `base` is the cluster file's directory.

@@ -1,0 +1,385 @@
+//! The two PostgreSQL recipes without machines: their real roots, confined as on a node, in a separate
+//! network namespace. The test plays the supervisor, and the host's `psql` is the client.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use kodo_config::cluster::Agent;
+use kodo_image::root::{Built, Wanted};
+use kodo_sys::confine::{Confinement, Files, Identity};
+use kodo_sys::process::{self, Child, Give, Send, Spawn};
+use kodo_sys::root::{Home, Root};
+use kodo_tests_lab::brought;
+use tempfile::TempDir;
+
+const PASSWORD: &str = "kodo-example";
+const USER: u32 = 5432;
+const WITHIN: Duration = Duration::from_secs(120);
+const ROUND: Duration = Duration::from_millis(100);
+/// Exit statuses of an OCF monitor.
+const RUNNING: &str = "0";
+const PROMOTED: &str = "8";
+
+/// Builds the root of an example's service, and enters a new network namespace.
+fn example(name: &str) -> Option<(Wanted, Built)> {
+    if !kodo_tests_skip::require_root() {
+        return None;
+    }
+    if Command::new("psql").arg("--version").output().is_err() {
+        kodo_tests_skip::skip("this needs psql");
+        return None;
+    }
+    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../image/examples");
+    let built = brought::build(&examples.join(name));
+    println!("{name}: {}", kodo_image::report::size(built.1.tree.size()));
+    process::new_network().expect("a network of its own");
+    let up = Command::new("ip").args(["link", "set", "lo", "up"]).status();
+    assert!(up.expect("ip, of iproute2").success());
+    Some(built)
+}
+
+/// A shell in a service's root. It is PID 1 there, so everything that it started exits with it.
+struct Node {
+    home: TempDir,
+    shell: Child,
+    stream: BufReader<UnixStream>,
+}
+
+impl Node {
+    /// `prepare` may change the root's files.
+    fn start(
+        (wanted, built): &(Wanted, Built),
+        variables: &[String],
+        prepare: impl Fn(&Path),
+    ) -> Node {
+        let home = tempfile::tempdir().expect("a directory");
+        let (directory, volume) = (home.path().join("root"), home.path().join("volume"));
+        for (path, mode) in [(home.path(), 0o755), (&directory, 0o755), (&volume, 0o1777)] {
+            std::fs::create_dir_all(path).expect("a directory");
+            std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
+                .expect("its mode");
+        }
+        brought::lay_out(&built.tree, &directory);
+        prepare(&directory);
+        let (ours, theirs) = UnixStream::pair().expect("a socket pair");
+        ours.set_read_timeout(Some(WITHIN)).expect("a socket");
+        let root = Root {
+            directory,
+            writable: wanted.root.writable.iter().map(PathBuf::from).collect(),
+            room: 16 << 20,
+            shared: 64 << 20,
+            own_program: None,
+            shown: wanted.volume.as_ref().map(|mount| (volume, mount.into())),
+            hidden: PathBuf::from("/run/volume"),
+        };
+        let shell = Spawn {
+            program: Path::new("/bin/sh"),
+            arguments: &["sh".to_owned()],
+            environment: &[variables, &built.launch.environment].concat(),
+            directory: Path::new("/"),
+            home: Home::Own(&root),
+            give: &[0, 1, 2].map(|number| Give { number, descriptor: theirs.as_fd() }),
+            cgroup: None,
+            confinement: Some(Confinement {
+                identity: Identity::alone(USER),
+                low_ports: true,
+                reach: Files::All,
+                network: true,
+                files: 4096,
+                processes: 2048,
+                filter: None,
+            }),
+            oom_score: 0,
+            die_with_parent: true,
+        };
+        Node { shell: shell.start().expect("it starts"), home, stream: BufReader::new(ours) }
+    }
+
+    /// Runs a command. Returns its exit status, and all output of the root since the last command.
+    fn run(&mut self, command: &str) -> (String, String) {
+        let line = format!("{{ {command}\n}} < /dev/null; echo \"exit status: $?\"");
+        writeln!(self.stream.get_mut(), "{line}").expect("the shell");
+        let mut output = String::new();
+        loop {
+            assert_ne!(self.stream.read_line(&mut output).expect("an answer"), 0, "{output}");
+            if let Some((output, status)) = output.rsplit_once("exit status: ") {
+                output
+                    .lines()
+                    .filter(|line| !line.contains("too many clients"))
+                    .for_each(|it| println!("{it}"));
+                return (status.lines().next().unwrap_or_default().to_owned(), output.to_owned());
+            }
+        }
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        process::signal(&self.shell.pidfd, Send::Kill).expect("a child");
+    }
+}
+
+fn client(program: &str, host: &str) -> Command {
+    let mut command = Command::new(program);
+    command
+        .args(["-Upostgres", "-h", host])
+        .env("PGPASSWORD", PASSWORD)
+        .env("PGCONNECT_TIMEOUT", "30");
+    command
+}
+
+/// The output of statements, or the error.
+fn run_sql(mut psql: Command, statements: &[&str]) -> Result<String, String> {
+    psql.args(["-XAtq", "-vON_ERROR_STOP=1"]).args(statements.iter().map(|it| format!("-c{it}")));
+    let done = psql.output().expect("psql");
+    let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+    if done.status.success() { Ok(text(&done.stdout)) } else { Err(text(&done.stderr)) }
+}
+
+fn sql(host: &str, statement: &str) -> Result<String, String> {
+    run_sql(client("psql", host), &[statement])
+}
+
+fn wait_for(what: &str, mut reached: impl FnMut() -> bool) {
+    let end = Instant::now() + WITHIN;
+    while !reached() {
+        assert!(Instant::now() < end, "timed out: {what}");
+        std::thread::park_timeout(ROUND);
+    }
+}
+
+/// Clients that have used up all connections of a server. They disconnect when dropped.
+struct Crowd(Vec<std::process::Child>);
+
+impl Crowd {
+    fn at(host: &str) -> Crowd {
+        let idle = |_| {
+            let mut psql = client("psql", host);
+            psql.arg("-X").stdin(Stdio::piped()).stderr(Stdio::null()).spawn().expect("psql")
+        };
+        let mut crowd = Crowd((0..200).map(idle).collect());
+        wait_for("no free connection", || {
+            crowd.0.push(idle(0));
+            sql(host, "select 1").is_err_and(|why| why.contains("too many clients"))
+        });
+        crowd
+    }
+}
+
+impl Drop for Crowd {
+    fn drop(&mut self) {
+        self.0.iter_mut().for_each(|psql| drop(psql.stdin.take()));
+        self.0.iter_mut().for_each(|psql| drop(psql.wait()));
+    }
+}
+
+const HOSTS: [&str; 2] = ["127.0.0.1", "127.0.0.2"];
+
+/// The instances of the recipe `postgresql`: the primary, then its standby.
+struct Pair([Node; 2]);
+
+impl Pair {
+    fn start() -> Option<Pair> {
+        let root = example("postgresql.toml")?;
+        let mut pair = Pair(HOSTS.map(|host| {
+            let variables = [
+                format!("KODO_NODE=node-{host}"),
+                format!("OCF_RESKEY_nodes={}", HOSTS.join(",")),
+                format!("OCF_RESKEY_password={PASSWORD}"),
+                "OCF_RESKEY_lease=4".to_owned(),
+            ];
+            Node::start(&root, &variables, |root| {
+                let settings = root.join("etc/postgresql/postgresql.conf");
+                let text = std::fs::read_to_string(&settings).expect("the settings");
+                std::fs::write(settings, text.replace("'*'", &format!("'{host}'")))
+                    .expect("a file");
+                let crm_master = "#!/bin/sh\necho \"$2\" > /run/postgresql/score\n";
+                std::fs::write(root.join(&Agent::RUNNER[1..]), crm_master).expect("a file");
+            })
+        }));
+        assert_eq!(pair.agent(0, "promote"), "0");
+        pair.confirmed();
+        let table = ["create table kept as select 1 as n", "create table bulk (filler text)"];
+        run_sql(client("psql", HOSTS[0]), &table).expect("tables");
+        Some(pair)
+    }
+
+    fn agent(&mut self, node: usize, action: &str) -> String {
+        let role = ["Promoted", "Unpromoted"][node];
+        let agent = "/usr/lib/ocf/resource.d/kodo/postgresql";
+        self.0[node].run(&format!("OCF_RESKEY_CRM_meta_role={role} {agent} {action}")).0
+    }
+
+    /// One round of monitors. A node would kill an instance that fails one, and lose its data.
+    fn monitor(&mut self) {
+        assert_eq!([0, 1].map(|node| self.agent(node, "monitor")), [PROMOTED, RUNNING]);
+    }
+
+    /// Monitors until the standby may be promoted, by a confirmation from now on.
+    fn confirmed(&mut self) {
+        self.0[1].run("/bin/rm -f /run/postgresql/confirmed");
+        wait_for("a confirmed standby", || {
+            self.monitor();
+            self.0[1].run("read -r score < /run/postgresql/score; [ $score = 200 ]").0 == "0"
+        });
+    }
+
+    /// Runs a statement on the primary, with monitors meanwhile.
+    fn monitored(&mut self, statement: &str) -> Result<String, String> {
+        std::thread::scope(|scope| {
+            let client = scope.spawn(|| sql(HOSTS[0], statement));
+            wait_for(statement, || {
+                self.monitor();
+                client.is_finished()
+            });
+            client.join().expect("the client")
+        })
+    }
+
+    fn has_lost_nothing(&mut self) {
+        self.confirmed();
+        for host in HOSTS {
+            wait_for("the row", || {
+                self.monitor();
+                sql(host, "select n from kept").as_deref() == Ok("1")
+            });
+        }
+    }
+}
+
+#[test]
+fn diskless_database_survives_too_many_clients() {
+    let Some(mut pair) = Pair::start() else { return };
+    let crowd = Crowd::at(HOSTS[0]);
+    pair.confirmed();
+    drop(crowd);
+    pair.has_lost_nothing();
+}
+
+#[test]
+fn diskless_database_survives_running_out_of_memory() {
+    let Some(mut pair) = Pair::start() else { return };
+    let insert = "insert into bulk select repeat('x', 1000) from generate_series(1, 100000)";
+    for _ in 0..3 {
+        pair.monitored(insert).expect_err("100 MB do not fit");
+        // A checkpoint without any free space stops the server.
+        let _ = pair.monitored("checkpoint");
+        pair.has_lost_nothing();
+    }
+    wait_for("space", || pair.monitored("drop table if exists bulk").is_ok());
+    pair.has_lost_nothing();
+
+    // Both servers exit at once.
+    for node in &mut pair.0 {
+        let stop = "/usr/lib/postgresql/*/bin/pg_ctl stop -s -m immediate -D /dev/shm/postgresql";
+        assert_eq!(node.run(stop).0, "0");
+    }
+    pair.has_lost_nothing();
+}
+
+/// A primary that does not list the standby is misleading evidence if it has another database.
+#[test]
+fn standby_keeps_its_data_from_an_unrelated_primary() {
+    let Some(mut pair) = Pair::start() else { return };
+    let hide = "/usr/lib/postgresql/*/bin/pg_ctl stop -s -m fast -D /dev/shm/postgresql";
+    assert_eq!(pair.agent(0, "stop"), "0");
+    assert_eq!(pair.agent(0, "promote"), "1", "the standby has data");
+    assert_eq!(pair.0[1].run(hide).0, "0");
+    assert_eq!(pair.agent(0, "promote"), "0");
+    wait_for("the standby's decision", || {
+        pair.monitor();
+        pair.0[1].run("[ -e /run/postgresql/unrelated ]").0 == "0"
+    });
+    assert_eq!(sql(HOSTS[1], "select n from kept").as_deref(), Ok("1"));
+}
+
+const PREPARE: &str = "/usr/bin/prepare-database";
+
+/// Starts the recipe `postgresql-volume` after these assignments, and waits until it accepts clients.
+fn serve(node: &mut Node, built: &Built, variables: &str) {
+    assert_eq!(node.run(&format!("{variables} {PREPARE}")).0, "0");
+    node.run(&format!("{} & server=$!", built.launch.arguments.join(" ")));
+    wait_for("the server", || {
+        node.run("/usr/lib/postgresql/*/bin/pg_isready -q -h 127.0.0.1").0 == "0"
+    });
+}
+
+fn stop(node: &mut Node) {
+    assert_eq!(node.run("kill -INT $server; wait $server").0, "0");
+}
+
+#[test]
+fn volume_recipe_takes_an_ordinary_database() {
+    let Some(root) = example("database.toml") else { return };
+    let mut node = Node::start(&root, &[], |root| {
+        let made =
+            rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
+        std::fs::write(root.join("etc/postgresql/server.crt"), made.cert.pem()).expect("a file");
+        let key = made.signing_key.serialize_pem();
+        std::fs::write(root.join("etc/postgresql/server.key"), key).expect("a file");
+    });
+    serve(&mut node, &root.1, "");
+    let host = HOSTS[0];
+    for locale in ["en_US.UTF-8", "C.UTF-8"] {
+        sql(host, &format!("create database \"{locale}\" template template0 locale '{locale}'"))
+            .unwrap();
+    }
+    let extensions = sql(host, "select name from pg_available_extensions").unwrap();
+    assert!(["pgcrypto", "pg_trgm", "uuid-ossp"].iter().all(|it| extensions.contains(it)));
+    for name in extensions.lines() {
+        sql(host, &format!("create extension if not exists \"{name}\" cascade")).unwrap();
+    }
+    let mut english = client("psql", host);
+    english.arg("-den_US.UTF-8");
+    assert_eq!(run_sql(english, &["select 'a' < 'B'"]).as_deref(), Ok("t"));
+    for (encoding, zone) in [("SJIS", "US/Eastern"), ("WIN1252", "America/Argentina/Salta")] {
+        let mut psql = client("psql", host);
+        psql.env("PGCLIENTENCODING", encoding).env("PGTZ", zone).env("PGSSLMODE", "require");
+        assert_eq!(run_sql(psql, &["show data_checksums"]).as_deref(), Ok("on"));
+    }
+    let mut backup = client("pg_basebackup", host);
+    backup.args(["-cfast", "-N", "-Ft", "-D"]).arg(node.home.path().join("backup"));
+    assert!(backup.status().expect("pg_basebackup").success());
+
+    let crowd = Crowd::at(host);
+    assert_eq!(node.run("/usr/bin/check-database").0, "0", "overloaded is not dead");
+    drop(crowd);
+    stop(&mut node);
+    assert_eq!(node.run("/usr/bin/check-database").0, "1");
+}
+
+#[test]
+fn volume_recipe_changes_the_password_and_never_replaces_a_database() {
+    let Some(root) = example("database.toml") else { return };
+    let mut node = Node::start(&root, &[], |_| {});
+    let accepts = |password| {
+        let mut psql = client("psql", HOSTS[0]);
+        psql.env("PGPASSWORD", password);
+        run_sql(psql, &["select 1"]).is_ok()
+    };
+    serve(&mut node, &root.1, "");
+    sql(HOSTS[0], "alter role postgres password 'by a client'").unwrap();
+    stop(&mut node);
+    serve(&mut node, &root.1, "");
+    assert!(accepts("by a client"), "an unchanged setting changes nothing");
+    stop(&mut node);
+    serve(&mut node, &root.1, r#"POSTGRES_PASSWORD="it's \$\$ \\new""#);
+    assert!(accepts(r"it's $$ \new") && !accepts("by a client"));
+    stop(&mut node);
+
+    let cases = [
+        ("echo 9.6 > /data/postgresql/PG_VERSION", "is of PostgreSQL 9.6"),
+        ("/bin/rm /data/postgresql/PG_VERSION", "is damaged"),
+        ("/bin/mv /data/postgresql /data/lost", "has had a database"),
+    ];
+    for (change, reason) in cases {
+        let (status, output) = node.run(&format!("{change} && {PREPARE}"));
+        assert!(status == "1" && output.contains(reason), "{output}");
+    }
+    assert!(!node.home.path().join("volume/postgresql").exists());
+}
