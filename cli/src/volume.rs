@@ -14,9 +14,9 @@ use crate::terminal::{agrees, print};
 pub(crate) struct Asked {
     /// The volume's name in the cluster file.
     volume: String,
-    /// Without it, nothing is changed.
+    /// Without an action, the state of the volume is shown.
     action: Option<VolumeAction>,
-    /// The node whose copy is discarded, or vouched for.
+    /// The node whose replica is discarded, or vouched for.
     #[arg(required_if_eq_any = [("action", "discard"), ("action", "vouch")])]
     node: Option<String>,
     /// Do not ask for confirmation.
@@ -38,34 +38,54 @@ pub(crate) fn run<'a>(
     let name = &asked.volume;
     let mut found = find(name, nodes)?;
     print(&table(found.iter().map(|one| row(&one.node, &one.volume))))?;
-    let Some(action) = asked.action else { return Ok(()) };
+    let problems = found.iter().filter_map(|one| Some((&one.node, one.volume.problem.as_ref()?)));
+    print(&problems.map(|(node, text)| format!("{node}: {text}\n")).collect::<Vec<_>>().concat())?;
+    let Some(mut action) = asked.action else { return Ok(()) };
+    let mut others = Vec::new();
     if let Some(node) = &asked.node {
-        found.retain(|one| one.node == *node);
+        (found, others) = found.into_iter().partition(|one| one.node == *node);
         if found.is_empty() {
-            return Err(Error::Usage(format!("{node} is none of the nodes above")));
+            return Err(Error::Usage(format!("{node} is not one of the nodes above")));
         }
     }
     // A file system can grow only when both partitions have.
     found.sort_by_key(|one| one.volume.mounted);
     let last = &found[found.len() - 1..];
     let node = &last[0].node;
-    let (concerned, said) = match action {
-        VolumeAction::Compare => (last, "the copies are being compared"),
-        VolumeAction::Grow if last[0].volume.kind != VolumeKind::Mirrored => (last, "it grows"),
-        VolumeAction::Grow if found.len() < 2 => {
-            return Err(Error::Usage("both copies must grow: --node ADDR,ADDR".to_owned()));
+    let grows = match last[0].volume.mounted {
+        true => "it grows",
+        false => {
+            "the file system grows when its group next starts (after failures: `kodo cleanup GROUP`)"
         }
-        VolumeAction::Grow => (&found[..], "it grows"),
-        VolumeAction::Discard => {
-            asked.confirm(&format!("All that only {node} has of {name} will be lost. Go on?"))?;
-            (last, "the other copy replaces it")
+    };
+    let (concerned, said) = match action {
+        VolumeAction::Compare => (last, "the replicas are being compared"),
+        VolumeAction::Grow if last[0].volume.kind != VolumeKind::Mirrored => (last, grows),
+        VolumeAction::Grow if found.len() < 2 => {
+            return Err(Error::Usage("both replicas must grow: --node ADDR,ADDR".to_owned()));
+        }
+        VolumeAction::Grow => (&found[..], grows),
+        VolumeAction::Discard | VolumeAction::Keep => {
+            asked.confirm(&format!(
+                "All data of {name} that only {node} has will be lost. Continue?"
+            ))?;
+            // The other node holds the resync back, and knows which blocks differ.
+            others.retain(|Found { volume, .. }| {
+                volume.contested && (volume.mounted || volume.copy == CopyState::Alone)
+            });
+            if others.is_empty() || last[0].volume.mounted || last[0].volume.diverged {
+                (last, "the other replica replaces it")
+            } else {
+                action = VolumeAction::Keep;
+                (&others[..], "the blocks that differ are being overwritten")
+            }
         }
         VolumeAction::Vouch => {
             asked.confirm(&format!(
-                "Writes that {node} has missed will be lost. The other node must not start again \
-                 while {node} is off.\nIs the power of the other node off?"
+                "Writes that {node} has missed will be lost. The other node must not boot again \
+                 while {node} is off.\nIs the other node powered off?"
             ))?;
-            (last, "this copy counts from now on")
+            (last, "this replica is the current one from now on")
         }
     };
     let body = serde_json::json!({ "volume": name, "action": action }).to_string();
@@ -96,7 +116,7 @@ fn find<'a>(
                 found.extend(volume.map(|volume| Found { client, node: status.node, volume }));
             }
             Err(failure) => {
-                print(&format!("  {address} could not be asked\n"))?;
+                print(&format!("  {address} did not answer\n"))?;
                 error = failure.into();
             }
         }
@@ -129,6 +149,11 @@ pub(crate) fn row(title: &str, volume: &Volume) -> Vec<String> {
         }
         _ => String::new(),
     };
-    let size = Bytes(volume.size).to_string();
+    let size = match volume.used_percent.zip(volume.free) {
+        Some((used, free)) => {
+            format!("{}, {used} % used, {} free", Bytes(volume.size), Bytes(free))
+        }
+        None => Bytes(volume.size).to_string(),
+    };
     vec![title.to_owned(), copy.to_owned(), use_here.to_owned(), size, detail]
 }

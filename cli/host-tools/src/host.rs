@@ -44,6 +44,8 @@ pub enum Need {
     Iscsi,
     /// sgdisk, which checks partition tables in tests.
     Sgdisk,
+    /// The programs that create ext4 and XFS.
+    Mkfs,
     /// The client of PostgreSQL.
     Psql,
     /// `cargo fmt`.
@@ -72,6 +74,7 @@ impl Need {
             Self::Curl => "curl, which fetches files from a test's boot server",
             Self::Iscsi => "the driver with which the emulator reaches disks by iSCSI",
             Self::Sgdisk => "sgdisk, which checks a test's partition tables",
+            Self::Mkfs => "mke2fs and mkfs.xfs, which format a test's volumes",
             Self::Psql => "psql, which writes to a test's database",
             Self::Rustfmt => "cargo fmt",
             Self::Clippy => "cargo clippy",
@@ -104,6 +107,9 @@ impl Need {
             Self::Curl => in_path("curl").is_some(),
             Self::Iscsi => Path::new("/usr/lib/x86_64-linux-gnu/qemu/block-iscsi.so").exists(),
             Self::Sgdisk => in_path("sgdisk").is_some(),
+            Self::Mkfs => {
+                ["mke2fs", "mkfs.xfs"].iter().all(|it| Path::new("/usr/sbin").join(it).exists())
+            }
             Self::Psql => in_path("psql").is_some(),
             Self::Rustfmt => cargo_knows("fmt"),
             Self::Clippy => cargo_knows("clippy"),
@@ -131,6 +137,7 @@ impl Need {
             Self::Curl => Remedy::Packages("curl"),
             Self::Iscsi => Remedy::Packages("qemu-block-extra"),
             Self::Sgdisk => Remedy::Packages("gdisk"),
+            Self::Mkfs => Remedy::Packages("e2fsprogs xfsprogs"),
             Self::Psql => Remedy::Packages("postgresql-client"),
             Self::Rustfmt => Remedy::Line("rustup component add rustfmt"),
             Self::Clippy => Remedy::Line("rustup component add clippy"),

@@ -284,7 +284,7 @@ fn every_fault_is_a_concern_and_says_where() {
         ("node1 has no watchdog: if it hangs, nothing resets it", |s| {
             s.watchdog = None;
         }),
-        ("node1 has no usable copy of data: see its log", |s| {
+        ("node1 has no usable replica of data: see its log", |s| {
             copy(s, CopyState::Unusable);
         }),
         ("data is being copied to node1: 43 % done, 540 s left", |s| {
@@ -295,16 +295,19 @@ fn every_fault_is_a_concern_and_says_where() {
             copy(s, CopyState::Alone).facts.resync = Some(Resync { done: 0, left: None });
         }),
         (
-            "the copy of data on node1 is the only current one: the other node is out of reach",
+            "the replica of data on node1 is the only current one: the other replica is not connected",
             |s| {
                 copy(s, CopyState::Alone);
             },
         ),
-        ("node1 does not know whether its copy of data is current", |s| {
-            copy(s, CopyState::Unsure);
-        }),
         (
-            "writes to data stand still on node1: the other copy is out of reach, and its node may \
+            "node1 does not know whether its replica of data is current: boot or reconnect the other node; if that is lost for good, `kodo volume data vouch node1`",
+            |s| {
+                copy(s, CopyState::Unsure);
+            },
+        ),
+        (
+            "writes to data are paused on node1: the other replica is unreachable, and its node may \
              still take over",
             |s| {
                 let volume = copy(s, CopyState::Unsure);
@@ -568,6 +571,8 @@ fn largest() -> Status {
         comparison: resync,
         differing: u64::MAX,
         apart_since: Some(Now::MAX),
+        problem: Some(kodo_node::io::Problem::Unrelated),
+        usage: Some(kodo_node::io::Usage { free: u64::MAX, used: u8::MAX, errors: u32::MAX }),
         ..VolumeFacts::default()
     };
     let volume = VolumeStatus { name: name.clone(), copy, mounted: true, facts };

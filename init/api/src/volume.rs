@@ -39,6 +39,18 @@ pub struct Volume {
     /// Whether each copy has writes that the other one lacks.
     #[serde(default)]
     pub diverged: bool,
+    /// Whether a comparison found differences that wait for an operator's `discard`.
+    #[serde(default)]
+    pub contested: bool,
+    /// What keeps the replicas from being used or connected, with the remedy; `null` if nothing does.
+    pub problem: Option<String>,
+    /// Bytes that services can still write; `null` unless it is mounted on this node.
+    pub free: Option<u64>,
+    /// Percent of its space or its inodes that are used, whichever is higher; `null` like `free`.
+    pub used_percent: Option<u8>,
+    /// Errors that the mounted file system has recorded since its last check.
+    #[serde(default)]
+    pub file_system_errors: u32,
 }
 
 /// Where the data of a volume is.
@@ -98,15 +110,19 @@ pub struct VolumeOrder {
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 #[serde(rename_all = "kebab-case")]
 pub enum VolumeAction {
-    /// Compare the two copies block by block, while the volume is in use.
+    /// Compare the two replicas block by block, while the volume is in use.
     Compare,
-    /// Enlarge partitions and file system into the free space behind them.
+    /// Enlarge the partitions and the file system into the free space behind them.
     Grow,
-    /// Overwrite the copy on NODE with the other one, after they have diverged or were found to
-    /// differ.
+    /// Overwrite the replica on NODE with the other one, after a split brain or a comparison that
+    /// found differences.
     Discard,
-    /// Let the copy on NODE serve although it may be old, because the other one is lost for good.
+    /// Let the replica on NODE serve although it may be old, because the other one is lost for good.
     Vouch,
+    /// Copy the blocks that a comparison found to differ from this replica to the other one. `kodo`
+    /// sends it for a `discard` of that replica.
+    #[cfg_attr(feature = "clap", value(skip))]
+    Keep,
 }
 
 /// A number of bytes, shown in the largest unit that it reaches.
@@ -166,6 +182,11 @@ impl Volume {
             differing: facts.differing,
             apart_ms: apart.map(|since| ms(uptime.saturating_sub(since))),
             diverged: facts.diverged,
+            contested: facts.contested,
+            problem: facts.problem.map(|problem| problem.text().to_owned()),
+            free: facts.usage.map(|usage| usage.free),
+            used_percent: facts.usage.map(|usage| usage.used),
+            file_system_errors: facts.usage.map_or(0, |usage| usage.errors),
         }
     }
 
@@ -174,47 +195,102 @@ impl Volume {
     pub fn generation(&self) -> String {
         let since = match self.apart_ms {
             Some(apart) => format!("in the last {}", seconds(apart)),
-            None => "since before its node started".to_owned(),
+            None => "since before its node booted".to_owned(),
         };
         format!("up to {} changed {since}", Bytes(self.differing))
     }
 
-    /// Why it would not survive the next fault, if so. `node` is the one that answers.
+    /// Why it needs an operator, or would not survive the next fault. `node` is the one that answers.
     pub(crate) fn concern(&self, node: &str) -> Option<String> {
+        let problem = self.problem.as_ref().map(|text| format!("{} on {node}: {text}", self.name));
+        let all = [problem.or_else(|| self.replication_concern(node)), self.usage_concern()];
+        all.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"))
+    }
+
+    fn usage_concern(&self) -> Option<String> {
+        let (name, used) = (&self.name, self.used_percent?);
+        if used >= io::Usage::FULL {
+            let free = Bytes(self.free?);
+            return Some(format!(
+                "{name} is {used} % full, {free} free: delete data, or enlarge its disks and run `kodo volume {name} grow`"
+            ));
+        }
+        (self.file_system_errors > 0).then(|| {
+            format!("the file system of {name} has recorded errors: its next mount needs time for a full check")
+        })
+    }
+
+    fn replication_concern(&self, node: &str) -> Option<String> {
         let name = &self.name;
-        let discard = format!("`kodo volume {name} discard NODE` names the copy that loses");
+        let discard = format!("`kodo volume {name} discard NODE` names the replica to overwrite");
         Some(match (self.copy, self.resync) {
             _ if self.frozen && self.mounted => format!(
-                "writes to {name} stand still on {node}: the other copy is out of reach, and its \
+                "writes to {name} are paused on {node}: the other replica is unreachable, and its \
                  node may still take over"
             ),
             _ if self.diverged => format!(
-                "the copies of {name} have diverged; on {node} {}. {discard}",
+                "the replicas of {name} have diverged (split brain); on {node} {}. {discard}",
                 self.generation()
             ),
             (CopyState::InSync, None) if self.differing > 0 => {
-                format!("the copies of {name} differ in {}. {discard}", Bytes(self.differing))
+                format!("the replicas of {name} differ in {}. {discard}", Bytes(self.differing))
             }
             (CopyState::InSync | CopyState::Unknown, _) => return None,
+            (CopyState::Alone, None) if self.contested => format!(
+                "{name} runs degraded on {node}: a comparison found differences, so no resync \
+                 starts by itself. {discard}"
+            ),
             (CopyState::Alone, Some(progress)) => {
                 format!("{name} is being copied from {node} to the other node: {progress}")
             }
             (_, Some(progress)) => format!("{name} is being copied to {node}: {progress}"),
             (CopyState::Alone, None) => format!(
-                "the copy of {name} on {node} is the only current one: the other node is out of reach"
+                "the replica of {name} on {node} is the only current one: the other replica is not connected"
             ),
             (CopyState::Unsure, None) if self.kind == VolumeKind::Synced => {
                 format!("{name} on {node} is not in sync with the other nodes: see its log")
             }
-            (CopyState::Unsure, None) => {
-                format!("{node} does not know whether its copy of {name} is current")
-            }
+            (CopyState::Unsure, None) => format!(
+                "{node} does not know whether its replica of {name} is current: boot or reconnect \
+                 the other node; if that is lost for good, `kodo volume {name} vouch {node}`"
+            ),
             (CopyState::Unusable, None) if self.kind == VolumeKind::Shared => {
                 format!("{node} cannot use the shared disk of {name}: see its log")
             }
             (CopyState::Unusable, None) => {
-                format!("{node} has no usable copy of {name}: see its log")
+                format!("{node} has no usable replica of {name}: see its log")
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn concern(state: io::CopyState, facts: io::VolumeFacts) -> Option<String> {
+        let copy = io::CopyStatus { state, asks: false };
+        let status = VolumeStatus { name: "data".try_into().unwrap(), copy, mounted: true, facts };
+        Volume::new(&status, Duration::ZERO).concern("node1")
+    }
+
+    #[test]
+    fn nearly_full_or_faulty_file_system_is_a_concern() {
+        let with = |used, errors| {
+            let usage = Some(io::Usage { free: 5 << 20, used, errors });
+            concern(io::CopyState::Synced, io::VolumeFacts { usage, ..Default::default() })
+        };
+        assert_eq!(with(89, 0), None);
+        assert!(with(90, 0).unwrap().contains("90 % full, 5.0 MiB free"));
+        assert!(with(10, 1).unwrap().contains("has recorded errors"));
+    }
+
+    #[test]
+    fn known_problem_replaces_the_general_advice() {
+        let problem = Some(io::Problem::PeerTooSmall);
+        let text = concern(io::CopyState::Alone, io::VolumeFacts { problem, ..Default::default() });
+        assert!(
+            text.unwrap().starts_with("data on node1: the other node's partition is too small")
+        );
     }
 }

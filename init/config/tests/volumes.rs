@@ -157,3 +157,49 @@ address = [\"10.0.0.20/24\"]
     let list = told(&pair, &on("\"node2\", \"node1\""));
     assert_eq!(list, ["group shop: prefer: node1, node2 -> node2, node1"]);
 }
+
+fn warnings(text: &str) -> String {
+    let cluster = accepted(text);
+    cluster.notes.iter().map(ToString::to_string).collect()
+}
+
+#[test]
+fn volume_timeouts_reach_the_engine_and_change_the_hash_only_when_set() {
+    let set = |lines: &str| with("mount = \"/data\"", &format!("mount = \"/data\"\n{lines}"));
+    let hash = accepted(DATA).file_hash();
+    assert_eq!(accepted(&set("start_timeout = \"60s\"")).file_hash(), hash);
+    let longer = accepted(&set("start_timeout = \"4min\"\nstop_timeout = \"50s\""));
+    assert_ne!(longer.file_hash(), hash);
+    let config = longer.node("node1").unwrap();
+    let volume = &config.engine.resources[config.engine.groups[0].members[0].index()];
+    assert_eq!([volume.start_timeout, volume.stop_timeout], [240, 50].map(Duration::from_secs));
+    assert!(
+        Cluster::parse("data.toml", &set("stop_timeout = \"5min\""), &|_, _| Err(String::new()))
+            .is_err()
+    );
+}
+
+#[test]
+fn volume_group_without_ping_targets_is_warned_of() {
+    const WARNING: &str = "does not fail over if its node's LAN fails";
+    assert!(!warnings(DATA).contains(WARNING));
+    assert!(warnings(&with("ping = [\"10.0.0.1\"]", "")).contains(WARNING));
+}
+
+#[test]
+fn check_knows_the_needs_of_the_postgresql_recipe() {
+    let example = include_str!("../../../image/examples/database.toml");
+    assert!(!warnings(example).contains("`postgresql` has no"));
+    let careless = example
+        .replace("mount = \"/data\"", "mount = \"/srv/database\"")
+        .replace("\nenvironment =", "\n# environment =")
+        .replace("\nstart_timeout =", "\n# start_timeout =");
+    let found = warnings(&careless);
+    assert!(
+        found.contains("no volume at /data") && found.contains("no POSTGRES_PASSWORD"),
+        "{found}"
+    );
+    assert_eq!(accepted(&careless).services[0].start_timeout, Duration::from_secs(180));
+    // Accepted by release 96f91c0, whose default was 10s.
+    accepted(&(careless + "failure_timeout = \"2min\"\n"));
+}

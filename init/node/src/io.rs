@@ -54,6 +54,72 @@ pub struct VolumeFacts {
     pub apart_since: Option<Now>,
     /// Each copy has writes that the other one lacks.
     pub diverged: bool,
+    /// A comparison found differences. No resync overwrites them until an operator has chosen.
+    pub contested: bool,
+    /// What keeps the replicas from being used or connected.
+    pub problem: Option<Problem>,
+    /// The state of the file system, while it is mounted here.
+    pub usage: Option<Usage>,
+}
+
+/// The state of a mounted file system.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Usage {
+    /// Bytes that services can still write.
+    pub free: u64,
+    /// Percent of its space or its inodes that are used, whichever is higher.
+    pub used: u8,
+    /// Errors that it has recorded since its last check.
+    pub errors: u32,
+}
+
+impl Usage {
+    /// From this percentage on, the volume is reported as nearly full.
+    pub const FULL: u8 = 90;
+}
+
+/// A problem of a mirrored volume that needs an operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Problem {
+    /// The replica here has no intact file system.
+    Damaged,
+    /// The same, but it is in use, and no other replica is current.
+    DamagedInUse,
+    /// The disk here has larger sectors than the file system.
+    SectorSize,
+    /// The only current replica failed while it was copied to the other node.
+    Unreadable,
+    /// The partition of the other node is smaller than the volume.
+    PeerTooSmall,
+    /// The two replicas have never been in sync with each other.
+    Unrelated,
+}
+
+impl Problem {
+    /// The problem and its remedy, for operators.
+    #[must_use]
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::Damaged => {
+                "the replica on this node has no intact file system and is not used: see Repairs in docs/volumes.md"
+            }
+            Self::DamagedInUse => {
+                "the only current replica is damaged at its start: back up its data while it is mounted"
+            }
+            Self::SectorSize => {
+                "the disk on this node has larger sectors than the file system: use one with 512-byte sectors"
+            }
+            Self::Unreadable => {
+                "the ONLY current replica has a read error, so the resync is stopped. Keep its disk, and back up the data"
+            }
+            Self::PeerTooSmall => {
+                "the other node's partition is too small: make it as large as the one here, erase it, and reboot that node"
+            }
+            Self::Unrelated => {
+                "the replicas hold unrelated data: erase the partition that does not belong here, and reboot its node"
+            }
+        }
+    }
 }
 
 /// Progress of a resync or comparison. [`CopyState::Unusable`] says that the copy here is the target.

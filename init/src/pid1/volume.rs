@@ -65,7 +65,7 @@ impl Pid1 {
         let Some(volumes) = &mut self.volumes else { return };
         let mut news = Vec::new();
         for (at, setup) in self.plan.volumes.iter().enumerate() {
-            let Some(VolumeSetup { name, store: StoreSetup::Mirrored(mirror) }) = setup else {
+            let Some(VolumeSetup { name, store: StoreSetup::Mirrored(mirror), .. }) = setup else {
                 continue;
             };
             let paths = &status.nodes[mirror.node.index()].paths;
@@ -95,7 +95,7 @@ impl Pid1 {
         let why = match found {
             None => "this node has no such volume",
             Some((id, _)) if action == VolumeAction::Vouch && !silent(id) => {
-                "that is for a mirrored volume whose other node is switched off"
+                "vouch is for a mirrored volume whose other node is powered off"
             }
             Some((id, _)) if self.tell_volumes(&ToVolume::Obey(token, VolumeId(id), action)) => {
                 let action = format!("{action:?}").to_lowercase();

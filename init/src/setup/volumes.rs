@@ -22,7 +22,7 @@ pub(super) fn volume(
     duties: &Duties,
 ) -> Option<VolumeSetup> {
     cluster.copies(at).find(|copy| *copy == node)?;
-    let Volume { name, store, mount: _ } = &cluster.volumes[at];
+    let volume @ Volume { name, store, .. } = &cluster.volumes[at];
     let mut ways = cluster.replications(at, node);
     let store = match store.clone() {
         Store::Mirrored(partition, compare) => {
@@ -58,7 +58,7 @@ pub(super) fn volume(
             StoreSetup::Synced(SyncSetup { size, owner, peers: ways.flat_map(ends).collect() })
         }
     };
-    Some(VolumeSetup { name: name.clone(), store })
+    Some(VolumeSetup { name: name.clone(), store, start_timeout: volume.start_timeout() })
 }
 
 /// The name of the crossover that a replication uses, if the LAN can carry its addresses.

@@ -19,6 +19,10 @@ use crate::limits;
 /// The name and version of the protocol.
 const HELLO: &[u8; 12] = b"kodo sync 1\n";
 
+// DRBD's login is an HMAC by the same secret, over a challenge of at least 64 bytes that the other
+// side chooses. It can never be made to compute a key of this protocol, whose input is shorter.
+const _: () = assert!(2 * (HELLO.len() + 16) < 64);
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Side {
     Caller,

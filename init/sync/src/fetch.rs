@@ -65,14 +65,17 @@ impl Source {
                     };
                     (*hash, *size) = (found, file.metadata()?.len());
                     file.set_modified(*modified)?;
-                    file.set_permissions(Permissions::from_mode(*mode & 0o777))?;
+                    file.set_permissions(Permissions::from_mode(*mode & limits::MODE))?;
                 }
             }
             listing.insert(name, entry);
         }
         for (name, entry) in listing.iter().rev() {
             if let Entry::Directory { mode } = entry {
-                fs::set_permissions(next.join(path(name)), Permissions::from_mode(mode & 0o777))?;
+                fs::set_permissions(
+                    next.join(path(name)),
+                    Permissions::from_mode(mode & limits::MODE),
+                )?;
             }
         }
         renameat_with(CWD, &next, CWD, current, RenameFlags::EXCHANGE)?;

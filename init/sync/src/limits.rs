@@ -22,3 +22,5 @@ pub(crate) const RESTLESS: u32 = 10;
 pub(crate) const MISSES: u32 = 3;
 /// All files are read again after this many scans: a write to mapped memory changes no time.
 pub(crate) const REREAD: u32 = 60;
+/// The bits of a mode that are copied. The directory is mounted with `nosuid`.
+pub(crate) const MODE: u32 = 0o7777;

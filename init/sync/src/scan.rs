@@ -107,7 +107,7 @@ impl Scanner {
     ) -> Result<Option<Entry>> {
         let place = root.join(name);
         let found = fs::symlink_metadata(&place)?;
-        let (mode, size) = (found.mode() & 0o777, found.len());
+        let (mode, size) = (found.mode() & limits::MODE, found.len());
         if found.is_dir() {
             let names = fs::read_dir(&place)?.map(|below| Ok(name.join(below?.file_name())));
             waiting.extend(names.collect::<Result<Vec<_>>>()?);

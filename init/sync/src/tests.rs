@@ -70,6 +70,15 @@ fn files_links_and_deletions_arrive() {
 }
 
 #[test]
+fn sticky_and_setgid_bits_arrive() {
+    let (mut a, mut b, _home) = pair();
+    a.write("sessions/one", "");
+    fs::set_permissions(a.current.join("sessions"), fs::Permissions::from_mode(0o3770)).unwrap();
+    a.sends_to(&mut b);
+    assert_eq!(fs::metadata(b.current.join("sessions")).unwrap().mode() & 0o7777, 0o3770);
+}
+
+#[test]
 fn a_version_arrives_whole_or_not_at_all() {
     let (mut a, mut b, _home) = pair();
     a.write("first", "1");

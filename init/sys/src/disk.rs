@@ -61,14 +61,24 @@ impl Disk {
 
     /// Reads the page with this number.
     pub fn read(&self, number: u32) -> Result<Page> {
-        let mut page = Page::new();
-        self.0.read_exact_at(&mut page.0, offset(number))?;
-        Ok(page)
+        self.read_around(offset(number))
     }
 
     /// Writes the page with this number. Returns when it is on the disk.
     pub fn write(&self, number: u32, page: &Page) -> Result<()> {
-        self.0.write_all_at(&page.0, offset(number))
+        self.write_around(offset(number), page)
+    }
+
+    /// Reads the page that contains the byte at this offset. Page numbers end at 16 TiB.
+    pub fn read_around(&self, offset: u64) -> Result<Page> {
+        let mut page = Page::new();
+        self.0.read_exact_at(&mut page.0, offset - offset % PAGE as u64)?;
+        Ok(page)
+    }
+
+    /// Writes the page that contains the byte at this offset. Returns when it is on the disk.
+    pub fn write_around(&self, offset: u64, page: &Page) -> Result<()> {
+        self.0.write_all_at(&page.0, offset - offset % PAGE as u64)
     }
 
     /// Writes consecutive pages from this number on, in one call.
@@ -89,6 +99,16 @@ impl Disk {
 /// Fails while a file system on a block device is in use, in any mount namespace.
 pub fn unused(device: &Path) -> Result<()> {
     crate::open(device, OFlags::RDONLY | OFlags::EXCL).map(drop)
+}
+
+/// The bytes that an unprivileged user can still write to the file system at a path, and the used
+/// percentage of such a user's blocks or of the inodes, whichever is higher.
+pub fn space(path: &Path) -> Result<(u64, u8)> {
+    let found = rustix::fs::statvfs(path)?;
+    let share = |used: u64, free: u64| (used * 100).checked_div(used + free).unwrap_or(0);
+    let blocks = share(found.f_blocks.saturating_sub(found.f_bfree), found.f_bavail);
+    let inodes = share(found.f_files.saturating_sub(found.f_ffree), found.f_ffree);
+    Ok((found.f_bavail * found.f_frsize, u8::try_from(blocks.max(inodes)).unwrap_or(100)))
 }
 
 fn offset(number: u32) -> u64 {

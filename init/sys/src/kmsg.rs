@@ -1,8 +1,9 @@
 //! Writes to the kernel's log (`/dev/kmsg`) without allocating. It is the last place for messages
 //! when everything else has failed. They survive a reset if the machine has pstore.
+//! [`Records`] reads that log.
 
 use std::fs::{File, OpenOptions};
-use std::io::Write;
+use std::io::{ErrorKind, Read as _, Seek as _, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 
 use crate::Result;
@@ -43,5 +44,36 @@ impl Kmsg {
         let _ = write!(room, "{level}kodo: {text}");
         let left = room.len();
         let _ = (&self.file).write(&line[..line.len() - left]);
+    }
+}
+
+/// The records that the kernel logs from now on. Iteration ends when there is none at present.
+#[derive(Debug)]
+pub struct Records(File);
+
+impl Records {
+    /// Opens `/dev/kmsg`.
+    pub fn open() -> Result<Records> {
+        let mut file =
+            OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open("/dev/kmsg")?;
+        file.seek(SeekFrom::End(0))?;
+        Ok(Records(file))
+    }
+}
+
+impl Iterator for Records {
+    type Item = String;
+
+    fn next(&mut self) -> Option<String> {
+        // The longest record: `Documentation/ABI/testing/dev-kmsg`.
+        let mut record = [0; 8192];
+        loop {
+            match self.0.read(&mut record) {
+                Ok(length @ 1..) => return Some(String::from_utf8_lossy(&record[..length]).into()),
+                // Records were overwritten. The next read returns the oldest one that is left.
+                Err(error) if error.kind() == ErrorKind::BrokenPipe => {}
+                _ => return None,
+            }
+        }
     }
 }

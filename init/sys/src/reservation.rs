@@ -1,7 +1,8 @@
 //! Persistent reservations of SCSI and NVMe disks (`Documentation/block/pr.rst`).
 //!
-//! The type is always "write exclusive, registrants only": everybody may read, and only machines
-//! with a registered key may write. Any call may block for as long as the disk does.
+//! The type is always Write Exclusive: everybody may read, and only the holder may write. Under the
+//! "registrants only" types every machine with a registered key may. Any call may block for as long as
+//! the disk does.
 
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::Path;
@@ -15,8 +16,8 @@ const RESERVE: libc::Ioctl = 0x4010_70c9;
 const PREEMPT_ABORT: libc::Ioctl = 0x4018_70cc;
 /// `PR_FL_IGNORE_KEY`: whatever key this machine had before.
 const IGNORE_KEY: u64 = 1;
-/// `PR_WRITE_EXCLUSIVE_REG_ONLY`.
-const TYPE: u64 = 3;
+/// `PR_WRITE_EXCLUSIVE`.
+const TYPE: u64 = 1;
 /// `PR_STS_RESERVATION_CONFLICT`.
 const CONFLICT: libc::c_int = 0x18;
 
@@ -30,14 +31,15 @@ impl Reservations {
         crate::open(disk, OFlags::RDWR).map(Reservations)
     }
 
-    /// Registers this machine's key.
-    pub fn register(&self, key: u64) -> Result<bool> {
-        self.call(REGISTER, [0, key, IGNORE_KEY])
+    /// Registers this machine's key, if its present key is `old`, or if it has none and `old` is 0.
+    pub fn register(&self, old: u64, key: u64) -> Result<bool> {
+        self.call(REGISTER, [old, key, 0])
     }
 
-    /// Removes this machine's key, and with it its reservation.
-    pub fn unregister(&self) -> Result<bool> {
-        self.register(0)
+    /// Removes this machine's key if it is this one, and with it its reservation.
+    pub fn unregister(&self, key: u64) -> Result<bool> {
+        // With an old key, Linux 6.12 would make NVMe replace it by 0 and keep the reservation.
+        Ok(self.register(key, key)? && self.call(REGISTER, [0, 0, IGNORE_KEY])?)
     }
 
     /// Takes the reservation if it is free. Succeeds too if this machine has it.

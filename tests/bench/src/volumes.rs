@@ -76,7 +76,7 @@ pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
         report.stall.push(start.elapsed());
         asks("/fill");
         story.lab.power_on(&other).expect("power");
-        let [began, ended] = ["resync: ", "both copies are in sync"]
+        let [began, ended] = ["resync to the other node", "both replicas are in sync"]
             .map(|text| story.lab.wait_line(&active, text, before, 2 * SOON).expect("a resync").0);
         report.resync_per_gib.push((ended - began) * PARTS);
         story.status(&other, "healthy", SOON, |it| (it["health"] == "healthy").then_some(()));

@@ -13,7 +13,7 @@ use super::at_least;
 use super::value;
 use crate::cluster::{Failback, Group, Member};
 use crate::diagnostic::Sink;
-use crate::kind::{Resources, volume};
+use crate::kind::Resources;
 use crate::raw;
 use crate::read::Entry;
 use crate::time::Show;
@@ -86,11 +86,18 @@ pub(crate) fn forgets(
         Some((member.span(), &resources.services[at]))
     });
     let times = services.flat_map(|(place, service)| {
-        let start = (service.start_timeout, "start", ", or shorten `start_timeout`", place.clone());
+        let start = (
+            service.released_start_timeout(),
+            "start",
+            ", or shorten `start_timeout`",
+            place.clone(),
+        );
         [start, (service.stop_timeout, "stop", ", or shorten `stop_timeout`", place)]
     });
-    let volumes = members.iter().filter(|member| member.get_ref().volume().is_some());
-    let volumes = volumes.map(|member| (volume::START, "start", "", member.span()));
+    let volumes = members.iter().filter_map(|member| {
+        let volume = &resources.volumes[member.get_ref().volume()?];
+        Some((volume.start_timeout(), "start", "", member.span()))
+    });
     let Some((longest, what, or, member)) = times.chain(volumes).max_by_key(|(time, ..)| *time)
     else {
         return;

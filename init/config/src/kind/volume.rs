@@ -3,11 +3,12 @@
 //!
 //! `group` checks that group and its nodes; `replication` tells how the copies reach each other.
 
+pub(crate) mod database;
 mod group;
 pub(crate) mod replication;
 pub(crate) mod sync;
 
-use core::ops::Range;
+use core::ops::{Range, RangeInclusive};
 use core::time::Duration;
 
 use kodo_engine::config as engine;
@@ -31,6 +32,7 @@ use crate::identity::spec_hash;
 use crate::lower::{id, word};
 use crate::partition::PartitionName;
 use crate::read::Entry;
+use crate::time::Show;
 use crate::value::{Choice, Name, Parse, ParseError, Text};
 
 /// The default number of days between two comparisons of the copies.
@@ -45,10 +47,13 @@ const PROVIDED: [&str; 4] = ["/dev", "/proc", "/sys", "/usr/lib/kodo"];
 /// Directories with the programs of a service's root, their libraries and their configuration.
 const PROGRAMS: [&str; 9] =
     ["/bin", "/etc", "/lib", "/lib64", "/sbin", "/usr", "/usr/bin", "/usr/lib", "/usr/sbin"];
-/// The longest start: it includes a check of the file system.
-pub(crate) const START: Duration = Duration::from_secs(60);
-/// The longest stop: everything that was written must reach both disks.
+/// The default `start_timeout`, which includes a check of the file system, and its bounds.
+const START: Duration = Duration::from_secs(60);
+const STARTS: RangeInclusive<Duration> = Duration::from_secs(20)..=Duration::from_secs(3600);
+/// The default `stop_timeout`: everything that was written must reach both disks. After a minute the
+/// kernel takes the unmount for a hung task.
 const STOP: Duration = Duration::from_secs(20);
+const STOPS: RangeInclusive<Duration> = Duration::from_secs(15)..=Duration::from_secs(60);
 
 /// `[[volume]]` as it is in the file.
 #[derive(Debug, Deserialize)]
@@ -59,6 +64,8 @@ pub(crate) struct Table {
     mount: Text<Place>,
     compare: Option<Text<Compare>>,
     shared: Option<Spanned<bool>>,
+    start_timeout: Option<Text<Duration>>,
+    stop_timeout: Option<Text<Duration>>,
 }
 
 /// A volume or synced directory.
@@ -70,6 +77,8 @@ pub struct Volume {
     pub mount: String,
     /// Where its data is.
     pub store: Store,
+    /// The time for a mount, and for an unmount.
+    timeouts: [Duration; 2],
 }
 
 /// Where the data of a volume is.
@@ -95,8 +104,9 @@ pub struct Partition {
 /// For hashes. That of a mirrored volume is released; no partition has an empty name.
 impl Serialize for Volume {
     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let Self { name, mount, store } = self;
+        let Self { name, mount, store, timeouts } = self;
         match store {
+            _ if *timeouts != [START, STOP] => (name, "", "", store, mount, timeouts).serialize(to),
             Store::Mirrored(partition, compare) => (name, partition, mount, compare).serialize(to),
             _ => (name, "", store, mount).serialize(to),
         }
@@ -148,7 +158,7 @@ impl Parse for Compare {
         let days = u32::try_from(number).ok().filter(|days| (1..=COMPARE_MAX).contains(days));
         Some(days.map(Self::Days).ok_or_else(|| {
             ParseError::new(
-                format!("the copies cannot be compared every {number} days"),
+                format!("the replicas cannot be compared every {number} days"),
                 format!("write 1 to {COMPARE_MAX}, or \"never\" in quotes"),
             )
         }))
@@ -179,7 +189,7 @@ pub(crate) fn read(
         let mount = take(sink, table.mount);
         let shared = table.shared.filter(|shared| *shared.get_ref());
         if let Some((shared, compare)) = shared.as_ref().zip(table.compare.as_ref()) {
-            sink.error(compare, "there are no copies to compare")
+            sink.error(compare, "a shared volume has no replicas to compare")
                 .see(shared, "the volume is on one disk")
                 .help("remove `compare`");
         }
@@ -187,6 +197,10 @@ pub(crate) fn read(
             Some(text) => take(sink, text).map(Spanned::into_inner),
             None => Some(Compare::Days(COMPARE)),
         };
+        let timeouts = [
+            timeout(sink, table.start_timeout, "start_timeout", &STARTS).unwrap_or(START),
+            timeout(sink, table.stop_timeout, "stop_timeout", &STOPS).unwrap_or(STOP),
+        ];
         if let Some(partition) = &partition {
             let first = partitions.insert(partition.get_ref().0.clone(), partition.span());
             free(sink, partition, first);
@@ -206,9 +220,26 @@ pub(crate) fn read(
             Compare::Never => Store::Mirrored(partition, None),
             Compare::Days(days) => Store::Mirrored(partition, Some(days)),
         };
-        enter(sink, all, name, mount, store);
+        enter(sink, all, name, mount, store, timeouts);
     }
     sync::read(sink, synced, all);
+}
+
+fn timeout(
+    sink: &mut Sink<'_>,
+    text: Option<Text<Duration>>,
+    key: &str,
+    bounds: &RangeInclusive<Duration>,
+) -> Option<Duration> {
+    let value = take(sink, text?)?;
+    if !bounds.contains(value.get_ref()) {
+        sink.error(
+            &value,
+            format!("`{key}` {} is out of range for a volume", Show(*value.get_ref())),
+        )
+        .help(format!("write {} to {}", Show(*bounds.start()), Show(*bounds.end())));
+    }
+    Some(value.into_inner())
 }
 
 fn enter(
@@ -217,10 +248,16 @@ fn enter(
     name: Spanned<Name>,
     mount: Spanned<Place>,
     store: Store,
+    timeouts: [Duration; 2],
 ) {
     all.enter(sink, &name, Member::Volume(all.volumes.len()));
     all.volume_mounts.push(mount.span());
-    all.volumes.push(Volume { name: name.into_inner().0, mount: mount.into_inner().0, store });
+    all.volumes.push(Volume {
+        name: name.into_inner().0,
+        mount: mount.into_inner().0,
+        store,
+        timeouts,
+    });
 }
 
 /// Refuses a port of a service or the API that a volume needs.
@@ -301,7 +338,7 @@ impl Named for InFile<'_> {
     }
 
     fn rows(&self, _: Option<&Self>) -> Vec<Row> {
-        let Volume { name: _, mount, store } = self.volume;
+        let Volume { name: _, mount, store, timeouts: [start, stop] } = self.volume;
         let partition = self.volume.partition();
         let (compare, size) = match store {
             Store::Mirrored(_, compare) => (*compare, None),
@@ -319,6 +356,8 @@ impl Named for InFile<'_> {
             ("size", images, or_none(&size)),
             ("mount", images, mount.clone()),
             ("compare", images, compare.map_or("never".to_owned(), |days| days.to_string())),
+            ("start_timeout", images, Show(*start).to_string()),
+            ("stop_timeout", images, Show(*stop).to_string()),
             ("nodes", images, each(nodes)),
             ("port", images, port.to_string()),
         ]
@@ -326,6 +365,12 @@ impl Named for InFile<'_> {
 }
 
 impl Volume {
+    /// The time for a mount, with the check of the file system.
+    #[must_use]
+    pub fn start_timeout(&self) -> Duration {
+        self.timeouts[0]
+    }
+
     /// Its partition, unless it is in memory.
     #[must_use]
     pub fn partition(&self) -> Option<&Partition> {
@@ -361,8 +406,8 @@ impl Volume {
             name: word(&self.name),
             exclusivity,
             spec_hash,
-            start_timeout: START,
-            stop_timeout: STOP,
+            start_timeout: self.timeouts[0],
+            stop_timeout: self.timeouts[1],
         }
     }
 }

@@ -9,19 +9,16 @@ use std::path::Path;
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE, Page};
 
+use super::format::{SMALLEST, is_blank};
+
 /// The numbers that mark the metadata of DRBD 8.4: after an orderly end, and in use.
 const MAGIC: [u32; 2] = [0x8374_026b, 0x8374_026c];
 /// The mark of DRBD 9, whose metadata this kernel cannot use.
 const MAGIC_9: u32 = 0x8374_026d;
+const CONSISTENT: u32 = 1;
 const PEER_OUTDATED: u32 = 1 << 5;
 /// The generation of a copy that was never in sync with another one.
 const NEW: u64 = 4;
-
-/// Pages at both ends that are empty in a partition without data: every file system, RAID and
-/// volume manager has its marks there.
-const ENDS: u32 = 256;
-/// Pages in between that are also looked at, at equal distances.
-const SAMPLES: u32 = 64;
 
 /// What is in the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +27,10 @@ pub(super) struct Metadata {
     pub(super) alone: bool,
     /// The copy was never in sync with another one.
     pub(super) new: bool,
+    /// It is not the target of a resync that has yet to end.
+    pub(super) consistent: bool,
+    /// Bytes of the volume when the replicas last agreed on that.
+    pub(super) size: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,58 +48,55 @@ impl Metadata {
         let flags = word(56)?;
         // The lowest bit of a generation only says that the copy is a primary.
         let new = generation & !1 == NEW;
-        MAGIC.contains(&word(60)?).then_some(Metadata { alone: flags & PEER_OUTDATED != 0, new })
+        MAGIC.contains(&word(60)?).then_some(Metadata {
+            alone: flags & PEER_OUTDATED != 0,
+            new,
+            consistent: flags & CONSISTENT != 0,
+            size: u64::from_be_bytes(*page.0.first_chunk()?).saturating_mul(512),
+        })
     }
 }
 
 /// Reads the metadata from the disk. `None` if there is none.
 pub(super) fn metadata(device: &Path) -> Result<Option<Metadata>> {
-    let disk = Disk::open(device)?;
-    Ok(Metadata::parse(&disk.read(pages(&disk)?.saturating_sub(1))?))
+    Ok(Metadata::parse(&last_page(&Disk::open(device)?)?))
 }
 
-/// Looks at a partition before anything is written to it.
-pub(super) fn content(device: &Path) -> Result<Content> {
-    let disk = Disk::open(device)?;
-    let pages = pages(&disk)?;
-    if pages < 4 * ENDS {
-        return Ok(Content::Foreign("it is smaller than 4 MB"));
+/// Examines a partition before anything is written to it.
+pub(super) fn content(disk: &Disk) -> Result<Content> {
+    if disk.size()? < SMALLEST {
+        return Ok(Content::Foreign("it is smaller than 4 MiB"));
     }
-    let last = disk.read(pages - 1)?;
-    if let Some(metadata) = Metadata::parse(&last) {
-        return Ok(Content::Copy(metadata));
-    }
-    if last.0[60..64] == MAGIC_9.to_be_bytes() {
-        return Ok(Content::Foreign("it has a copy made by DRBD 9"));
-    }
-    let between = (1..SAMPLES).map(|sample| pages / SAMPLES * sample);
-    for page in (0..ENDS).chain(between).chain(pages - ENDS..pages) {
-        if disk.read(page)?.0 != [0; PAGE] {
-            return Ok(Content::Foreign("it contains data"));
+    let last = last_page(disk)?;
+    Ok(match Metadata::parse(&last) {
+        Some(metadata) => Content::Copy(metadata),
+        None if last.0[60..64] == MAGIC_9.to_be_bytes() => {
+            Content::Foreign("it has a replica made by DRBD 9")
         }
-    }
-    Ok(Content::Nothing)
+        None if is_blank(disk)? => Content::Nothing,
+        None => Content::Foreign("it contains data"),
+    })
 }
 
-/// Whether the first mebibyte is empty.
-pub(super) fn begins_empty(disk: &Disk) -> Result<bool> {
-    for page in 0..ENDS {
-        if disk.read(page)?.0 != [0; PAGE] {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
-/// The number of whole pages.
-pub(super) fn pages(disk: &Disk) -> Result<u32> {
-    let pages = disk.size()? / PAGE as u64;
-    u32::try_from(pages).map_err(|_| std::io::ErrorKind::FileTooLarge.into())
+fn last_page(disk: &Disk) -> Result<Page> {
+    disk.read_around(disk.size()?.saturating_sub(PAGE as u64))
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
+    use crate::helpers::volume::format::tests::Image;
+
+    /// The flags of an up-to-date replica, and of one that also says "peer outdated".
+    pub(in crate::helpers::volume) const IN_SYNC: u8 = 0x15;
+    pub(in crate::helpers::volume) const ALONE: u8 = 0x33;
+
+    pub(in crate::helpers::volume) fn add_metadata(image: &Image, flags: u8) {
+        let size = image.disk.size().unwrap();
+        let mut page = written(flags, 0x44d8_6f2b_5fdd_db77);
+        page.0[..8].copy_from_slice(&(size / 512).to_be_bytes());
+        image.disk.write_around(size - 1, &page).unwrap();
+    }
 
     /// The last page of a copy whose peer is outdated, as the kernel wrote it.
     fn written(flags: u8, generation: u64) -> Page {
@@ -120,24 +118,16 @@ mod tests {
 
     #[test]
     fn only_an_empty_partition_or_a_copy_is_used() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        file.as_file().set_len(8 << 20).unwrap();
-        let disk = match Disk::open(file.path()) {
-            Err(error) if error.kind() == std::io::ErrorKind::InvalidInput => {
-                kodo_tests_skip::skip("no direct access to files here");
-                return;
-            }
-            disk => disk.unwrap(),
-        };
-        let found = || content(file.path()).unwrap();
+        let Some(image) = Image::new(8 << 20) else { return };
+        let found = || content(&image.disk).unwrap();
         assert_eq!(found(), Content::Nothing);
-        let last = pages(&disk).unwrap() - 1;
-        for page in [0, 200, last / 2 + 1, last] {
-            disk.write(page, &Page::of(b"data")).unwrap();
+        for page in [0, 200, 1024, 2047] {
+            image.disk.write(page, &Page::of(b"data")).unwrap();
             assert_eq!(found(), Content::Foreign("it contains data"), "page {page}");
-            disk.write(page, &Page::new()).unwrap();
+            image.disk.write(page, &Page::new()).unwrap();
         }
-        disk.write(last, &written(0x33, 8)).unwrap();
-        assert_eq!(found(), Content::Copy(Metadata { alone: true, new: false }));
+        add_metadata(&image, ALONE);
+        let metadata = Metadata { alone: true, new: false, consistent: true, size: 8 << 20 };
+        assert_eq!(found(), Content::Copy(metadata));
     }
 }

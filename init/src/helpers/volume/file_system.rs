@@ -1,8 +1,4 @@
-//! The file system of a volume: made once, checked before each mount.
-//!
-//! It is made only if the volume begins empty. A mark in the volume's last page, which a new file
-//! system does not use, says that it is being made. After a loss of power at that time it is made
-//! again.
+//! The file system of a volume: checked before each mount, and grown to fill its device.
 
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -11,20 +7,22 @@ use std::time::Duration;
 use kodo_config::cluster::FileSystem;
 use kodo_engine::surface::Level;
 use kodo_sys::clock;
-use kodo_sys::disk::{Disk, Page};
 use kodo_sys::mount::{self, Guard};
 
-use super::disk::{begins_empty, pages};
 use super::tools::{end, run};
-use super::{MOUNTED, Outcome, Volume, partition};
+use super::{MOUNTED, Outcome, Volume, format, partition};
 
-const UNFINISHED: &[u8] = b"kodo: this volume's file system is not complete";
 /// Everybody may create files in the volume's first directory, and remove their own.
 const MODE: u32 = 0o1777;
 /// Time for the last users of a volume to end. The kernel may end them after their processes.
 const RELEASED: Duration = Duration::from_secs(10);
-/// Time for a check: less than a start may take, for a node that cannot undo a start resets itself.
-const CHECKS: Duration = Duration::from_secs(50);
+/// The part of `start_timeout` that a check leaves, for a node that cannot undo a start resets itself.
+const AFTER_CHECK: Duration = Duration::from_secs(10);
+/// A file system grows at its mount if the device is larger by more bytes than this.
+const SLACK: u64 = 32 << 20;
+/// Bytes that services may have written and the disks have yet to receive. An unmount waits for them.
+/// The kernel's default is a fifth of the memory.
+const DIRTY: u64 = 256 << 20;
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Makes the mount point below which volumes are mounted.
@@ -34,20 +32,37 @@ pub(super) fn prepare() -> kodo_sys::Result<()> {
     mount::mount("tmpfs", directory, "mode=0755,size=64k", Guard::Strict)
 }
 
+/// Bounds the time that an unmount takes, on a node with much memory.
+pub(super) fn limit_dirty_memory() -> kodo_sys::Result<()> {
+    if default_dirty_limit(&std::fs::read_to_string("/proc/meminfo")?) > Some(DIRTY) {
+        std::fs::write("/proc/sys/vm/dirty_background_bytes", (DIRTY / 4).to_string())?;
+        std::fs::write("/proc/sys/vm/dirty_bytes", DIRTY.to_string())?;
+    }
+    Ok(())
+}
+
+fn default_dirty_limit(meminfo: &str) -> Option<u64> {
+    let total = meminfo.strip_prefix("MemTotal:")?.split_ascii_whitespace().next()?;
+    Some(total.parse::<u64>().ok()? * 1024 / 5)
+}
+
 /// The directory where a volume is mounted.
 pub(crate) fn place(volume: &str) -> PathBuf {
     Path::new(MOUNTED).join(volume)
 }
 
-/// Checks and mounts a volume that this node alone may write to.
-pub(super) fn mount(device: &Path, kind: FileSystem, volume: &str) -> Result<(), String> {
-    let new = is_new(device).map_err(|error| format!("it cannot be read: {error}"))?;
-    if new {
-        make(device, kind)?;
-    } else if kind == FileSystem::Ext4 {
-        check(device)?;
+/// Checks and mounts a volume that this node alone may write to. Returns whether it should [`grow`].
+pub(super) fn mount(device: &Path, kind: FileSystem, volume: &Volume) -> Outcome<bool> {
+    let found = format::ensure(device, kind, |text| volume.log(Level::Info, text))?;
+    if found.sector < partition::sector_size(device) {
+        return Err(kodo_node::io::Problem::SectorSize.text().to_owned());
     }
-    let place = place(volume);
+    if kind == FileSystem::Ext4
+        && let Some(repair) = check(device, volume.start_timeout.saturating_sub(AFTER_CHECK))?
+    {
+        volume.log(Level::Info, &format!("e2fsck repaired the file system: {repair}"));
+    }
+    let place = place(&volume.name);
     let mounted = || {
         std::fs::create_dir_all(&place)?;
         mount::mount_device(device, kind.name(), &place)?;
@@ -57,7 +72,8 @@ pub(super) fn mount(device: &Path, kind: FileSystem, volume: &str) -> Result<(),
             _ => Ok(()),
         }
     };
-    mounted().map_err(|error| format!("{} cannot be mounted: {error}", kind.name()))
+    mounted().map_err(|error| format!("{} cannot be mounted: {error}", kind.name()))?;
+    Ok(partition::size(device).saturating_sub(found.size) > SLACK)
 }
 
 /// Unmounts a volume. `release` gives its device up, and fails while that is in use.
@@ -85,40 +101,54 @@ pub(super) fn grow(device: &Path, kind: FileSystem, volume: &Volume) {
     }
 }
 
-/// Whether the volume has no complete file system, and never had one.
-fn is_new(device: &Path) -> kodo_sys::Result<bool> {
-    let disk = Disk::open(device)?;
-    Ok(disk.read(pages(&disk)? - 1)?.0.starts_with(UNFINISHED) || begins_empty(&disk)?)
-}
-
-fn make(device: &Path, kind: FileSystem) -> Result<(), String> {
-    let mark = |page: &Page| {
-        let disk = Disk::open(device)?;
-        disk.write(pages(&disk)? - 1, page)
-    };
-    let mark = |page: &Page| mark(page).map_err(|error| format!("it cannot be written: {error}"));
-    mark(&Page::of(UNFINISHED))?;
-    let path = &*device.to_string_lossy();
-    match kind {
-        // Without `nodiscard` the mark would be lost.
-        FileSystem::Ext4 => {
-            run("usr/sbin/mke2fs", &["-q", "-F", "-t", "ext4", "-E", "nodiscard", path])?;
-        }
-        FileSystem::Xfs => run("usr/sbin/mkfs.xfs", &["-q", "-f", "-K", path])?,
-    }
-    mark(&Page::new())
-}
-
-/// Repairs what a loss of power leaves behind. XFS does that by itself.
-fn check(device: &Path) -> Result<(), String> {
+/// Repairs what a loss of power leaves behind, and returns the first repair. XFS does that by itself.
+fn check(device: &Path, patience: Duration) -> Outcome<Option<String>> {
     /// e2fsck has left errors, or could not work.
     const FAILED: i32 = !3;
-    let ended = end("usr/sbin/e2fsck", &["-p", &device.to_string_lossy()], "", CHECKS)?;
+    let device = &*device.to_string_lossy();
+    let ended = end("usr/sbin/e2fsck", &["-p", device], "", patience)?;
+    // The findings come first; the last lines are general advice.
+    let lines = ended
+        .lines
+        .iter()
+        .map(|line| line.trim_start_matches(device).trim_start_matches([':', ' ']));
+    let routine =
+        |line: &&str| line.ends_with("recovering journal") || line.ends_with("check forced.");
+    let findings = lines.filter(|line| !routine(line)).take(2).collect::<Vec<_>>().join(" ");
     match ended.status {
-        Some(status) if status & FAILED == 0 => Ok(()),
-        None => {
-            Err("its file system needs a long check: run e2fsck from another system".to_owned())
+        Some(0) => Ok(None),
+        Some(status) if status & FAILED == 0 => Ok(Some(findings)),
+        Some(_) => Err(format!("e2fsck failed: {findings}")),
+        None => Err(format!(
+            "e2fsck did not finish in {} s: raise the volume's `start_timeout`, or run it from another system",
+            patience.as_secs()
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::helpers::volume::format::tests::Image;
+
+    #[test]
+    fn failed_check_reports_the_finding_and_not_the_advice() {
+        let Some(image) = Image::formatted(FileSystem::Ext4) else { return };
+        assert_eq!(check(image.path(), Duration::MAX), Ok(None));
+        for request in ["clri <2>", "ssv state 2"] {
+            run("usr/sbin/debugfs", &["-w", "-R", request, &image.path().to_string_lossy()])
+                .unwrap();
         }
-        _ => Err(format!("its file system has errors: {}", ended.last)),
+        let why = check(image.path(), Duration::MAX).unwrap_err();
+        assert!(
+            why.contains("Root inode is not a directory") && !why.contains("-p options"),
+            "{why}"
+        );
+    }
+
+    #[test]
+    fn dirty_memory_is_only_ever_lowered() {
+        assert!(default_dirty_limit("MemTotal:       65536000 kB\n") > Some(DIRTY));
+        assert!(default_dirty_limit("MemTotal:         512000 kB\n") < Some(DIRTY));
     }
 }

@@ -29,6 +29,8 @@ pub(crate) enum ToVolume {
 pub(crate) struct VolumeSetup {
     pub(crate) name: String,
     pub(crate) store: StoreSetup,
+    /// Time for a mount, with the check of the file system.
+    pub(crate) start_timeout: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

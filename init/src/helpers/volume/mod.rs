@@ -7,19 +7,23 @@
 
 mod disk;
 mod file_system;
+mod format;
 mod heartbeat;
 pub(crate) mod messages;
 mod mirror;
 mod partition;
 mod shared;
+mod superblock;
 mod synced;
 mod tools;
+mod usage;
 
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
+use std::time::Duration;
 
 use kodo_api::VolumeAction;
 use kodo_engine::surface::{Level, Reason};
@@ -69,6 +73,9 @@ pub(crate) fn run() -> Result<()> {
     let node = Arc::new(Node { channel, secrets: Mutex::new(secrets) });
     std::fs::create_dir_all(tools::LOCKS)?;
     file_system::prepare()?;
+    if setups.iter().flatten().any(|setup| !matches!(setup.store, StoreSetup::Synced(_))) {
+        file_system::limit_dirty_memory()?;
+    }
     if let Some(setup) = heartbeat {
         let node = Arc::clone(&node);
         thread::spawn(move || heartbeat::run(&setup, &node));
@@ -120,7 +127,12 @@ pub(crate) fn run() -> Result<()> {
 impl Worker {
     fn start(id: VolumeId, setup: VolumeSetup, node: &Arc<Node>, storage: &mut Storage) -> Worker {
         let (orders, received) = channel();
-        let volume = Volume { id, name: setup.name, node: Arc::clone(node) };
+        let volume = Volume {
+            id,
+            name: setup.name,
+            start_timeout: setup.start_timeout,
+            node: Arc::clone(node),
+        };
         // A module that needs a checksum does not name the module that computes it.
         let checksum = "crc32c_generic";
         let (mut mirror, wanted) = (None, Arc::<AtomicBool>::default());
@@ -186,6 +198,7 @@ type Outcome<T = ()> = std::result::Result<T, String>;
 struct Volume {
     id: VolumeId,
     name: String,
+    start_timeout: Duration,
     node: Arc<Node>,
 }
 

@@ -37,6 +37,13 @@ pub(super) fn size(device: &Path) -> u64 {
     sectors.trim().parse().unwrap_or(0) * 512
 }
 
+/// Bytes of a logical sector of a partition's disk; 0 if that is unknown.
+pub(super) fn sector_size(device: &Path) -> u64 {
+    let known = Path::new("/sys/class/block").join(device.file_name().unwrap_or_default());
+    let bytes = fs::read_to_string(known.join("../queue/logical_block_size")).unwrap_or_default();
+    bytes.trim().parse().unwrap_or(0)
+}
+
 impl Partition {
     pub(super) fn path(&self) -> PathBuf {
         Path::new("/dev").join(&self.device)
@@ -65,8 +72,7 @@ impl Partition {
 
     /// Undoes [`Partition::enlarge`]: it had so many bytes.
     pub(super) fn restore(&self, size: u64) -> Outcome {
-        let sector = fs::read_to_string(self.disk.join("queue/logical_block_size"));
-        let sectors = sector.ok().and_then(|bytes| size.checked_div(bytes.trim().parse().ok()?));
+        let sectors = size.checked_div(sector_size(&self.path()));
         self.resize(&sectors.ok_or("its disk is gone")?.to_string())
     }
 

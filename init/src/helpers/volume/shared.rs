@@ -10,6 +10,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use kodo_api::VolumeAction;
+use kodo_engine::surface::Level;
 use kodo_engine::{NodeId, NodeSet, limits};
 use kodo_node::io::{VolumeFacts, VolumeKind};
 use kodo_sys::clock;
@@ -17,7 +18,8 @@ use kodo_sys::disk::{self, Disk};
 use kodo_sys::reservation::Reservations;
 
 use super::partition::{self, APPEARS, Partition};
-use super::{Order, Outcome, Volume, file_system};
+use super::usage::Monitor;
+use super::{Order, Outcome, Volume, file_system, format};
 use crate::helpers::volume::messages::SharedSetup;
 
 /// Interval at which the disk is checked, and on the holder its reservation.
@@ -39,6 +41,7 @@ pub(super) fn serve(
 ) {
     let (kind, patience) = (setup.partition.file_system, clock::boottime() + APPEARS);
     let (mut held, mut mounted, mut alerted) = (None::<Held>, false, None);
+    let mut monitor = Monitor::default();
     loop {
         let found = match &held {
             Some(held) if mounted => held.check(setup),
@@ -49,39 +52,52 @@ pub(super) fn serve(
             alerted = trouble.inspect(|why| volume.alert(why));
         }
         let size = found.as_ref().map_or(0, |found| partition::size(&found.path()));
-        volume.facts(VolumeFacts { kind: VolumeKind::Shared, size, ..VolumeFacts::default() });
+        let in_use = found.as_ref().ok().filter(|_| mounted);
+        let usage = in_use.and_then(|found| monitor.measure(volume, &found.path()));
+        volume.facts(VolumeFacts {
+            kind: VolumeKind::Shared,
+            size,
+            usage,
+            ..VolumeFacts::default()
+        });
         volume.usable(found.is_ok());
         match orders.recv_timeout(CHECK) {
             Ok(Order::Mount(token, _)) => {
                 let done = find(setup).and_then(Held::open).and_then(|new| {
                     let held = held.insert(new);
-                    held.seize(setup, wanted)?;
+                    seize(&held.disk, setup, wanted)?;
                     // It may have grown on another node.
                     held.partition.reread()?;
-                    file_system::mount(&held.partition.path(), kind, &volume.name)
+                    adopt_if_blank(&held.partition, volume)?;
+                    file_system::mount(&held.partition.path(), kind, volume)
                 });
                 mounted = done.is_ok();
-                volume.done(token, done);
+                volume.done(token, done.clone().map(drop));
+                if let (Ok(true), Some(held)) = (done, &held) {
+                    file_system::grow(&held.partition.path(), kind, volume);
+                }
             }
             Ok(Order::Unmount(token)) => {
-                let done =
-                    file_system::unmount(&volume.name, || held.iter().try_for_each(Held::release));
+                let done = file_system::unmount(&volume.name, || {
+                    held.iter().try_for_each(|it| it.release(setup))
+                });
                 if done.is_ok() {
                     (held, mounted) = (None, false);
                 }
                 volume.done(token, done);
             }
-            Ok(Order::Operator(token, action)) => match &held {
-                Some(held) if mounted && action == VolumeAction::Grow => {
-                    if volume.obeyed(token, held.partition.enlarge()) {
-                        file_system::grow(&held.partition.path(), kind, volume);
-                    }
+            Ok(Order::Operator(token, VolumeAction::Grow)) => {
+                // The disk refuses this while another node has it reserved.
+                let grown = found.and_then(|found| found.enlarge().map(|()| found));
+                if volume.obeyed(token, grown.clone().map(drop))
+                    && let (true, Ok(found)) = (mounted, grown)
+                {
+                    file_system::grow(&found.path(), kind, volume);
                 }
-                _ => {
-                    let why = "a shared volume can only grow, on the node that uses it";
-                    volume.obeyed(token, Err(why.to_owned()));
-                }
-            },
+            }
+            Ok(Order::Operator(token, _)) => {
+                volume.obeyed(token, Err("the only action for a shared volume is grow".to_owned()));
+            }
             Ok(Order::Look) | Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }
@@ -101,6 +117,19 @@ fn find(setup: &SharedSetup) -> Outcome<Partition> {
     read.map(|_| found).map_err(|error| format!("{name} cannot be read: {error}"))
 }
 
+/// Lets a partition get a file system, if it shows no sign of data.
+fn adopt_if_blank(partition: &Partition, volume: &Volume) -> Outcome {
+    let adopted = Disk::open(&partition.path()).and_then(|disk| {
+        if !format::is_blank(&disk)? {
+            return Ok(());
+        }
+        volume
+            .log(Level::Info, &format!("{} is blank: using it as a new volume", partition.device));
+        format::mark_new(&disk)
+    });
+    adopted.map_err(|error| format!("I/O error on {}: {error}", partition.device))
+}
+
 /// The reservation key of a node: the cluster's id, then the node's position from 1.
 fn key(setup: &SharedSetup, node: NodeId) -> u64 {
     (u64::from(setup.cluster) << 32) | (u64::from(node.0) + 1)
@@ -108,37 +137,69 @@ fn key(setup: &SharedSetup, node: NodeId) -> u64 {
 
 fn insist(call: impl Fn() -> kodo_sys::Result<bool>) -> Outcome<bool> {
     let last = (1..TRIES).fold(call(), |result, _| result.or_else(|_| call()));
-    last.map_err(|error| format!("its disk has failed, or has no persistent reservations: {error}"))
+    last.map_err(|error| format!("its disk has failed, or lacks persistent reservations with APTPL and PREEMPT AND ABORT: {error}"))
+}
+
+/// The commands of [`Reservations`] that take a disk.
+trait Reservable {
+    fn register(&self, old: u64, key: u64) -> kodo_sys::Result<bool>;
+    fn reserve(&self, key: u64) -> kodo_sys::Result<bool>;
+    fn preempt(&self, key: u64, other: u64) -> kodo_sys::Result<bool>;
+}
+
+impl Reservable for Reservations {
+    fn register(&self, old: u64, key: u64) -> kodo_sys::Result<bool> {
+        Reservations::register(self, old, key)
+    }
+
+    fn reserve(&self, key: u64) -> kodo_sys::Result<bool> {
+        Reservations::reserve(self, key)
+    }
+
+    fn preempt(&self, key: u64, other: u64) -> kodo_sys::Result<bool> {
+        Reservations::preempt(self, key, other)
+    }
+}
+
+/// Registers this node's key. A key of other software on this machine is not replaced: its reservation
+/// would pass to this node, while the other nodes of that cluster may still be serving.
+fn register(disk: &impl Reservable, setup: &SharedSetup) -> Outcome {
+    let ours = NodeSet::first(limits::NODES).iter().map(|node| key(setup, node));
+    for old in [0].into_iter().chain(ours) {
+        if insist(|| disk.register(old, key(setup, setup.own)))? {
+            return Ok(());
+        }
+    }
+    Err("this machine is registered on the disk with another cluster's key: stop that cluster, then `sg_persist --out --clear`".to_owned())
+}
+
+/// Makes this node the only one that can write.
+fn seize(disk: &impl Reservable, setup: &SharedSetup, wanted: &AtomicBool) -> Outcome {
+    let own = key(setup, setup.own);
+    // The lease may end while the disk is slow.
+    let goes_on = || wanted.load(Ordering::Relaxed).then_some(()).ok_or("its start was cancelled");
+    goes_on()?;
+    register(disk, setup)?;
+    // If none of the others had it, then a node of an older cluster file, or this one before its boot.
+    let former = NodeSet::first(limits::NODES).minus(setup.others).without(setup.own);
+    for nodes in [setup.others, former, NodeSet::only(setup.own)] {
+        for node in nodes.iter() {
+            goes_on()?;
+            // A conflict says that the key is not registered.
+            insist(|| disk.preempt(own, key(setup, node)))?;
+        }
+        if insist(|| disk.reserve(own))? {
+            return Ok(());
+        }
+    }
+    Err("its disk is reserved by a machine outside this cluster, or by an old session of this one"
+        .to_owned())
 }
 
 impl Held {
     fn open(partition: Partition) -> Outcome<Held> {
         let disk = Reservations::open(&partition.whole());
         Ok(Held { partition, disk: disk.map_err(|error| format!("its disk is gone: {error}"))? })
-    }
-
-    /// Makes this node the only one that can write.
-    fn seize(&self, setup: &SharedSetup, wanted: &AtomicBool) -> Outcome {
-        let own = key(setup, setup.own);
-        // The lease may end while the disk is slow.
-        let goes_on =
-            || wanted.load(Ordering::Relaxed).then_some(()).ok_or("its start was given up");
-        goes_on()?;
-        insist(|| self.disk.register(own))?;
-        // If none of the others had it, then a node of an older cluster file, or this one before its
-        // boot.
-        let former = NodeSet::first(limits::NODES).minus(setup.others).without(setup.own);
-        for nodes in [setup.others, former, NodeSet::only(setup.own)] {
-            for node in nodes.iter() {
-                goes_on()?;
-                // A conflict says that the key is not registered.
-                insist(|| self.disk.preempt(own, key(setup, node)))?;
-            }
-            if insist(|| self.disk.reserve(own))? {
-                return Ok(());
-            }
-        }
-        Err("its disk is reserved by a machine outside this cluster, or by an old session of this one".to_owned())
     }
 
     /// The partition, if the reservation is still this node's.
@@ -149,10 +210,13 @@ impl Held {
         }
     }
 
-    fn release(&self) -> Outcome {
+    fn release(&self, setup: &SharedSetup) -> Outcome {
         disk::unused(&self.partition.path()).map_err(|error| error.to_string())?;
         // If this fails, the next holder removes the key.
-        let _ = insist(|| self.disk.unregister());
+        let _ = insist(|| self.disk.unregister(key(setup, setup.own)));
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -55,7 +55,7 @@ pub(super) fn serve(volume: &Volume, setup: &SyncSetup, orders: &Receiver<Order>
     volume.facts(facts);
     let home = match prepare(&volume.name, setup) {
         Ok(home) => home,
-        Err(error) => return volume.alert(&format!("it cannot be made: {error}")),
+        Err(error) => return volume.alert(&format!("it cannot be created: {error}")),
     };
     volume.usable(true);
     let mut synced = Synced { volume, setup, home, child: None, facts, failures: 0 };
@@ -76,7 +76,7 @@ pub(super) fn serve(volume: &Volume, setup: &SyncSetup, orders: &Receiver<Order>
                 volume.done(token, Ok(()));
             }
             Ok(Order::Operator(token, _)) => {
-                volume.obeyed(token, Err("a synced directory needs none of that".to_owned()));
+                volume.obeyed(token, Err("a synced directory has no such action".to_owned()));
             }
             // The round has counted its failure.
             Ok(Order::Look) | Err(RecvTimeoutError::Timeout) => drop(synced.round(regular)),
@@ -162,7 +162,7 @@ impl Synced<'_> {
         let (_, link) = self.child.insert(child);
         let secrets = self.volume.node.secrets().clone();
         link.send(&(round, secrets))?;
-        let (answer, _) = link.receive()?.ok_or_else(|| Error::other("it has ended"))?;
+        let (answer, _) = link.receive()?.ok_or_else(|| Error::other("it has exited"))?;
         // A link in its place would show services another directory of this node.
         match fs::symlink_metadata(self.home.join(CURRENT))?.is_dir() {
             true => Ok(answer),

@@ -7,8 +7,8 @@ use std::io::{Read as _, Write as _};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-/// Where the image has them.
-const TOOLS: &str = "/lib/volume";
+/// Where the image has them. Tests run those of the host.
+const TOOLS: &str = if cfg!(test) { "" } else { "/lib/volume" };
 /// Where `drbdmeta` locks a disk.
 pub(super) const LOCKS: &str = "/var/lock";
 const LIBRARIES: &str = "usr/lib/x86_64-linux-gnu";
@@ -28,12 +28,11 @@ fn command(program: &str, arguments: &[&str]) -> Command {
     command
 }
 
-/// The end of a program: its exit status, `None` if a signal ended it, and the last line that it
-/// wrote.
+/// The end of a program: its exit status, `None` if a signal ended it, and the lines that it wrote.
 #[derive(Debug)]
 pub(super) struct Ended {
     pub(super) status: Option<i32>,
-    pub(super) last: String,
+    pub(super) lines: Vec<String>,
 }
 
 /// Runs a program to its end, or kills it after this time. Either takes as long as the disk hangs.
@@ -63,9 +62,8 @@ pub(super) fn end(
         let text =
             output.recv_timeout(patience).unwrap_or_else(|_| child.kill().map(|()| Vec::new()))?;
         let text = String::from_utf8_lossy(&text);
-        let last = text.lines().map(str::trim).rfind(|line| !line.is_empty());
-        let last = last.unwrap_or_default().to_owned();
-        Ok(Ended { status: child.wait()?.code(), last })
+        let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+        Ok(Ended { status: child.wait()?.code(), lines: lines.map(str::to_owned).collect() })
     };
     run().map_err(|error: std::io::Error| format!("{name} cannot be run: {error}"))
 }
@@ -78,7 +76,9 @@ pub(super) fn run(program: &str, arguments: &[&str]) -> Result<(), String> {
 /// Like [`run`], with a line of input.
 pub(super) fn feed(program: &str, arguments: &[&str], input: &str) -> Result<(), String> {
     let name = program.rsplit('/').next().unwrap_or(program);
-    let Ended { status, last } = end(program, arguments, input, Duration::MAX)?;
+    let Ended { status, lines } = end(program, arguments, input, Duration::MAX)?;
+    // The reason may be followed by a line of advice.
+    let last = lines[lines.len().saturating_sub(2)..].join(" ");
     match status {
         Some(0) => Ok(()),
         Some(status) => Err(format!("{name} exited with status {status}: {last}")),

@@ -22,7 +22,7 @@ fn suffers(faults: &[Fault]) {
     let (active, other) = story.roles(SLOW);
     for node in [&other, &active] {
         assert_eq!(story.kodo(&["drain", node]).code, 0);
-        assert!(!story.said(node, "each copy has writes", story.began()));
+        assert!(!story.said(node, "each replica has writes", story.began()));
     }
     assert!(data(&story, &active) == data(&story, &other), "the disks differ");
     story.end();
@@ -42,6 +42,18 @@ fn drill(story: &Story, client: &mut Client, [active, other]: [&str; 2], kind: &
     story.served_by(other, SLOW);
     client.has_lost_nothing(story, kind);
     story.resets(active, before, SLOW);
+}
+
+/// The example as it is shipped: the active node loses its power, and the other one serves every row.
+#[test]
+fn database_survives_a_power_loss() {
+    let (story, mut client) = psql::start(DATABASE);
+    story.settled();
+    client.has_lost_nothing(&story, "healthy");
+    let (active, other) = story.roles(SLOW);
+    story.power_loss(&active, &other, SLOW);
+    client.has_lost_nothing(&story, "power loss");
+    story.end();
 }
 
 #[test]

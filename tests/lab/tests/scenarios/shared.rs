@@ -56,7 +56,8 @@ fn a_preempted_node_cannot_write() {
     let reserved = |disk: &str, node: &str| {
         let ask = |file| target.run(&format!("cat core/iblock_0/{disk}/pr/{file}"));
         assert!(ask("res_holder").contains(node), "{disk} is not reserved by {node}");
-        assert!(ask("res_pr_type").contains("Write Exclusive Access, Registrants Only"));
+        let kind = ask("res_pr_type");
+        assert!(kind.contains("Write Exclusive Access") && !kind.contains("Registrants"), "{kind}");
         assert_eq!(ask("res_pr_registered_i_pts").matches("Key:").count(), 1);
     };
     if story.serving(SOON) == "node1" {

@@ -1,7 +1,10 @@
 //! A service whose records are on a mirrored volume, on the kernel's DRBD.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt as _;
+use std::time::Duration;
 
+use kodo_qemu::Mark;
 use kodo_tests_lab::records::{MEMORY_MB, SOON, ask, cluster, write};
 use kodo_tests_lab::{GROUP, Story, Variant};
 use serde_json::json;
@@ -23,7 +26,7 @@ fn volume(story: &Story, words: &[&str], code: i32, says: &str) {
 fn holds_back(story: &Story, node: &str) {
     let since = story.now();
     story.nobody_serves(SOON);
-    story.watch(std::time::Duration::from_secs(10));
+    story.watch(Duration::from_secs(10));
     story.volume(node, "not mounted", |it| it["mounted"] == false);
     assert_eq!(story.takeovers(since), [""; 0], "an old copy serves");
 }
@@ -55,7 +58,7 @@ fn acknowledged_records_survive() {
 fn an_old_copy_serves_only_by_order() {
     let (story, active, other) = pair(&[]);
     let mut kept = story.writes(&active, 0..5);
-    volume(&story, &["vouch", &other, "--yes"], 1, "switched off");
+    volume(&story, &["vouch", &other, "--yes"], 1, "powered off");
     story.isolate(&other);
     story.writes(&active, 5..10);
     story.lab.power_off(&active).expect("power");
@@ -124,19 +127,129 @@ fn the_standby_loses_its_disk() {
 fn a_comparison_finds_a_bad_sector() {
     const AT: u64 = 400 << 20;
     let (story, active, other) = pair(&[]);
-    let path = story.lab.disk(&other).expect("a disk");
-    let disk = std::fs::File::options().read(true).write(true).open(path).expect("its file");
+    let disk = disk(&story, &other);
     disk.write_all_at(b"rot", AT).expect("written");
     volume(&story, &["compare"], 0, "being compared");
-    story.says(&active, "the copies differ in 4 KiB", story.began(), SOON);
+    story.says(&active, "the replicas differ in 4 KiB", story.began(), SOON);
     assert!(story.kodo(&["status"]).text.contains("discard NODE"));
     let before = story.now();
     volume(&story, &["discard", &other, "--yes"], 0, "4 KiB DIFFER");
-    story.says(&active, "both copies are in sync", before, 2 * SOON);
+    story.says(&active, "both replicas are in sync", before, 2 * SOON);
     let mut found = [1; 3];
     disk.read_exact_at(&mut found, AT).expect("read");
     assert_eq!(found, [0; 3]);
     story.settled();
+    story.end();
+}
+
+/// The sector changes on the active node, and the standby reboots. Its block is kept until an
+/// operator has chosen.
+#[test]
+#[ignore = "long"]
+fn differences_survive_a_reboot_of_the_standby() {
+    const AT: u64 = 400 << 20;
+    let (story, active, other) = pair(&[]);
+    let copied = || {
+        let mut found = [1; 3];
+        disk(&story, &other).read_exact_at(&mut found, AT).expect("read");
+        found == *b"rot"
+    };
+    disk(&story, &active).write_all_at(b"rot", AT).expect("written");
+    volume(&story, &["compare"], 0, "being compared");
+    story.says(&active, "the replicas differ in 4 KiB", story.began(), SOON);
+    let before = story.now();
+    story.lab.reset(&other).expect("a reset");
+    story.says(&active, "no resync, because the replicas differed", before, SOON);
+    story.writes(&active, 0..5);
+    story.volume(&other, "not connected after its boot", |it| it["copy"] == "unsure");
+    story.watch(Duration::from_secs(6));
+    assert!(!copied(), "the standby's block was overwritten");
+    volume(&story, &["discard", &other, "--yes"], 0, "being overwritten");
+    story.settled();
+    assert!(copied());
+    story.end();
+}
+
+fn disk(story: &Story, node: &str) -> std::fs::File {
+    let path = story.lab.disk(node).expect("a disk");
+    std::fs::File::options().read(true).write(true).open(path).expect("its file")
+}
+
+/// Zeroes the first 10 MiB of a node's partition, as `dd bs=1M count=10` does.
+fn erase_start(story: &Story, node: &str) {
+    let mut disk = disk(story, node);
+    let table = gptman::GPT::find_from(&mut disk).expect("a GPT");
+    let found = table.iter().find(|(_, entry)| entry.partition_name.as_str() == "data");
+    let start = found.expect("the partition").1.starting_lba * table.sector_size;
+    disk.write_all_at(&vec![0; 10 << 20], start).expect("written");
+}
+
+/// Waits until a damaged replica is rebuilt, and fails unless the other node serves these records.
+fn is_rebuilt(story: &Story, [damaged, good]: [&str; 2], kept: &BTreeSet<u32>, since: Mark) {
+    story.says(damaged, "will be rebuilt from the other node", since, SOON);
+    story.served_by(good, SOON);
+    assert_eq!(story.records(good), *kept);
+    story.volume(damaged, "rebuilt", |it| it["copy"] == "in-sync");
+    story.settled();
+    assert!([damaged, good].iter().all(|node| !story.said(node, "creating an ext4", since)));
+}
+
+/// The start of each replica is zeroed in turn. No file system is created, the good replica serves,
+/// and the damaged one is rebuilt from it.
+#[test]
+#[ignore = "long"]
+fn erased_replica_is_rebuilt() {
+    let (story, active, other) = pair(&[]);
+    assert!(story.said(&active, "creating an ext4 file system", Mark::default()));
+    let kept = story.writes(&active, 0..20);
+
+    // Before a boot, on the crashed primary, from which DRBD would copy.
+    story.agree();
+    [&active, &other].iter().for_each(|node| story.lab.power_off(node).expect("power"));
+    erase_start(&story, &active);
+    let before = story.now();
+    story.lab.power_on_all().expect("power");
+    is_rebuilt(&story, [&active, &other], &kept, before);
+
+    // On the standby, just before a failover. Nobody serves until the good replica is back.
+    let (standby, active) = (active, other);
+    story.agree();
+    let before = story.now();
+    erase_start(&story, &standby);
+    story.lab.power_off(&active).expect("power");
+    story.says(&standby, "will be rebuilt from the other node", before, SOON);
+    story.lab.power_on(&active).expect("power");
+    is_rebuilt(&story, [&standby, &active], &kept, before);
+
+    // On the active node, while it serves. The replica that was rebuilt takes over.
+    story.agree();
+    let before = story.now();
+    erase_start(&story, &active);
+    is_rebuilt(&story, [&active, &standby], &kept, before);
+    story.end();
+}
+
+/// The disks become larger while no node runs the group. The file system grows at the next start.
+#[test]
+#[ignore = "long"]
+fn volume_grows_without_its_service() {
+    let (story, active, other) = pair(&[]);
+    let kept = story.writes(&active, 0..5);
+    story.volume(&active, "its free space", |it| it["free"].as_u64() > Some(400 << 20));
+    story.agree();
+    for node in [&other, &active] {
+        assert_eq!(story.kodo(&["drain", node]).code, 0);
+        let size = json!({ "device": "disk", "size": 578 << 20 });
+        story.lab.qmp(node, "block_resize", size).expect("a larger disk");
+    }
+    volume(&story, &["grow"], 0, "when its group next starts");
+    story.volume(&active, "grown", |it| {
+        it["copy"] == "in-sync" && it["size"].as_u64() > Some(570 << 20)
+    });
+    story.admin(&active).standby(&active, false).expect("agreed");
+    story.served_by(&active, SOON);
+    story.says(&active, "its file system has 57", story.began(), SOON);
+    assert_eq!(story.records(&active), kept);
     story.end();
 }
 

@@ -138,6 +138,12 @@ impl Service {
         arguments.is_some_and(|arguments| !arguments.is_empty())
     }
 
+    /// [`Service::start_timeout`] before its recipe was improved. A file that was accepted with that
+    /// time is not refused because of a longer default.
+    pub(crate) fn released_start_timeout(&self) -> Duration {
+        self.hashed.as_deref().unwrap_or(self).start_timeout
+    }
+
     /// Whether one of its instances has a role that the others do not have.
     pub(crate) fn has_role(&self) -> bool {
         self.promotable || self.everywhere
@@ -249,6 +255,11 @@ fn service(
     }
     let (start, stop) = match agent {
         Some(_) => AGENT_ACTIONS,
+        None if edition == Edition::Current
+            && volume::database::is(recipe.as_ref().map(Spanned::get_ref)) =>
+        {
+            volume::database::ACTIONS
+        }
         None => (10_000, 2_000),
     };
     let start_timeout = at_least(sink, raw.start_timeout, "start_timeout", start, 100);

@@ -1,12 +1,13 @@
 //! The group of a volume: its members, its settings, and the two nodes that may run it.
 
+use core::ops::Range;
 use core::time::Duration;
 
 use kodo_engine::timing::{right, surely_over, wait_bound};
 use toml::Spanned;
 
-use super::PROGRAMS;
 use super::replication::Link;
+use super::{PROGRAMS, database};
 use crate::check::groups::Groups;
 use crate::check::nodes::{Node, Nodes};
 use crate::check::policy::General;
@@ -35,6 +36,7 @@ pub(crate) fn in_group(
     stop: OnStopFailure,
     resources: &Resources,
 ) {
+    database::check(sink, members, resources);
     let found = members.iter().enumerate();
     let mut found = found.filter_map(|(at, member)| Some((at, member.get_ref().volume()?)));
     let Some((at, volume)) = found.next() else {
@@ -44,7 +46,7 @@ pub(crate) fn in_group(
     if let Some((second, _)) = found.next() {
         sink.error(&members[second], "a group has one volume at most")
             .see(place, "the first one")
-            .because("a group runs where the newest copy of its volume is; of two volumes these can be on different nodes")
+            .because("a group runs where the newest replica of its volume is; of two volumes these can be on different nodes")
             .help("give each volume a group of its own, or keep one: every service can have a directory on it");
     }
     let service = |member: &&Spanned<Member>| member.get_ref().service().is_some();
@@ -57,7 +59,7 @@ pub(crate) fn in_group(
     if let Some(promotes) = table.place("promotes") {
         sink.error(promotes, "a group with a volume promotes nothing")
             .see(place, "the volume")
-            .because("a group runs where the newest copy of its volume is, which need not be where an instance can be promoted")
+            .because("a group runs where the newest replica of its volume is, which need not be where an instance can be promoted")
             .help("remove `promotes`, and make the service an ordinary member; or leave the volume out: instances that are promoted copy their data themselves");
     }
     if let Some(block) = table.place("on_stop_failure").filter(|_| stop == OnStopFailure::Block) {
@@ -131,6 +133,10 @@ pub(crate) fn validate(
         };
         let (volume, kind) =
             (resources.name(Member::Volume(position)), &resources.volumes[position]);
+        if kind.partition().is_some() && group.members.iter().any(|it| matches!(it, Member::Vip(_)))
+        {
+            dead_lan(sink, general, nodes, &groups.places[at].name);
+        }
         if kind.is_mirrored() {
             frozen(sink, volume, group.guarded, clocks);
         }
@@ -152,8 +158,8 @@ pub(crate) fn validate(
         if copies.len() > 2 {
             let titles: Vec<_> = copies.iter().map(|node| node.title()).collect();
             sink.error(place, format!("`{}` may run on {}", group.name, and(&titles)))
-                .see(volume, "two of them have a copy of this volume")
-                .because("a volume has two copies, on the nodes that may run its group")
+                .see(volume, "two of them have a replica of this volume")
+                .because("a volume has two replicas, on the nodes that may run its group")
                 .help(format!(
                     "name the two nodes that have its partition: `prefer = [\"{}\", \"{}\"]`",
                     titles[0], titles[1]
@@ -161,10 +167,26 @@ pub(crate) fn validate(
         } else if !sink.failed() {
             // A node that could not be read is missing here, and was reported.
             sink.error(place, format!("`{}` has no second node", group.name))
-                .see(volume, "this volume has a copy on each of two nodes")
-                .because("the copies are on the nodes that may run its group")
+                .see(volume, "this volume has a replica on each of two nodes")
+                .because("the replicas are on the nodes that may run its group")
                 .help("let two nodes run the group, by `prefer` and `[[location]]`");
         }
+    }
+}
+
+/// Warns if a node whose LAN is dead would keep a group, because its heartbeats pass a crossover.
+fn dead_lan(sink: &mut Sink<'_>, general: &General, nodes: &Nodes, group: &Range<usize>) {
+    let crossover = nodes.list.iter().find_map(|node| node.ports(NicRole::Crossover).next());
+    if let Some(port) = crossover.filter(|_| general.ping_span.is_none()) {
+        sink.warning(
+            group,
+            "this group does not fail over if its node's LAN fails with the carrier up",
+        )
+        .see(&port.span, "heartbeats still pass here")
+        .because(
+            "without `ping` targets, only a lost carrier shows that clients cannot reach a node",
+        )
+        .help("add the gateway to `[cluster]`: `ping = [\"192.168.0.1\"]`");
     }
 }
 
@@ -174,8 +196,8 @@ fn one_writer(sink: &mut Sink<'_>, general: &General, volume: &Spanned<String>, 
         return;
     };
     let both = match policy.get_ref() {
-        SplitBrain::Accept => "in a split every part serves",
-        SplitBrain::Ping => "in a split both nodes serve, if both reach the ping group",
+        SplitBrain::Accept => "in a network partition every part serves",
+        SplitBrain::Ping => "in a network partition both nodes serve, if both reach the ping group",
         SplitBrain::Quorum | SplitBrain::Witness | SplitBrain::Fence => return,
     };
     let name = volume.get_ref();
@@ -185,8 +207,8 @@ fn one_writer(sink: &mut Sink<'_>, general: &General, volume: &Spanned<String>, 
             "a node that loses the disk resets itself, and then takes the disk back",
         ),
         false => (
-            format!("both copies of `{name}` could be written at once"),
-            "afterwards each copy has writes that the other one lacks, and one of the two must be thrown away",
+            format!("both replicas of `{name}` could be written at once"),
+            "afterwards each replica has writes that the other one lacks, and one of the two must be thrown away",
         ),
     };
     sink.error(volume, message)
@@ -211,7 +233,7 @@ fn frozen(sink: &mut Sink<'_>, volume: &Spanned<String>, guarded: bool, clocks: 
     let longest = surely_over(right(wait, timing.keepalive));
     if longest > FROZEN_MAX {
         let longest = Show(ceil_ms(longest));
-        sink.error(volume, format!("writes to `{}` can stand still for {longest}", volume.get_ref()))
+        sink.error(volume, format!("writes to `{}` can be paused for {longest}", volume.get_ref()))
             .see(place, "the time follows from here")
             .because("when the other node is lost, every write waits until that node can no longer take over; a process that waits for its disk for a minute takes its node down")
             .help(match guarded {
@@ -250,7 +272,7 @@ fn linked(sink: &mut Sink<'_>, volume: &Spanned<String>, one: &Node, other: &Nod
         (None, None, _) => {
             let [first, second] = [one, other].map(Node::title);
             sink.error(volume, format!("{first} and {second} cannot mirror `{name}`"))
-                .because("the copies reach each other in a network in which both nodes have an address: that of the crossover ports, or else of the lan ports")
+                .because("the replicas reach each other in a network in which both nodes have an address: that of the crossover ports, or else of the lan ports")
                 .help("give their crossover ports addresses of one network: `address = [\"10.9.9.1/24\"]` and `address = [\"10.9.9.2/24\"]`");
         }
         (None, Some(_), [Some(port), Some(_)]) => {

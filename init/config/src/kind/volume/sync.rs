@@ -3,7 +3,7 @@
 
 use serde::Deserialize;
 
-use super::{Store, directory, enter};
+use super::{START, STOP, Store, directory, enter};
 use crate::check::take;
 use crate::diagnostic::Sink;
 use crate::kind::Resources;
@@ -40,7 +40,7 @@ pub(super) fn read(sink: &mut Sink<'_>, tables: Vec<Entry<Table>>, all: &mut Res
         }
         let store = Store::Synced(size.map_or(SIZE, |size| size.get_ref().0));
         match name.zip(mount) {
-            Some((name, mount)) => enter(sink, all, name, mount, store),
+            Some((name, mount)) => enter(sink, all, name, mount, store, [START, STOP]),
             None => all.complete = false,
         }
     }

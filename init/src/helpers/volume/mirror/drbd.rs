@@ -68,10 +68,15 @@ impl Drbd {
 
     /// Takes a partition with metadata into use.
     pub(super) fn attach(&self, partition: &Path) -> Result<(), String> {
-        // After a loss of power the kernel refuses the disk before this.
-        self.metadata(partition, &["apply-al"])?;
         run(SETUP, &["new-resource", &self.name])?;
         run(SETUP, &["new-minor", &self.name, &self.minor, "0"])?;
+        self.attach_disk(partition)
+    }
+
+    /// Gives the device its partition, also after the kernel has detached that.
+    pub(super) fn attach_disk(&self, partition: &Path) -> Result<(), String> {
+        // After a loss of power the kernel refuses the disk before this.
+        self.metadata(partition, &["apply-al"])?;
         let disk = &*partition.to_string_lossy();
         // With this fencing the kernel freezes the writes of a copy that lost the other one, and
         // asks before it goes on.
@@ -130,7 +135,7 @@ impl Drbd {
         run(SETUP, &["primary", &self.minor, "--force"]).and_then(|()| self.demote())
     }
 
-    /// Copies all of the other copy over this one.
+    /// Copies all of the other replica over this one: at once, or when they next connect.
     pub(super) fn invalidate(&self) -> Result<(), String> {
         run(SETUP, &["invalidate", &self.minor])
     }

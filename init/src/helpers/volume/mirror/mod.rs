@@ -3,43 +3,51 @@
 //!
 //! [`watch`] follows the kernel's events and reports the state of the copy. [`question`] takes the
 //! kernel's questions, which wait for the engine's answer. [`operator`] carries out operators' orders.
+//! [`damage`] examines the replica's data.
 
+mod damage;
 mod drbd;
 mod operator;
 pub(super) mod question;
+mod refusal;
 mod replica;
 mod status;
 mod watch;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kodo_engine::surface::Reason;
-use kodo_node::io::{CopyState, CopyStatus, VolumeFacts};
+use kodo_engine::surface::{Level, Reason};
+use kodo_node::io::{CopyState, CopyStatus, Problem, Token, VolumeFacts};
 use kodo_sys::clock;
+use kodo_sys::disk::Disk;
 
+use self::damage::Verdict;
 use self::drbd::Drbd;
 use self::question::Question;
 use self::replica::Replica;
 use super::disk::{Content, content};
 use super::partition::{self, APPEARS};
-use super::{FAILED, Order, Outcome, Volume, file_system};
+use super::usage::Monitor;
+use super::{FAILED, Order, Outcome, Volume, file_system, format};
 use crate::helpers::volume::messages::{FromVolume, MirrorSetup};
 
 /// Time for the news that the other copy is no longer the primary, after its node has unmounted it.
 const HANDED_OVER: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
+/// Interval at which the replica is examined, and the file system measured.
+const PATROL: Duration = Duration::from_secs(3);
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The partition of a volume.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Partition {
     Absent,
     /// It exists, and cannot be used. That was reported.
     Refused,
-    Used,
+    Used(PathBuf),
 }
 
 pub(super) struct Mirror {
@@ -47,6 +55,8 @@ pub(super) struct Mirror {
     drbd: Drbd,
     setup: MirrorSetup,
     state: Mutex<State>,
+    /// Held while connecting, and while a connection must not begin. Taken before `state`.
+    connecting: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -56,6 +66,8 @@ struct State {
     /// Questions of the kernel that wait for an answer, and the number of the newest one.
     questions: Vec<Question>,
     number: u32,
+    /// The disk said that the other replica is outdated, when it was last read.
+    was_alone: bool,
     /// The last question was answered with "go alone".
     went_alone: bool,
     /// The engine is not asked whether this copy may become the primary: an order to unmount waits,
@@ -67,15 +79,52 @@ struct State {
     facts: VolumeFacts,
 }
 
+impl State {
+    /// Whether the replica here must not be used, whatever DRBD reports.
+    fn is_barred(&self) -> bool {
+        // Only an operator chooses between two replicas with different histories.
+        self.is_refused() || (self.is_disputed() && !self.replica.is_primary())
+    }
+
+    fn is_refused(&self) -> bool {
+        matches!(self.facts.problem, Some(Problem::Damaged | Problem::SectorSize))
+    }
+
+    fn is_disputed(&self) -> bool {
+        self.facts.diverged || self.facts.problem == Some(Problem::Unrelated)
+    }
+
+    /// Whether a resync would overwrite blocks that may be the right ones.
+    fn awaits_choice(&self) -> bool {
+        self.facts.contested && self.copy == CopyState::Alone
+    }
+
+    fn may_connect(&self) -> bool {
+        !self.is_refused()
+            && !self.awaits_choice()
+            && self.facts.problem != Some(Problem::Unreadable)
+    }
+}
+
 impl Mirror {
     pub(super) fn new(volume: Volume, setup: MirrorSetup) -> Arc<Mirror> {
         let facts = VolumeFacts { apart_since: Some(Duration::ZERO), ..VolumeFacts::default() };
         let state = Mutex::new(State { facts, ..State::default() });
-        Arc::new(Mirror { drbd: Drbd::of(volume.id), volume, setup, state })
+        Arc::new(Mirror {
+            drbd: Drbd::of(volume.id),
+            volume,
+            setup,
+            state,
+            connecting: Mutex::default(),
+        })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn connecting(&self) -> MutexGuard<'_, ()> {
+        self.connecting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Ends a mount that waits for an answer, because an order to unmount follows. A primary with
@@ -97,10 +146,13 @@ impl Mirror {
         // When the copies are compared, or a missing partition is reported.
         let mut due = match partition {
             Partition::Absent => clock::boottime() + APPEARS,
-            Partition::Refused | Partition::Used => next(),
+            Partition::Refused | Partition::Used(_) => next(),
         };
+        let (mut mounted, mut monitor) = (false, Monitor::default());
         loop {
-            match orders.recv_timeout(due.saturating_sub(clock::boottime())) {
+            let usage = mounted.then(|| monitor.measure(&self.volume, &self.drbd.device()));
+            self.state().facts.usage = usage.flatten();
+            match orders.recv_timeout(PATROL) {
                 Ok(Order::Look) if partition == Partition::Absent => {
                     partition = self.set_up();
                     if partition != Partition::Absent {
@@ -108,36 +160,54 @@ impl Mirror {
                     }
                 }
                 Ok(Order::Look) => {}
-                Ok(Order::Mount(token, why)) => match self.mount(why) {
-                    // It was interrupted, which is no alert.
-                    Err(_) if self.state().declines => {
-                        self.volume.node.say(&FromVolume::Done(token, Err(FAILED)));
-                    }
-                    done => self.volume.done(token, done),
-                },
+                Ok(Order::Mount(token, why)) => mounted = self.start(token, why, &partition),
                 Ok(Order::Unmount(token)) => {
                     let done = match partition {
-                        Partition::Used => {
+                        Partition::Used(_) => {
                             file_system::unmount(&self.volume.name, || self.drbd.demote())
                         }
                         Partition::Absent | Partition::Refused => Ok(()),
                     };
                     self.state().declines = false;
+                    mounted &= done.is_err();
                     self.volume.done(token, done);
                 }
-                Ok(Order::Operator(token, action)) => self.obey(token, action),
-                Err(RecvTimeoutError::Timeout) => {
+                Ok(Order::Operator(token, action)) => self.obey(token, action, mounted),
+                Err(RecvTimeoutError::Timeout) if clock::boottime() >= due => {
                     due = next();
-                    self.due(partition);
+                    self.due(&partition);
+                }
+                Err(RecvTimeoutError::Timeout) => {
+                    if let Partition::Used(path) = &partition {
+                        self.patrol(path);
+                    }
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
             }
         }
     }
 
+    /// Answers an order to mount. Returns whether the volume is mounted.
+    fn start(&self, token: Token, reason: Reason, partition: &Partition) -> bool {
+        let mounted = match partition {
+            Partition::Used(path) => self.mount(reason, path),
+            Partition::Absent | Partition::Refused => Err("this node has no replica".to_owned()),
+        };
+        if mounted.is_err() && self.state().declines {
+            // It was interrupted, which is not an alert.
+            self.volume.node.say(&FromVolume::Done(token, Err(FAILED)));
+        } else {
+            self.volume.done(token, mounted.clone().map(drop));
+        }
+        if mounted == Ok(true) {
+            file_system::grow(&self.drbd.device(), self.setup.partition.file_system, &self.volume);
+        }
+        mounted.is_ok()
+    }
+
     /// Reports a missing partition, or compares the copies.
-    fn due(&self, partition: Partition) {
-        if partition == Partition::Absent {
+    fn due(&self, partition: &Partition) {
+        if *partition == Partition::Absent {
             self.volume.alert(&partition::absent(&self.setup.partition.name));
         } else if self.setup.first && self.state().copy == CopyState::Synced {
             // If it cannot begin now, it does the next time.
@@ -151,7 +221,7 @@ impl Mirror {
             Ok(Some(partition)) => partition,
             Ok(None) => return Partition::Absent,
             Err(why) => {
-                self.volume.alert(&format!("{why}, and start this node again"));
+                self.volume.alert(&format!("{why}, and reboot this node"));
                 return Partition::Refused;
             }
         };
@@ -160,36 +230,59 @@ impl Mirror {
             self.volume.alert(&format!("{} is not used: {why}", partition.device));
             return Partition::Refused;
         }
-        let own = Arc::clone(self);
-        std::thread::spawn(move || own.watch(&path));
-        Partition::Used
+        let (own, watched) = (Arc::clone(self), path.clone());
+        std::thread::spawn(move || own.watch(&watched));
+        Partition::Used(path)
     }
 
-    fn attach(&self, partition: &Path) -> Result<(), String> {
-        match content(partition).map_err(|error| format!("it cannot be read: {error}"))? {
-            Content::Copy(_) => {}
-            Content::Nothing => self.drbd.create(partition)?,
+    fn attach(&self, partition: &Path) -> Outcome {
+        let failed = |error| format!("I/O error: {error}");
+        let disk = Disk::open(partition).map_err(failed)?;
+        match content(&disk).map_err(failed)? {
+            Content::Copy(_) => drop(disk),
+            Content::Nothing => {
+                let text = format!("{} is blank: creating a new replica", partition.display());
+                self.volume.log(Level::Info, &text);
+                format::mark_new(&disk).map_err(failed)?;
+                drop(disk);
+                self.drbd.create(partition)?;
+            }
             Content::Foreign(why) => {
                 return Err(format!(
-                    "{why}. Nothing was written to it. Erase it from another system if that is not \
-                     needed, or name another partition"
+                    "{why}. Nothing was written to it. If it is not needed, erase it from another \
+                     system with `blkdiscard --zeroout`; or name another partition"
                 ));
             }
         }
+        let verdict = damage::examine(partition)?;
+        if let Verdict::Refuse(problem) = verdict {
+            self.refuse(problem);
+            return Err("nothing was written to it".to_owned());
+        }
         self.drbd.attach(partition)?;
+        if verdict == Verdict::Rebuild {
+            self.rebuild()?;
+        }
         self.connect(0)
     }
 
     /// Connects to the other copy. While keys are changed the other node may use another secret. So
     /// both try theirs in turn after refusals, one at half the pace.
     fn connect(&self, refusals: usize) -> Outcome {
+        let _exclusive = self.connecting();
+        if !self.state().may_connect() {
+            return Ok(());
+        }
         let secrets = self.volume.node.secrets().clone();
         let turn = (refusals >> u8::from(self.setup.first)) % secrets.len().max(1);
         let discards = self.state().discards.is_some();
         self.drbd.connect(&self.setup, secrets.get(turn).ok_or("there is no key")?, discards)
     }
 
-    fn mount(&self, reason: Reason) -> Outcome {
+    /// Returns whether the file system should grow.
+    fn mount(&self, reason: Reason, partition: &Path) -> Outcome<bool> {
+        // Before the promotion, which may mark the other replica as outdated.
+        self.require_sound(partition)?;
         self.state().went_alone = false;
         // After a failover that news rarely comes.
         self.free_from_peer(if reason == Reason::Failover { PAUSE } else { HANDED_OVER });
@@ -197,7 +290,7 @@ impl Mirror {
             // The kernel may look at the other copy just before the answer takes effect.
             if self.state().went_alone { self.drbd.promote() } else { Err(why) }
         })?;
-        file_system::mount(&self.drbd.device(), self.setup.partition.file_system, &self.volume.name)
+        file_system::mount(&self.drbd.device(), self.setup.partition.file_system, &self.volume)
     }
 
     /// Ends the connection to a primary. This node takes over, so the other one hangs: without the
@@ -228,7 +321,7 @@ impl Mirror {
             // Each attempt to connect finds it again.
             "split-brain" if !core::mem::replace(&mut state.facts.diverged, true) => {
                 self.volume.alert(&format!(
-                    "each copy has writes that the other one lacks, so they are not mirrored: see \
+                    "split brain: each replica has writes that the other lacks, so replication has stopped: see \
                      `kodo volume {}`",
                     self.volume.name
                 ));

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kodo_api::VolumeAction;
+use kodo_engine::surface::Level;
 use kodo_node::io::{CopyState, Token, VolumeFacts};
 use kodo_sys::clock;
 
@@ -13,23 +14,24 @@ use crate::helpers::volume::{Outcome, disk, file_system, partition};
 const DISCARDS: Duration = Duration::from_secs(30);
 
 impl Mirror {
-    pub(super) fn obey(&self, token: Token, action: VolumeAction) {
-        let begun = self.volume.obeyed(token, self.begin(action));
-        if begun && action == VolumeAction::Grow && self.state().replica.is_primary() {
+    pub(super) fn obey(&self, token: Token, action: VolumeAction, mounted: bool) {
+        let begun = self.volume.obeyed(token, self.begin(action, mounted));
+        if begun && action == VolumeAction::Grow && mounted {
             file_system::grow(&self.drbd.device(), self.setup.partition.file_system, &self.volume);
         }
     }
 
-    fn begin(&self, action: VolumeAction) -> Outcome {
+    fn begin(&self, action: VolumeAction, in_use: bool) -> Outcome {
         let state = self.state();
-        let (copy, diverged, in_use) =
-            (state.copy, state.facts.diverged, state.replica.is_primary());
+        let copy = state.copy;
+        let (facts, disputed, refused) = (state.facts, state.is_disputed(), state.is_refused());
         drop(state);
         let link = status::read(self.volume.id.0);
         let refuse = |why: &str| Err(why.to_owned());
         match action {
+            _ if refused => refuse("the replica on this node is not in use: see `kodo status`"),
             VolumeAction::Vouch
-                if (copy == CopyState::Unsure || diverged) && !in_use && !link.connected =>
+                if (copy == CopyState::Unsure || disputed) && !in_use && !link.connected =>
             {
                 self.state().facts =
                     VolumeFacts { apart_since: Some(clock::boottime()), ..VolumeFacts::default() };
@@ -38,25 +40,50 @@ impl Mirror {
                 self.state().declines = false;
                 forced
             }
-            VolumeAction::Vouch => refuse("that is for a copy that is complete, but MAY BE OLD"),
-            VolumeAction::Discard if in_use => {
-                refuse("this copy is in use: `kodo standby` its node first, if it is to lose")
+            VolumeAction::Vouch => {
+                refuse("vouch is for a replica that is complete, but MAY BE OLD")
             }
-            VolumeAction::Discard if diverged => {
+            VolumeAction::Keep if facts.contested && (in_use || copy == CopyState::Alone) => {
+                self.volume
+                    .log(Level::Info, "overwriting the blocks that differ on the other node");
+                self.state().facts.contested = false;
+                // The next connection copies the blocks that the comparison has marked.
+                if link.connected { self.drbd.disconnect(&self.setup) } else { Ok(()) }
+            }
+            VolumeAction::Keep => {
+                refuse("keep is for the replica in use, after a comparison found differences")
+            }
+            VolumeAction::Discard if in_use => {
+                refuse("this replica is in use: to discard it, `kodo standby` its node first")
+            }
+            VolumeAction::Discard if facts.diverged => {
                 // The next attempt to connect says so.
                 self.state().discards = Some(clock::boottime() + DISCARDS);
                 Ok(())
             }
-            _ if link.resync.is_some() => refuse("a resync is under way: repeat this after it"),
-            _ if copy != CopyState::Synced => refuse("the copies are not in sync"),
+            _ if link.resync.is_some() => refuse("a resync is in progress: repeat this after it"),
+            _ if copy != CopyState::Synced => refuse("the replicas are not in sync"),
             _ if link.comparison.is_some() => {
-                refuse("the copies are being compared: wait for that")
+                refuse("a comparison is in progress: repeat this after it")
             }
             VolumeAction::Compare => self.drbd.compare(),
-            _ if !in_use && !link.peer_is_primary => refuse("its group must run for that"),
-            VolumeAction::Discard => self.drbd.invalidate(),
-            VolumeAction::Grow => self.grow(),
+            VolumeAction::Grow if in_use || link.peer_is_primary => self.grow(),
+            VolumeAction::Grow => self.grow_unused(),
+            VolumeAction::Discard if link.peer_is_primary => self.drbd.invalidate(),
+            VolumeAction::Discard => refuse("its group must be running on the other node"),
         }
+    }
+
+    /// DRBD resizes only while one replica is the primary. Nothing is mounted, so nothing is written;
+    /// the file system grows at its next mount.
+    fn grow_unused(&self) -> Outcome {
+        self.state().declines = true;
+        let grown = self.drbd.promote().and_then(|()| {
+            let grown = self.grow();
+            self.drbd.demote().and(grown)
+        });
+        self.state().declines = false;
+        grown
     }
 
     fn grow(&self) -> Outcome {

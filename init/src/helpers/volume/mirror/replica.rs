@@ -19,6 +19,8 @@ pub(super) struct Replica {
     connection: String,
     replication: String,
     peer_disk: String,
+    /// A resync to the other replica has begun, and has not made that up to date.
+    sends: bool,
 }
 
 impl Replica {
@@ -37,6 +39,8 @@ impl Replica {
             };
             value.clone_into(field);
         }
+        self.sends =
+            self.replication == "SyncSource" || (self.sends && self.peer_disk != "UpToDate");
         match (event, object) {
             // The copy here stays as it is.
             (Some("destroy"), Some("connection" | "peer-device")) => {
@@ -78,6 +82,16 @@ impl Replica {
 
     pub(super) fn is_diskless(&self) -> bool {
         ["Failed", "Diskless"].contains(&self.disk.as_str())
+    }
+
+    /// Whether the other replica depends on a resync from this one.
+    pub(super) fn is_source(&self) -> bool {
+        self.sends
+    }
+
+    /// Anticipates the event of a successful `invalidate`, so the replica never counts as usable.
+    pub(super) fn invalidated(&mut self) {
+        "Inconsistent".clone_into(&mut self.disk);
     }
 
     pub(super) fn is_primary(&self) -> bool {
@@ -177,6 +191,17 @@ mod tests {
         replica.take("destroy connection name:r0");
         assert_eq!(replica.state(false), Some(CopyState::Unsure));
         assert!(replica.has_given_up());
+    }
+
+    #[test]
+    fn source_of_an_aborted_resync_is_remembered() {
+        let mut replica = Replica::default();
+        replica.take("change peer-device replication:SyncSource peer-disk:Inconsistent");
+        replica.take("change device disk:Failed");
+        replica.take("change peer-device replication:Established");
+        assert!(replica.is_diskless() && replica.is_source());
+        replica.take("change peer-device peer-disk:UpToDate");
+        assert!(!replica.is_source());
     }
 
     #[test]

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use kodo_api::{Bytes, Resync};
 use kodo_engine::surface::Level;
-use kodo_node::io::{CopyState, VolumeFacts};
+use kodo_node::io::{CopyState, Problem, VolumeFacts};
 use kodo_sys::clock;
+use kodo_sys::kmsg::Records;
 use kodo_sys::poll::{Interest, Poller, Ready};
 
 use super::replica::Replica;
-use super::{Mirror, State, status};
+use super::{Mirror, State, refusal, status};
 use crate::helpers::volume::disk::metadata;
 use crate::helpers::volume::partition;
 use crate::helpers::volume::tools::{SETUP, follow};
@@ -20,6 +21,8 @@ use crate::helpers::volume::tools::{SETUP, follow};
 const SETTLES: Duration = Duration::from_millis(100);
 /// Interval at which figures are reported, and a refused connection is tried again.
 const AGAIN: Duration = Duration::from_secs(2);
+/// The kernel takes a moment to release a disk that has failed: so often it is attached again.
+const ATTACHES: usize = 20;
 /// The log has the progress of a resync in steps of so many percent.
 const STEP: u8 = 10;
 
@@ -43,6 +46,8 @@ impl Mirror {
         self.state().replica = Replica::default();
         let mut wait = None;
         let mut refused = 0;
+        // Without the kernel's log only the reasons of refusals are missing.
+        let mut records = Records::open().ok();
         loop {
             poller.wait(&mut ready, wait)?;
             if ready.iter().next().is_some() {
@@ -59,13 +64,15 @@ impl Mirror {
                 self.report(&mut self.state());
                 let late = self.state().discards.take_if(|until| clock::boottime() >= *until);
                 if late.is_some() && !status::read(self.volume.id.0).connected {
-                    self.volume.alert("this copy was not discarded: the copies did not connect");
+                    self.volume
+                        .alert("this replica was not discarded: the replicas did not connect");
                     // This fails only if no attempt to connect is under way.
                     let _ = self.drbd.disconnect(&self.setup);
                 }
                 if !self.state().replica.has_given_up() {
                     continue;
                 }
+                self.explain_refusal(records.iter_mut().flatten());
                 // The other node may have another key first, while keys are changed. Or it hung as
                 // the primary when this one took over, and was reset since.
                 refused += 1;
@@ -85,11 +92,16 @@ impl Mirror {
         let found = if diskless { None } else { metadata(partition).ok().flatten() };
         let mut state = self.state();
         let alone = found.is_some_and(|found| found.alone);
+        state.was_alone = found.map_or(state.was_alone, |found| found.alone);
+        let was_alone = state.was_alone;
         if state.replica.resyncs() || state.replica.state(alone) == Some(CopyState::Synced) {
             (state.facts.diverged, state.discards) = (false, None);
+            state
+                .facts
+                .problem
+                .take_if(|it| matches!(it, Problem::PeerTooSmall | Problem::Unrelated));
         }
-        if state.facts.diverged && !state.replica.is_primary() {
-            // Only an operator chooses between the two.
+        if state.is_barred() {
             state.copy = CopyState::Unusable;
         } else if let Some(copy) = state.replica.state(alone) {
             state.copy = copy;
@@ -102,18 +114,35 @@ impl Mirror {
             || (state.replica.has_given_up() && alone)
             || alone == state.replica.peer_is_old();
         let waits = state.replica.is_connected() && !state.questions.is_empty();
+        let holds =
+            state.awaits_choice() && !state.replica.is_connected() && !state.replica.has_given_up();
+        let only = state.replica.is_source();
         drop(state);
-        if new
-            && self.setup.first
-            && let Err(why) = self.drbd.skip_first_sync()
-        {
-            self.volume.alert(&format!("the first resync cannot be skipped: {why}"));
+        if new && self.setup.first {
+            match self.drbd.skip_first_sync() {
+                Ok(()) => self.volume.log(Level::Info, "both replicas are new: no initial resync"),
+                Err(why) => {
+                    self.volume.alert(&format!("the first resync cannot be skipped: {why}"))
+                }
+            }
+        }
+        // If this fails, the next event repeats it.
+        if holds && self.drbd.disconnect(&self.setup).is_ok() {
+            self.volume.alert(&format!(
+                "no resync, because the replicas differed: `kodo volume {} discard NODE` starts it",
+                self.volume.name
+            ));
         }
         if waits {
             self.drop_old_questions();
         }
-        if leaves {
-            self.volume.alert("its disk here has failed: replace it, and start this node again");
+        if leaves && only {
+            self.stop_resync(partition);
+        } else if leaves {
+            self.volume.alert(match was_alone {
+                true => "the disk with the ONLY current replica has failed: keep it, and see Repairs in docs/volumes.md",
+                false => "the disk on this node has failed: replace it, and reboot this node",
+            });
             // Only without the connection does the other disk note that this copy is outdated. If
             // this fails, the next event repeats it.
             let _ = self.drbd.disconnect(&self.setup);
@@ -121,27 +150,66 @@ impl Mirror {
         (!diskless).then_some(if settled { AGAIN } else { SETTLES })
     }
 
+    /// One failed read of a resync makes DRBD detach the disk, even if no file uses that sector. The
+    /// only current replica can still serve, as long as no resync reads it.
+    fn stop_resync(&self, partition: &Path) {
+        let _exclusive = self.connecting();
+        if self.state().facts.problem.replace(Problem::Unreadable) == Some(Problem::Unreadable) {
+            return;
+        }
+        self.volume.alert(Problem::Unreadable.text());
+        let attach = || self.drbd.attach_disk(partition).inspect_err(|_| clock::sleep(SETTLES));
+        let attached = self.drbd.disconnect(&self.setup);
+        let attached =
+            attached.and_then(|()| (1..ATTACHES).fold(attach(), |it, _| it.or_else(|_| attach())));
+        if let Err(why) = attached {
+            self.volume.alert(&format!("its disk cannot be attached again: {why}"));
+        }
+    }
+
+    /// Reports the reason of a refused connection, if the kernel has logged one.
+    fn explain_refusal(&self, records: impl Iterator<Item = String>) {
+        let found = records.filter_map(|record| refusal::problem(&record, self.volume.id.0)).last();
+        let mut state = self.state();
+        if let Some(problem) = found.filter(|_| state.may_connect() && state.facts.problem != found)
+        {
+            state.facts.problem = found;
+            self.volume.alert(problem.text());
+        }
+    }
+
     /// Reports the figures of the copy, and logs resyncs and comparisons.
     fn report(&self, state: &mut State) {
-        let status::Status { resync, comparison, differing, .. } = status::read(self.volume.id.0);
+        let status::Status { connected, resync, comparison, differing, .. } =
+            status::read(self.volume.id.0);
         let (old, in_sync) = (state.facts, state.copy == CopyState::Synced);
         let apart_since = old.apart_since.or(Some(clock::boottime())).filter(|_| !in_sync);
         let size = partition::size(&self.drbd.device());
-        state.facts = VolumeFacts { size, resync, comparison, differing, apart_since, ..old };
+        // Blocks also differ for a moment when the volume grows or the connection fails.
+        let compared = comparison.or(old.comparison).is_some() || old.apart_since.is_some();
+        let contested = match in_sync && connected {
+            _ if state.replica.resyncs() => false,
+            true => differing > 0 && (old.contested || compared),
+            false => old.contested,
+        };
+        state.facts =
+            VolumeFacts { size, resync, comparison, differing, apart_since, contested, ..old };
         self.volume.facts(state.facts);
         let news =
             resync.filter(|new| old.resync.is_none_or(|old| old.done / STEP < new.done / STEP));
         if let Some(progress) = news.map(Resync::from) {
-            let text = format!("resync: {} to copy, {progress}", Bytes(differing));
+            let way = if state.copy == CopyState::Unusable { "from" } else { "to" };
+            let text =
+                format!("resync {way} the other node: {} to copy, {progress}", Bytes(differing));
             self.volume.log(Level::Info, &text);
         } else if in_sync && old.apart_since.is_some() {
-            self.volume.log(Level::Info, "both copies are in sync");
+            self.volume.log(Level::Info, "both replicas are in sync");
         } else if in_sync && old.comparison.is_some() && comparison.is_none() {
             match differing {
-                0 => self.volume.log(Level::Info, "compared: the copies are the same"),
+                0 => self.volume.log(Level::Info, "compared: the replicas are identical"),
                 _ => self
                     .volume
-                    .alert(&format!("compared: the copies differ in {}", Bytes(differing))),
+                    .alert(&format!("compared: the replicas differ in {}", Bytes(differing))),
             }
         }
     }

@@ -1,0 +1,150 @@
+//! Creates the file system of a volume: once, and only on proof that it never had one.
+//!
+//! The proof is a mark that only this module writes, and that is replicated like all data:
+//!
+//! 1. A partition that is [blank](is_blank) gets [`NEW`] in its first page, which `mkfs` overwrites.
+//! 2. While `mkfs` runs, [`UNFINISHED`] is in a page behind the end of the new file system. It is
+//!    removed before the first mount.
+//!
+//! A volume with neither a mark nor a file system is damaged, however empty it looks.
+
+use std::path::Path;
+
+use kodo_config::cluster::FileSystem;
+use kodo_sys::Result;
+use kodo_sys::disk::{Disk, PAGE, Page};
+
+use super::Outcome;
+use super::superblock::{Superblock, has_backup};
+use super::tools::run;
+
+const NEW: &[u8] = b"kodo: this volume has never had a file system";
+const UNFINISHED: &[u8] = b"kodo: this volume's file system is not complete";
+
+/// Bytes at both ends that are zero in a blank partition: every file system, RAID and volume manager
+/// has its signature there. A new file system leaves so many free, because `mkfs` wipes only the last
+/// 128 KiB of its device.
+const END: u64 = 1 << 20;
+/// Pages in between that are also read, at equal distances.
+const SAMPLES: u64 = 64;
+/// Bytes of the smallest partition.
+pub(super) const SMALLEST: u64 = 4 * END;
+
+/// What a volume contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Found {
+    FileSystem(Superblock),
+    /// Proof that it has never had a complete file system.
+    Unformatted,
+    /// A file system whose start was overwritten.
+    Damaged,
+    /// Data that is neither ext4 nor XFS, such as LVM.
+    Unknown,
+}
+
+/// The offset of [`UNFINISHED`] in a volume of this size, and the size of its new file system.
+fn mark_offset(size: u64) -> u64 {
+    (size - size % PAGE as u64).saturating_sub(END)
+}
+
+fn has(disk: &Disk, offset: u64, mark: &[u8]) -> Result<bool> {
+    Ok(disk.read_around(offset)?.0 == Page::of(mark).0)
+}
+
+/// Whether a partition shows no sign of data. Not all of it is read.
+pub(super) fn is_blank(disk: &Disk) -> Result<bool> {
+    let size = disk.size()?;
+    if size < SMALLEST || !(has(disk, 0, &[])? || has(disk, 0, NEW)?) {
+        return Ok(false);
+    }
+    let tail = mark_offset(size);
+    let ends = (PAGE as u64..END).step_by(PAGE).chain((tail..tail + END).step_by(PAGE));
+    for offset in ends.chain((1..SAMPLES).map(|sample| size / SAMPLES * sample)) {
+        if !has(disk, offset, &[])? {
+            return Ok(false);
+        }
+    }
+    Ok(!has_backup(disk, &[size, tail])?)
+}
+
+/// Records that a [blank](is_blank) partition may get a file system.
+pub(super) fn mark_new(disk: &Disk) -> Result<()> {
+    disk.write_around(0, &Page::of(NEW))
+}
+
+/// Examines the volume in the first `size` bytes of a disk. Another node may be formatting it.
+pub(super) fn examine(disk: &Disk, size: u64) -> Result<Found> {
+    let first = disk.read(0)?;
+    let found = examine_start(disk, &first, size)?;
+    if let Found::FileSystem(_) | Found::Unformatted = found {
+        return Ok(found);
+    }
+    // Within a file system that has grown, the page may belong to a file.
+    let outside = Superblock::parse(&first).is_none_or(|it| it.size <= mark_offset(size));
+    if outside && has(disk, mark_offset(size), UNFINISHED)? {
+        return Ok(Found::Unformatted);
+    }
+    // `mkfs` may have finished between the two reads.
+    examine_start(disk, &disk.read(0)?, size)
+}
+
+fn examine_start(disk: &Disk, first: &Page, size: u64) -> Result<Found> {
+    Ok(match Superblock::parse(first) {
+        Some(found) if found.has_root(disk)? => Found::FileSystem(found),
+        Some(_) => Found::Damaged,
+        None if first.0 == Page::of(NEW).0 => Found::Unformatted,
+        None if first.0 == [0; PAGE] || has_backup(disk, &[size, mark_offset(size)])? => {
+            Found::Damaged
+        }
+        None => Found::Unknown,
+    })
+}
+
+/// The file system on a device that this node alone may write to. It is created if the volume is
+/// [`Found::Unformatted`].
+pub(super) fn ensure(device: &Path, kind: FileSystem, log: impl Fn(&str)) -> Outcome<Superblock> {
+    let failed = |error| format!("I/O error on {}: {error}", device.display());
+    let disk = Disk::open(device).map_err(failed)?;
+    let size = disk.size().map_err(failed)?;
+    let (mark, name) = (mark_offset(size), kind.name());
+    if examine(&disk, size).map_err(failed)? == Found::Unformatted {
+        log(&format!("creating an {name} file system: the volume has never had one"));
+        disk.write_around(mark, &Page::of(UNFINISHED)).map_err(failed)?;
+        mkfs(device, kind, mark)?;
+    }
+    match examine(&disk, size).map_err(failed)? {
+        Found::FileSystem(found) if found.kind == kind => {
+            if found.size <= mark && has(&disk, mark, UNFINISHED).map_err(failed)? {
+                disk.write_around(mark, &Page::new()).map_err(failed)?;
+            }
+            Ok(found)
+        }
+        Found::FileSystem(found) => {
+            Err(format!("it contains {}, but its `file_system` is {name}", found.kind.name()))
+        }
+        _ => Err(format!(
+            "it has no intact {name} file system, and is not blank, so it is not formatted. Repair it \
+             from another system, or erase all of it with `blkdiscard --zeroout`"
+        )),
+    }
+}
+
+/// Blocks and sectors have 4096 bytes, which suits every disk that may ever hold a replica. A discard
+/// would erase the mark.
+fn mkfs(device: &Path, kind: FileSystem, size: u64) -> Outcome {
+    let path = &*device.to_string_lossy();
+    match kind {
+        FileSystem::Ext4 => {
+            let size = format!("{}k", size >> 10);
+            let options = ["-q", "-F", "-t", "ext4", "-b", "4096", "-E", "nodiscard", path, &size];
+            run("usr/sbin/mke2fs", &options)
+        }
+        FileSystem::Xfs => {
+            let size = format!("size={size}");
+            run("usr/sbin/mkfs.xfs", &["-q", "-f", "-K", "-s", "size=4096", "-d", &size, path])
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests;

@@ -1,0 +1,57 @@
+//! Watches a mounted file system: its free space, and the errors that it has recorded.
+
+use std::fs;
+use std::path::Path;
+
+use kodo_api::Bytes;
+use kodo_node::io::Usage;
+
+use super::{Volume, file_system};
+
+/// An alert is repeated only after the use has been so many percent below the limit.
+const HYSTERESIS: u8 = 5;
+
+#[derive(Debug, Default)]
+pub(super) struct Monitor {
+    full: bool,
+    errors: u32,
+}
+
+impl Monitor {
+    /// Measures the file system that is mounted from this device, and logs what has become worse.
+    pub(super) fn measure(&mut self, volume: &Volume, device: &Path) -> Option<Usage> {
+        let (free, used) = kodo_sys::disk::space(&file_system::place(&volume.name)).ok()?;
+        let counter = Path::new("/sys/fs/ext4").join(device.file_name()?).join("errors_count");
+        let errors = fs::read_to_string(counter).ok().and_then(|it| it.trim().parse().ok());
+        let usage = Usage { free, used, errors: errors.unwrap_or(0) };
+        self.alerts(usage).iter().for_each(|text| volume.alert(text));
+        Some(usage)
+    }
+
+    fn alerts(&mut self, Usage { free, used, errors }: Usage) -> Vec<String> {
+        let mut alerts = Vec::new();
+        if used >= Usage::FULL && !self.full {
+            alerts.push(format!("{used} % full, {} free: delete data, or grow it", Bytes(free)));
+        }
+        self.full = used >= Usage::FULL - if self.full { HYSTERESIS } else { 0 };
+        if core::mem::replace(&mut self.errors, errors) == 0 && errors > 0 {
+            alerts.push(
+                "its file system has recorded errors: the next mount checks all of it".into(),
+            );
+        }
+        alerts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_problem_is_logged_once() {
+        let mut monitor = Monitor::default();
+        let mut alerts = |(used, errors)| monitor.alerts(Usage { free: 0, used, errors }).len();
+        let steps = [(89, 0), (90, 0), (88, 0), (91, 0), (80, 0), (95, 0), (95, 1), (95, 2)];
+        assert_eq!(steps.map(&mut alerts), [0, 1, 0, 0, 0, 1, 1, 0]);
+    }
+}
