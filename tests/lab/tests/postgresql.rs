@@ -80,7 +80,7 @@ impl Node {
         let shell = Spawn {
             program: Path::new("/bin/sh"),
             arguments: &["sh".to_owned()],
-            environment: &[variables, &built.launch.environment].concat(),
+            environment: &[&built.launch.environment, variables].concat(),
             directory: Path::new("/"),
             home: Home::Own(&root),
             give: &[0, 1, 2].map(|number| Give { number, descriptor: theirs.as_fd() }),

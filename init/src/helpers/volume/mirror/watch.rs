@@ -122,7 +122,7 @@ impl Mirror {
             match self.drbd.skip_first_sync() {
                 Ok(()) => self.volume.log(Level::Info, "both replicas are new: no initial resync"),
                 Err(why) => {
-                    self.volume.alert(&format!("the first resync cannot be skipped: {why}"))
+                    self.volume.alert(&format!("the first resync cannot be skipped: {why}"));
                 }
             }
         }
