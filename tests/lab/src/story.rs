@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kodo_program::Effort;
 use kodo_qemu::{
     Admin, Boot, Direction, Entry, Event, Faults, HANDOVER, Lab, Mark, NicRole, ON_ITS_WAY,
     Options, Parting, SerialRole,
@@ -35,6 +36,9 @@ const PRIORITY: i32 = -15;
 
 /// Memory of each machine. It is small, because a busy host has little room for larger clusters.
 const SMALL_MB: u32 = 96;
+
+/// More memory for a quick build of the node's program, which is larger.
+const QUICK_MB: u32 = 48;
 
 /// A running cluster, by default the example pair.
 pub struct Story {
@@ -149,6 +153,9 @@ impl Story {
         // those limits if other programs of the host take their processors. The lab's threads and
         // QEMU inherit this priority. Only root may raise it.
         let _ = rustix::process::setpriority_process(None, PRIORITY);
+        if Effort::from_environment() == Effort::Quick {
+            options.memory_mb += QUICK_MB;
+        }
         options.token = Some(TOKEN.to_owned());
         let lab = Lab::with(boot, options).expect("a lab");
         let story = Story {
