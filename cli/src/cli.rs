@@ -343,12 +343,13 @@ pub(crate) enum Command {
     /// commands). With COMMAND, sends it to the lab that runs in this directory: `kodo lab status`.
     /// `kodo lab run SCRIPT` runs a script from a cold start.
     Lab(Installing<lab::Args>),
-    /// Rolling upgrade: install a new image on one node at a time, without an outage.
+    /// Install a new image on one node after the other, while the cluster serves.
     ///
-    /// For nodes that booted from a kodo.img or, with --served, from the network. Each node named
-    /// by --node writes the image to its inactive A/B slot, hands its groups over, and reboots.
-    /// When it is healthy, the next node follows. Otherwise it rolls back to its old image, and the
-    /// update stops.
+    /// For nodes that booted from a kodo.img, or with --served over the network. Each node named by
+    /// --node receives the image in its spare slot, hands its groups over, and reboots, but only if
+    /// the other nodes can serve alone. When it has been healthy for 20 s, the image is confirmed and
+    /// the next node follows. Otherwise the node rolls back, and the update ends. To finish an
+    /// interrupted update, run the same command again.
     Update(Update),
     /// Store the cluster's keys in the firmware of machines.
     ///
@@ -421,14 +422,18 @@ pub(crate) struct Apply {
 #[derive(Debug, Args)]
 pub(crate) struct Update {
     /// The new kodo.img.
-    pub(crate) image: PathBuf,
-    /// The nodes boot from the network, from the files in this directory, which `kodo boot-server`
+    #[arg(required_unless_present = "clear")]
+    pub(crate) image: Option<PathBuf>,
+    /// The nodes boot over the network, from the files in this directory, which `kodo boot-server`
     /// serves on this host.
     #[arg(long, value_name = "DIR")]
     pub(crate) served: Option<PathBuf>,
-    /// Continue even if no other node can serve while a node reboots.
+    /// Reboot each node even if the other nodes cannot serve meanwhile.
     #[arg(long)]
     pub(crate) accept_outage: bool,
+    /// Install nothing: dismiss reported rollbacks, and images that were uploaded but not booted.
+    #[arg(long, conflicts_with_all = ["image", "served", "accept_outage"])]
+    clear: bool,
 }
 
 /// Arguments of a command that needs other programs on this host.

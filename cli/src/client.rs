@@ -16,7 +16,7 @@ use ureq::http::Request;
 use crate::terminal::Progress;
 
 /// The port of the admin API unless the cluster file says otherwise.
-const PORT: u16 = 5580;
+pub(crate) const PORT: u16 = 5580;
 /// Time to connect. A machine that is off does not answer, and the next address must not wait long.
 const CONNECT: Duration = Duration::from_secs(2);
 /// Time for the whole request. The node itself gives up earlier.
@@ -101,6 +101,11 @@ impl Client {
 
     pub(crate) fn status(&self) -> Result<api::Status, Failure> {
         self.ask("GET", api::STATUS, b"")
+    }
+
+    /// Sends any query.
+    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        self.ask("GET", path, b"")
     }
 
     pub(crate) fn log(&self, from: u64) -> Result<api::Log, Failure> {

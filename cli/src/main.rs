@@ -18,7 +18,6 @@ mod init;
 mod kept;
 mod offline;
 mod run;
-mod served;
 mod show;
 mod simulate;
 mod simulation;

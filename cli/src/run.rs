@@ -13,7 +13,6 @@ use kodo_image::program::Programs;
 use crate::cli::{Access, Apply, Cli, Command, Explain, Switch};
 use crate::client::{Authority, Client, Failure};
 use crate::exit::{DONE, Error, REFUSED};
-use crate::served::Server;
 use crate::terminal::{agrees, print};
 use crate::{
     apply, boot_server, cable, drain, fence, hardware, kept, offline, show, update, volume, witness,
@@ -121,13 +120,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             .map_err(|why| Error::Refused(why.to_string())),
         Command::Lab(asked) => lab::run(&asked.args, &tools(asked.no_install))
             .map_err(|why| Error::Refused(why.to_string())),
-        Command::Update(asked) => {
-            let server = asked.served.map(|served| Server::new(&served, &asked.image));
-            let server = server.transpose()?;
-            let image = update::Image::read(&asked.image)?;
-            let nodes: Vec<Client> = each(access)?.map(|(node, _)| node).collect();
-            update::run(&image, server, &nodes, asked.accept_outage)
-        }
+        Command::Update(asked) => update::run(&asked, named(access)?, &token(access)?),
         Command::Enrol => each(access)?.try_for_each(|(node, named)| {
             node.post::<()>(ENROL, b"")?;
             print(&format!("{named} has stored the cluster's keys\n"))

@@ -34,6 +34,8 @@ pub struct Options {
     /// Starts every machine from its own copy of this disk image, instead of the kernel in
     /// `boot.json`.
     pub disk_image: Option<PathBuf>,
+    /// QEMU's device for each machine's disk.
+    pub disk_device: String,
     /// The QEMU program.
     pub qemu: PathBuf,
     /// Additional arguments for every QEMU.
@@ -68,6 +70,7 @@ impl Default for Options {
             watchdogs: BTreeMap::new(),
             pvh: true,
             disk_image: None,
+            disk_device: "virtio-blk-pci".to_owned(),
             qemu: "qemu-system-x86_64".into(),
             qemu_args: Vec::new(),
             gateway: Vec::new(),

@@ -47,13 +47,12 @@ pub enum ToNode {
         /// Name of the other node, for the log.
         node: Name,
     },
-    /// A part of a new image, in memory whose descriptor comes with the datagram.
+    /// A step of a rolling upgrade.
     Image {
         /// Returned with the answer.
         token: Token,
-        /// Position of the part's first byte. `None`: all parts are there, and the node starts the
-        /// image next.
-        at: Option<u64>,
+        /// The step.
+        step: ImageStep,
     },
     /// Store the cluster's keys in this machine.
     Enrol(Token),
@@ -68,6 +67,25 @@ pub enum ToNode {
     },
     /// The answer to [`FromNode::Ping`].
     Pong,
+}
+
+/// A step of a rolling upgrade, answered by [`FromNode::Done`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ImageStep {
+    /// Write the part that begins at this byte. It is in memory whose descriptor comes with the
+    /// datagram.
+    Part(u64),
+    /// All parts are there: boot the image next.
+    Start,
+    /// Forget the last rollback, and an image that was not booted yet.
+    Clear,
+    /// Hand over and reboot, if the other nodes can serve alone.
+    Reboot {
+        /// Name of the operator, for the log.
+        operator: Name,
+        /// Only answer whether they can.
+        check: bool,
+    },
 }
 
 /// From PID 1 to the admin child: answers to the [`ToNode`] with the same token, news about the

@@ -5,7 +5,7 @@
 
 use crate::{
     AddressConflict, BarCause, ClusterRole, Disk, Gate, Group, GroupState, Health, Node,
-    NodeHealth, PathState, Slots, Status, Trial, Witness, WitnessWord,
+    NodeHealth, PathState, Slots, Status, Witness, WitnessWord,
 };
 
 /// Fills `health`, `concerns` and `notes` from the other fields.
@@ -38,13 +38,7 @@ pub fn judge(status: &mut Status) {
     let applied = status.active.iter().flat_map(|active| &active.applied);
     concerns.extend(applied.flat_map(|applied| applied.concerns(own)));
     concerns.extend(status.witness.as_ref().and_then(witness));
-    let returned = status.image.iter().filter(|slots| slots.trial == Trial::Returned);
-    concerns.extend(returned.map(|Slots { image, .. }| {
-        format!(
-            "{own} did not become well with its new image, and runs {image} again: see its log, and \
-             `kodo update` it with another one"
-        )
-    }));
+    concerns.extend(status.image.iter().flat_map(Slots::concerns));
     if status.gate == Gate::None {
         notes.push(format!(
             "{own} has no gate: if it hangs, it answers for its VIPs until its watchdog fires"

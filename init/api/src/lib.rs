@@ -7,12 +7,17 @@
 mod files;
 mod from_node;
 mod health;
+mod image;
 mod order;
 mod refusal;
 mod volume;
 
 pub use files::{Applied, FILES, FILES_OFFER, Install, Storage, expiry};
 pub use health::judge;
+pub use image::{
+    ACTIVE_ROLLBACK, Defect, IMAGE, IMAGE_CLEAR, IMAGE_REBOOT, IMAGE_START, NETWORK, Rollback,
+    Slots, Trial,
+};
 pub use order::{DrillKind, HaltKind, Order};
 pub use refusal::{Error, FileRefused};
 pub use volume::{Bytes, CopyState, Resync, Volume, VolumeAction, VolumeKind, VolumeOrder};
@@ -33,10 +38,6 @@ pub const ACTIVE_UPDATE: &str = "/v1/active/update";
 pub const FILE: &str = "/v1/file";
 /// `POST`: compares a sealed update with the running configuration, and does not stage it.
 pub const FILE_DIFF: &str = "/v1/file/diff";
-/// `POST`: a part of a new image, which begins at byte `?at=N`.
-pub const IMAGE: &str = "/v1/image";
-/// `POST`: the node starts the new image at its next boot.
-pub const IMAGE_START: &str = "/v1/image/start";
 /// `POST`: the machine stores the cluster's keys in its firmware.
 pub const ENROL: &str = "/v1/enrol";
 /// `POST`: a [`VolumeOrder`].
@@ -224,38 +225,6 @@ pub enum DeviceKind {
     Network,
     /// A disk controller.
     Disk,
-}
-
-/// Value of [`Slots::slot`] for a node that started over the network. Its image is on a server.
-pub const NETWORK: &str = "network";
-
-/// The image that a node started from, and the slot that holds it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Slots {
-    /// Name of the image: digits that follow from its content.
-    #[serde(rename = "name")]
-    pub image: String,
-    /// The partition that holds the image, or [`NETWORK`]; empty until the node has found its disk.
-    pub slot: String,
-    /// Progress of a new image.
-    pub trial: Trial,
-}
-
-/// Progress of a new image.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Trial {
-    /// There is no new image.
-    None,
-    /// The new image is in the other slot, and the node starts it at the next boot.
-    Next,
-    /// The node runs the new image, but has not been well with it yet.
-    Running,
-    /// The node has been well with the new image. It keeps the image if the next start goes well
-    /// too.
-    Proved,
-    /// The node did not become well with the new image, and runs the previous one again.
-    Returned,
 }
 
 /// The mechanism that silences a node's VIPs when the node is stuck.

@@ -350,7 +350,7 @@ impl Pid1 {
             relay::ToNode::File { token, operator, stage } => {
                 self.read_update(Asked::by_operator(token, operator, stage), memory);
             }
-            relay::ToNode::Image { token, at } => self.image(token, at, memory.as_ref()),
+            relay::ToNode::Image { token, step } => self.image(token, step, memory.as_ref()),
             relay::ToNode::Volume { token, operator, order } => {
                 self.volume_order(token, &operator, &order);
             }

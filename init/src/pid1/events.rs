@@ -161,6 +161,7 @@ impl Pid1 {
                     0 => format!("{name} says: {line}"),
                     _ => format!("{name} says ({dropped} earlier lines dropped): {line}"),
                 };
+                self.quote_service(&text);
                 self.note(Level::Info, &text);
             }
             FromSvc::Pong => self.helper_works(|pid1| &mut pid1.svc),

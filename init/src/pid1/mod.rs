@@ -102,6 +102,8 @@ pub(crate) struct Pid1 {
     dev: Helper,
     disk: Option<Helper>,
     slots: Option<slots::Disk>,
+    /// The state of the image as the admin child knows it.
+    told_slots: Option<kodo_api::Slots>,
     volumes: Option<volume::Volumes>,
     served: Option<String>,
     children: Children,
@@ -161,6 +163,7 @@ impl Pid1 {
             dev: parts.dev,
             disk: parts.disk,
             slots: parts.slots.map(slots::Disk::new),
+            told_slots: None,
             volumes: parts.volume.map(volume::Volumes::new),
             served: parts.served,
             children: Children::new(),

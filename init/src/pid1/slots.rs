@@ -1,43 +1,42 @@
-//! PID 1's side of the slots helper. Decides whether a node is healthy with an image on trial.
+//! PID 1's part of a rolling upgrade: passes the operator's steps on, reports their progress, and
+//! carries out the verdicts of the [`trial`].
 
+mod trial;
+
+use std::collections::VecDeque;
 use std::os::fd::OwnedFd;
-use std::time::Duration;
 
-use kodo_admin::relay::FromNode;
-use kodo_api::{NETWORK, Slots, Trial};
+use kodo_admin::relay::{FromNode, ImageStep};
+use kodo_api::{Defect, GroupState, NETWORK, Rollback, Slots, Trial};
 use kodo_engine::surface::Level;
 use kodo_node::io::{Halt, Input, Request, Token};
-use kodo_node::status::{Bar, GroupState, NodeRole, Status};
+use kodo_node::status::Status;
 use kodo_sys::{AsFd, clock};
 
+use self::trial::{Judge, Sample, Verdict};
 use super::{Helper, OWN_TOKEN, Pid1};
 use crate::child::messages::Child;
-use crate::helpers::slots::messages::{FromSlots, ToSlots};
+use crate::helpers::slots::messages::{Failed, FromSlots, State, ToSlots};
 
-/// A node counts as healthy after this time without a failure.
-const WELL: Duration = Duration::from_secs(20);
-/// Time to become healthy, after the time that a node waits for the others when it starts.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// Lines of the services' output that the reason of a rollback quotes.
+const QUOTED: usize = 3;
 
-/// State of the disk from which this node was started.
+/// The disk that this node booted from.
 #[derive(Debug)]
 pub(super) struct Disk {
     pub(super) helper: Helper,
-    slots: Slots,
-    /// Time since which nothing has failed.
-    well: Option<Duration>,
-    /// Whether the helper knows the result of the trial.
-    judged: bool,
+    /// The name of the running image.
+    image: String,
+    state: State,
+    /// Present during the trial and the probation of the running image.
+    judge: Option<Judge>,
+    /// The last distinct lines that services printed.
+    output: VecDeque<String>,
 }
 
 impl Disk {
     pub(super) fn new((helper, image): (Helper, String)) -> Disk {
-        Disk {
-            helper,
-            slots: Slots { image, slot: String::new(), trial: Trial::None },
-            well: None,
-            judged: false,
-        }
+        Disk { helper, image, state: State::default(), judge: None, output: VecDeque::new() }
     }
 }
 
@@ -47,7 +46,7 @@ impl Pid1 {
         if let Some(disk) = &self.slots {
             // If this fails, updates are impossible, and an operator who sends one gets that
             // answer.
-            let _ = disk.helper.send(&ToSlots::Find(disk.slots.image.clone()));
+            let _ = disk.helper.send(&ToSlots::Find(disk.image.clone()));
         }
     }
 
@@ -57,28 +56,46 @@ impl Pid1 {
         };
         let heard = disk.helper.receive(&mut self.buffer[..]);
         match self.message("slots", heard) {
-            Some((FromSlots::Slots(slots), _)) => self.slots_changed(slots),
+            Some((FromSlots::State(state), _)) => self.slots_changed(state),
             Some((FromSlots::Done(token, result), _)) => self.answer_done(token, result),
+            Some((FromSlots::RolledBack, _)) => {
+                let operator = heapless::String::try_from("rollback").unwrap_or_default();
+                let halt = Halt::Reboot;
+                self.give(Input::Operator(OWN_TOKEN, Request::Halt { halt, operator }));
+            }
             Some((FromSlots::Trouble(text), _)) => self.note(Level::Alert, &text),
             None => {}
         }
     }
 
-    fn slots_changed(&mut self, slots: Slots) {
-        let trial = slots.trial;
-        if let Some(disk) = &mut self.slots {
-            disk.slots = slots;
-        }
-        self.tell_slots();
-        let (level, text) = match trial {
-            Trial::Returned => {
-                (Level::Alert, "the new image did not become well: this is the one before it")
-            }
-            Trial::Running => (Level::Info, "this image is on trial"),
-            Trial::Proved => (Level::Info, "this image was well: it is kept if its next start is"),
-            Trial::None | Trial::Next => return,
+    fn slots_changed(&mut self, state: State) {
+        let Some(disk) = &mut self.slots else {
+            return;
         };
-        self.note(level, text);
+        let before = core::mem::replace(&mut disk.state, state.clone());
+        let (found, image) = (before.slot.is_empty(), &disk.image);
+        let line = match (state.trial, state.failed) {
+            (Trial::Running, _) if found => {
+                disk.judge = Some(Judge::new(clock::boottime() + self.plan.settled));
+                Some((Level::Info, format!("image {image} is on trial")))
+            }
+            (Trial::None, _) if before.trial == Trial::Running => {
+                Some((Level::Info, format!("image {image} is confirmed")))
+            }
+            (_, Some(Failed { image, reason })) if found => {
+                Some((Level::Alert, format!("rolled back from image {image}: {reason}")))
+            }
+            (Trial::Next, _) => {
+                // The image to roll back to was overwritten.
+                disk.judge = None;
+                None
+            }
+            _ => None,
+        };
+        self.tell_slots();
+        if let Some((level, text)) = line {
+            self.note(level, &text);
+        }
     }
 
     /// The helper has died. Only updates of the image depend on it.
@@ -86,39 +103,70 @@ impl Pid1 {
         if let Some(disk) = self.slots.take() {
             // The kernel also does this when the descriptor is closed.
             let _ = self.poller.remove(&disk.helper);
-            let text = "the slots helper died: this node takes no new image until it boots again";
+            let text = "the slots helper died: this node cannot be updated until it reboots";
             self.note(Level::Alert, text);
         }
     }
 
-    /// Sends the state of the slots to the admin child.
-    pub(super) fn tell_slots(&self) {
-        let served = |image: &String| Slots {
-            image: image.clone(),
-            slot: NETWORK.to_owned(),
-            trial: Trial::None,
+    /// The image and its progress, if this node booted from an image that can be updated.
+    fn image_status(&self) -> Option<Slots> {
+        let served = State { slot: NETWORK.to_owned(), ..State::default() };
+        let (image, state) = match &self.slots {
+            Some(disk) => (disk.image.clone(), disk.state.clone()),
+            None => (self.served.clone()?, served),
         };
-        let disk = self.slots.as_ref().map(|disk| disk.slots.clone());
-        if let Some(slots) = disk.or_else(|| self.served.as_ref().map(served)) {
-            self.children.send(Child::Admin, &FromNode::Slots(slots));
-        }
+        let node = self.plan.node.clone();
+        let rollback =
+            state.failed.map(|Failed { image, reason }| Rollback { node, image, reason });
+        Some(Slots {
+            image,
+            slot: state.slot,
+            trial: state.trial,
+            guarded: true,
+            next: state.next,
+            leaving: self.node.is_departing(),
+            cancelled: self.node.cancelled_reboot().map(|why| self.node.explain(why).to_string()),
+            awaits_peers: self.node.awaits_peers(),
+            rollbacks: rollback.into_iter().collect(),
+        })
     }
 
-    /// Passes on a part of a new image from an operator, or the end of the image.
-    pub(super) fn image(&mut self, token: Token, at: Option<u64>, memory: Option<&OwnedFd>) {
-        let signers = self.plan.duties.signers.clone();
-        let message = match at {
-            Some(at) => ToSlots::Write { token, at, signers },
-            None => ToSlots::Try(token),
+    /// Sends the state of the image to the admin child.
+    pub(super) fn tell_slots(&mut self) {
+        let slots = self.image_status();
+        let send =
+            |slots: &Slots| self.children.send(Child::Admin, &FromNode::Slots(slots.clone()));
+        self.told_slots = slots.filter(send);
+    }
+
+    /// Carries out a step of an update, by order of an operator.
+    pub(super) fn image(&mut self, token: Token, step: ImageStep, memory: Option<&OwnedFd>) {
+        let message = match step {
+            ImageStep::Part(at) => {
+                ToSlots::Write { token, at, signers: self.plan.duties.signers.clone() }
+            }
+            ImageStep::Start => ToSlots::Try(token),
+            ImageStep::Clear => ToSlots::Clear(token),
+            ImageStep::Reboot { operator, check } => return self.reboot(token, &operator, check),
         };
         let refused = match &self.slots {
-            None => "this node was not started from a kodo.img: write one to its disk first",
+            None => "this node did not boot from a kodo.img: write one to its disk first",
             Some(disk) => match disk.helper.send_with(&message, memory.map(AsFd::as_fd)) {
                 Ok(()) => return,
-                Err(_) => "the disk hangs: see the node's log",
+                Err(_) => "the disk does not respond: see the node's log",
             },
         };
         self.answer_done(token, Err(refused.to_owned()));
+    }
+
+    fn reboot(&mut self, token: Token, operator: &str, check: bool) {
+        let begun = match check {
+            true => self.node.hindrance().map_or(Ok(()), Err),
+            false => self.node.reboot_guarded(clock::boottime(), operator),
+        };
+        self.tell_slots();
+        self.answer_done(token, begun.map_err(|why| self.node.explain(why).to_string()));
+        self.drain();
     }
 
     /// Answers an operator's order that a helper carried out.
@@ -126,36 +174,54 @@ impl Pid1 {
         self.children.send(Child::Admin, &FromNode::Done { token, result });
     }
 
-    /// Checks whether a node with an image on trial is healthy. Called regularly.
+    /// Keeps a line of a service for the reason of a rollback, which the log does not survive.
+    pub(super) fn quote_service(&mut self, line: &str) {
+        // The disk may be found after the services have failed.
+        let wanted = |disk: &&mut Disk| disk.judge.is_some() || disk.state.slot.is_empty();
+        if let Some(disk) = self.slots.as_mut().filter(wanted) {
+            disk.output.retain(|known| known != line);
+            disk.output.push_back(line.to_owned());
+            if disk.output.len() > QUOTED {
+                disk.output.pop_front();
+            }
+        }
+    }
+
+    /// Reports the progress of an update, and judges an image on trial. Called every second.
     pub(super) fn judge_image(&mut self, status: &Status) {
-        let now = clock::boottime();
-        let begun = now.saturating_sub(self.start);
+        let image = self.image_status();
+        if image != self.told_slots {
+            self.tell_slots();
+        }
         let Some(disk) = &mut self.slots else {
             return;
         };
-        if disk.judged || disk.slots.trial != Trial::Running {
+        let Some(judge) = disk.judge.as_mut().filter(|_| !self.node.is_departing()) else {
             return;
-        }
-        disk.well = is_well(status).then(|| disk.well.unwrap_or(now));
-        if disk.well.is_some_and(|since| now >= since + WELL) {
-            disk.judged = disk.helper.send(&ToSlots::Well).is_ok();
-        } else if disk.well.is_none() && begun >= self.plan.settled + PATIENCE {
-            disk.judged = disk.helper.send(&ToSlots::GiveUp).is_ok();
-            let text =
-                "this node does not become well with its new image: it starts the one before it";
-            self.note(Level::Alert, text);
-            let operator = heapless::String::new();
-            let halt = Halt::Reboot;
-            self.give(Input::Operator(OWN_TOKEN, Request::Halt { halt, operator }));
+        };
+        let status = kodo_api::Status { image, ..status.into() };
+        let started = status.groups.iter().filter(|group| group.state == GroupState::Started);
+        let sample = Sample {
+            defect: Defect::of(&status),
+            started: started.map(|group| group.name.clone()).collect(),
+            resyncing: status.volumes.iter().any(|volume| volume.resync.is_some()),
+            indispensable: self.node.is_indispensable(),
+        };
+        // If the helper takes no requests, the image stays on trial, and the status shows that.
+        match judge.observe(clock::boottime(), sample) {
+            None => {}
+            Some(Verdict::Confirm) => drop(disk.helper.send(&ToSlots::Confirm)),
+            Some(Verdict::Keep) => disk.judge = None,
+            Some(Verdict::RollBack(defect)) => {
+                let mut reason = defect.to_string();
+                if matches!(defect, Defect::Failed(_)) && !disk.output.is_empty() {
+                    reason += &format!(" ({})", disk.output.make_contiguous().join(" | "));
+                }
+                let text = format!("rolling back to the previous image: {reason}");
+                disk.judge = None;
+                let _ = disk.helper.send(&ToSlots::RollBack(reason));
+                self.note(Level::Alert, &text);
+            }
         }
     }
-}
-
-/// Whether this node takes part in the cluster and no group has failed on it.
-fn is_well(status: &Status) -> bool {
-    let works = |group: &kodo_node::status::GroupStatus| {
-        let rests = matches!(group.state, GroupState::Stopped | GroupState::Started);
-        rests && !matches!(group.bar, Some(Bar::Failed(_)))
-    };
-    matches!(status.role, NodeRole::Standby | NodeRole::Active) && status.groups.iter().all(works)
 }

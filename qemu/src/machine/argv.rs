@@ -146,7 +146,7 @@ pub(crate) fn arguments(ends: &MachineEnds, options: &Options) -> Vec<String> {
     if let Some(path) = &ends.disk {
         let file = escape(path);
         add("-drive", &format!("if=none,id={DISK},format=raw,file={file}"));
-        add("-device", &format!("virtio-blk-pci,drive={DISK}"));
+        add("-device", &format!("{},drive={DISK}", options.disk_device));
     }
     if node.watchdog {
         for [option, value] in watchdog.arguments() {

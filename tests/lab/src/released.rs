@@ -6,9 +6,14 @@ use std::process::Command;
 use crate::image::{PAIR, cluster_file, workspace};
 
 /// Builds the pair's cluster file with the release at `commit`. Returns its `boot.json`. This takes
-/// as long as a first build.
+/// as long as a first build, unless the image of this file is there from an earlier run.
 pub fn released(commit: &str) -> PathBuf {
     let tree = workspace().join("target/lab").join(commit);
+    let (out, file) = (tree.join("target/pair"), cluster_file(PAIR));
+    let (boot, built_from) = (out.join("boot.json"), out.join("cluster.toml"));
+    if boot.exists() && std::fs::read(&built_from).ok() == std::fs::read(&file).ok() {
+        return boot;
+    }
     let run = |command: &mut Command| {
         let status = command.status().expect("the program runs");
         assert!(status.success(), "{command:?}: {status}");
@@ -21,16 +26,16 @@ pub fn released(commit: &str) -> PathBuf {
             .args([workspace(), &tree]));
         run(Command::new("git").arg("-C").arg(&tree).args(["checkout", "--quiet", commit]));
     }
-    let out = tree.join("target/pair");
     let mut build = kodo_program::cargo();
     build
         .current_dir(&tree)
         .env_remove("CARGO_TARGET_DIR")
         .args(["run", "--quiet", "--package", "xtask", "--", "image"])
         .arg("--cluster")
-        .arg(cluster_file(PAIR))
+        .arg(&file)
         .arg("--out")
         .arg(&out);
     run(&mut build);
-    out.join("boot.json")
+    std::fs::copy(&file, built_from).expect("a copy of the cluster file");
+    boot
 }

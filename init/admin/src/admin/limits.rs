@@ -21,8 +21,6 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 pub const BODY: usize = 1024;
 /// Bytes of a sealed update. The nodes' `reader` child accepts no more.
 pub const FILE: usize = (4 << 20) + 128 * 1024;
-/// Bytes of a part of an image.
-pub const PART: usize = 1 << 20;
 /// Time for PID 1 to answer about a cluster file. The process that reads the file is killed after 4
 /// s.
 pub const FILE_TIMEOUT: Duration = Duration::from_secs(6);

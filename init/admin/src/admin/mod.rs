@@ -39,6 +39,7 @@ mod auth;
 mod events;
 mod files;
 mod gate;
+mod image;
 pub mod limits;
 mod node;
 mod others;
@@ -100,6 +101,7 @@ pub fn run(fd: OwnedFd, config: AdminConfig) -> Result<Infallible, Error> {
         let app = Arc::new(routes::App::new(config, Arc::clone(&node)));
         serve::start(&app);
         tokio::spawn(files::fetch_missing(Arc::clone(&app)));
+        tokio::spawn(image::listen(Arc::clone(&app)));
         tokio::spawn(others::listen(app));
         Err(node.pump().await)
     })

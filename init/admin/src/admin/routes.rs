@@ -24,7 +24,7 @@ use super::gate::Peer;
 use super::node::{NoAnswer, Node};
 use super::others::Heard;
 use super::reply::{Failure, Json};
-use super::{AdminConfig, Name, auth, limits, page};
+use super::{AdminConfig, Name, auth, image, limits, page};
 use crate::relay::ToNode;
 
 /// State that all requests share.
@@ -35,6 +35,7 @@ pub(super) struct App {
     pub(super) events: Arc<Events>,
     /// Answers of the other nodes.
     pub(super) heard: Heard,
+    pub(super) rollbacks: image::Rollbacks,
     /// Tokens of the other nodes.
     members: Vec<auth::Token>,
 }
@@ -49,6 +50,7 @@ impl App {
             members: config.others.tokens.iter().map(token).collect(),
             events: Arc::default(),
             heard: Heard::default(),
+            rollbacks: image::Rollbacks::default(),
             config,
             node,
         }
@@ -164,7 +166,6 @@ pub(super) fn router(app: Arc<App>) -> Router {
         .route(api::ACTIVE, get(active))
         .route(api::ACTIVE_UPDATE, get(update))
         .route("/v1/takeover-anyway", post(takeover_anyway))
-        .route(api::IMAGE_START, post(start_image))
         .route(api::VOLUME, post(volume))
         .route(api::ENROL, post(enrol));
     for name in Order::NAMES {
@@ -174,7 +175,7 @@ pub(super) fn router(app: Arc<App>) -> Router {
     router
         .route(api::FILE, post(file).layer(large(limits::FILE)))
         .route(api::FILE_DIFF, post(file).layer(large(limits::FILE)))
-        .route(api::IMAGE, post(image).layer(large(limits::PART)))
+        .merge(image::routes())
         .merge(super::files::routes())
         .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
@@ -216,6 +217,7 @@ async fn status(State(app): Shared, _: Operator) -> Answer<api::Status> {
                 app.heard.complete(&mut status, active);
             }
             (status.image, status.devices) = (told.slots, told.devices);
+            app.rollbacks.complete(&mut status);
             api::judge(&mut status);
             Ok(Json(status))
         }
@@ -317,36 +319,6 @@ async fn file(
     }))
 }
 
-#[derive(Deserialize)]
-struct Place {
-    at: u64,
-}
-
-async fn image(
-    State(app): Shared,
-    _: Operator,
-    place: Result<Query<Place>, QueryRejection>,
-    Sealed(part): Sealed,
-) -> Answer<()> {
-    let Ok(Query(Place { at })) = place else {
-        return Err(Failure::new(
-            StatusCode::BAD_REQUEST,
-            "at is missing or not a number",
-            "POST /v1/image?at=0, then what follows: `kodo update` does it",
-        ));
-    };
-    let at = Some(at);
-    let message = |token| ToNode::Image { token, at };
-    done(app.node.have_done(message, Some(&part)).await?, IMAGE_STAYS)
-}
-
-async fn start_image(State(app): Shared, _: Operator) -> Answer<()> {
-    let message = |token| ToNode::Image { token, at: None };
-    done(app.node.have_done(message, None).await?, IMAGE_STAYS)
-}
-
-const IMAGE_STAYS: &str = "the running image is unchanged; `kodo update` sends a complete image";
-
 async fn enrol(State(app): Shared, _: Operator) -> Answer<()> {
     let hint = "without enrolled keys, this machine must boot from its own disk or USB drive, or from files that contain the keys";
     done(app.node.have_done(ToNode::Enrol, None).await?, hint)
@@ -386,7 +358,7 @@ impl FromRequestParts<Arc<App>> for Operator {
 }
 
 /// Another node of this cluster.
-struct Member;
+pub(super) struct Member;
 
 impl FromRequestParts<Arc<App>> for Member {
     type Rejection = Failure;

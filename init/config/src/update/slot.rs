@@ -1,15 +1,25 @@
 //! The label in a slot of `kodo.img`: the name and length of the image in the slot, and a MAC that
 //! proves that its author had the cluster key. It is in a part of the first sector that FAT leaves
 //! to boot loaders.
+//!
+//! An image contains the cluster key, so it is uploaded in sealed parts: a magic, a nonce, and
+//! ChaCha20-Poly1305 (RFC 8439) over the part, with its offset as associated data. The key is
+//! derived from the image's [`Signer`].
 
+use chacha20poly1305::aead::{AeadInOut, inout::InOutBuf};
+use chacha20poly1305::{ChaCha20Poly1305, Nonce, Tag};
 use hmac::{Hmac, KeyInit, Mac};
 use kodo_engine::Key;
 use sha2::Sha256;
+
+use super::bundle::NONCE;
 
 /// The offset of slot a in every `kodo.img`.
 pub const PLACE: u64 = 11 << 20;
 /// The size of the parts in which an image is sent. A node has little memory to spare.
 pub const PART: usize = 1 << 20;
+/// The size of a sealed part.
+pub const SEALED_PART: usize = SEALED.len() + NONCE + PART + TAG;
 /// The size of a page. Only whole pages are written.
 pub const PAGE: usize = 4096;
 /// The parameter on a node's kernel command line that has the name of its image.
@@ -19,6 +29,8 @@ pub const PARAMETER: &str = "kodo.image";
 pub const SERVED: &str = "kodo.served";
 
 const MAGIC: &[u8; 8] = b"kodoslot";
+const SEALED: &[u8] = b"kodo image part 1\0";
+const TAG: usize = 16;
 const AT: usize = 64;
 const NAME: usize = 16;
 const MAC: usize = 32;
@@ -37,6 +49,45 @@ pub fn signer(key: &Key) -> Signer {
 fn keyed(key: &[u8]) -> Hmac<Sha256> {
     let mac = Hmac::new_from_slice(key);
     mac.unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"))
+}
+
+fn cipher(signer: &Signer) -> ChaCha20Poly1305 {
+    ChaCha20Poly1305::new(&keyed(signer).chain_update(SEALED).finalize().into_bytes())
+}
+
+/// Seals the part of an image that begins at this offset. The nonce must be random.
+#[must_use]
+pub fn seal(part: &[u8], at: u64, signer: &Signer, nonce: [u8; NONCE]) -> Vec<u8> {
+    let mut sealed = [SEALED, &nonce, part].concat();
+    let body = InOutBuf::from(&mut sealed[SEALED.len() + NONCE..]);
+    let tag = cipher(signer).encrypt_inout_detached(&Nonce::from(nonce), &at.to_le_bytes(), body);
+    sealed.extend(tag.unwrap_or_else(|_| unreachable!("the cipher takes 256 GB")));
+    sealed
+}
+
+/// Opens a part in place. A part that is not sealed, as older commands send it, is returned as it
+/// is.
+///
+/// # Errors
+/// If none of these signers sealed it for this offset.
+pub fn open<'p>(part: &'p mut [u8], at: u64, signers: &[Signer]) -> Result<&'p [u8], String> {
+    if !part.starts_with(SEALED) {
+        return Ok(part);
+    }
+    let refused = || match at {
+        0 => "the image belongs to another cluster: this node does not have its key".to_owned(),
+        _ => format!("the part at byte {at} was damaged in transit"),
+    };
+    let (nonce, rest) =
+        part[SEALED.len()..].split_first_chunk_mut::<NONCE>().ok_or_else(refused)?;
+    let (body, tag) = rest.split_last_chunk_mut::<TAG>().ok_or_else(refused)?;
+    let (nonce, tag) = (Nonce::from(*nonce), Tag::from(*tag));
+    // An attempt with a wrong key leaves the bytes unchanged.
+    let opens = signers.iter().any(|signer| {
+        let body = InOutBuf::from(&mut body[..]);
+        cipher(signer).decrypt_inout_detached(&nonce, &at.to_le_bytes(), body, &tag).is_ok()
+    });
+    if opens { Ok(body) } else { Err(refused()) }
 }
 
 /// The content of a label.
@@ -95,11 +146,12 @@ impl Incoming {
     /// # Errors
     /// Why the image cannot go into this slot.
     pub fn begin(part: &[u8], room: u64, signers: &[Signer]) -> Result<Incoming, String> {
-        let label = Label::read(part).ok_or("this is no image of kodo: send a kodo.img")?;
+        let label = Label::read(part).ok_or("this is not a kodo image: send a kodo.img")?;
         if label.length > room {
             return Err(format!(
-                "the image has {} MB and a slot of this disk {} MB: write kodo.img to the disk itself",
-                label.length >> 20,
+                "the image needs {} MB, but the slots of this disk have {} MB: make it smaller, or \
+                 reinstall the disk with `kodo image --to` (see docs/booting.md)",
+                label.length.div_ceil(1 << 20),
                 room >> 20
             ));
         }
@@ -118,7 +170,7 @@ impl Incoming {
     pub fn take(&mut self, part: &[u8]) -> Result<(), String> {
         self.at += part.len() as u64;
         if self.at > self.label.length || !part.len().is_multiple_of(PAGE) {
-            return Err("the image has another length than it says".to_owned());
+            return Err("the length of the image differs from its label".to_owned());
         }
         self.macs.iter_mut().for_each(|mac| mac.update(part));
         Ok(())
@@ -135,7 +187,9 @@ impl Incoming {
         let known = |mac: Hmac<Sha256>| mac.verify_slice(&self.label.mac).is_ok();
         match self.macs.into_iter().any(known) {
             true => Ok(self.label),
-            false => Err("the image was not made with a key that this cluster has".to_owned()),
+            false => Err("the image's signature is wrong: it is damaged, or it was built with \
+                          another cluster's key"
+                .to_owned()),
         }
     }
 }
@@ -160,6 +214,22 @@ mod tests {
         let mut incoming = Incoming::begin(pages.next().unwrap(), 1 << 20, &signers)?;
         pages.try_for_each(|page| incoming.take(page))?;
         incoming.end()
+    }
+
+    #[test]
+    fn a_sealed_part_opens_only_with_its_key_and_offset() {
+        let (part, signers) = (made(), [signer(&Key([8; 32])), signer(&KEY)]);
+        let sealed = seal(&part, 0, &signer(&KEY), [3; NONCE]);
+        assert!(!sealed.windows(16).any(|bytes| bytes == [1; 16] || bytes == IMAGE.as_bytes()));
+        assert_eq!(open(&mut sealed.clone(), 0, &signers).unwrap(), part);
+        assert_eq!(open(&mut part.clone(), 0, &signers).unwrap(), part, "plain parts still work");
+
+        let foreign = open(&mut sealed.clone(), 0, &signers[..1]).map(drop);
+        assert!(foreign.unwrap_err().contains("another cluster"));
+        assert!(open(&mut sealed.clone(), PAGE as u64, &signers).is_err());
+        for length in SEALED.len()..SEALED.len() + 64 {
+            assert!(open(&mut sealed[..length].to_vec(), 0, &signers).is_err(), "{length} bytes");
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Messages between PID 1 and the slots helper.
 
-use kodo_api::Slots;
+use kodo_api::Trial;
 use kodo_config::update::slot::Signer;
 use kodo_node::io::Token;
 use serde::{Deserialize, Serialize};
@@ -18,19 +18,42 @@ pub(crate) enum ToSlots {
         /// Signers whose images are accepted.
         signers: Vec<Signer>,
     },
-    /// All parts are written: start this image at the next boot. Answered by `Done`.
+    /// All parts are written: boot this image next. Answered by `Done`.
     Try(Token),
-    /// This node is healthy.
-    Well,
-    /// This node does not become healthy with the image that it tries.
-    GiveUp,
+    /// Forget the last rollback, and an image that was not booted yet. Answered by `Done`.
+    Clear(Token),
+    /// The image on trial is good.
+    Confirm,
+    /// The running image failed for this reason: boot the previous one next. Answered by
+    /// `RolledBack`, unless the previous image is gone.
+    RollBack(String),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum FromSlots {
-    /// The state of the slots, after each change.
-    Slots(Slots),
-    /// To `Write` and `Try`: done, or why not.
+    /// The state of the disk, after each change.
+    State(State),
+    /// To `Write`, `Try` and `Clear`: done, or why not.
     Done(Token, Result<(), String>),
+    /// The next boot is one of the previous image.
+    RolledBack,
     Trouble(String),
+}
+
+/// The state of the disk that this node booted from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct State {
+    /// The partition with the running image; empty until the disk is found.
+    pub(crate) slot: String,
+    pub(crate) trial: Trial,
+    /// The image that boots next, if it is another one.
+    pub(crate) next: Option<String>,
+    pub(crate) failed: Option<Failed>,
+}
+
+/// An image that was rolled back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Failed {
+    pub(crate) image: String,
+    pub(crate) reason: String,
 }

@@ -5,8 +5,10 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufReader, Read, Seek, SeekFrom, Write};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use kodo_tests_lab::{Desk, PAIR, Story, THREE, Variant};
 
@@ -116,8 +118,13 @@ impl Place {
     }
 
     fn says(&self, words: &str) -> bool {
+        self.count(words) > 0
+    }
+
+    /// How often the console shows this text.
+    fn count(&self, words: &str) -> usize {
         let console = std::fs::read(self.file("node1")).expect("a console");
-        String::from_utf8_lossy(&console).contains(words)
+        String::from_utf8_lossy(&console).matches(words).count()
     }
 
     /// Starts the machine by BIOS until its node logs something. `tried` are the slots that GRUB
@@ -210,18 +217,17 @@ fn a_node_keeps_a_good_image_and_returns_from_a_bad_one() {
     let machine = place.up(DISK);
     let new = kodo_tests_lab::disk(PAIR, "new");
     let (said, done) = place.update(&new);
-    assert!(done && said.contains("is well"), "{said}");
-    assert!(is_set(&medium, "good=a\nnext=b\nleft=3\nproved=1\n"));
+    assert!(done && said.contains("is healthy"), "{said}");
+    assert!(is_set(&medium, "good=b\nnext=\n"), "confirmed without another boot");
     let (said, done) = place.update(&new);
     assert!(done && said.contains("already"), "{said}");
 
-    // After a sudden power cut the image starts well a second time, which confirms it as good.
     drop(machine);
-    let machine = place.start(Firmware::Bios, DISK);
-    until("the image to be good", || is_set(&medium, "good=b\nnext=\n"));
+    let machine = place.up(DISK);
+    assert!(place.says("kodo: slot b") && !place.says("on trial"));
 
     let (said, done) = place.update(&kodo_tests_lab::broken_disk());
-    assert!(!done && said.contains("runs its old one again"), "{said}");
+    assert!(!done && said.contains("rolled back to its old image"), "{said}");
     assert!(is_set(&medium, "good=b\nnext=\n"));
     place.answers(machine);
 }
@@ -235,11 +241,11 @@ fn an_image_that_never_becomes_well_makes_way() {
     let machine = place.up(DISK);
     let ill = kodo_tests_lab::disk(PAIR.with(ILL), "ill");
     let (said, done) = place.update(&ill);
-    assert!(!done && said.contains("runs its old one again"), "{said}");
+    assert!(!done && said.contains("rolled back to its old image"), "{said}");
     place.answers(machine);
 }
 
-/// This image was healthy once, and panics at every cold start after that.
+/// The previous release left this image on trial after one good boot. It panics from then on.
 #[test]
 #[ignore = "long"]
 fn an_image_that_was_well_once_makes_way() {
@@ -249,8 +255,45 @@ fn an_image_that_was_well_once_makes_way() {
     let ((_, bad), (other, _)) = (partition(&bad, "kodo-a"), partition(&medium, "kodo-b"));
     overwrite(&medium, other, &bad);
     set(&medium, "next=\nleft=0\n", "next=b\nleft=3\nproved=1\n");
-    place.serves(Firmware::Bios, DISK);
-    assert!(is_set(&medium, "good=a\nnext=\n"), "nothing is tried any more");
+    let _machine = place.up(DISK);
+    until("the end of the trial", || is_set(&medium, "good=a\nnext=\n"));
+}
+
+/// The firmware boots from a controller that the image has no driver for. The same medium appears
+/// on USB 10 s after the node has started, at every boot.
+#[test]
+#[ignore = "long"]
+fn an_update_waits_for_a_disk_that_appears_late() {
+    const LATE: Duration = Duration::from_secs(10);
+    const STARTED: &str = "node1 of cluster web";
+    let new = kodo_tests_lab::disk(PAIR, "new");
+    let place = Place::new("late");
+    let (medium, port) = (place.file("medium"), free_port());
+    let devices = format!(
+        "-device am53c974 -device scsi-hd,drive=medium,share-rw=on,bootindex=1 -device qemu-xhci \
+         -monitor tcp:127.0.0.1:{port},server=on,wait=off"
+    );
+    let _machine = place.up(&devices);
+    let mut monitor = TcpStream::connect(("127.0.0.1", port)).expect("QEMU's monitor");
+    let (said, done) = std::thread::scope(|scope| {
+        let update = scope.spawn(|| place.update(&new));
+        for boot in 1..=2 {
+            until("the node's start", || place.count(STARTED) == boot);
+            std::thread::sleep(LATE);
+            assert!(!update.is_finished(), "the command did not wait for the disk");
+            let drive = format!("if=none,id=late{boot},format=raw,file.locking=off");
+            let drive = format!("drive_add 0 {drive},file.filename={}", medium.display());
+            let device = format!("device_add usb-storage,id=usb,drive=late{boot}");
+            writeln!(monitor, "{drive}\n{device}").expect("QEMU's monitor");
+            if boot == 1 {
+                until("the reboot", || place.count("kodo: slot b") > 0);
+                writeln!(monitor, "device_del usb").expect("QEMU's monitor");
+            }
+        }
+        update.join().expect("the command ran")
+    });
+    assert!(done && said.matches("has not found the disk").count() == 2, "{said}");
+    assert!(is_set(&medium, "good=b\nnext=\n"));
 }
 
 /// The writes that QEMU's `blklogwrites` recorded: the offset and the data of each.
@@ -302,9 +345,7 @@ fn a_power_cut_at_any_write_leaves_a_whole_image() {
     let machine = place.up(RECORDED);
     let (said, done) = place.update(&kodo_tests_lab::disk(PAIR, "new"));
     assert!(done, "{said}");
-    let (said, done) = place.kodo(&["halt", "--reboot"]);
-    assert!(done, "{said}");
-    until("the image to be good", || is_set(&medium, "good=b\nnext=\n"));
+    assert!(is_set(&medium, "good=b\nnext=\n"));
     drop(machine);
 
     let ((settings, block), (slot, new)) =
@@ -372,7 +413,7 @@ fn a_stick_that_was_left_in_the_machine_is_not_written_to() {
     let _machine = place.up(&both);
     let (said, done) = place.update(&kodo_tests_lab::disk(PAIR, "new"));
     assert!(done, "{said}");
-    assert!(is_set(&place.file("medium"), "good=a\nnext=b\n"));
+    assert!(is_set(&place.file("medium"), "good=b\nnext=\n"));
     assert!(std::fs::read(&stick).expect("a stick") == other, "it was written to");
 }
 

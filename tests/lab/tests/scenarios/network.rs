@@ -219,7 +219,7 @@ fn a_pair_without_disks_gets_a_new_image_and_returns_from_a_bad_one() {
 
     let bad = kodo_tests_lab::broken_disk();
     let (said, done) = update("192.168.0.19", &bad);
-    assert!(!done && said.contains("its old one again"), "{said}");
+    assert!(!done && said.contains("rolled back to its old image"), "{said}");
     until("both nodes to be members again", || site.is_whole());
 }
 

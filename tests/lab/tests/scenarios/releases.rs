@@ -1,12 +1,112 @@
-//! Two releases in one cluster, as during an update that goes from node to node.
+//! Rolling upgrades of a pair with `kodo update`, while the lab's client sends requests, and two
+//! releases in one cluster.
 
+use std::path::Path;
 use std::time::Duration;
 
-use kodo_tests_lab::{GROUP, Story, released};
+use kodo_qemu::Mark;
+use kodo_tests_lab::{Cluster, Desk, GROUP, PAIR, Story, Variant, disk, released};
 
 const TAKEOVER: Duration = Duration::from_secs(15);
 /// The first release. Its nodes have no slots, so each is updated by a new kernel and initramfs.
 const FIRST: &str = "c6712c7";
+/// The first release with A/B slots.
+const FIRST_WITH_SLOTS: &str = "96f91c0";
+const SATA: &str = "ide-hd";
+const USB: &str = "usb-storage";
+const REPORTED: Duration = Duration::from_secs(30);
+
+/// A settled pair whose machines boot this image from a device of this kind.
+fn pair(cluster: Cluster, image: &Path, device: &str) -> Story {
+    Story::on(cluster, |options| {
+        options.disk_image = Some(image.to_owned());
+        options.disk_device = device.to_owned();
+        options.memory_mb = 256;
+        if device == USB {
+            options.machine += ",usb=on";
+        }
+    })
+}
+
+/// Updates all nodes in one run. Returns the command's output.
+fn update(story: &Story, image: &Path) -> String {
+    let told = Desk::kodo(story, &["update"], image);
+    assert_eq!(told.code, 0, "{}", told.text);
+    assert_eq!(told.text.matches("runs the new image, and is healthy").count(), 2);
+    story.settled();
+    told.text
+}
+
+fn simulate_turns(story: &Story) {
+    let turn = |node: &String| format!("--leave {node} --fail {node} --join {node}");
+    story.simulate(&story.nodes().iter().map(turn).collect::<Vec<_>>().join(" "));
+}
+
+fn assert_no_failed_request(story: &Story, since: Mark) {
+    assert_eq!(story.lab.client().failures(since.at), [], "requests failed");
+}
+
+fn loses_no_request(device: &str) {
+    let new = disk(PAIR, "new");
+    let story = pair(PAIR, &disk(PAIR, "disk"), device);
+    let before = story.now();
+    simulate_turns(&story);
+    assert!(!update(&story, &new).contains("clear text"));
+    assert_no_failed_request(&story, before);
+    for node in story.nodes() {
+        let status = story.admin(&node).status().expect("a status");
+        assert_eq!([&status["image"]["slot"], &status["image"]["trial"]], ["kodo-b", "none"]);
+    }
+    story.end();
+}
+
+#[test]
+fn a_pair_on_sata_disks_is_updated_without_a_failed_request() {
+    loses_no_request(SATA);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_pair_on_usb_drives_is_updated_without_a_failed_request() {
+    loses_no_request(USB);
+}
+
+/// The service of the new image exits at every start. On a standby node that shows only when the
+/// other node hands its group over.
+#[test]
+#[ignore = "long"]
+fn a_broken_service_reaches_one_node_which_rolls_back() {
+    const BROKEN: Variant = &[("kind = \"builtin\"", "program = \"/bin/false\"")];
+    let broken = disk(PAIR.with(BROKEN), "ill");
+    let story = pair(PAIR, &disk(PAIR, "disk"), SATA);
+    let told = Desk::kodo(&story, &["update"], &broken);
+    assert!(told.code == 1 && told.text.contains("node1 rolled back"), "{}", told.text);
+    assert!(told.text.contains("www failed there"), "{}", told.text);
+    assert!(!story.said("node2", "on trial", story.began()));
+    story.served_by("node2", REPORTED);
+    for node in story.nodes() {
+        story.status(&node, "the rollback", REPORTED, |status| {
+            status["concerns"].to_string().contains("node1 rolled back from").then_some(())
+        });
+    }
+    assert_eq!(story.kodo(&["update", "--clear"]).code, 0);
+    story.settled();
+    story.measured();
+}
+
+#[test]
+#[ignore = "long"]
+fn a_pair_goes_from_the_previous_release_to_this_one_and_back() {
+    let (old, new) = (released(FIRST_WITH_SLOTS).with_file_name("kodo.img"), disk(PAIR, "new"));
+    let story = pair(PAIR, &old, SATA);
+    let before = story.now();
+    for (image, warnings) in [(&new, 2), (&old, 0)] {
+        simulate_turns(&story);
+        assert_eq!(update(&story, image).matches("in clear text").count(), warnings);
+    }
+    assert_no_failed_request(&story, before);
+    story.end();
+}
 
 #[test]
 #[ignore = "long"]

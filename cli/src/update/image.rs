@@ -1,0 +1,187 @@
+//! Reads the image in a `kodo.img`, and from its initramfs the cluster key and the nodes'
+//! addresses.
+//!
+//! The image may be of an older or a newer release, so only these few keys of its cluster file are
+//! parsed.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read, Seek as _, SeekFrom};
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+
+use kodo_config::secrets::parse_keys;
+use kodo_config::update::slot::{Incoming, Label, PAGE, PLACE, signer};
+use kodo_engine::Key;
+use object::read::pe::PeFile64;
+use object::{Object as _, ObjectSection as _};
+use serde::Deserialize;
+
+use crate::exit::Error;
+
+const CLUSTER_FILE: &str = "etc/kodo/cluster.toml";
+const KEY_FILE: &str = "etc/kodo/key";
+/// The first bytes of an archive that is not compressed.
+const CPIO: &[u8] = b"070701";
+
+/// The image in a `kodo.img`.
+pub(super) struct Image {
+    pub(super) name: String,
+    pub(super) bytes: Vec<u8>,
+    /// The cluster key that signed it.
+    pub(super) key: Key,
+    /// The addresses of each node's API.
+    addresses: BTreeMap<String, Vec<SocketAddr>>,
+}
+
+#[derive(Deserialize)]
+struct ClusterFile {
+    cluster: ClusterTable,
+    #[serde(default)]
+    admin: AdminTable,
+    node: Vec<NodeTable>,
+}
+
+#[derive(Deserialize)]
+struct ClusterTable {
+    key: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+struct AdminTable {
+    port: Option<u16>,
+}
+
+#[derive(Deserialize)]
+struct NodeTable {
+    name: String,
+    #[serde(default)]
+    nic: Vec<NicTable>,
+}
+
+#[derive(Deserialize)]
+struct NicTable {
+    role: String,
+    address: Option<toml::Value>,
+}
+
+impl Image {
+    /// Reads the image, and verifies its signature.
+    ///
+    /// # Errors
+    /// If the file is not a `kodo.img`, or is damaged.
+    pub(super) fn read(path: &Path) -> Result<Image, Error> {
+        let failed = |why: &str| Error::Usage(format!("{}: {why}", path.display()));
+        let slot = read_slot(path).map_err(|error| failed(&error.to_string()))?;
+        let (name, bytes) =
+            slot.ok_or_else(|| failed("this is not a complete kodo.img; `kodo image` writes one"))?;
+        let damaged = |why: String| failed(&format!("the image is damaged: {why}; build it again"));
+        let (file, key) = contents(&bytes).map_err(|error| damaged(error.to_string()))?;
+        let verified = Incoming::begin(&bytes[..PAGE], u64::MAX, &[signer(&key)])
+            .and_then(|mut incoming| incoming.take(&bytes[PAGE..]).and_then(|()| incoming.end()));
+        verified.map_err(|_| damaged("its signature does not match".to_owned()))?;
+        let port = file.admin.port.unwrap_or(crate::client::PORT);
+        let addresses = file.node.iter().map(|node| (node.name.clone(), node.addresses(port)));
+        Ok(Image { name, bytes, key, addresses: addresses.collect() })
+    }
+
+    /// The address at which a node answers with this image, if that is not the present one. A
+    /// loopback address is the end of a tunnel, which says nothing about the node's own.
+    pub(super) fn new_address(&self, node: &str, present: SocketAddr) -> Option<SocketAddr> {
+        let all = self.addresses.get(node)?;
+        let moved = !present.ip().is_loopback() && !all.contains(&present);
+        let alike = all.iter().find(|address| address.is_ipv4() == present.is_ipv4());
+        alike.or(all.first()).copied().filter(|_| moved)
+    }
+}
+
+impl NodeTable {
+    fn addresses(&self, port: u16) -> Vec<SocketAddr> {
+        let lan = self.nic.iter().filter(|nic| nic.role == "lan");
+        let values = lan.filter_map(|nic| nic.address.as_ref());
+        let values =
+            values.flat_map(|it| it.as_array().map_or(std::slice::from_ref(it), |all| all));
+        let ip = |value: &toml::Value| value.as_str()?.split('/').next()?.parse::<IpAddr>().ok();
+        values.filter_map(ip).map(|ip| SocketAddr::new(ip, port)).collect()
+    }
+}
+
+/// The name and the bytes of the image in slot a.
+fn read_slot(path: &Path) -> io::Result<Option<(String, Vec<u8>)>> {
+    let mut file = File::open(path)?;
+    let mut bytes = Vec::new();
+    file.seek(SeekFrom::Start(PLACE))?;
+    (&file).take(PAGE as u64).read_to_end(&mut bytes)?;
+    let Some(label) = Label::read(&bytes).filter(|label| label.length >= PAGE as u64) else {
+        return Ok(None);
+    };
+    (&file).take(label.length - PAGE as u64).read_to_end(&mut bytes)?;
+    Ok((bytes.len() as u64 == label.length).then_some((label.image, bytes)))
+}
+
+/// The cluster file and its first key.
+fn contents(slot: &[u8]) -> io::Result<(ClusterFile, Key)> {
+    // The UEFI program is in one piece, and begins at a sector of the slot's file system.
+    let starts = (0..slot.len()).step_by(512).filter(|at| slot[*at..].starts_with(b"MZ"));
+    let section =
+        |at: usize| PeFile64::parse(&slot[at..]).ok()?.section_by_name(".initrd")?.data().ok();
+    let initrd = starts.into_iter().find_map(section);
+    let mut rest = initrd.ok_or_else(|| io::Error::other("it has no initramfs"))?;
+    let mut files = BTreeMap::new();
+    // Archives follow each other, compressed or not, with zeros in between.
+    while let Some(start) = rest.iter().position(|byte| *byte != 0) {
+        rest = &rest[start..];
+        if rest.starts_with(CPIO) {
+            unpack(&mut rest, &mut files)?;
+        } else {
+            let mut frame = zstd::Decoder::with_buffer(&mut rest)?.single_frame();
+            unpack(&mut frame, &mut files)?;
+            io::copy(&mut frame, &mut io::sink())?;
+        }
+        let Some(text) = files.get(CLUSTER_FILE) else {
+            continue;
+        };
+        // The parser's message would quote the file, which may hold the key.
+        let file: ClusterFile =
+            toml::from_str(text).map_err(|_| io::Error::other("its cluster file is not valid"))?;
+        if let Some(keys) = file.cluster.key.as_ref().or(files.get(KEY_FILE)) {
+            let mut keys =
+                parse_keys(keys.trim_start_matches('\u{feff}')).map_err(io::Error::other)?;
+            return Ok((file, keys.swap_remove(0)));
+        }
+    }
+    Err(io::Error::other("it has no cluster key"))
+}
+
+/// Reads one archive to its end, and keeps the cluster file and the key file.
+fn unpack(mut archive: impl Read, files: &mut BTreeMap<String, String>) -> io::Result<()> {
+    loop {
+        let mut entry = cpio::NewcReader::new(archive)?;
+        let (name, last) = (entry.entry().name().to_owned(), entry.entry().is_trailer());
+        if [CLUSTER_FILE, KEY_FILE].contains(&name.as_str()) {
+            files.insert(name, io::read_to_string(&mut entry)?);
+        }
+        archive = entry.finish()?;
+        if last {
+            return Ok(());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_followed_to_its_new_address() {
+        let text = "name = 'node2'\n[[nic]]\nrole = 'crossover'\naddress = ['10.0.0.2/24']\n\
+                    [[nic]]\nrole = 'lan'\naddress = ['fd00::29/64', '192.0.2.29/24']";
+        let node: NodeTable = toml::from_str(text).unwrap();
+        let addresses = BTreeMap::from([(node.name.clone(), node.addresses(5580))]);
+        let image = Image { name: String::new(), bytes: Vec::new(), key: Key([0; 32]), addresses };
+        let moved = |from: &str| image.new_address("node2", from.parse().unwrap());
+        assert_eq!(moved("192.0.2.19:5580"), "192.0.2.29:5580".parse().ok());
+        assert_eq!(moved("[fd00::19]:5580"), "[fd00::29]:5580".parse().ok());
+        assert_eq!([moved("192.0.2.29:5580"), moved("127.0.0.1:40000")], [None; 2]);
+    }
+}

@@ -1,0 +1,255 @@
+//! `kodo update`: a rolling upgrade.
+//!
+//! [`machine`] decides. This module polls the nodes for it and sends its requests.
+
+mod image;
+mod machine;
+mod report;
+mod served;
+#[cfg(test)]
+mod tests;
+
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use kodo_api::{self as api, HaltKind, NETWORK, Order, Status};
+use kodo_config::update::member_token;
+use kodo_config::update::slot::{PART, seal, signer};
+
+use self::image::Image;
+use self::machine::{Action, Goal, Machine, Outcome, Request};
+use self::report::Report;
+use self::served::Server;
+use crate::cli::Update;
+use crate::client::{Authority, Client, Failure};
+use crate::exit::Error;
+use crate::terminal::{Progress, say};
+
+/// Pause between two polls.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// Runs the command for these nodes, in this order.
+///
+/// # Errors
+/// The node at which the update ended, and why.
+pub(crate) fn run(asked: &Update, nodes: Vec<Authority>, token: &str) -> Result<(), Error> {
+    let peer = |address: Authority| Peer { address, moved: None, status: None };
+    let mut peers: Vec<Peer> = nodes.into_iter().map(peer).collect();
+    let Some(path) = &asked.image else {
+        return peers.iter().try_for_each(|peer| clear(peer, token));
+    };
+    let server = asked.served.as_ref().map(|served| Server::new(served, path)).transpose()?;
+    let upgrade = Upgrade { image: Image::read(path)?, server, token };
+    let mut machine = Machine::new(Goal {
+        image: upgrade.image.name.clone(),
+        nodes: peers.iter().map(|peer| peer.address.to_string()).collect(),
+        served: upgrade.server.is_some(),
+        accept_outage: asked.accept_outage,
+    });
+    let (begun, mut progress) = (Instant::now(), Progress::new());
+    let mut reports = upgrade.poll(&mut peers)?;
+    if reports.iter().all(Option::is_none) {
+        let all = peers.iter().map(|peer| peer.address.clone()).collect();
+        Client::new(all, token.to_owned()).status()?;
+    }
+    loop {
+        match machine.step(begun.elapsed(), &reports) {
+            Action::Wait(what) => {
+                progress.say(&what, begun.elapsed());
+                sleep(LOOK);
+            }
+            Action::Say(line) => {
+                progress = Progress::new();
+                say(&format!("{line}\n"));
+            }
+            Action::Request(n, request) => {
+                let outcome = upgrade.send(&peers[n], request, &mut progress);
+                machine.handle(begun.elapsed(), outcome, reports[n].as_ref());
+            }
+            Action::Succeed => {
+                return upgrade.server.map_or(Ok(()), |it| it.accept().map_err(Error::Refused));
+            }
+            Action::Fail(why) => return Err(Error::Refused(why)),
+            Action::Unreachable(why) => return Err(Error::Unknown(why)),
+        }
+        reports = upgrade.poll(&mut peers)?;
+    }
+}
+
+fn clear(peer: &Peer, token: &str) -> Result<(), Error> {
+    let client = peer.client(token);
+    let Status { node, image, .. } = client.status()?;
+    match image {
+        Some(slots) if slots.slot == NETWORK => {}
+        Some(slots) if slots.guarded => client.post(api::IMAGE_CLEAR, b"")?,
+        Some(slots) if slots.trial == api::Trial::Returned => {
+            let why =
+                format!("{node} runs an older release, which forgets a rollback when it reboots");
+            return Err(Error::Refused(why));
+        }
+        _ => {}
+    }
+    say(&format!("{node} reports no rollback\n"));
+    Ok(())
+}
+
+/// A node that the operator named.
+struct Peer {
+    /// Where it answered last.
+    address: Authority,
+    /// Its other address, if the new image changes it.
+    moved: Option<Authority>,
+    /// Its latest status.
+    status: Option<Status>,
+}
+
+impl Peer {
+    fn client(&self, token: &str) -> Client {
+        Client::new(vec![self.address.clone()], token.to_owned())
+    }
+}
+
+struct Upgrade<'a> {
+    image: Image,
+    server: Option<Server>,
+    token: &'a str,
+}
+
+impl Upgrade<'_> {
+    /// Polls all nodes at once, so that a silent one does not age the other reports much.
+    fn poll(&self, peers: &mut [Peer]) -> Result<Vec<Option<Report>>, Error> {
+        scope(|scope| {
+            let polls = peers.iter_mut().map(|peer| scope.spawn(|| self.report(peer)));
+            let polls: Vec<_> = polls.collect();
+            let join = |poll: std::thread::ScopedJoinHandle<'_, _>| {
+                poll.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            };
+            polls.into_iter().map(join).collect()
+        })
+    }
+
+    fn report(&self, peer: &mut Peer) -> Result<Option<Report>, Error> {
+        let known = peer.status.as_ref().map(|status| (&status.cluster, &status.node));
+        let status = match peer.client(self.token).status() {
+            Ok(status) if known.is_none_or(|it| it == (&status.cluster, &status.node)) => status,
+            Ok(_) | Err(Failure::Unreachable(_)) => {
+                if let Some(other) = &mut peer.moved {
+                    std::mem::swap(other, &mut peer.address);
+                }
+                return Ok(None);
+            }
+            Err(failure) => return Err(failure.into()),
+        };
+        let name = &status.node;
+        let Some(slots) = &status.image else {
+            let why = format!("{name} did not boot from a kodo.img: write one to its disk first");
+            // A node that has just booted may answer before it has reported its image.
+            return if known.is_some() { Ok(None) } else { Err(Error::Refused(why)) };
+        };
+        if (slots.slot == NETWORK) != self.server.is_some() && !slots.slot.is_empty() {
+            return Err(Error::Refused(match self.server {
+                Some(_) => format!("{name} boots from its own disk: leave out --served"),
+                None => format!(
+                    "{name} boots over the network: run this on the host of `kodo boot-server DIR`, \
+                     with --served DIR"
+                ),
+            }));
+        }
+        if known.is_none()
+            && let Ok(present) = peer.address.to_string().parse()
+        {
+            peer.moved = self.image.new_address(name, present).map(Authority::at);
+        }
+        let report = Report::new(&status, slots);
+        peer.status = Some(status);
+        Ok(Some(report))
+    }
+
+    fn send(&self, peer: &Peer, request: Request, progress: &mut Progress) -> Outcome {
+        let Some(status) = &peer.status else {
+            return Outcome::Lost("it never answered".to_owned());
+        };
+        let client = peer.client(self.token);
+        let guarded = status.image.as_ref().is_some_and(|slots| slots.guarded);
+        let local =
+            |done: Result<(), String>| done.map_or_else(Outcome::Refused, |()| Outcome::Done);
+        outcome(match (request, &self.server) {
+            (Request::Upload, Some(server)) => return local(server.offer(&status.node)),
+            (Request::Clear, Some(server)) => return local(server.withdraw(&status.node)),
+            (Request::Upload, None) => {
+                *progress = Progress::new();
+                return self.upload(peer, &status.node, guarded).err().unwrap_or(Outcome::Done);
+            }
+            (Request::Clear, None) => client.post(api::IMAGE_CLEAR, b""),
+            (Request::Check, _) => client.post(&format!("{}?check=true", api::IMAGE_REBOOT), b""),
+            (Request::Reboot, _) => client.post(api::IMAGE_REBOOT, b""),
+            (Request::Halt, _) => client.order(&Order::Halt { kind: HaltKind::Reboot }).map(drop),
+            (Request::Drain, _) => return drain(&client, status),
+        })
+    }
+
+    fn upload(&self, peer: &Peer, name: &str, sealed: bool) -> Result<(), Outcome> {
+        let client = peer.client(self.token);
+        if !sealed {
+            self.check_key(peer)?;
+            eprintln!(
+                "kodo: warning: {name} runs a release that cannot receive a sealed image. The \
+                 image, with the cluster key and all other secrets in it, is sent in clear text.\n  \
+                 try: if anybody else can read this network, change the key and the other secrets \
+                 once all nodes are updated: see \"Changing the key\" in docs/upgrading.md"
+            );
+        }
+        let (begun, mut progress) = (Instant::now(), Progress::new());
+        let (signer, total) = (signer(&self.image.key), self.image.bytes.len().div_ceil(PART));
+        for (n, part) in self.image.bytes.chunks(PART).enumerate() {
+            if n % 10 == 0 {
+                progress.say(&format!("{name}: uploaded {n} of {total} MB"), begun.elapsed());
+            }
+            let at = (n * PART) as u64;
+            let nonce = crate::offline::random().map_err(|it| Outcome::Refused(it.to_string()))?;
+            let body = if sealed { seal(part, at, &signer, nonce) } else { part.to_vec() };
+            client.post::<()>(&format!("{}?at={at}", api::IMAGE), &body).map_err(failed)?;
+        }
+        client.post(api::IMAGE_START, b"").map_err(failed)
+    }
+
+    /// An older node overwrites its rollback slot before it checks the signature. So this tests
+    /// first whether it accepts the token that nodes derive from the image's key.
+    fn check_key(&self, peer: &Peer) -> Result<(), Outcome> {
+        match peer.client(&member_token(&self.image.key)).get::<api::Active>(api::ACTIVE) {
+            Err(Failure::Unauthorised(..)) => Err(Outcome::Refused(
+                "the image belongs to another cluster: this node does not have its key".to_owned(),
+            )),
+            answer => answer.map(drop).map_err(failed),
+        }
+    }
+}
+
+/// Moves the groups of an older node away, because its own handover at a reboot loses requests. A
+/// group keeps an operator's lasting preference, which a move would replace.
+fn drain(client: &Client, status: &Status) -> Outcome {
+    let mut moved = false;
+    for group in report::held(status) {
+        let prefer = group.placement.as_ref().and_then(|facts| facts.prefer.as_ref());
+        let mut others = status.nodes.iter().filter(|node| node.name != status.node);
+        let moves = |node: &api::Node| {
+            let (group, node) = (group.name.clone(), node.name.clone());
+            client.order(&Order::Move { group, node, once: true }).is_ok()
+        };
+        moved |= prefer.is_none_or(|prefer| prefer.once) && others.any(moves);
+    }
+    if moved { Outcome::Done } else { Outcome::Refused("no group can be moved".to_owned()) }
+}
+
+fn outcome(result: Result<(), Failure>) -> Outcome {
+    result.map_or_else(failed, |()| Outcome::Done)
+}
+
+fn failed(failure: Failure) -> Outcome {
+    match failure {
+        Failure::Refused(_, error) => Outcome::Refused(error.error),
+        Failure::Uncertain(_, why) => Outcome::Lost(why),
+        Failure::Unreachable(_) => Outcome::Lost("it does not answer".to_owned()),
+        other => Outcome::Refused(other.to_string()),
+    }
+}

@@ -1,0 +1,137 @@
+//! The image that a node runs, and the progress of a rolling upgrade on it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{BarCause, ClusterRole, GroupState, Status};
+
+/// `POST`: a part of a new image, sealed or plain, which begins at byte `?at=N`.
+pub const IMAGE: &str = "/v1/image";
+/// `POST`: the node boots the uploaded image next.
+pub const IMAGE_START: &str = "/v1/image/start";
+/// `POST`: the node hands its groups over and reboots, if the other nodes can serve alone. With
+/// `?check=true` it only answers whether it would.
+pub const IMAGE_REBOOT: &str = "/v1/image/reboot";
+/// `POST`: the node forgets its last rollback, and an uploaded image that it has not booted.
+pub const IMAGE_CLEAR: &str = "/v1/image/clear";
+/// `GET`: the node's own [`Rollback`], or `null`. For other nodes.
+pub const ACTIVE_ROLLBACK: &str = "/v1/active/rollback";
+
+/// Value of [`Slots::slot`] for a node that booted over the network. Its image is on a server.
+pub const NETWORK: &str = "network";
+
+/// The image that a node booted from, and the slot that holds it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Slots {
+    /// Name of the image: digits that follow from its content.
+    #[serde(rename = "name")]
+    pub image: String,
+    /// The partition that holds the image, or [`NETWORK`]; empty until the node has found its disk.
+    pub slot: String,
+    /// Progress of a new image. Unknown while `slot` is empty.
+    pub trial: Trial,
+    /// Whether the node takes sealed uploads and [`IMAGE_REBOOT`]; false from an older node.
+    #[serde(default)]
+    pub guarded: bool,
+    /// Name of the uploaded image that the node boots next.
+    #[serde(default)]
+    pub next: Option<String>,
+    /// Whether the node is handing its groups over, or leaving the cluster.
+    #[serde(default)]
+    pub leaving: bool,
+    /// Why the latest [`IMAGE_REBOOT`] was cancelled after it had begun.
+    #[serde(default)]
+    pub cancelled: Option<String>,
+    /// The node cannot join before its peers have a file with the same nodes and votes.
+    #[serde(default)]
+    pub awaits_peers: bool,
+    /// Rollbacks that were not cleared: of this node, and of the others that answer.
+    #[serde(default)]
+    pub rollbacks: Vec<Rollback>,
+}
+
+/// Progress of a new image.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Trial {
+    /// There is no new image: the running one is confirmed.
+    #[default]
+    None,
+    /// The new image is in the other slot, and the node boots it next.
+    Next,
+    /// The node runs the new image, and has not confirmed it yet.
+    Running,
+    /// Only from an older node: it was healthy with the new image, and confirms it after its next
+    /// boot.
+    Proved,
+    /// The new image failed, and the node runs the previous one again.
+    Returned,
+}
+
+/// A node's return from a new image to the previous one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rollback {
+    /// Name of the node.
+    pub node: String,
+    /// Name of the image that failed.
+    pub image: String,
+    /// Why it failed.
+    pub reason: String,
+}
+
+impl Slots {
+    /// One sentence for each rollback.
+    pub fn concerns(&self) -> impl Iterator<Item = String> {
+        self.rollbacks.iter().map(|Rollback { node, image, reason }| {
+            format!(
+                "{node} rolled back from image {image}: {reason}; `kodo update` installs a \
+                 corrected image, `kodo update --clear` dismisses this"
+            )
+        })
+    }
+}
+
+/// Why a node does not work with the image that it runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Defect {
+    /// It is not a cluster member.
+    NoMember,
+    /// It does not reach the clients' network.
+    NoNetwork,
+    /// This group failed on it.
+    Failed(String),
+    /// This group is starting, stopping or blocked on it.
+    Unsettled(String, GroupState),
+}
+
+impl Defect {
+    /// The worst defect of the node that reports this status. An image on trial is judged by this.
+    #[must_use]
+    pub fn of(status: &Status) -> Option<Defect> {
+        let failed = status
+            .groups
+            .iter()
+            .find(|group| matches!(group.barred, Some(bar) if bar.by == BarCause::Failure));
+        let unsettled = |state| !matches!(state, GroupState::Stopped | GroupState::Started);
+        let unsettled = status.groups.iter().find(|group| unsettled(group.state));
+        let member = matches!(status.role, ClusterRole::Standby | ClusterRole::Active);
+        let waits = status.image.as_ref().is_some_and(|image| image.awaits_peers);
+        match (failed, unsettled) {
+            (Some(group), _) => Some(Defect::Failed(group.name.clone())),
+            _ if !status.reachable => Some(Defect::NoNetwork),
+            _ if waits => None,
+            _ if !member => Some(Defect::NoMember),
+            (None, group) => group.map(|it| Defect::Unsettled(it.name.clone(), it.state)),
+        }
+    }
+}
+
+impl std::fmt::Display for Defect {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Defect::NoMember => f.write_str("it is not a cluster member"),
+            Defect::NoNetwork => f.write_str("it does not reach the public network"),
+            Defect::Failed(group) => write!(f, "{group} failed there"),
+            Defect::Unsettled(group, state) => write!(f, "{group} is {} there", state.word()),
+        }
+    }
+}

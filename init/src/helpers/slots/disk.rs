@@ -1,0 +1,212 @@
+//! The two slots of the boot disk, and the steps of an update on them.
+//!
+//! A new image is written to the slot that is not running, its first page last, so an incomplete
+//! image is never booted. GRUB tries a new image [`TRIES`] times. Nothing is overwritten before the
+//! first part of an upload has been accepted, nor while the running image is on trial.
+
+use std::path::Path;
+use std::time::Duration;
+
+use kodo_api::Trial;
+use kodo_config::update::slot::{self, Incoming, Label, PART, Signer};
+use kodo_sys::Result;
+use kodo_sys::disk::{Disk, PAGE, Page};
+
+use super::messages::{Failed, State};
+use super::settings::Block;
+use crate::Outcome;
+
+const _: () = assert!(slot::PAGE == PAGE, "a part that operators may send can be written");
+
+pub(super) const NAMES: [&str; 2] = ["kodo-a", "kodo-b"];
+/// Number of times that GRUB tries an image.
+pub(super) const TRIES: u8 = 3;
+/// After this time without a part, an upload is abandoned and another image may replace it.
+pub(super) const ABANDONED: Duration = Duration::from_secs(15);
+
+const OUT_OF_ORDER: &str = "this part does not continue the upload in progress";
+const NEVER_UP: &str = "it could not be loaded, or it crashed or hung while on trial";
+
+/// The disk that the node booted from.
+pub(super) struct BootDisk {
+    slots: [Disk; 2],
+    /// The name of the image in each slot.
+    images: [Option<String>; 2],
+    running: usize,
+    block: Block,
+    upload: Option<Upload>,
+}
+
+struct Upload {
+    incoming: Incoming,
+    /// The first page, which is written last.
+    first: Page,
+    heard_at: Duration,
+}
+
+impl BootDisk {
+    /// Opens the slots and GRUB's settings, if one of the slots contains the running image.
+    pub(super) fn open(devices: [&str; 3], image: &str) -> Result<Option<BootDisk>> {
+        let [a, b, settings] = devices.map(|device| Disk::open(&Path::new("/dev").join(device)));
+        let (slots, block) = ([a?, b?], Block::open(settings?)?);
+        let name = |slot: &Disk| slot.read(0).map(|page| Some(Label::read(&page.0)?.image));
+        let images = [name(&slots[0])?, name(&slots[1])?];
+        let running = match images.each_ref().map(|name| name.as_deref() == Some(image)) {
+            [false, false] => return Ok(None),
+            [true, true] => block.settings().good,
+            [a, _] => usize::from(!a),
+        };
+        Ok(Some(BootDisk { slots, images, running, block, upload: None }))
+    }
+
+    /// Records the rollback, if GRUB booted the previous image in place of a new one.
+    pub(super) fn note_rollback(&mut self) -> Result<()> {
+        if self.trial() != Trial::Next || self.block.settings().left == TRIES {
+            return Ok(());
+        }
+        let image = self.images[self.other()].clone().unwrap_or_else(|| "unknown".to_owned());
+        self.block.change(|settings| {
+            settings.next = None;
+            let known = settings.failed.take().filter(|failed| failed.image == image);
+            settings.failed = known.or(Some(Failed { image, reason: NEVER_UP.to_owned() }));
+        })
+    }
+
+    pub(super) fn state(&self) -> State {
+        let trial = self.trial();
+        State {
+            slot: NAMES[self.running].to_owned(),
+            trial,
+            next: self.images[self.other()].clone().filter(|_| trial == Trial::Next),
+            failed: self.block.settings().failed.clone().filter(|_| trial == Trial::Returned),
+        }
+    }
+
+    fn trial(&self) -> Trial {
+        let settings = self.block.settings();
+        match settings.next {
+            Some(next) if next == self.running => Trial::Running,
+            Some(_) => Trial::Next,
+            None if settings.failed.is_some() => Trial::Returned,
+            None => Trial::None,
+        }
+    }
+
+    fn other(&self) -> usize {
+        1 - self.running
+    }
+
+    /// Writes a part of a new image, sealed or plain.
+    pub(super) fn write(
+        &mut self,
+        now: Duration,
+        at: u64,
+        part: &mut [u8],
+        signers: &[Signer],
+    ) -> Outcome {
+        let part = slot::open(part, at, signers)?;
+        if part.len() > PART {
+            return Err("the part is too long".into());
+        }
+        let mut pages: Vec<Page> = part.chunks(PAGE).map(Page::of).collect();
+        if at == 0 {
+            let incoming = Incoming::begin(part, self.slots[self.other()].size()?, signers)?;
+            self.begin(now, &incoming.label)?;
+            let first = core::mem::take(&mut pages[0]);
+            self.upload = Some(Upload { incoming, first, heard_at: now });
+        } else {
+            let upload = self.upload.as_mut().filter(|upload| upload.incoming.at == at);
+            let upload = upload.ok_or(OUT_OF_ORDER)?;
+            upload.incoming.take(part)?;
+            upload.heard_at = now;
+        }
+        // The signature covers what was received, so a part that was not written ends the upload.
+        self.put(at, &pages).inspect_err(|_| self.upload = None)
+    }
+
+    /// Frees the other slot for this image.
+    fn begin(&mut self, now: Duration, label: &Label) -> Outcome {
+        if self.trial() == Trial::Running {
+            return Err("the running image is still on trial, and the other slot is needed for \
+                        its rollback"
+                .into());
+        }
+        if self.images[self.running].as_ref() == Some(&label.image) {
+            return Err("this node runs that image already".into());
+        }
+        if let Some(Upload { incoming, heard_at, .. }) = &self.upload
+            && incoming.label != *label
+            && now < *heard_at + ABANDONED
+        {
+            let image = &incoming.label.image;
+            return Err(format!("another update is uploading image {image} to this node").into());
+        }
+        let (running, other) = (self.running, self.other());
+        self.block.change(|settings| (settings.good, settings.next) = (running, None))?;
+        self.images[other] = None;
+        Ok(self.slots[other].write(0, &Page::new())?)
+    }
+
+    /// Writes pages of the other slot, and reads them back.
+    fn put(&self, at: u64, pages: &[Page]) -> Outcome {
+        let (slot, name) = (&self.slots[self.other()], NAMES[self.other()]);
+        let first = u32::try_from(at / PAGE as u64).unwrap_or(u32::MAX);
+        let wrong = |error: std::io::Error| format!("cannot write to {name}: {error}");
+        slot.write_all(first, pages).map_err(wrong)?;
+        for (number, page) in (first..).zip(pages) {
+            if slot.read(number).map_err(wrong)?.0 != page.0 {
+                return Err(format!(
+                    "{name} returns other data than was written: replace the disk"
+                )
+                .into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Completes the upload: GRUB tries the image at the next boot.
+    pub(super) fn try_next(&mut self) -> Outcome {
+        let Upload { incoming, first, .. } =
+            self.upload.take().ok_or("no upload is in progress")?;
+        let label = incoming.end()?;
+        self.put(0, &[first])?;
+        let other = self.other();
+        self.images[other] = Some(label.image);
+        Ok(self.block.change(|settings| {
+            (settings.next, settings.left, settings.failed) = (Some(other), TRIES, None);
+        })?)
+    }
+
+    /// Forgets the last rollback, and an image that was not booted yet.
+    pub(super) fn clear(&mut self) -> Result<()> {
+        match self.trial() {
+            Trial::Running => Ok(()),
+            _ => self.block.change(|settings| (settings.next, settings.failed) = (None, None)),
+        }
+    }
+
+    /// Makes the image on trial the good one.
+    pub(super) fn confirm(&mut self) -> Result<()> {
+        if self.trial() != Trial::Running {
+            return Ok(());
+        }
+        let running = self.running;
+        self.block.change(|settings| {
+            (settings.good, settings.next, settings.failed) = (running, None, None);
+        })
+    }
+
+    /// Makes GRUB boot the previous image. False if the other slot no longer has it.
+    pub(super) fn roll_back(&mut self, reason: String) -> Result<bool> {
+        let (running, other) = (self.running, self.other());
+        let (Some(image), Some(_)) = (self.images[running].clone(), &self.images[other]) else {
+            return Ok(false);
+        };
+        // An image without tries left is a rollback for every release that may be in that slot.
+        self.block.change(|settings| {
+            (settings.good, settings.next, settings.left) = (other, Some(running), 0);
+            settings.failed = Some(Failed { image, reason });
+        })?;
+        Ok(true)
+    }
+}
