@@ -3,6 +3,7 @@
 //! servers: fields are only ever added. These files must not hold secrets: every process of the
 //! node can read the command line.
 
+use kodo_config::image::Console;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -18,12 +19,14 @@ pub mod name {
     pub const PVH_INITRD: &str = "initramfs.cpio";
     /// The machine-readable description of how to boot the nodes.
     pub const BOOT: &str = "boot.json";
-    /// Disk image with everything, for disks, USB sticks and CDs.
+    /// Disk image with everything, for disks, USB drives and CDs.
     pub const DISK: &str = "kodo.img";
     /// Directory with the files for network boot.
     pub const NETWORK: &str = "network";
     /// The list of the image's contents.
     pub const MANIFEST: &str = "manifest.json";
+    /// The exact packages of the build.
+    pub const LOCK: &str = "kodo.lock";
     /// The bill of materials.
     pub const SBOM: &str = "sbom.spdx.json";
 }
@@ -124,10 +127,11 @@ pub(crate) struct BootSerial {
 ///   emulated boot, and protect nothing that the node uses.
 /// - Huge pages cause compaction stalls in a real-time loop.
 /// - A node that boots others keeps its initramfs for them.
-pub(crate) fn append(node: Option<&str>, starts_others: bool) -> String {
+pub(crate) fn append(node: Option<&str>, console: Console, starts_others: bool) -> String {
     let name = node.map(|name| format!("kodo.node={name}"));
+    let consoles = format!("console=tty0 console={console}");
     let words = [
-        Some("console=tty0 console=ttyS0,115200"),
+        Some(consoles.as_str()),
         name.as_deref(),
         Some("panic=1 oops=panic softlockup_panic=1 nmi_watchdog=panic"),
         Some("loglevel=4 cryptomgr.notests lsm=lockdown,yama,landlock"),
@@ -246,7 +250,8 @@ mod tests {
 
     #[test]
     fn loaders_get_the_same_line() {
-        let append = append(Some("node2"), false);
+        let append = append(Some("node2"), Console { port: 1, baud: 57_600 }, false);
+        assert!(append.starts_with("console=tty0 console=ttyS1,57600 "));
         assert!(append.contains("kodo.node=node2") && append.contains("panic=1"));
         let (ipxe, grub) = (ipxe("web", "node2", &append), grub("web", "node2", &append));
         assert!(ipxe.starts_with("#!ipxe\n") && ipxe.contains(&append));

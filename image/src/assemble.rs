@@ -4,20 +4,23 @@
 //! in packed form, by its content, so a rebuild does not pack it again. The others may hold
 //! secrets.
 
-use crate::apt::{self, Packages};
+use crate::apt::{Lock, Repository};
 use crate::archive::Tree;
 use crate::artefact::{self, Boot, BootForm, BootNode, name};
 use crate::cache::{Cache, make_directory, read, write};
 use crate::disk::{self, Disk};
 use crate::error::{Error, Result};
-use crate::kernel::{self, Kernel, hex};
+use crate::file::File;
+use crate::hex::hex;
+use crate::kernel::{self, Kernel};
 use crate::manifest::Contents;
 use crate::modules::{Library, MANIFEST, Manifest};
-use crate::plan::{self, KEYS, Machine, Plan};
+use crate::plan::{KEYS, Machine, Plan};
+use crate::private::{remove, write_private};
 use crate::program::Programs;
 use crate::progress::Progress;
 use crate::report::Line;
-use crate::{firmware, root, sbom, volumes};
+use crate::{firmware, microcode, root, sbom, volumes};
 use kodo_config::start::{BOOT, DIRECTORY};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -50,6 +53,8 @@ pub struct Request {
     pub kernel: kernel::Source,
     /// Set to build `kodo.img` as well.
     pub disk: Option<Disk>,
+    /// Set to use exactly the packages of an earlier build.
+    pub lock: Option<Lock>,
     /// The output directory.
     pub out: PathBuf,
     /// The nodes and their contents.
@@ -60,7 +65,14 @@ impl Request {
     /// A request for a plan's image, with Debian's kernel and without `kodo.img`.
     #[must_use]
     pub fn new(programs: Programs, plan: Plan, out: &Path) -> Self {
-        Self { programs, kernel: kernel::Source::Apt, disk: None, out: out.to_owned(), plan }
+        Self {
+            programs,
+            kernel: kernel::Source::Apt,
+            disk: None,
+            lock: None,
+            out: out.to_owned(),
+            plan,
+        }
     }
 }
 
@@ -77,11 +89,26 @@ pub struct Built {
 
 /// Builds the image into `request.out`.
 pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> Result<Built> {
+    let repository = Repository::new(cache, request.plan.image.suite, request.lock.clone());
+    match assemble(request, &repository, progress) {
+        Err(error) if error.stale_lists() => assemble(request, &repository.refreshed(), progress),
+        done => done,
+    }
+}
+
+fn assemble(
+    request: &Request,
+    repository: &Repository,
+    progress: &mut dyn Progress,
+) -> Result<Built> {
+    let cache = repository.cache();
     make_directory(&request.out)?;
     forget(&request.out)?;
     let mut manifest = Manifest::parse(MANIFEST)?;
     let disks = std::mem::take(&mut manifest.disks);
-    manifest.modules.extend(request.plan.modules.iter().cloned());
+    manifest
+        .modules
+        .extend(request.plan.modules.iter().chain(&request.plan.image.modules).cloned());
     if request.plan.has_usb_serial() {
         manifest.modules.append(&mut manifest.usb_serial);
     }
@@ -92,10 +119,10 @@ pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> R
     if stateful {
         manifest.modules.extend(disks.iter().cloned());
     }
-    let offers = offers(&request.kernel, &manifest)?;
-    let kernel = kernel::fetch(&request.kernel, &offers, cache, progress)?;
+    let kernel = kernel::fetch(&request.kernel, repository, progress)?;
     let what = "gather kernel modules";
-    let (modules, mut lacks) = modules_tree(what, &kernel, &manifest, &offers, cache, progress)?;
+    let (modules, mut lacks) =
+        modules_tree(what, &kernel, &manifest, &request.plan, repository, progress)?;
     // A node that boots from a disk is a real machine, and monitors that disk.
     let mut on_disk = None;
     if request.disk.is_some() {
@@ -105,23 +132,25 @@ pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> R
         }
         let what = "gather kernel modules for kodo.img";
         let tree;
-        (tree, lacks) = modules_tree(what, &kernel, &manifest, &offers, cache, progress)?;
+        (tree, lacks) =
+            modules_tree(what, &kernel, &manifest, &request.plan, repository, progress)?;
         on_disk = Some(tree);
     }
     if request.plan.all_firmware && !lacks.firmware.is_empty() {
         return Err(firmware::missing(&lacks.firmware));
     }
+    let microcode = microcode::tree(request.plan.image.microcode, repository, progress)?;
     let mut roots = Vec::new();
     for wanted in &request.plan.roots {
-        roots.push(root::build(wanted, cache, progress)?);
+        roots.push(root::build(wanted, repository, progress)?);
     }
-    let tools = volumes::tools(&request.plan.volumes, cache, progress)?;
+    let tools = volumes::tools(&request.plan.volumes, repository, progress)?;
     let program = request.programs.node(progress)?.into_owned();
     let program_size = program.len() as u64;
     let node = node_tree(&request.plan, &roots, program);
     let services: Vec<Tree> = roots.iter().map(service_tree).collect();
     let boot = match request.plan.starts_others {
-        true => Some(boot_tree(&request.plan, &kernel, cache, progress)?),
+        true => Some(boot_tree(&request.plan, &kernel, repository, progress)?),
         false => None,
     };
     let keys = request.plan.enrolled.then(|| keys_tree(&request.plan));
@@ -144,10 +173,13 @@ pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> R
         });
         plain.push(archive);
     }
+    let early = microcode.as_ref().map(Tree::to_cpio).transpose()?.unwrap_or_default();
+    let joined = |parts: &[Vec<u8>]| [&early[..], &parts.concat()].concat();
     let out = |name: &str| request.out.join(name);
-    write_private(&out(name::INITRD), &packed.concat())?;
-    write_private(&out(name::PVH_INITRD), &plain.concat())?;
-    let size = packed.iter().map(|part| part.len() as u64).sum();
+    write_private(&out(name::INITRD), &joined(&packed))?;
+    write_private(&out(name::PVH_INITRD), &joined(&plain))?;
+    let size = packed.iter().chain([&early]).map(|part| part.len() as u64).sum();
+    let trees: Vec<&Tree> = trees.into_iter().chain(&microcode).collect();
     progress.end(&crate::report::size(size));
 
     copy(&kernel.bzimage(), &out(name::KERNEL))?;
@@ -165,15 +197,16 @@ pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> R
         let first = on_disk_packed.as_ref().unwrap_or(&packed[0]);
         let initrd = [&[first.clone()][..], &packed[1..]].concat();
         let served = initrd.len() - usize::from(keys.is_some());
-        let served = initrd[..served].concat();
-        let initrds = (&*initrd.concat(), &*served);
-        disk.write(&request.out, initrds, &request.plan, cache, progress)
+        let served = joined(&initrd[..served]);
+        let initrds = (&*joined(&initrd), &*served);
+        disk.write(&request.out, initrds, &request.plan, repository, progress)
     };
-    let disk = request.disk.as_ref().map(write);
-    let (disk, loaders) = disk.transpose()?.unzip();
-    let mut others = loaders.unwrap_or_default();
+    let disk = request.disk.as_ref().map(write).transpose()?;
+    let lock = repository.used();
+    let mut others = repository.extracted();
     others.extend(tools.iter().flat_map(|(_, sources)| sources.clone()));
-    let bill = sbom::of(&request.plan.cluster, &kernel, &listed, &roots, &others);
+    let bill = sbom::of(&request.plan.cluster, &kernel, &listed, &roots, &others, &lock.packages);
+    write_json(&out(name::LOCK), &lock)?;
     write_json(&out(name::SBOM), &bill)?;
     // Written last: if this file exists, the others are complete.
     write_loaders(&request.plan, pvh.as_ref(), &request.out)?;
@@ -200,6 +233,7 @@ pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> R
         report.push(Line::new("programs for volumes, packed", bytes(&packed[2 + services.len()])));
         report.push(Line::new(UNPACKED, tree.size()));
     }
+    report.extend(microcode.as_ref().map(|tree| Line::new("CPU microcode", tree.size())));
     report.extend(disk.map(|size| Line::new("kodo.img (sparse), the smallest disk for it", size)));
     let kernel_memory = match request.kernel {
         kernel::Source::Tuned => TUNED_MEMORY,
@@ -221,17 +255,6 @@ pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> R
         report.push(Line::new("minimum memory, kodo.img or PXE by UEFI", uefi));
     }
     Ok(Built { boot: out(name::BOOT), report, memory })
-}
-
-/// The packages that the client offers for this build. A host with its own kernel package may have
-/// no client. Then the image has no firmware, and a later note says so.
-fn offers(source: &kernel::Source, manifest: &Manifest) -> Result<Packages> {
-    let firmware = manifest.firmware.iter().map(|rule| rule.package.as_str());
-    let names: Vec<&str> = kernel::METAPACKAGES.into_iter().chain(firmware).collect();
-    match source {
-        kernel::Source::Apt | kernel::Source::Tuned => apt::candidates(&names),
-        kernel::Source::Deb(_) => Ok(apt::candidates(&names).unwrap_or_default()),
-    }
 }
 
 /// Firmware and modules that the image lacks.
@@ -270,20 +293,23 @@ fn modules_tree(
     what: &str,
     kernel: &Kernel,
     manifest: &Manifest,
-    offers: &Packages,
-    cache: &Cache,
+    plan: &Plan,
+    repository: &Repository,
     progress: &mut dyn Progress,
 ) -> Result<(Tree, Lacks)> {
     progress.begin(what, None);
-    let selection = Library::open(&kernel.modules())?.select(&manifest.modules)?;
+    let mut selection = Library::open(&kernel.modules())?.select(&manifest.modules)?;
+    selection.load_at_boot(&plan.image.modules);
     progress.end(&format!("{} modules", selection.modules.len()));
     let base = format!("lib/modules/{}", kernel.release);
     let origin = format!("{} {}", kernel.origin.package, kernel.origin.version);
     let mut tree = Tree::default();
     let (path, index) = (format!("{base}/modules.index"), selection.index());
     tree.file(&path, 0o644, index.into(), "image/modules.manifest");
+    let offers =
+        firmware::offers(&selection, &manifest.firmware, plan.all_firmware, repository, progress)?;
     let (files, firmware) =
-        firmware::gather(&selection, &manifest.firmware, offers, cache, progress)?;
+        firmware::gather(&selection, &manifest.firmware, &offers, repository, progress)?;
     for file in files {
         let path = format!("lib/firmware/{}", file.name);
         tree.file(&path, 0o644, file.content, &file.origin);
@@ -323,7 +349,7 @@ fn node_tree(plan: &Plan, roots: &[root::Built], program: Vec<u8>) -> Tree {
 /// The archive with the keys that enrolled machines store themselves.
 fn keys_tree(plan: &Plan) -> Tree {
     let mut tree = Tree::default();
-    let is_key = |file: &&plan::File| KEYS.contains(&file.path.as_str());
+    let is_key = |file: &&File| KEYS.contains(&file.path.as_str());
     for file in plan.files.iter().filter(is_key) {
         tree.file(&file.path, file.mode, file.content.clone(), &file.origin);
     }
@@ -340,12 +366,12 @@ fn service_tree(root: &root::Built) -> Tree {
 fn boot_tree(
     plan: &Plan,
     kernel: &Kernel,
-    cache: &Cache,
+    repository: &Repository,
     progress: &mut dyn Progress,
 ) -> Result<Tree> {
     let mut tree = Tree::default();
     let bzimage = read(&kernel.bzimage())?;
-    for (name, content) in disk::served(bzimage, &plan.network_append(), cache, progress)? {
+    for (name, content) in disk::served(bzimage, &plan.network_append(), repository, progress)? {
         let path = format!("{}/{name}", BOOT.trim_start_matches('/'));
         tree.file(&path, 0o644, content, "what starts other nodes");
     }
@@ -424,23 +450,6 @@ fn pack(archive: &[u8], level: i32) -> Result<Vec<u8>> {
         .map_err(|error| Error::new("cannot pack the initramfs").because(error))
 }
 
-/// Writes a file that holds secrets.
-pub(crate) fn write_private(path: &Path, content: &[u8]) -> Result<()> {
-    use std::io::Write;
-    let refuse = |error: std::io::Error| Error::file("write", path, &error);
-    create_private(path)?.write_all(content).map_err(refuse)
-}
-
-/// Creates an empty file for secrets. Only its owner can ever read it.
-pub(crate) fn create_private(path: &Path) -> Result<std::fs::File> {
-    use std::os::unix::fs::OpenOptionsExt;
-    remove(path)?;
-    let mut options = std::fs::OpenOptions::new();
-    let options = options.read(true).write(true).create_new(true).mode(0o600);
-    let file = options.open(path);
-    file.map_err(|error| Error::file("write", path, &error))
-}
-
 fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {
     let mut text =
         serde_json::to_string_pretty(value).map_err(|error| Error::file("write", path, &error))?;
@@ -453,15 +462,6 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
     remove(to)?;
     let copied = std::fs::copy(from, to).map(drop);
     copied.map_err(|error| Error::file("write", to, &error))
-}
-
-pub(crate) fn remove(path: &Path) -> Result<()> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(Error::file("replace", path, &error))
-        }
-        _ => Ok(()),
-    }
 }
 
 #[cfg(test)]

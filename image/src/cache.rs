@@ -37,6 +37,12 @@ impl Cache {
         path.exists().then_some(path)
     }
 
+    /// The directory of this key, for content that changes.
+    pub(crate) fn directory(&self, key: &str) -> Result<PathBuf> {
+        let path = self.root.join(key);
+        make_directory(&path).map(|()| path)
+    }
+
     /// The item of this key. If it is not cached, `make` creates it in an empty directory.
     pub(crate) fn get_or_make(
         &self,

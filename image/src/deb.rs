@@ -17,23 +17,37 @@ pub(crate) fn for_each_file(
     progress: &mut dyn Progress,
     mut visit: impl FnMut(&Path, &mut dyn Read) -> Result<()>,
 ) -> Result<()> {
-    for_each_entry(deb, progress, |entry| {
-        if !entry.header().entry_type().is_file() {
-            return Ok(());
-        }
-        let path = entry.path().map_err(|error| damaged(deb, &error))?;
-        let path = path.into_owned();
-        let clean = path.strip_prefix(".").unwrap_or(&path);
-        let inside = |part| matches!(part, Component::Normal(_));
-        if !clean.components().all(inside) {
-            let why = format!("{} leads out of the package", path.display());
-            return Err(damaged(deb, &why));
-        }
-        visit(clean, entry)
+    for_each_entry(deb, progress, |entry| match entry.header().entry_type().is_file() {
+        true => visit(&path_of(deb, entry)?, entry),
+        false => Ok(()),
     })
 }
 
-/// Unpacks the files for which `place` returns a path below `root`.
+/// The path of an entry without a leading `./`.
+fn path_of(deb: &Path, entry: &tar::Entry<'_, &mut dyn Read>) -> Result<PathBuf> {
+    let path = entry.path().map_err(|error| damaged(deb, &error))?;
+    let clean = path.strip_prefix(".").unwrap_or(&path);
+    match clean.components().all(|part| matches!(part, Component::Normal(_))) {
+        true => Ok(clean.to_owned()),
+        false => Err(damaged(deb, &format!("{} leads out of the package", path.display()))),
+    }
+}
+
+/// The path in the package that a symbolic link points to.
+fn resolve(link: &Path, target: &Path) -> PathBuf {
+    let mut path = PathBuf::new();
+    for part in link.with_file_name("").join(target).components() {
+        match part {
+            Component::Normal(name) => path.push(name),
+            Component::ParentDir => drop(path.pop()),
+            Component::RootDir | Component::CurDir | Component::Prefix(_) => {}
+        }
+    }
+    path
+}
+
+/// Unpacks the files for which `place` returns a path below `root`. A symbolic link to one of them
+/// becomes a second name of that file.
 pub(crate) fn extract(
     deb: &Path,
     root: &Path,
@@ -41,16 +55,29 @@ pub(crate) fn extract(
     mut place: impl FnMut(&Path) -> Option<PathBuf>,
 ) -> Result<()> {
     make_directory(root)?;
-    for_each_file(deb, progress, |path, content| {
-        let Some(name) = place(path) else {
+    let mut links = Vec::new();
+    for_each_entry(deb, progress, |entry| {
+        let kind = entry.header().entry_type();
+        if !kind.is_file() && !kind.is_symlink() {
+            return Ok(());
+        }
+        let path = path_of(deb, entry)?;
+        let Some(target) = place(&path).map(|name| root.join(name)) else {
             return Ok(());
         };
-        let target = root.join(name);
         make_directory(target.parent().unwrap_or(root))?;
-        let mut write = || std::io::copy(content, &mut File::create(&target)?);
+        if let Some(to) = entry.link_name().map_err(|error| damaged(deb, &error))? {
+            links.extend(place(&resolve(&path, &to)).map(|file| (root.join(file), target)));
+            return Ok(());
+        }
+        let mut write = || std::io::copy(entry, &mut File::create(&target)?);
         let written = write().map(drop);
         written.map_err(|error| Error::file("write", &target, &error))
-    })
+    })?;
+    for (file, link) in links.iter().filter(|(file, link)| file.is_file() && !link.exists()) {
+        std::fs::hard_link(file, link).map_err(|error| Error::file("write", link, &error))?;
+    }
+    Ok(())
 }
 
 fn damaged(deb: &Path, error: &dyn std::fmt::Display) -> Error {
@@ -163,6 +190,23 @@ mod tests {
             let read = files(&deb).unwrap_or_else(|error| panic!("{packing}: {error}"));
             assert_eq!(read, [("page".to_owned(), "hello".to_owned())], "{packing}");
         }
+    }
+
+    #[test]
+    fn link_to_an_extracted_file_is_extracted() {
+        let mut builder = tar::Builder::new(Vec::new());
+        for (link, to) in [("ice/ice.pkg", "../ddp/ice-1.pkg"), ("host", "/etc/passwd")] {
+            let mut header = tar::Header::new_gnu();
+            header.set_entry_type(tar::EntryType::Symlink);
+            header.set_size(0);
+            builder.append_link(&mut header, link, to).expect("append");
+        }
+        let deb =
+            package("data.tar", &[builder.get_ref().clone(), tarball("ddp/ice-1.pkg")].concat());
+        let root = tempfile::tempdir().expect("a directory");
+        extract(deb.path(), root.path(), &mut Silent, |path| Some(path.into())).expect("extracts");
+        assert_eq!(std::fs::read(root.path().join("ice/ice.pkg")).expect("a file"), b"hello");
+        assert!(!root.path().join("host").exists());
     }
 
     #[test]

@@ -47,8 +47,8 @@ impl Error {
         self
     }
 
-    /// Whether a retry after `apt-get update` may help.
-    pub fn stale_lists(&self) -> bool {
+    /// Whether a retry with fresh package lists may help.
+    pub(crate) fn stale_lists(&self) -> bool {
         self.stale_lists
     }
 

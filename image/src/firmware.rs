@@ -1,9 +1,8 @@
-//! Firmware for the chosen drivers, from Debian's packages. Much of it is not free software, and
-//! the host's owner decides whether to enable that component. So package sources are never edited
-//! here. Missing firmware is reported with the drivers that need it.
+//! Firmware for the chosen drivers, from Debian's packages. Much of it is not free software, so it
+//! is used only if the cluster file asks for it, or the host's owner has enabled that component.
+//! Missing firmware is reported with the drivers that need it.
 
-use crate::apt::{self, Packages};
-use crate::cache::Cache;
+use crate::apt::{Packages, Repository};
 use crate::error::{Error, Result};
 use crate::modules::{FirmwareRule, Selection, unpacked};
 use crate::progress::Progress;
@@ -23,7 +22,7 @@ pub(crate) fn gather(
     selection: &Selection,
     rules: &[FirmwareRule],
     offers: &Packages,
-    cache: &Cache,
+    repository: &Repository,
     progress: &mut dyn Progress,
 ) -> Result<(Vec<File>, Vec<String>)> {
     let declared = selection.firmware();
@@ -35,11 +34,11 @@ pub(crate) fn gather(
         let Some((_, users)) = wanted.clone().next() else {
             continue;
         };
-        let Some(package) = offers.get(&rule.package) else {
-            absent.push(format!("{} (for {})", rule.package, users.join(", ")));
+        let Some(package) = rule.packages.iter().find_map(|name| offers.get(name)) else {
+            absent.push(format!("{} (for {})", rule.packages.join(" or "), users.join(", ")));
             continue;
         };
-        let root = apt::files(package, "firmware-1", cache, progress, place)?;
+        let root = repository.files(package, "firmware-2", progress, place)?;
         for (name, _) in wanted {
             // Drivers also declare files that Debian's package never had. If such a chip is
             // present, its driver works without the file or reports that it is missing.
@@ -55,18 +54,27 @@ pub(crate) fn gather(
     Ok((files, absent))
 }
 
-/// The error for packages that no enabled component has.
+/// The packages of `rules` that a build may use. With `all`, the host's choice does not matter.
+pub(crate) fn offers(
+    selection: &Selection,
+    rules: &[FirmwareRule],
+    all: bool,
+    repository: &Repository,
+    progress: &mut dyn Progress,
+) -> Result<Packages> {
+    if selection.firmware().is_empty() || !all && !repository.allows_firmware() {
+        return Ok(Packages::new());
+    }
+    let names: Vec<&str> =
+        rules.iter().flat_map(|rule| &rule.packages).map(String::as_str).collect();
+    repository.candidates(&names, progress)
+}
+
+/// The message for packages that the image lacks.
 pub(crate) fn missing(absent: &[String]) -> Error {
-    const NEW: &str = "/etc/apt/sources.list.d/debian.sources";
-    let (lines, file) = match Path::new(NEW).exists() {
-        true => ("^Components:", NEW),
-        false => ("^deb ", "/etc/apt/sources.list"),
-    };
     Error::new(format!("no firmware from {}", absent.join(", ")))
-        .because("this host's package sources do not have it; network cards that need it stay dark")
-        .next(format!(
-            "as root: sed -i '/{lines}/ s/$/ non-free-firmware/' {file} && apt-get update; then build again"
-        ))
+        .because("it is not free software; NICs that need it will not work")
+        .next("write `firmware = \"all\"` in `[cluster]`, and build without --lock")
 }
 
 /// The path of a packaged file in the cache.
@@ -84,7 +92,7 @@ fn find(root: &Path, name: &str) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cache::{make_directory, write};
+    use crate::cache::{Cache, make_directory, write};
     use crate::modinfo::ModInfo;
     use crate::modules::Module;
     use crate::progress::Silent;
@@ -106,21 +114,17 @@ mod tests {
     }
 
     fn rule(package: &str, prefix: &str) -> FirmwareRule {
-        FirmwareRule { package: package.into(), prefix: prefix.into() }
+        FirmwareRule { packages: vec![package.into()], prefix: prefix.into() }
     }
 
     #[test]
     fn takes_declared_files_and_names_what_is_left_out() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let cache = Cache::at(dir.path().to_owned());
-        let package = apt::Package {
+        let package = crate::apt::Package {
             name: "firmware-realtek".into(),
             version: "1".into(),
-            size: 0,
-            sha256: String::new(),
-            depends: Vec::new(),
-            needs: Vec::new(),
-            provides: Vec::new(),
+            ..Default::default()
         };
         let scratch = cache.scratch().expect("scratch");
         let root = scratch.path().join("firmware");
@@ -128,7 +132,7 @@ mod tests {
         let packed = zstd::encode_all(b"bytes".as_slice(), 1).expect("zstd");
         write(&root.join("rtl_nic/a.fw.zst"), &packed).expect("file");
         write(&root.join("rtl_nic/undeclared.fw"), b"x").expect("file");
-        cache.put(&format!("firmware-1/{}", package.tag()), &root).expect("put");
+        cache.put(&format!("firmware-2/{}", package.tag()), &root).expect("put");
 
         let offers = Packages::from([(package.name.clone(), package)]);
         let rules = [
@@ -136,7 +140,13 @@ mod tests {
             rule("firmware-bnx2", "bnx2/"),
             rule("unused", "tigon/"),
         ];
-        let gathered = gather(&selection(), &rules, &offers, &cache, &mut Silent);
+        let gathered = gather(
+            &selection(),
+            &rules,
+            &offers,
+            &Repository::new(&cache, None, None),
+            &mut Silent,
+        );
         let (files, absent) = gathered.expect("gathers");
         let seen: Vec<_> =
             files.iter().map(|file| (file.name.as_str(), file.content.as_slice())).collect();

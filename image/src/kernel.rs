@@ -5,11 +5,12 @@
 //! uses zstd, which the boot-time decompressor unpacks several times faster than 6.1's xz. In
 //! Debian 12 it comes from the security archive; in Debian 13 it is the default.
 
-use crate::apt::{self, Package, Packages};
+use crate::apt::{Package, Packages, Repository};
 use crate::bzimage;
-use crate::cache::{Cache, read, write};
+use crate::cache::{read, write};
 use crate::deb;
 use crate::error::{Error, Result};
+use crate::hex::hex;
 use crate::progress::{Progress, Total};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -18,7 +19,7 @@ use std::path::{Path, PathBuf};
 mod tuned;
 
 /// Metapackages of the chosen kernel, in order of preference.
-pub(crate) const METAPACKAGES: [&str; 2] = ["linux-image-6.12-amd64", "linux-image-amd64"];
+const METAPACKAGES: [&str; 2] = ["linux-image-6.12-amd64", "linux-image-amd64"];
 /// The oldest usable release, by its first two numbers. If the lists offer an older one, they are
 /// outdated: older kernels lack BPF programs on the NIC (TCX).
 const OLDEST: (u32, u32) = (6, 12);
@@ -28,7 +29,7 @@ const SHAPE: &str = "1";
 /// The source of the kernel package.
 #[derive(Clone, Debug)]
 pub enum Source {
-    /// The host's package client.
+    /// The kernel of the image's suite.
     Apt,
     /// A local package file, for hosts without a package client.
     Deb(PathBuf),
@@ -77,23 +78,26 @@ impl Kernel {
     }
 }
 
-/// Puts the kernel into the cache, unless it is there already. `offers` are the client's candidates
-/// for [`METAPACKAGES`].
+/// Puts the kernel into the cache, unless it is there already.
 pub(crate) fn fetch(
     source: &Source,
-    offers: &Packages,
-    cache: &Cache,
+    repository: &Repository,
     progress: &mut dyn Progress,
 ) -> Result<Kernel> {
+    let cache = repository.cache();
     let root = match source {
         Source::Apt => {
-            let (name, version) = resolve(offers)?;
-            cache.get_or_make(&key(&apt::tag(&name, &version)), |scratch| {
-                let package = apt::candidates(&[&name])?.remove(&name);
-                let package = package.filter(|package| package.version == version);
-                let lost = || no_kernel(&format!("{name} {version} is promised but not offered"));
-                let package = package.ok_or_else(lost)?;
-                let deb = apt::download(&package, scratch, progress)?;
+            let offers = repository.candidates(&METAPACKAGES, progress)?;
+            let (meta, name) = resolve(&offers).ok_or_else(|| {
+                let (major, minor) = OLDEST;
+                repository.lacks(&format!("of a kernel {major}.{minor} or later"))
+            })?;
+            let package = repository.first(&[name], progress)?;
+            // A new kernel has a new name, so only the metapackage shows that there is one.
+            repository.record(meta);
+            repository.record(&package);
+            cache.get_or_make(&key(&package.tag()), |scratch| {
+                let deb = repository.download(&package, scratch, progress)?;
                 unpack(&deb, &package.into(), scratch, progress)
             })?
         }
@@ -109,7 +113,7 @@ pub(crate) fn fetch(
             };
             cache.get_or_make(&key, |scratch| unpack(deb, &origin, scratch, progress))?
         }
-        Source::Tuned => tuned::build(cache, progress)?,
+        Source::Tuned => tuned::build(repository, progress)?,
     };
     let path = root.join("origin.json");
     let origin = serde_json::from_slice(&read(&path)?).map_err(|error| {
@@ -123,33 +127,18 @@ fn key(tag: &str) -> String {
     format!("kernel-{SHAPE}/{tag}")
 }
 
-/// Follows the metapackage to the name and version of the kernel package.
-fn resolve(offers: &Packages) -> Result<(String, String)> {
+/// The preferred metapackage, and the name of its kernel package.
+fn resolve(offers: &Packages) -> Option<(&Package, &str)> {
     let mut known = METAPACKAGES.iter().filter_map(|name| offers.get(*name));
-    let meta = known.find(|meta| release(&meta.version) >= Some(OLDEST));
-    let meta = meta.ok_or_else(|| {
-        let (names, (major, minor)) = (METAPACKAGES.join(", "), OLDEST);
-        let why = format!("the package client knows none of {names} as {major}.{minor} or later");
-        no_kernel(&why)
-    })?;
-    let mut needs = meta.depends.iter();
-    let kernel = needs.find(|need| need.name.starts_with("linux-image-"));
-    let kernel = kernel.ok_or_else(|| no_kernel(&format!("{} leads to no kernel", meta.name)))?;
-    let version = kernel.version.as_ref().unwrap_or(&meta.version);
-    Ok((kernel.name.clone(), version.clone()))
+    let meta = known.find(|meta| release(&meta.version) >= Some(OLDEST))?;
+    let kernel = meta.depends.iter().find(|need| need.name.starts_with("linux-image-"))?;
+    Some((meta, &kernel.name))
 }
 
 /// The first two numbers of a version.
 fn release(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version.split(['.', '-', '+', '~']);
     Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
-}
-
-fn no_kernel(why: &str) -> Error {
-    Error::new("cannot find the kernel package").because(why).for_want_of_lists().next(
-        "run `apt-get update` as root (Debian 12 needs its security archive enabled), \
-         or give a package with --kernel-deb FILE",
-    )
 }
 
 fn unpack(
@@ -206,14 +195,6 @@ fn place(path: &Path, release: &mut Option<String>) -> Option<PathBuf> {
     Some(Path::new("modules").join(rest))
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write;
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -221,15 +202,12 @@ mod tests {
     #[test]
     fn follows_the_preferred_metapackage() {
         let meta = |name: &str, version: &str, kernel: &str| {
-            let need = apt::Dependency { name: kernel.into(), version: Some("2".into()) };
-            let package = apt::Package {
+            let need = crate::apt::Dependency { name: kernel.into(), version: Some("2".into()) };
+            let package = Package {
                 name: name.into(),
                 version: version.into(),
-                size: 0,
-                sha256: String::new(),
                 depends: vec![need],
-                needs: Vec::new(),
-                provides: Vec::new(),
+                ..Package::default()
             };
             (name.to_owned(), package)
         };
@@ -237,13 +215,10 @@ mod tests {
             meta("linux-image-6.12-amd64", "6.12.9-1~deb12u1", "linux-image-6.12.9-amd64"),
             meta("linux-image-amd64", "6.1.172-1", "linux-image-6.1-amd64"),
         ]);
-        let want = ("linux-image-6.12.9-amd64".to_owned(), "2".to_owned());
-        assert_eq!(resolve(&offers).expect("resolves"), want);
+        assert_eq!(resolve(&offers).expect("resolves").1, "linux-image-6.12.9-amd64");
         // Outdated lists offer only an older kernel.
         offers.remove("linux-image-6.12-amd64");
-        let error = resolve(&offers).unwrap_err();
-        assert!(error.stale_lists());
-        assert!(error.to_string().contains("next: run `apt-get update`"));
+        assert_eq!(resolve(&offers), None);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! the host and never edits its package sources. Keeps secrets out of every file except the
 //! initramfs.
 //!
-//! Order of a build: [`kernel`] fetches and unpacks the package into the [`cache`], [`modules`]
+//! Order of a build: [`apt`] finds the packages, [`kernel`] fetches and unpacks the package into the [`cache`], [`modules`]
 //! chooses the modules, [`root`] builds the services' roots, [`program`] compiles, [`assemble`]
 //! packs and writes.
 
@@ -16,19 +16,24 @@ pub mod cache;
 mod deb;
 pub mod disk;
 mod error;
+mod file;
 mod firmware;
+mod hex;
 pub mod kernel;
 mod limits;
 mod manifest;
+mod microcode;
 mod modinfo;
 pub mod modules;
 mod packing;
 pub mod plan;
+mod private;
 pub mod program;
 pub mod progress;
 pub mod report;
 pub mod root;
 mod sbom;
+pub mod source;
 mod volumes;
 mod watched;
 

@@ -2,8 +2,10 @@
 //! started. It names secrets but never contains them.
 
 use crate::archive::{Node, Tree};
-use crate::kernel::{self, Kernel, hex};
+use crate::hex::hex;
+use crate::kernel::{self, Kernel};
 use crate::root;
+use crate::source::Source;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
@@ -81,7 +83,7 @@ impl<'a> Contents<'a> {
 fn service(root: &root::Built) -> Service<'_> {
     let pairs = root.launch.environment.iter();
     let names = pairs.filter_map(|pair| pair.split('=').next());
-    let source = |source: &root::Source| match &source.version {
+    let source = |source: &Source| match &source.version {
         Some(version) => format!("{} {version}", source.name),
         None => source.name.clone(),
     };

@@ -8,6 +8,7 @@
 //! file MODULE PATH         relative to the index
 //! dep MODULE DEP...        all modules to load first, in this order
 //! alias PATTERN MODULE     shell pattern over MODALIAS strings
+//! load MODULE              load it at boot, because no device selects it
 //! builtin MODULE           a wanted module that is built into the kernel
 //! ```
 //!
@@ -43,7 +44,8 @@ pub(crate) struct Manifest {
 /// Maps a prefix of firmware files to a package.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FirmwareRule {
-    pub(crate) package: String,
+    /// The names of the package in different suites. The first one that exists is used.
+    pub(crate) packages: Vec<String>,
     /// Prefix relative to /lib/firmware, such as `rtl_nic/`.
     pub(crate) prefix: String,
 }
@@ -67,9 +69,10 @@ impl Manifest {
                 [module] if group == "[server]" => manifest.servers.push(normal(module)),
                 [module] if group == "[usb-serial]" => manifest.usb_serial.push(normal(module)),
                 [module] => manifest.modules.push(normal(module)),
-                ["firmware", package, prefix] => manifest
-                    .firmware
-                    .push(FirmwareRule { package: package.to_owned(), prefix: prefix.to_owned() }),
+                ["firmware", package, prefix] => manifest.firmware.push(FirmwareRule {
+                    packages: package.split('|').map(str::to_owned).collect(),
+                    prefix: prefix.to_owned(),
+                }),
                 _ => {
                     let what = format!("cannot read modules.manifest line {number}: {line}");
                     let next = "write one module name, or `firmware PACKAGE PREFIX`";
@@ -107,6 +110,8 @@ pub(crate) struct Selection {
     pub(crate) builtin: BTreeMap<String, Vec<String>>,
     /// Wanted modules that a kernel without loadable modules lacks.
     pub(crate) missing: Vec<String>,
+    /// Modules to load at boot.
+    always: Vec<String>,
 }
 
 /// One kernel's modules on disk.
@@ -175,8 +180,9 @@ impl Library {
             } else if self.paths.is_empty() {
                 selection.missing.push(name.clone());
             } else {
-                return Err(Error::new(format!("this kernel has no module {name}"))
-                    .next("correct or remove that line in image/modules.manifest"));
+                return Err(Error::new(format!("this kernel has no module {name}")).next(
+                    "correct `modules` in the cluster file: write the name that `lsmod` prints",
+                ));
             }
         }
         Ok(selection)
@@ -244,6 +250,18 @@ impl Library {
 }
 
 impl Selection {
+    /// Marks those of `names` for loading at boot that have no alias of a device.
+    pub(crate) fn load_at_boot(&mut self, names: &[String]) {
+        // The aliases of devices start with their bus; `devname:` names a file in /dev.
+        let of_device = |alias: &String| {
+            alias.contains(':') && !alias.starts_with("devname:") && !alias.starts_with("platform:")
+        };
+        let unselected = |name: &&String| {
+            self.modules.get(*name).is_some_and(|module| !module.info.aliases.iter().any(of_device))
+        };
+        self.always = names.iter().filter(unselected).cloned().collect();
+    }
+
     pub(crate) fn index(&self) -> String {
         let mut text = String::new();
         for (name, module) in &self.modules {
@@ -257,6 +275,9 @@ impl Selection {
                     let _ = writeln!(text, "alias {alias} {name}");
                 }
             }
+        }
+        for name in &self.always {
+            let _ = writeln!(text, "load {name}");
         }
         for name in self.builtin.keys() {
             let _ = writeln!(text, "builtin {name}");
@@ -381,6 +402,20 @@ mod tests {
         ]);
         let selection = library.select(&names(&["bnx2x"])).expect("selects");
         assert_eq!(selection.modules["bnx2x"].before, ["crc32c_generic", "libcrc32c"]);
+    }
+
+    #[test]
+    fn added_module_without_a_device_alias_is_loaded_at_boot() {
+        let (_dir, library) =
+            library(&[("raid", "alias=pci:v1*\0"), ("timer", "alias=platform:timer\0")]);
+        let added = names(&["raid", "timer"]);
+        let mut selection = library.select(&added).expect("selects");
+        selection.load_at_boot(&added);
+        let index = selection.index();
+        assert_eq!(
+            index.lines().filter(|it| it.starts_with("load")).collect::<Vec<_>>(),
+            ["load timer"]
+        );
     }
 
     #[test]

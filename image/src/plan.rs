@@ -20,9 +20,11 @@
 use crate::artefact::{self, BootNic, BootSerial, BootWitness};
 use crate::cache::read;
 use crate::error::{Error, Result};
+use crate::file::{File, placed, served};
 use crate::root;
 use kodo_config::cluster::{Cluster, End, Firmware, NicId, PathKind, ServiceKind, Volume};
 use kodo_config::files::{DIRECTORY, Listing};
+use kodo_config::image::{Console, Image};
 use kodo_config::start::{COMMON_FILTER, FILTERS};
 use kodo_config::update::slot::{Signer, signer};
 use kodo_config::{Diagnostic, Secret, Severity, recipe, seccomp};
@@ -52,6 +54,8 @@ pub struct Plan {
     pub(crate) enrolled: bool,
     /// Fail the build if the firmware of any network card is missing.
     pub(crate) all_firmware: bool,
+    /// Suite, console, additional modules and microcode.
+    pub image: Image,
 }
 
 /// The files that an enrolled machine stores itself.
@@ -61,12 +65,12 @@ impl Plan {
     /// The kernel's command line for one node, or for all.
     pub(crate) fn append(&self, node: Option<&str>) -> String {
         // An initramfs that holds the keys must not be served to other machines.
-        artefact::append(node, self.starts_others && !self.enrolled)
+        artefact::append(node, self.image.console, self.starts_others && !self.enrolled)
     }
 
     /// The same for machines that boot over the network.
     pub(crate) fn network_append(&self) -> String {
-        artefact::append(None, self.starts_others)
+        artefact::append(None, self.image.console, self.starts_others)
     }
 
     /// Whether a heartbeat link uses a USB adapter.
@@ -99,36 +103,6 @@ pub(crate) struct Machine {
     /// The node identifies itself by its serial number.
     pub(crate) has_serial_number: bool,
     pub(crate) has_usb_serial: bool,
-}
-
-/// A file of the initramfs that comes from the cluster.
-#[derive(Clone)]
-pub(crate) struct File {
-    /// Path without a leading slash.
-    pub(crate) path: String,
-    pub(crate) mode: u32,
-    pub(crate) content: Vec<u8>,
-    pub(crate) origin: String,
-}
-
-impl File {
-    /// A file that only PID 1 may read.
-    fn private(path: &str, content: Vec<u8>, origin: &str) -> Self {
-        Self {
-            path: path.trim_start_matches('/').to_owned(),
-            mode: 0o600,
-            content,
-            origin: origin.to_owned(),
-        }
-    }
-}
-
-impl std::fmt::Debug for File {
-    /// Omits the content: it may be a key.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let size = self.content.len();
-        write!(f, "{} ({:o}, {size} bytes)", self.path, self.mode)
-    }
 }
 
 /// Reads and checks a cluster file and all files that it names. Also returns its warnings.
@@ -206,6 +180,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
         starts_others: cluster.boot_range.is_some(),
         enrolled: cluster.enrolled,
         all_firmware: cluster.firmware == Firmware::All,
+        image: cluster.image.clone(),
     };
     Ok((plan, cluster.notes))
 }
@@ -247,7 +222,7 @@ fn machine(cluster: &Cluster, node: usize) -> Machine {
     Machine {
         name: own.name.clone(),
         nics: nics.collect(),
-        serial: serial_ports(&lines.collect::<Vec<_>>()),
+        serial: serial_ports(&lines.collect::<Vec<_>>(), cluster.image.console),
         watchdog: true,
         state_partition: own.state_partition.clone(),
         heartbeat_partition: own.heartbeat_partition.clone(),
@@ -274,68 +249,44 @@ fn other_end(cluster: &Cluster, end: End) -> Option<&str> {
 }
 
 /// ttyS0, ttyS1, … up to the last one in use.
-fn serial_ports(lines: &[Line<'_>]) -> Vec<BootSerial> {
+fn serial_ports(lines: &[Line<'_>], console: Console) -> Vec<BootSerial> {
     let number = |line: &Line<'_>| line.device.strip_prefix("ttyS")?.parse::<usize>().ok();
-    let last = lines.iter().filter_map(number).max().unwrap_or(0);
+    let last = lines.iter().filter_map(number).fold(usize::from(console.port), usize::max);
     let port = |port: usize| {
         let line = lines.iter().find(|line| number(line) == Some(port));
+        let is_console = port == usize::from(console.port);
+        let baud = line.map(|line| line.baud).or(is_console.then_some(console.baud));
         let role = match line {
             Some(_) => "heartbeat",
-            None if port == 0 => "console",
+            None if is_console => "console",
             None => "unused",
         };
         BootSerial {
             role: role.to_owned(),
-            baud: line.map(|line| line.baud).filter(|baud| *baud != 115_200),
+            baud: baud.filter(|baud| *baud != 115_200),
             peer: line.and_then(|line| line.peer).map(str::to_owned),
         }
     };
     (0..=last).map(port).collect()
 }
 
-/// Adds a directory's files, links followed. `shown` is the directory's name in the cluster file.
-pub(crate) fn add_directory(
-    directory: &Path,
-    shown: &str,
-    target: &str,
-    files: &mut Vec<File>,
-) -> Result<()> {
-    files.extend(placed(served(directory)?, shown, target));
-    Ok(())
-}
-
-fn placed(
-    served: Vec<kodo_config::files::File>,
-    shown: &str,
-    target: &str,
-) -> impl Iterator<Item = File> {
-    let shown = shown.trim_end_matches('/');
-    served.into_iter().map(move |file| File {
-        path: format!("{target}/{}", file.path),
-        mode: file.mode,
-        origin: format!("{shown}/{}", file.path),
-        content: file.content,
-    })
-}
-
-fn served(directory: &Path) -> Result<Vec<kodo_config::files::File>> {
-    kodo_config::files::read(directory).map_err(|unread| {
-        Error::file("read", &unread.path, &unread.error).next("correct `files` in the cluster file")
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::cache::{make_directory, write};
+    use crate::file::add_directory;
 
     #[test]
     fn serial_ports_are_counted_from_the_console() {
         let roles = |lines: &[(&'static str, u32)]| -> Vec<String> {
             let lines = lines.iter().map(|&(device, baud)| Line { device, baud, peer: None });
-            let ports = serial_ports(&lines.collect::<Vec<_>>()).into_iter();
+            let ports = serial_ports(&lines.collect::<Vec<_>>(), Console::default()).into_iter();
             ports.map(|port| format!("{}{}", port.role, port.baud.unwrap_or_default())).collect()
         };
+        let line = Line { device: "ttyS0", baud: 115_200, peer: None };
+        let swapped = serial_ports(&[line], Console { port: 1, baud: 9600 });
+        let swapped: Vec<_> = swapped.iter().map(|port| (port.role.as_str(), port.baud)).collect();
+        assert_eq!(swapped, [("heartbeat", None), ("console", Some(9600))]);
         assert_eq!(roles(&[]), ["console0"]);
         assert_eq!(roles(&[("ttyS1", 115_200)]), ["console0", "heartbeat0"]);
         assert_eq!(

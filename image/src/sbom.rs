@@ -5,9 +5,13 @@
 //! Unknown facts are marked as such. Licences are unknown: the packages' own licence files are not
 //! read.
 
+use crate::apt::Package;
 use crate::archive::{Node, Tree};
-use crate::kernel::{Kernel, hex};
-use crate::root::{self, Source, SourceKind};
+use crate::hex::hex;
+use crate::kernel::Kernel;
+use crate::root;
+use crate::source::{Source, SourceKind};
+use kodo_config::image::Suite;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -23,6 +27,7 @@ pub(crate) fn of(
     trees: &[&Tree],
     roots: &[root::Built],
     others: &[Source],
+    used: &[Package],
 ) -> Value {
     let version = env!("CARGO_PKG_VERSION");
     let image = format!("kodo image of {cluster}");
@@ -41,7 +46,7 @@ pub(crate) fn of(
     let sources = roots.iter().flat_map(|root| &root.sources);
     let all: BTreeSet<&Source> = sources.chain(others).chain([&kernel]).collect();
     for source in all {
-        let (id, locator) = (id(source), locator(source));
+        let (id, locator) = (id(source), locator(source, used));
         let (version, sha256) = (source.version.as_deref(), source.sha256.as_deref());
         packages.push(package(&id, &source.name, version, sha256, locator));
         relations.push(relation(IMAGE, "CONTAINS", &id));
@@ -112,12 +117,21 @@ fn id(source: &Source) -> String {
     format!("SPDXRef-{kind}-{}-{}", plain(&source.name), &exact[..8])
 }
 
-/// The package URL, if there is one for this kind of source.
-fn locator(source: &Source) -> Option<String> {
+/// The package URL, if there is one for this kind of source. Scanners need `distro` and `upstream`
+/// to find a Debian package's advisories.
+fn locator(source: &Source, used: &[Package]) -> Option<String> {
     let version = source.version.as_ref()?.replace('%', "%25");
     let version = version.replace('+', "%2B").replace(':', "%3A");
     let name = source.name.replace('+', "%2B");
-    let locator = format!("pkg:deb/debian/{name}@{version}?arch=amd64");
+    let mut locator = format!("pkg:deb/debian/{name}@{version}?arch=amd64");
+    if let Some(package) = used.iter().find(|package| package.source() == *source) {
+        locator += match package.suite {
+            Some(Suite::Bookworm) => "&distro=debian-12",
+            Some(Suite::Trixie) => "&distro=debian-13",
+            None => "",
+        };
+        locator = format!("{locator}&upstream={}", package.upstream.replace('+', "%2B"));
+    }
     (source.kind == SourceKind::Debian).then_some(locator)
 }
 
@@ -152,8 +166,12 @@ mod tests {
         let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
         assert!(one.strip_prefix("SPDXRef-").expect("prefix").chars().all(legal), "{one}");
         assert_eq!(
-            locator(&source("1:12.2+a~b")).expect("a package"),
+            locator(&source("1:12.2+a~b"), &[]).expect("a package"),
             "pkg:deb/debian/libstdc%2B%2B6@1%3A12.2%2Ba~b?arch=amd64"
         );
+        let (name, upstream) = ("libc6".into(), "glibc".into());
+        let package = Package { name, upstream, suite: Some(Suite::Trixie), ..Package::default() };
+        let locator = locator(&package.source(), &[package]).expect("a package");
+        assert!(locator.ends_with("?arch=amd64&distro=debian-13&upstream=glibc"), "{locator}");
     }
 }

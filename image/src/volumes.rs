@@ -2,11 +2,12 @@
 //! them up. The programs come from Debian's packages, with their libraries, into a directory that
 //! the node's program knows.
 
+use crate::apt::Repository;
 use crate::archive::Tree;
-use crate::cache::Cache;
 use crate::error::Result;
 use crate::progress::Progress;
-use crate::root::{Patterns, Source, debian};
+use crate::root::{Patterns, debian};
+use crate::source::Source;
 use kodo_config::cluster::{FileSystem, Volume};
 
 const DIRECTORY: &str = "lib/volume";
@@ -72,7 +73,7 @@ pub(crate) fn modules(volumes: &[Volume]) -> Vec<String> {
 /// The programs that these volumes need, and the packages that they are from.
 pub(crate) fn tools(
     volumes: &[Volume],
-    cache: &Cache,
+    repository: &Repository,
     progress: &mut dyn Progress,
 ) -> Result<Option<(Tree, Vec<Source>)>> {
     let packages = needed(volumes, |part| part.packages);
@@ -87,7 +88,7 @@ pub(crate) fn tools(
         overlay: &Tree::default(),
     };
     let (programs, sources) =
-        debian::root(&wanted, cache, progress).map_err(|error| error.within("volumes"))?;
+        debian::root(&wanted, repository, progress).map_err(|error| error.within("volumes"))?;
     let mut tree = Tree::default();
     tree.graft(DIRECTORY, programs);
     Ok(Some((tree, sources)))

@@ -105,7 +105,7 @@ impl Args {
 
 pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
     let parts: Vec<&Part> = PARTS.iter().filter(|part| args.chooses(part)).collect();
-    let mut needs = vec![Need::StaticLinker, Need::Git, Need::Rustfmt, Need::Clippy];
+    let mut needs = vec![Need::StaticLinker, Need::Git, Need::Sgdisk, Need::Rustfmt, Need::Clippy];
     // Unit tests start these too: QEMU with a tiny guest, not with an image.
     needs.extend([Need::IpmiSim, Need::Pyghmi, Need::Venv, Need::Curl, Need::Ip, Need::Qemu]);
     needs.extend([Need::Mkfs, Need::Psql]);

@@ -195,16 +195,6 @@ impl Host {
         Err(format!("this host lacks {missing}\n  next: {next}").into())
     }
 
-    /// Updates the package lists. Returns `false` if this is not allowed or not possible.
-    pub fn update_lists(&self) -> Result<bool> {
-        if !self.can_install() {
-            return Ok(false);
-        }
-        eprintln!("  the package lists are missing or old: apt-get update");
-        apt_get(&["update"])?;
-        Ok(true)
-    }
-
     fn can_install(&self) -> bool {
         self.may_install && is_root() && in_path("apt-get").is_some()
     }

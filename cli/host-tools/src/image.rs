@@ -15,10 +15,14 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Cluster file
-    #[arg(long, value_name = "FILE")]
-    cluster: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present = "outdated")]
+    cluster: Option<PathBuf>,
+    /// Build nothing; list the packages of this output directory or kodo.lock that have newer
+    /// versions. Exits with 0 only if all are current
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["cluster", "out", "to", "lock"])]
+    outdated: Option<PathBuf>,
     /// Directory for kernel, initramfs, boot.json and loader snippets
-    #[arg(long, value_name = "DIR", required_unless_present = "to")]
+    #[arg(long, value_name = "DIR", required_unless_present_any = ["to", "outdated"])]
     out: Option<PathBuf>,
     /// Write kodo.img to this disk or USB drive, after a confirmation. Partitions of volumes are kept
     #[arg(long, value_name = "DEVICE", conflicts_with = "no_disk")]
@@ -44,6 +48,9 @@ pub struct Args {
     /// Sign kodo.img for Secure Boot with the key in this directory; a missing key is created
     #[arg(long, value_name = "DIR", conflicts_with = "no_disk")]
     secure_boot: Option<PathBuf>,
+    /// Use exactly the packages of this kodo.lock, which an earlier build wrote
+    #[arg(long, value_name = "FILE")]
+    lock: Option<PathBuf>,
     #[command(flatten)]
     kernel: KernelChoice,
 }
@@ -60,7 +67,11 @@ fn size(text: &str) -> std::result::Result<u64, String> {
 
 /// Runs the command.
 pub fn run(args: &Args, tools: &Tools) -> Result {
-    let open = |path| TargetDisk::at(path, &plan::load(&args.cluster)?.0, args.erase);
+    if let Some(image) = &args.outdated {
+        return crate::outdated::run(image);
+    }
+    let cluster = args.cluster.as_deref().ok_or("--cluster is required")?;
+    let open = |path| TargetDisk::at(path, &plan::load(cluster)?.0, args.erase);
     let target = args.to.as_deref().map(open).transpose()?;
     if let Some(target) = target.as_ref().filter(|_| !args.yes) {
         target.confirm()?;
@@ -84,7 +95,10 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
         }
     };
     let has_disk = disk.is_some();
-    let built = build(&args.cluster, None, out, source, disk, tools)?;
+    let lock = args.lock.as_deref().map(apt::Lock::read).transpose()?;
+    let built = build_with(cluster, None, out, tools, |request| {
+        (request.kernel, request.disk, request.lock) = (source, disk, lock);
+    })?;
     print!("{}", report::table(&built.report));
     if args.out.is_some() {
         if has_disk {
@@ -112,7 +126,7 @@ fn disk(args: &Args, target: Option<&TargetDisk>, host: &Host) -> Result<Option<
     }
     host.require(&[Need::Grub])?;
     if args.kernel.is_given() {
-        apt::candidates(&[])?;
+        apt::check_installed()?;
     }
     let sizes = Sizes {
         slot: args.slot_size,
@@ -137,6 +151,16 @@ pub fn build(
     disk: Option<Disk>,
     tools: &Tools,
 ) -> Result<Built> {
+    build_with(cluster, text, out, tools, |request| (request.kernel, request.disk) = (source, disk))
+}
+
+fn build_with(
+    cluster: &Path,
+    text: Option<String>,
+    out: &Path,
+    tools: &Tools,
+    options: impl FnOnce(&mut Request),
+) -> Result<Built> {
     if let Programs::Checkout(..) = tools.programs {
         tools.host.require(&[Need::StaticLinker])?;
     }
@@ -146,8 +170,7 @@ pub fn build(
         None => plan::load(cluster)?,
     };
     let mut request = Request::new(tools.programs.clone(), plan, out);
-    request.kernel = source;
-    request.disk = disk;
+    options(&mut request);
     let (warnings, notes): (Vec<_>, Vec<_>) =
         notes.iter().partition(|message| message.severity == Severity::Warning);
     for warning in warnings {
@@ -156,14 +179,8 @@ pub fn build(
     if !notes.is_empty() {
         let (count, file) = (notes.len(), cluster.display());
         steps.note(&format!(
-            "{count} remarks on this file's policies: `kodo check {file}` explains"
+            "{count} notes on this file's policies: `kodo check {file}` prints them"
         ));
     }
-    let cache = Cache::user()?;
-    match kodo_image::build(&request, &cache, &mut steps) {
-        Err(error) if error.stale_lists() && tools.host.update_lists()? => {
-            Ok(kodo_image::build(&request, &cache, &mut steps)?)
-        }
-        done => Ok(done?),
-    }
+    Ok(kodo_image::build(&request, &Cache::user()?, &mut steps)?)
 }

@@ -6,6 +6,7 @@ pub mod lab;
 
 mod host;
 mod kernel_choice;
+mod outdated;
 mod progress;
 mod target_disk;
 

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::artefact::{BootNic, BootSerial};
-use crate::plan::{File, Machine};
+use crate::file::File;
+use crate::plan::Machine;
 use crate::progress::Silent;
 
 const KEY: &[u8] = b"0011223344556677001122334455667700112233445566770011223344556677";
@@ -65,6 +66,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
         programs: Programs::Carried(b"elf".into()),
         kernel: kernel::Source::Deb(package(dir)),
         disk: None,
+        lock: None,
         out: dir.join(out),
         plan: Plan {
             cluster: "web".into(),
@@ -79,6 +81,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
             starts_others: false,
             enrolled: false,
             all_firmware: false,
+            image: kodo_config::image::Image::default(),
         },
     }
 }

@@ -1,20 +1,20 @@
 //! The boot loaders in `kodo.img`, as Debian packages them. Only GRUB for BIOS is assembled here,
 //! with its own tool, because no package has a complete one.
 
-use crate::apt;
+use crate::apt::Repository;
 use crate::cache::{Cache, read, write};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
-use crate::root::Source;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The packages, with the file or directory that is taken from each.
-const PACKAGES: [(&str, &str); 4] = [
-    ("grub-pc-bin", "usr/lib/grub/i386-pc/"),
-    ("grub-efi-amd64-bin", "usr/lib/grub/x86_64-efi/monolithic/grub"),
-    ("shim-unsigned", "usr/lib/shim/shimx64.efi"),
-    ("systemd-boot-efi", "usr/lib/systemd/boot/efi/linuxx64.efi.stub"),
+/// The packages, with the file or directory that is taken from each. Of several names, the first
+/// one that the suite has is used.
+const PACKAGES: [(&[&str], &str); 4] = [
+    (&["grub-pc-bin"], "usr/lib/grub/i386-pc/"),
+    (&["grub-efi-amd64-unsigned", "grub-efi-amd64-bin"], "usr/lib/grub/x86_64-efi/monolithic/grub"),
+    (&["shim-unsigned"], "usr/lib/shim/shimx64.efi"),
+    (&["systemd-boot-efi"], "usr/lib/systemd/boot/efi/linuxx64.efi.stub"),
 ];
 /// The GRUB modules that `grub.cfg` uses.
 const MODULES: &str = "biosdisk part_gpt fat normal configfile echo linux loadenv loopback reboot \
@@ -34,40 +34,30 @@ pub(super) struct Loaders {
     pub(super) net: Vec<u8>,
     pub(super) shim: Vec<u8>,
     pub(super) stub: Vec<u8>,
-    pub(super) sources: Vec<Source>,
     /// GRUB's parts for BIOS.
     parts: PathBuf,
 }
 
 impl Loaders {
     /// The loaders, from the cache or the package client.
-    pub(super) fn fetch(cache: &Cache, progress: &mut dyn Progress) -> Result<Self> {
-        let offers = apt::candidates(&PACKAGES.map(|(name, _)| name))?;
+    pub(super) fn fetch(repository: &Repository, progress: &mut dyn Progress) -> Result<Self> {
         let mut roots = Vec::new();
-        let mut sources = Vec::new();
-        for (name, wanted) in PACKAGES {
-            let package = offers.get(name).ok_or_else(|| {
-                Error::new(format!("cannot find the package {name}"))
-                    .because("the package client does not know it")
-                    .for_want_of_lists()
-                    .next("run `apt-get update` as root")
-            })?;
+        for (names, wanted) in PACKAGES {
+            let package = repository.first(names, progress)?;
             let place = |path: &Path| {
                 let name = path.file_name().map(PathBuf::from);
                 name.filter(|_| path.to_string_lossy().starts_with(wanted))
             };
-            roots.push(apt::files(package, "loaders-2", cache, progress, place)?);
-            sources.push(package.source());
+            roots.push(repository.files(&package, "loaders-2", progress, place)?);
         }
         let file = |n: usize, name: &str| read(&roots[n].join(name));
         Ok(Self {
             boot: file(0, "boot.img")?,
-            core: grub(&roots[0], "i386-pc-eltorito", PREFIX, MODULES, None, cache)?,
+            core: grub(&roots[0], "i386-pc-eltorito", PREFIX, MODULES, None, repository.cache())?,
             grub: file(1, "grubx64.efi")?,
             net: file(1, "grubnetx64.efi")?,
             shim: file(2, "shimx64.efi")?,
             stub: file(3, "linuxx64.efi.stub")?,
-            sources,
             parts: roots.swap_remove(0),
         })
     }
@@ -98,7 +88,7 @@ fn grub(
     let scratch = cache.scratch()?;
     let [made, first] = ["made", "first"].map(|name| scratch.path().join(name));
     let failed = |why: String| {
-        Error::new("cannot make GRUB for BIOS")
+        Error::new("cannot build GRUB for BIOS")
             .because(why)
             .next("as root: apt-get install grub-common")
     };

@@ -23,15 +23,16 @@ mod sign;
 mod tables;
 mod uki;
 
+use crate::apt::Repository;
 use crate::artefact::name;
-use crate::assemble::{create_private, write_private};
 use crate::cache::{Cache, make_directory, read};
 use crate::error::{Error, Result};
-use crate::kernel::hex;
+use crate::hex::hex;
 use crate::plan::Plan;
+use crate::private::{create_private, remove, write_private};
 use crate::progress::Progress;
-use crate::root::Source;
 use fat::{Entry, Volume};
+use kodo_config::image::Console;
 use kodo_config::update::slot::{Label, PARAMETER, PLACE, SERVED};
 use sha2::{Digest, Sha256};
 use std::io::{Seek, SeekFrom, Write};
@@ -50,7 +51,7 @@ const BIOS: u64 = MIB;
 const ESP: u64 = 8 * MIB;
 const ENV: u64 = MIB;
 
-const GRUB: &[u8] = include_bytes!("grub.cfg");
+const GRUB: &str = include_str!("grub.cfg");
 /// GRUB requires an environment block of exactly this size.
 const SETTINGS: usize = 1024;
 
@@ -65,17 +66,17 @@ pub struct Disk {
 
 impl Disk {
     /// Writes `kodo.img` beside the other files of the build, with the first initramfs. The second
-    /// one is for machines that boot over the network. Returns the image's size and the packages of
-    /// its loaders.
+    /// one is for machines that boot over the network. Returns the image's size.
     pub fn write(
         &self,
         out: &Path,
         (initrd, served): (&[u8], &[u8]),
         plan: &Plan,
-        cache: &Cache,
+        repository: &Repository,
         progress: &mut dyn Progress,
-    ) -> Result<(u64, Vec<Source>)> {
-        let loaders = Loaders::fetch(cache, progress)?;
+    ) -> Result<u64> {
+        let loaders = Loaders::fetch(repository, progress)?;
+        let cache = repository.cache();
         progress.begin(&format!("write {}", name::DISK), None);
         let signed = |program: &[u8]| self.signed(program, cache);
         let kernel = read(&out.join(name::KERNEL))?;
@@ -89,14 +90,14 @@ impl Disk {
         let content = (uki.len() as u64 + MIB / 2).next_multiple_of(MIB);
         let states = plan.state_partitions();
         let layout::Layout { slot, state } = self.sizes.layout(content, states.len() as u64)?;
-        let settings = settings();
+        let (settings, script) = (settings(), script(plan.image.console));
         let env = [Entry::File(*b"ENV        ", &settings)];
         let image_files =
             [Entry::File(*b"KODO    EFI", &uki), Entry::File(*b"BIOS    CFG", bios.as_bytes())];
         let mut volumes = [
             // Raw GRUB, without a file system.
             Volume::default(),
-            self.esp(&signed(&loaders.shim)?, &signed(&loaders.grub)?)?,
+            self.esp(&signed(&loaders.shim)?, &signed(&loaders.grub)?, &script)?,
             Volume::new("KODO-BOOT", ENV, &env)?,
             Volume::new("KODO-A", content, &image_files)?,
         ];
@@ -124,7 +125,7 @@ impl Disk {
                 file.write_all(bytes)
             };
             put(0, &cd::boot_sector(&loaders.boot, bios))?;
-            put(cd::AT, &cd::volume(end, bios, [esp, ESP], GRUB))?;
+            put(cd::AT, &cd::volume(end, bios, [esp, ESP], &script))?;
             put(bios, &core)?;
             for (part, volume) in parts.iter().zip(&volumes) {
                 put(part.start, &volume.bytes)?;
@@ -137,7 +138,7 @@ impl Disk {
         let append = format!("{} {SERVED}={image}", plan.network_append());
         let served = (&*kernel, served, &*append);
         self.write_network(out, served, &loaders, cache)?;
-        Ok((end, loaders.sources))
+        Ok(end)
     }
 
     /// Writes the files that `kodo boot-server` serves: one program for UEFI; for BIOS, GRUB and
@@ -152,7 +153,7 @@ impl Disk {
         let directory = out.join(name::NETWORK);
         make_directory(&directory)?;
         // Slots written by an earlier update are older than this build.
-        crate::assemble::remove(&directory.join("slots"))?;
+        remove(&directory.join("slots"))?;
         let uki = uki::join(&loaders.stub, append, kernel, initrd)?;
         for (name, content) in [
             ("kodo.efi", self.signed(&uki.bytes, cache)?),
@@ -174,9 +175,9 @@ impl Disk {
     }
 
     /// The EFI system partition: loaders, and the certificate to enrol.
-    fn esp(&self, shim: &[u8], grub: &[u8]) -> Result<Volume> {
+    fn esp(&self, shim: &[u8], grub: &[u8], script: &[u8]) -> Result<Volume> {
         let boot = [Entry::File(*b"BOOTX64 EFI", shim), Entry::File(*b"GRUBX64 EFI", grub)];
-        let debian = [Entry::File(*b"GRUB    CFG", GRUB)];
+        let debian = [Entry::File(*b"GRUB    CFG", script)];
         let efi =
             [Entry::Directory(*b"BOOT       ", &boot), Entry::Directory(*b"DEBIAN     ", &debian)];
         let mut root = vec![Entry::Directory(*b"EFI        ", &efi)];
@@ -192,10 +193,11 @@ impl Disk {
 pub fn served(
     kernel: Vec<u8>,
     append: &str,
-    cache: &Cache,
+    repository: &Repository,
     progress: &mut dyn Progress,
 ) -> Result<[(&'static str, Vec<u8>); 5]> {
-    let loaders = Loaders::fetch(cache, progress)?;
+    let loaders = Loaders::fetch(repository, progress)?;
+    let cache = repository.cache();
     let script = loaders::script("(pxe)", append);
     Ok([
         ("vmlinuz", kernel),
@@ -205,6 +207,14 @@ pub fn served(
         ("grub/grub.cfg", script.into_bytes()),
         ("kodo.efi", loaders.net),
     ])
+}
+
+/// `grub.cfg` for this console.
+fn script(console: Console) -> Vec<u8> {
+    let options = |Console { port, baud }| format!("serial --unit={port} --speed={baud}");
+    let default = options(Console::default());
+    assert!(GRUB.contains(&default), "grub.cfg sets up the default console");
+    GRUB.replace(&default, &options(console)).into_bytes()
 }
 
 /// The first `env`: slot a is good, and no other slot is to be tried.

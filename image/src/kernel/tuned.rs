@@ -2,11 +2,12 @@
 //! `image/tuned.config`. It is for labs and for small images. It is not signed, and must be
 //! recompiled after each security update.
 
-use super::{finish, hex, key, no_kernel};
-use crate::apt::{self, Package};
-use crate::cache::{Cache, make_directory, read, write};
+use super::{finish, key};
+use crate::apt::{Package, Repository};
+use crate::cache::{make_directory, read, write};
 use crate::deb;
 use crate::error::{Error, Result};
+use crate::hex::hex;
 use crate::packing::Packing;
 use crate::progress::{Progress, Total};
 use crate::watched::watched;
@@ -21,17 +22,23 @@ const PACKAGE: &str = "linux-source-6.12";
 const FILES: u64 = 2720;
 
 /// The kernel from the cache, or compiled. Compiling takes from minutes to half an hour.
-pub(super) fn build(cache: &Cache, progress: &mut dyn Progress) -> Result<PathBuf> {
-    let package = apt::candidates(&[PACKAGE])?.remove(PACKAGE);
-    let lost = || no_kernel(&format!("the package client does not know {PACKAGE}"));
-    let package = package.ok_or_else(lost)?;
+pub(super) fn build(repository: &Repository, progress: &mut dyn Progress) -> Result<PathBuf> {
+    let package = repository.first(&[PACKAGE], progress)?;
+    repository.record(&package);
     let options = hex(&Sha256::digest(OPTIONS));
     let tag = format!("{}-{}", package.tag(), &options[..12]);
-    cache.get_or_make(&key(&tag), |scratch| make_kernel(package, scratch, progress))
+    repository
+        .cache()
+        .get_or_make(&key(&tag), |scratch| make_kernel(package, repository, scratch, progress))
 }
 
-fn make_kernel(package: Package, scratch: &Path, progress: &mut dyn Progress) -> Result<PathBuf> {
-    let deb = apt::download(&package, scratch, progress)?;
+fn make_kernel(
+    package: Package,
+    repository: &Repository,
+    scratch: &Path,
+    progress: &mut dyn Progress,
+) -> Result<PathBuf> {
+    let deb = repository.download(&package, scratch, progress)?;
     unpack(&deb, scratch, progress)?;
     let source = scratch.join(PACKAGE);
     configure(&source)?;

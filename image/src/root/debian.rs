@@ -7,14 +7,15 @@
 
 use super::closure::{self, Closure, Files};
 use super::unpack::{Room, Rules, Unpacker};
-use super::{Patterns, Source, merged};
-use crate::apt::{self, Package, Packages};
+use super::{Patterns, merged, postgresql};
+use crate::apt::{Package, Packages, Repository};
 use crate::archive::{Node, Tree};
-use crate::cache::{Cache, read};
+use crate::cache::read;
 use crate::deb;
 use crate::error::{Error, Result};
-use crate::kernel::hex;
+use crate::hex::hex;
 use crate::progress::{Progress, Total};
+use crate::source::Source;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -36,25 +37,24 @@ pub struct Wanted<'a> {
 /// Builds the root. Also returns the packages whose files it contains.
 pub fn root(
     wanted: &Wanted<'_>,
-    cache: &Cache,
+    repository: &Repository,
     progress: &mut dyn Progress,
 ) -> Result<(Tree, Vec<Source>)> {
-    progress.begin("resolve packages", None);
-    let offers = apt::with_dependencies(wanted.packages)?;
-    progress.end(&format!("{} candidates", offers.len()));
-    from_offers(wanted, &offers, cache, progress)
+    let (packages, suite) = postgresql::choose(wanted.packages);
+    let offers = repository.with_dependencies(&packages, suite, progress)?;
+    from_offers(&Wanted { packages: &packages, ..*wanted }, &offers, repository, progress)
 }
 
 fn from_offers(
     wanted: &Wanted<'_>,
     offers: &Packages,
-    cache: &Cache,
+    repository: &Repository,
     progress: &mut dyn Progress,
 ) -> Result<(Tree, Vec<Source>)> {
     let mut pool = Pool { tree: merged(), room: Room::default(), have: BTreeSet::new(), offers };
     let mut next: BTreeSet<String> = wanted.packages.iter().cloned().collect();
     loop {
-        pool.fetch(&next, cache, progress)?;
+        pool.fetch(&next, repository, progress)?;
         let state = pool.state(wanted);
         next = pool.answers(&state);
         if next.is_empty() {
@@ -93,7 +93,7 @@ impl Pool<'_> {
     fn fetch(
         &mut self,
         names: &BTreeSet<String>,
-        cache: &Cache,
+        repository: &Repository,
         progress: &mut dyn Progress,
     ) -> Result<()> {
         for name in names {
@@ -103,7 +103,7 @@ impl Pool<'_> {
                     .because("it is virtual: others provide it")
                     .next("name the real package in `debian`"));
             };
-            let deb = fetched(package, cache, progress)?;
+            let deb = fetched(package, repository, progress)?;
             let (origin, step) = (package.origin(), format!("unpack {}", package.name));
             let (tree, room) = (&mut self.tree, &mut self.room);
             let mut unpacker = Unpacker::new(tree, room, Rules::Package, &origin);
@@ -207,12 +207,17 @@ fn package_of(origin: &str) -> &str {
 }
 
 /// The package's file, from the cache or the client.
-fn fetched(package: &Package, cache: &Cache, progress: &mut dyn Progress) -> Result<PathBuf> {
+fn fetched(
+    package: &Package,
+    repository: &Repository,
+    progress: &mut dyn Progress,
+) -> Result<PathBuf> {
     let key = format!("deb/{}.deb", package.tag());
-    let download = |scratch: &Path| apt::download(package, scratch, progress);
-    let deb = cache.get_or_make(&key, download)?;
+    let download = |scratch: &Path| repository.download(package, scratch, progress);
+    repository.record(package);
+    let deb = repository.cache().get_or_make(&key, download)?;
     if hex(&Sha256::digest(read(&deb)?)) != package.sha256 {
-        return Err(Error::file("use", &deb, &"it is not what the package lists promise")
+        return Err(Error::file("use", &deb, &"its hash differs from the package lists")
             .next("delete that file and run the same command again"));
     }
     Ok(deb)
@@ -221,7 +226,7 @@ fn fetched(package: &Package, cache: &Cache, progress: &mut dyn Progress) -> Res
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cache::{make_directory, write};
+    use crate::cache::{Cache, make_directory, write};
     use crate::progress::Silent;
     use crate::root::unpack::tests::{archive, file};
 
@@ -239,11 +244,10 @@ mod tests {
         Package {
             name: name.into(),
             version: "1".into(),
-            size: 0,
             sha256: hex(&Sha256::digest(&deb)),
-            depends: Vec::new(),
             needs: needs.iter().map(|need| (*need).to_owned()).collect(),
             provides: vec![format!("{name}-virtual")],
+            ..Package::default()
         }
     }
 
@@ -284,7 +288,12 @@ mod tests {
             command: "/usr/bin/app",
             overlay: over,
         };
-        from_offers(&wanted, offers, &Cache::at(cache.to_owned()), &mut Silent)
+        from_offers(
+            &wanted,
+            offers,
+            &Repository::new(&Cache::at(cache.to_owned()), None, None),
+            &mut Silent,
+        )
     }
 
     #[test]
@@ -345,6 +354,6 @@ mod tests {
         let mut offers = offers(dir.path());
         offers.get_mut("app").expect("app").sha256 = "0".repeat(64);
         let error = build(dir.path(), &offers, &[], &Tree::default()).expect_err("refused");
-        assert!(error.to_string().contains("not what the package lists promise"), "{error}");
+        assert!(error.to_string().contains("hash differs"), "{error}");
     }
 }

@@ -10,15 +10,17 @@ pub mod elf;
 mod host;
 mod identity;
 pub mod oci;
+mod postgresql;
 mod recipes;
 mod script;
 pub mod unpack;
 
+use crate::apt::Repository;
 use crate::archive::{Node, Tree};
-use crate::cache::Cache;
 use crate::error::{Error, Result};
-use crate::plan::add_directory;
+use crate::file::add_directory;
 use crate::progress::Progress;
+use crate::source::{Source, SourceKind};
 use kodo_config::cluster::{
     Agent, Cluster, Member, Origin, ProbeKind, Provider, Root, Service, ServiceKind, Volume,
 };
@@ -60,30 +62,6 @@ pub struct Built {
     pub sources: Vec<Source>,
 }
 
-/// A versioned source of files.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Source {
-    /// Its name.
-    pub name: String,
-    /// Its version.
-    pub version: Option<String>,
-    /// SHA-256 of the source, in hex.
-    pub sha256: Option<String>,
-    /// Its kind.
-    pub kind: SourceKind,
-}
-
-/// The kind of a [`Source`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum SourceKind {
-    /// A Debian package.
-    Debian,
-    /// A container image.
-    Oci,
-    /// The operator's own program.
-    Program,
-}
-
 /// The services of a cluster that have a root. `base` is the cluster file's directory.
 pub fn wanted(cluster: &Cluster, base: &Path) -> Vec<Wanted> {
     let want = |(at, service): (usize, &Service)| match &service.kind {
@@ -112,13 +90,17 @@ fn volume(cluster: &Cluster, service: usize) -> Option<&Volume> {
 }
 
 /// Builds a service's root.
-pub fn build(wanted: &Wanted, cache: &Cache, progress: &mut dyn Progress) -> Result<Built> {
+pub fn build(
+    wanted: &Wanted,
+    repository: &Repository,
+    progress: &mut dyn Progress,
+) -> Result<Built> {
     let of_service = |error: Error| error.within(&format!("service {}", wanted.name));
-    unnamed(wanted, cache, progress).map_err(of_service)
+    unnamed(wanted, repository, progress).map_err(of_service)
 }
 
 /// Builds the root; errors do not name the service.
-fn unnamed(wanted: &Wanted, cache: &Cache, progress: &mut dyn Progress) -> Result<Built> {
+fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress) -> Result<Built> {
     let root = &wanted.root;
     let over = overlay(wanted)?;
     let beside = beside(root, &wanted.probe);
@@ -135,7 +117,7 @@ fn unnamed(wanted: &Wanted, cache: &Cache, progress: &mut dyn Progress) -> Resul
                 command: root.command.as_deref().unwrap_or_default(),
                 overlay: &over,
             };
-            debian::root(&asked, cache, progress)?
+            debian::root(&asked, repository, progress)?
         }
         Origin::Program(program) => {
             progress.begin(&format!("gather what {program} needs"), None);

@@ -9,7 +9,7 @@ mod given;
 
 use super::unpack::{Refused, Room, Rules, Unpacker};
 use crate::archive::Tree;
-use crate::kernel::hex;
+use crate::hex::hex;
 use crate::limits;
 use crate::packing::Packing;
 use serde::Deserialize;

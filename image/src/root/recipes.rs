@@ -4,7 +4,7 @@
 use super::put;
 use crate::archive::Tree;
 use crate::error::Result;
-use crate::plan::{File, add_directory};
+use crate::file::{File, add_directory};
 use kodo_config::cluster::Recipe;
 use std::path::Path;
 

@@ -92,7 +92,7 @@ fn a_program_a_recipe_and_files_become_a_root() {
     let service =
         "recipe = \"./mine\"\nfiles = \"content\"\nuser = \"who\"\nenvironment = { B = \"2\" }";
     let wanted = wanted(dir.path(), service);
-    let cache = Cache::at(dir.path().join("cache"));
+    let cache = Repository::new(&crate::cache::Cache::at(dir.path().join("cache")), None, None);
     let built = build(&wanted, &cache, &mut Silent).unwrap_or_else(|error| panic!("{error}"));
     let text =
         |path: &str| String::from_utf8_lossy(built.tree.content(path).expect(path)).into_owned();

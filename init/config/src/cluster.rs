@@ -60,6 +60,9 @@ pub struct Cluster {
     /// Which firmware for network cards the images contain.
     #[serde(skip)]
     pub firmware: Firmware,
+    /// The other settings that only the image builder reads.
+    #[serde(skip)]
+    pub image: crate::image::Image,
     /// The operators' API; `None` without one.
     pub admin: Option<Admin>,
     /// The hardware watchdog.

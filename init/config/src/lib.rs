@@ -15,6 +15,7 @@ pub mod diagnostic;
 #[cfg(feature = "report")]
 pub mod explain;
 pub mod files;
+pub mod image;
 pub mod lab;
 #[cfg(feature = "report")]
 pub mod report;

@@ -15,6 +15,7 @@ use crate::cluster::{
     Affinity, Cidr, EvenSplit, FenceKind, Firmware, HealthRule, Mac, NicRole, OnStopFailure,
     PciAddress, Profile, SplitBrain, Worth,
 };
+use crate::image::{Console, Microcode, Module, Suite};
 use crate::partition::PartitionName;
 use crate::password::Password;
 use crate::serial_number::SerialNumber;
@@ -37,6 +38,10 @@ pub(crate) struct General {
     pub(crate) boot_range: Option<Text<BootRange>>,
     pub(crate) enrolled: Option<Spanned<bool>>,
     pub(crate) firmware: Option<Text<Firmware>>,
+    pub(crate) suite: Option<Text<Suite>>,
+    pub(crate) console: Option<Text<Console>>,
+    pub(crate) modules: Option<Vec<Text<Module>>>,
+    pub(crate) microcode: Option<Text<Microcode>>,
 }
 
 /// `[witness]`

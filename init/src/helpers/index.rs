@@ -1,7 +1,8 @@
 //! The image's `modules.index`, which maps devices to kernel modules, and loading the modules.
 //!
 //! The image build makes it from the modules' own data. Its lines are `file MODULE PATH`, `dep
-//! MODULE DEP…` (all dependencies, in load order), `alias PATTERN MODULE` and `builtin MODULE`.
+//! MODULE DEP…` (all dependencies, in load order), `alias PATTERN MODULE`, `load MODULE` and
+//! `builtin MODULE`.
 
 use std::collections::{HashMap, HashSet};
 use std::fs;
@@ -33,6 +34,8 @@ pub(crate) struct Index {
     dependencies: HashMap<String, Vec<String>>,
     /// Patterns and their modules, by [`bus`].
     aliases: HashMap<String, Vec<(String, String)>>,
+    /// Modules of the cluster file that no device selects.
+    always: Vec<String>,
     /// Devices whose modules were asked for.
     seen: HashSet<String>,
     /// Modules that were loaded, or failed to load.
@@ -77,6 +80,7 @@ impl Index {
                     let of_bus = index.aliases.entry(bus(pattern).into()).or_default();
                     of_bus.push((pattern.into(), module.into()));
                 }
+                (Some("load"), Some(module), None) => index.always.push(module.into()),
                 // Built-in modules need no loading.
                 _ => {}
             }
@@ -100,13 +104,14 @@ impl Index {
         }
     }
 
-    /// The modules for all devices on buses that are there now.
+    /// The modules for all devices on buses that are there now, and those that need no device.
     pub(crate) fn modules_for_all(&mut self) -> Vec<String> {
         let buses = children(Path::new("/sys/bus")).into_iter();
         let devices = buses.flat_map(|bus| children(&bus.join("devices")));
         // Every bus whose devices need modules has this file.
         let aliases = devices.filter_map(|device| fs::read_to_string(device.join("modalias")).ok());
-        aliases.flat_map(|alias| self.modules_for_new(alias.trim())).collect()
+        let always = std::mem::take(&mut self.always);
+        aliases.flat_map(|alias| self.modules_for_new(alias.trim())).chain(always).collect()
     }
 
     pub(crate) fn has(&self, module: &str) -> bool {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
+use kodo_image::apt::Repository;
 use kodo_image::archive::{Node, Tree};
 use kodo_image::cache::Cache;
 use kodo_image::progress::Silent;
@@ -36,8 +37,9 @@ pub fn pair_with(dir: &Path, service: &str) -> PathBuf {
 pub fn build(file: &Path) -> (root::Wanted, root::Built) {
     let (plan, _) = plan::load(file).unwrap_or_else(|error| panic!("{error}"));
     let [wanted] = &plan.roots[..] else { panic!("one service with a root") };
-    let cache = Cache::user().unwrap_or_else(|error| panic!("{error}"));
-    let built = root::build(wanted, &cache, &mut Silent).unwrap_or_else(|error| panic!("{error}"));
+    let repository = Repository::new(&Cache::user().expect("a cache"), plan.image.suite, None);
+    let built =
+        root::build(wanted, &repository, &mut Silent).unwrap_or_else(|error| panic!("{error}"));
     (wanted.clone(), built)
 }
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use kodo_image::apt::Repository;
 use kodo_image::archive::Tree;
-use kodo_image::cache::Cache;
 use kodo_image::progress::Silent;
 use kodo_image::root::{Patterns, debian};
 use kodo_qemu::{Boot, Lab, Mark, Options};
@@ -38,7 +38,7 @@ impl Scripted {
             let (packages, keep) = (&["busybox-static".to_owned()], &Patterns::new(&[])?);
             let wanted =
                 debian::Wanted { packages, keep, command: "/usr/bin/busybox", overlay: &own };
-            let (root, _) = debian::root(&wanted, &Cache::user()?, &mut Silent)?;
+            let (root, _) = debian::root(&wanted, &Repository::user()?, &mut Silent)?;
             Ok([root.to_cpio()?, own.to_cpio()?].concat())
         };
         let form = node.pvh.as_mut().expect("a kernel in plain form");

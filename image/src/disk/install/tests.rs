@@ -34,7 +34,7 @@ impl Bench {
     /// An image with slots of this many mebibytes.
     fn image(&self, slot: u64) -> PathBuf {
         let path = self.path("kodo.img");
-        let mut file = crate::assemble::create_private(&path).unwrap();
+        let mut file = crate::private::create_private(&path).unwrap();
         let sizes = [1, 1, 1, slot, slot, 1];
         let parts = OWN.iter().chain(&STATES).zip(sizes);
         let mut parts: Vec<_> =

@@ -28,6 +28,7 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
         boot_range: _,
         enrolled: _,
         firmware: _,
+        image: _,
         admin: _,
         watchdog: _,
         nodes: _,
@@ -71,6 +72,10 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
         ]
     };
     list.rows("cluster", both.map(rest));
+    list.rows(
+        "cluster",
+        both.map(|it| it.image.keys().map(|(key, value)| (key, images, value)).into()),
+    );
     operators(list, old.admin.as_ref(), new.admin.as_ref());
     let watchdog = |it: &Cluster| {
         let Watchdog { timeout, softdog } = it.watchdog;

@@ -70,6 +70,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
     volume::validate(sink, &general, &nodes, &groups, &resources, clocks);
     split::clocks(sink, &general, witness.as_ref(), &groups, clocks);
     disks::validate(sink, &nodes);
+    crate::image::validate(sink, &general.image, &nodes);
     fences::validate(sink, &general, &nodes);
     remarks::tell(sink, &general, &nodes, &groups, clocks);
     if sink.failed() {
@@ -93,6 +94,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
         boot_range: general.boot_range.as_ref().map(|range| *range.get_ref()),
         enrolled: general.enrolled.as_ref().is_some_and(|word| *word.get_ref()),
         firmware: general.firmware.map_or(Firmware::Found, Spanned::into_inner),
+        image: general.image,
         admin: admin.map(|admin| admin.value),
         watchdog: watchdog?.value,
         nodes: nodes.list.into_iter().map(nodes::Node::finish).collect::<Option<_>>()?,

@@ -13,6 +13,7 @@ use crate::cluster::{
     Admin, EvenSplit, Firmware, Profile, Quarantine, SplitBrain, Token, Watchdog, Witness,
 };
 use crate::diagnostic::Sink;
+use crate::image::{self, Image};
 use crate::raw;
 use crate::read::Entry;
 use crate::secrets::{self, Loader, Secret};
@@ -44,6 +45,7 @@ pub(crate) struct General {
     pub(crate) boot_range: Option<Spanned<BootRange>>,
     pub(crate) enrolled: Option<Spanned<bool>>,
     pub(crate) firmware: Option<Spanned<Firmware>>,
+    pub(crate) image: Image,
     /// The place of a key in the cluster file itself.
     pub(crate) key: Option<Range<usize>>,
 }
@@ -123,6 +125,7 @@ pub(crate) fn general(
         boot_range: raw.boot_range.and_then(|text| take(sink, text)),
         enrolled: raw.enrolled,
         firmware: raw.firmware.and_then(|text| take(sink, text)),
+        image: image::read(sink, raw.suite, raw.console, raw.modules, raw.microcode),
         key,
     }
 }

@@ -52,11 +52,6 @@ pub(crate) fn line(
     if !shaped || name.len() > 16 {
         sink.error(place, format!("\"{device}\" is not a serial port"))
             .help("write its name under /dev, such as \"ttyS1\" or \"ttyUSB0\"");
-    } else if name == "ttyS0" {
-        sink.error(place, "ttyS0 is the node's console")
-            .because("kernel messages would be mixed with the heartbeats")
-            .help("use the second serial port")
-            .fix("\"ttyS1\"");
     } else if name != device {
         sink.error(place, format!("\"{device}\" is a path; write only the name under /dev"))
             .help("omit /dev/")

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use kodo_image::apt::Repository;
 use kodo_image::archive::Tree;
-use kodo_image::cache::Cache;
 use kodo_image::progress::Silent;
 use kodo_image::root::{Patterns, debian};
 use kodo_qemu::{Boot, NicRole};
@@ -35,7 +35,7 @@ pub(super) fn boot(advert: Duration) -> Result<Boot> {
         command: "/usr/sbin/keepalived",
         overlay: &own,
     };
-    let (root, _) = debian::root(&wanted, &Cache::user()?, &mut Silent)?;
+    let (root, _) = debian::root(&wanted, &Repository::user()?, &mut Silent)?;
     let archives = [root.to_cpio()?, own.to_cpio()?].concat();
     for (position, node) in boot.nodes.values_mut().enumerate() {
         let form = node.pvh.as_mut().ok_or("the kernel has no plain form")?;

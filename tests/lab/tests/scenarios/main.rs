@@ -28,6 +28,7 @@ mod reload;
 mod services;
 mod shared;
 mod state;
+mod suites;
 mod synced;
 mod volumes;
 mod votes;

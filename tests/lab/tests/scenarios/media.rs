@@ -39,7 +39,7 @@ impl Place {
         Self::of(&kodo_tests_lab::disk(PAIR, "disk"), name)
     }
 
-    fn of(image: &Path, name: &str) -> Self {
+    pub(crate) fn of(image: &Path, name: &str) -> Self {
         let directory = image.with_file_name(name);
         std::fs::create_dir_all(&directory).expect("a directory");
         std::fs::copy(image, directory.join("medium")).expect("a copy");

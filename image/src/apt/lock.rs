@@ -1,0 +1,61 @@
+//! `kodo.lock`: the exact packages of a build. It names no mirror, so it is valid on every host.
+
+use super::{Package, Packages};
+use crate::cache::read;
+use crate::error::{Error, Result};
+use kodo_config::image::Suite;
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+
+const SCHEMA: u32 = 1;
+
+/// The content of a lock file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lock {
+    schema: u32,
+    pub(crate) packages: Vec<Package>,
+}
+
+/// A package of a lock file that Debian has replaced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outdated {
+    /// Its name.
+    pub name: String,
+    /// The version in the lock file.
+    pub locked: String,
+    /// The newer version. `None` if the package is no longer offered, such as an old kernel.
+    pub newer: Option<String>,
+}
+
+impl Lock {
+    pub(super) fn new(packages: Vec<Package>) -> Self {
+        Self { schema: SCHEMA, packages }
+    }
+
+    /// Reads and checks a lock file.
+    pub fn read(path: &Path) -> Result<Self> {
+        let next = "`kodo image` writes kodo.lock into its output directory";
+        let refuse = |why: &dyn std::fmt::Display| Error::file("use", path, why).next(next);
+        let text = read(path).map_err(|error| error.next(next))?;
+        let lock: Self = serde_json::from_slice(&text).map_err(|error| refuse(&error))?;
+        if lock.schema != SCHEMA {
+            return Err(refuse(&format!("it has schema {}, not {SCHEMA}", lock.schema)));
+        }
+        // Names and versions become arguments of apt and names of files in the cache.
+        let plain = |text: &str| {
+            text.starts_with(|c: char| c.is_ascii_alphanumeric())
+                && text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.:~".contains(c))
+        };
+        let valid = |it: &&Package| plain(&it.name) && plain(&it.version) && it.sha256.len() == 64;
+        match lock.packages.iter().find(|package| !valid(package)) {
+            Some(package) => Err(refuse(&format!("the entry of {:?} is damaged", package.name))),
+            None => Ok(lock),
+        }
+    }
+
+    /// The packages from one suite, or with `None` from the lists of a host.
+    pub(super) fn of(&self, suite: Option<Suite>) -> Packages {
+        let packages = self.packages.iter().filter(|package| package.suite == suite);
+        packages.map(|package| (package.name.clone(), package.clone())).collect()
+    }
+}

@@ -1,0 +1,132 @@
+//! Images from Debian 13, whatever this host runs. All other scenarios use the default suite.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use kodo_image::apt::Lock;
+use kodo_image::cache::Cache;
+use kodo_image::program::Programs;
+use kodo_image::progress::Silent;
+use kodo_image::{Request, plan};
+use kodo_tests_lab::{PAIR, Story, Variant, brought, command};
+
+use crate::firmware::Firmware;
+use crate::media::{DISK, Place};
+
+const SOON: Duration = Duration::from_secs(15);
+const TRIXIE: (&str, &str) = ("[cluster]\n", "[cluster]\nsuite = \"trixie\"\n");
+
+/// Builds without compiling the node's program. Returns the lock file's text.
+fn build(file: &Path, text: String, out: &Path, lock: Option<Lock>) -> String {
+    let build = || {
+        let plan = plan::load_text(file, text)?.0;
+        let request = Request { lock, ..Request::new(Programs::Carried(b"elf".into()), plan, out) };
+        kodo_image::build(&request, &Cache::user()?, &mut Silent)
+    };
+    build().unwrap_or_else(|error| panic!("{}: {error}", file.display()));
+    std::fs::read_to_string(out.join("kodo.lock")).expect("a lock file")
+}
+
+/// A directory with the files that the examples name.
+fn home() -> tempfile::TempDir {
+    let home = tempfile::tempdir().expect("a directory");
+    for words in [&["cluster.key"][..], &["--token", "anna", "operators.tokens"]] {
+        let made = Command::new(command()).arg("keygen").args(words).current_dir(&home).output();
+        let made = made.expect("the command runs");
+        assert!(made.status.success(), "{made:?}");
+    }
+    let tls = home.path().join("site/tls");
+    std::fs::create_dir_all(&tls).expect("a directory");
+    let pair = rcgen::generate_simple_self_signed(["web.test".to_owned()]).expect("a certificate");
+    for (name, text) in
+        [("certificate.pem", pair.cert.pem()), ("key.pem", pair.signing_key.serialize_pem())]
+    {
+        std::fs::write(tls.join(name), text).expect("a file");
+        std::fs::set_permissions(tls.join(name), PermissionsExt::from_mode(0o600)).expect("a mode");
+    }
+    home
+}
+
+#[test]
+#[ignore = "long"]
+fn every_example_builds_from_trixie() {
+    let home = home();
+    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../image/examples");
+    for entry in std::fs::read_dir(examples).expect("the examples") {
+        let example = entry.expect("an example").path();
+        let mut text = std::fs::read_to_string(&example).expect("text").replace(TRIXIE.0, TRIXIE.1);
+        text = text.replace(
+            "\nrecipe = \"postgresql",
+            "\ndebian = [\"postgresql-17\"]\nrecipe = \"postgresql",
+        );
+        let file = home.path().join(example.file_name().expect("a name"));
+        let lock = build(&file, text, &home.path().join("out"), None);
+        assert!(
+            lock.contains("\"trixie\"") && !lock.contains("\"bookworm\""),
+            "{}",
+            file.display()
+        );
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn every_recipe_of_an_agent_builds_from_trixie() {
+    let home = tempfile::tempdir().expect("a directory");
+    for service in [
+        "recipe = \"ocf-dummy\"\n",
+        "recipe = \"ocf-apache\"\n",
+        "recipe = \"lsb\"\nlsb = \"mini-httpd\"\ndebian = [\"mini-httpd\"]\n",
+        "recipe = \"resource-d\"\nresource_d = \"Delay\"\n",
+    ] {
+        let file = brought::pair_with(home.path(), service);
+        let text = std::fs::read_to_string(&file).expect("text").replace(TRIXIE.0, TRIXIE.1);
+        build(&file, text.replace("\npath = ", "\n# path = "), &home.path().join("out"), None);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn build_from_a_lock_file_is_identical() {
+    let home = tempfile::tempdir().expect("a directory");
+    let file = brought::pair_with(home.path(), "recipe = \"nginx\"\n");
+    let text = std::fs::read_to_string(&file).expect("text").replace(TRIXIE.0, TRIXIE.1);
+    let [first, second] = ["first", "second"].map(|name| home.path().join(name));
+    let written = build(&file, text.clone(), &first, None);
+    let lock = Lock::read(&first.join("kodo.lock")).expect("a lock file");
+    assert_eq!(build(&file, text, &second, Some(lock)), written);
+    let initramfs = |out: &Path| std::fs::read(out.join("initramfs.cpio.zst")).expect("a file");
+    assert!(initramfs(&first) == initramfs(&second));
+}
+
+/// The lab finds the console by `boot.json`, and reads the nodes' logs from it.
+#[test]
+#[ignore = "long"]
+fn nginx_from_trixie_fails_over_with_the_console_on_the_second_port() {
+    const NGINX: Variant = &[
+        ("[cluster]\n", "[cluster]\nsuite = \"trixie\"\nconsole = \"ttyS1\"\n"),
+        ("device = \"ttyS1\"", "device = \"ttyS0\""),
+        ("kind = \"builtin\"", "recipe = \"nginx\""),
+    ];
+    let story = Story::on(PAIR.with(NGINX), |machines| machines.memory_mb = 192);
+    let (active, standby) = story.roles(SOON);
+    story.says(&active, "of cluster web", story.began(), SOON);
+    story.power_loss(&active, &standby, SOON);
+    story.end();
+}
+
+#[test]
+#[ignore = "long"]
+fn disk_from_trixie_with_microcode_boots_by_bios_and_with_secure_boot() {
+    const WORDS: Variant =
+        &[("[cluster]\n", "[cluster]\nsuite = \"trixie\"\nmicrocode = \"amd\"\n")];
+    let image = kodo_tests_lab::disk(PAIR.with(WORDS), "trixie");
+    let initramfs = std::fs::read(image.with_file_name("initramfs.cpio.zst")).expect("a file");
+    let start = String::from_utf8_lossy(&initramfs[..1024]);
+    assert!(start.starts_with("070701") && start.contains("kernel/x86/microcode/AuthenticAMD.bin"));
+    for firmware in [Firmware::Bios, Firmware::SecureBoot] {
+        Place::of(&image, "trixie-machine").serves(firmware, DISK);
+    }
+}
