@@ -159,7 +159,13 @@ impl Pid1 {
         self.reload.files.watching = report.watching;
         if report.serial == self.reload.files.serial {
             let files = &mut self.reload.active.files;
+            let changed = report.digests.iter().any(|(name, new)| files.get(name) != Some(new));
             files.extend(report.digests);
+            if changed {
+                // They may be the repair for a group that is banned here.
+                self.node.files_replaced(clock::boottime());
+                self.drain();
+            }
             self.set_applied(report.applied);
         }
     }
