@@ -65,6 +65,9 @@ fn every_origin() {
     brought::container(dir.path());
     brought::program(dir.path());
     brought::secured(dir.path(), PORTS[3], SECURE);
+    // The cluster is not healthy with a certificate that expires soon.
+    let (certificate, key) = crate::reload::certificate(90);
+    std::fs::write(dir.path().join("tls/both.pem"), certificate + &key).expect("a file");
     let last =
         "failure_timeout = \"10min\"       # failures expire after this time without another\n";
     let more = format!("{last}{}", words(&dir.path().display().to_string()));
@@ -74,9 +77,6 @@ fn every_origin() {
     let story = Story::sized(pair, MEMORY_MB).up();
     let on = story.began();
     story.all_served_by(&["node1"; 6], TAKEOVER);
-
-    let warned = "nginx: its certificate expires in 2 to 3 days";
-    story.says("node1", warned, on, SOON);
 
     // The container image's log file is its standard output.
     story.says("node1", "blog says: 127.0.0.1 - - [", on, SOON);

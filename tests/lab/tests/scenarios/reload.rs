@@ -2,7 +2,7 @@
 //! refused without a change.
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use kodo_qemu::{EtherType, Mark};
 use kodo_tests_lab::{Desk, GROUP, PAIR, Story, Told, Variant};
@@ -285,5 +285,74 @@ fn a_changed_page_and_a_node_that_missed_it() {
     undisturbed(&story, since, &active);
     story.power_loss(&active, &standby, SOON);
     assert!(ask(&story, &standby, "/").contains("the second page"));
+    story.end();
+}
+
+/// A self-signed certificate that is valid for this many days, and its key.
+pub(crate) fn certificate(days: u64) -> (String, String) {
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let mut subject = rcgen::CertificateParams::new(["shop.example".to_owned()]).expect("a name");
+    subject.not_after = (SystemTime::now() + Duration::from_secs(days * 24 * 3600)).into();
+    (subject.self_signed(&key).expect("signed").pem(), key.serialize_pem())
+}
+
+/// nginx on both nodes. It is checked over HTTPS, and serves the lab's client on port 80.
+const NGINX: Variant = &[
+    ("kind = \"builtin\"", "recipe = \"nginx-tls\"\nmode = \"everywhere\""),
+    ("port = 80\n", "port = 443\n"),
+    ("start_timeout = \"10s\"", "start_timeout = \"30s\""),
+    ("timeout = \"1s\"\n", "timeout = \"5s\"\n"),
+    (
+        "# files = \"site\"",
+        concat!("files = \"", env!("CARGO_MANIFEST_DIR"), "/../../target/lab/desks/nginx/site\""),
+    ),
+];
+
+/// A configuration that nginx rejects, and one with which it fails its health check, never reach
+/// the active node. A certificate that expires soon is accepted, and shows in the status.
+#[test]
+#[ignore = "long"]
+fn broken_nginx_configuration_is_refused_and_certificate_expiry_is_reported() {
+    let desk = Desk::new("nginx", PAIR);
+    let configure = |from: &str, to: &str| {
+        let text = include_str!("../../../../image/recipes/nginx-tls/overlay/srv/nginx.conf");
+        let text = text.replace("@PORT@", "443").replace("server {", "server { listen 80;");
+        desk.write("site/nginx.conf", &text.replace(from, to));
+    };
+    let certify = |days: u64| {
+        let (certificate, key) = certificate(days);
+        desk.write("site/tls/certificate.pem", &certificate);
+        desk.write("site/tls/key.pem", &key);
+    };
+    configure("", "");
+    certify(90);
+    let story = Story::on(PAIR.with(NGINX).serving(&[80]), |options| {
+        options.memory_mb = 256;
+        options.probe.every = Duration::from_millis(100);
+        options.probe.timeout = Duration::from_secs(5);
+    });
+    let (active, standby) = story.roles(SOON);
+    let (file, since) = (desk.file(NGINX, ""), story.now());
+    for (from, to, says) in [
+        ("listen 80", "lisen 80", "unknown directive \"lisen\""),
+        ("index index.html", "return 500", "HTTP status 500"),
+    ] {
+        configure(from, to);
+        let told = apply(&story, &file);
+        assert!(told.code == 1 && told.text.contains(says), "{}", told.text);
+    }
+    story.says(&standby, "previous files restored", since, SOON);
+    story.settled();
+
+    configure("", "");
+    certify(3);
+    assert_eq!(apply(&story, &file).code, 0);
+    story.status(&active, "the expiring certificate", SOON, |status| {
+        status["concerns"].to_string().contains("expires in 2 to 3 days").then_some(())
+    });
+    certify(90);
+    assert_eq!(apply(&story, &file).code, 0);
+    story.settled();
+    story.undisturbed(&active, since);
     story.end();
 }
