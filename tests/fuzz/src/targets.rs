@@ -11,6 +11,7 @@ pub mod lab;
 pub mod netstack;
 pub mod node;
 pub mod reload;
+pub mod sync;
 pub mod table;
 
 /// A function that takes bytes and panics on an error.
@@ -56,6 +57,7 @@ pub const TARGETS: &[Target] = &[
     bmc::REDFISH,
     boot::DHCP,
     boot::TFTP,
+    sync::SYNC,
     lab::GUEST,
 ];
 

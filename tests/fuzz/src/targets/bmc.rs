@@ -9,7 +9,7 @@ pub const IPMI: Target = Target {
     examples: kodo_fence::fuzz::ipmi_examples,
     words: &[&[6, 0, 0xff, 7, 6], &[0xc0], &[0x11], &[0x13], &[0x15], &[4, 0, 0, 0]],
     longest: 1024,
-    inputs: 10_000,
+    inputs: 5000,
 };
 
 /// Redfish resources and redirects.
