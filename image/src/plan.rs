@@ -23,6 +23,7 @@ use crate::error::{Error, Result};
 use crate::file::{File, placed, served};
 use crate::root;
 use kodo_config::cluster::{Cluster, End, Firmware, NicId, PathKind, ServiceKind, Volume};
+use kodo_config::files::published::Exposed;
 use kodo_config::files::{DIRECTORY, Listing};
 use kodo_config::image::{Console, Image};
 use kodo_config::start::{COMMON_FILTER, FILTERS};
@@ -154,6 +155,9 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
         };
         let directory = directory.get_ref();
         let served = served(&base.join(directory))?;
+        kodo_config::files::published::check(&cluster, service, &served).map_err(|exposed| {
+            Error::new(format!("{name} is refused")).because(exposed.reason()).next(Exposed::REMEDY)
+        })?;
         let (path, listing) = (format!("{DIRECTORY}/{}", service.name), Listing::of(&served));
         let origin = "what the service's files are";
         files.push(File::private(&path, listing.to_bytes(), origin));
@@ -335,6 +339,16 @@ mod tests {
         let [only] = carried[..] else { panic!("{carried:?}") };
         assert_eq!((only.path.as_str(), only.mode), ("etc/kodo/witness", 0o600));
         assert!(!format!("{plan:?}").contains(secret));
+    }
+
+    #[test]
+    fn private_key_among_the_pages_is_refused() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let key = format!("-----BEGIN PRIVATE KEY-----\n{}\n", "Ab+9".repeat(16));
+        write(&dir.path().join("key.pem"), key.as_bytes()).expect("key");
+        let text = include_str!("../examples/web.toml").replace("# files = \"site\"", "files = \".\"");
+        let error = load_text(&dir.path().join("web.toml"), text).unwrap_err().to_string();
+        assert!(error.contains("key.pem contains a private key"), "{error}");
     }
 
     #[test]
