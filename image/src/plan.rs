@@ -346,7 +346,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("temporary directory");
         let key = format!("-----BEGIN PRIVATE KEY-----\n{}\n", "Ab+9".repeat(16));
         write(&dir.path().join("key.pem"), key.as_bytes()).expect("key");
-        let text = include_str!("../examples/web.toml").replace("# files = \"site\"", "files = \".\"");
+        let text =
+            include_str!("../examples/web.toml").replace("# files = \"site\"", "files = \".\"");
         let error = load_text(&dir.path().join("web.toml"), text).unwrap_err().to_string();
         assert!(error.contains("key.pem contains a private key"), "{error}");
     }

@@ -9,7 +9,7 @@
 //! Any call may block for ever: never call one from PID 1.
 
 use std::fs::File;
-use std::io::{ErrorKind, IoSlice, Seek as _, SeekFrom};
+use std::io::{ErrorKind, IoSlice, IoSliceMut, Seek as _, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -81,6 +81,15 @@ impl Disk {
         self.0.write_all_at(&page.0, offset - offset % PAGE as u64)
     }
 
+    /// Reads consecutive pages from this number on, in one call.
+    pub fn read_all(&self, number: u32, pages: &mut [Page]) -> Result<()> {
+        let mut parts: Vec<_> = pages.iter_mut().map(|page| IoSliceMut::new(&mut page.0)).collect();
+        match rustix::io::preadv(&self.0, &mut parts, offset(number))? {
+            read if read == parts.len() * PAGE => Ok(()),
+            _ => Err(ErrorKind::UnexpectedEof.into()),
+        }
+    }
+
     /// Writes consecutive pages from this number on, in one call.
     pub fn write_all(&self, number: u32, pages: &[Page]) -> Result<()> {
         let parts: Vec<IoSlice<'_>> = pages.iter().map(|page| IoSlice::new(&page.0)).collect();
@@ -141,5 +150,9 @@ mod tests {
         assert_eq!(disk.size().unwrap(), 2 * PAGE as u64);
         disk.write_all(0, &[Page::of(b"a"), Page::of(b"b")]).unwrap();
         assert_eq!([0, 1].map(|n| disk.read(n).unwrap().0[0]), *b"ab");
+        let mut both = [Page::new(), Page::new()];
+        disk.read_all(0, &mut both).unwrap();
+        assert_eq!(both.each_ref().map(|page| page.0[0]), *b"ab");
+        assert!(disk.read_all(1, &mut both).is_err());
     }
 }

@@ -115,13 +115,13 @@ pub fn container(dir: &Path) {
 }
 
 /// Writes the configuration of an nginx to `tls` in the directory. It serves HTTP on one port and
-/// HTTPS on another, with a certificate that expires in three days.
+/// HTTPS on another, with a certificate that is valid for 90 days.
 pub fn secured(dir: &Path, plain: u16, secure: u16) {
     let dir = dir.join("tls");
     std::fs::create_dir(&dir).expect("a directory");
     let key = KeyPair::generate().expect("a key");
     let mut words = CertificateParams::new(["shop.example".to_owned()]).expect("a name");
-    words.not_after = (SystemTime::now() + 3 * DAY).into();
+    words.not_after = (SystemTime::now() + 90 * DAY).into();
     let certificate = words.self_signed(&key).expect("a certificate");
     let both = format!("{}{}", certificate.pem(), key.serialize_pem());
     std::fs::write(dir.join("both.pem"), both).expect("a file");

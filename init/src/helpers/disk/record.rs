@@ -155,8 +155,12 @@ impl Record {
 fn read(disk: &Disk, mut page: u32, length: usize) -> Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(length.next_multiple_of(PAGE));
     while bytes.len() < length {
-        bytes.extend_from_slice(&disk.read(page)?.0);
-        page = page.saturating_add(1);
+        let mut batch = vec![Page::new(); (length - bytes.len()).div_ceil(PAGE).min(BATCH)];
+        disk.read_all(page, &mut batch)?;
+        for one in &batch {
+            bytes.extend_from_slice(&one.0);
+            page = page.saturating_add(1);
+        }
     }
     bytes.truncate(length);
     Ok(bytes)

@@ -42,7 +42,8 @@ use crate::wire;
 
 /// Size limit of a [`Plan`]: an update, sealed and in clear, with room to spare.
 const PLAN: usize = 4 * kodo_config::update::LARGEST;
-/// Bytes of memory that new files must leave to the services and the node.
+/// Bytes of memory that new files must leave to the services and the node. On a small node it is
+/// half of the available memory.
 const RESERVE: u64 = 24 << 20;
 /// Interval at which the deadlines of an offer are checked.
 const TICK: Duration = Duration::from_millis(500);
@@ -263,7 +264,8 @@ impl Helper {
     fn check_memory(&self, update: &Update) -> Result<()> {
         let missing = self.store.missing(&update.wanted);
         let needed: u64 = missing.map(|range| range.length.next_multiple_of(PAGE as u64)).sum();
-        let free = available_memory()?.saturating_sub(RESERVE);
+        let available = available_memory()?;
+        let free = available - RESERVE.min(available / 2);
         let free = Beneath::open(self.store.directory())?.free()?.map_or(free, |it| it.min(free));
         match needed <= free {
             true => Ok(()),

@@ -65,9 +65,6 @@ fn every_origin() {
     brought::container(dir.path());
     brought::program(dir.path());
     brought::secured(dir.path(), PORTS[3], SECURE);
-    // The cluster is not healthy with a certificate that expires soon.
-    let (certificate, key) = crate::reload::certificate(90);
-    std::fs::write(dir.path().join("tls/both.pem"), certificate + &key).expect("a file");
     let last =
         "failure_timeout = \"10min\"       # failures expire after this time without another\n";
     let more = format!("{last}{}", words(&dir.path().display().to_string()));
