@@ -12,7 +12,7 @@ use kodo_api::{
     Status, Witness, WitnessWord,
 };
 
-pub(crate) use crate::table::table;
+use crate::table::table;
 
 /// Groups, nodes, paths and alerts.
 pub(crate) fn status(status: &Status) -> String {

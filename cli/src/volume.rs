@@ -7,7 +7,7 @@ use kodo_api::{Bytes, CopyState, VOLUME, Volume, VolumeAction, VolumeKind};
 
 use crate::client::Client;
 use crate::exit::Error;
-use crate::show::table;
+use crate::table::table;
 use crate::terminal::{agrees, print};
 
 #[derive(Debug, clap::Args)]

@@ -32,7 +32,7 @@ pub enum Need {
     Sbsign,
     /// umoci, with which a test builds a container image.
     Umoci,
-    /// The simulator of a management controller, for tests of power fencing.
+    /// The simulator of a BMC, for tests of power fencing.
     IpmiSim,
     /// A second, independent IPMI server.
     Pyghmi,
@@ -60,7 +60,7 @@ impl Need {
         match self {
             Self::StaticLinker => "a C linker with the static C library",
             Self::Qemu => "qemu-system-x86_64, which runs the lab's machines",
-            Self::Ovmf => "OVMF, with which the emulator starts machines by UEFI",
+            Self::Ovmf => "OVMF, with which the emulator boots machines by UEFI",
             Self::Ip => "ip, which makes a test's network",
             Self::Git => "git, which lists the files of the checkout",
             Self::Grub => "grub-mkimage, which makes the loader for BIOS",
@@ -68,7 +68,7 @@ impl Need {
             Self::Openssl => "openssl, which makes the key for Secure Boot",
             Self::Sbsign => "sbsign, which signs for Secure Boot",
             Self::Umoci => "umoci, which builds a test's container image",
-            Self::IpmiSim => "ipmi_sim, which simulates a management controller",
+            Self::IpmiSim => "ipmi_sim, which simulates a BMC",
             Self::Pyghmi => "pyghmi, which simulates a BMC",
             Self::Venv => "Python's venv, for a simulator of a Redfish BMC",
             Self::Curl => "curl, which fetches files from a test's boot server",
@@ -153,7 +153,7 @@ enum Remedy {
 }
 
 /// This host, and whether packages may be installed on it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Host {
     may_install: bool,
 }

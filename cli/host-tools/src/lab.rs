@@ -6,6 +6,7 @@ use crate::{Need, Result, Steps, Tools, image};
 use kodo_config::cluster::{Cluster, Member, ProbeKind, Service};
 use kodo_image::EXAMPLE;
 use kodo_image::program::Programs;
+use kodo_program::Effort;
 use kodo_qemu::front::{self, FrontOptions, control};
 use kodo_qemu::{Accel, Lab, NicModel, Options, Script, WitnessProgram};
 use std::path::{Path, PathBuf};
@@ -44,7 +45,7 @@ pub struct Args {
     /// Memory of each machine in MB [default: 128, or more for a large image]
     #[arg(long, value_name = "MB")]
     memory: Option<u32>,
-    /// Model of the network cards: virtio, e1000 or e1000e
+    /// NIC model: virtio, e1000 or e1000e
     #[arg(long, value_name = "MODEL", default_value = "virtio")]
     nic: NicModel,
     /// QEMU's machine type
@@ -59,7 +60,7 @@ pub struct Args {
     /// Operator's token for the nodes' API; by default KODO_TOKEN, or that of the example
     #[arg(long)]
     token: Option<String>,
-    /// Go on after the end of the input, for a lab in the background
+    /// Keep running after the end of the input, for a lab in the background
     #[arg(long)]
     stay: bool,
     #[command(flatten)]
@@ -123,9 +124,10 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
             let text = slowed(&cluster).filter(|_| !args.real_times);
             if text.is_some() {
                 eprintln!(
-                    "  note: profile \"prompt\" runs as \"lab\" here, with a takeover after 2s; --real-times keeps it"
+                    "  note: profile \"prompt\" runs as \"lab\" here, with a failover after 2s; --real-times keeps it"
                 );
             }
+            let tools = &Tools { programs: programs(args, tools), ..tools.clone() };
             let built = image::build(&cluster, text, &home.join("image"), source, None, tools)?;
             (built.boot, Some(cluster), built.memory)
         }
@@ -155,6 +157,20 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
         }
     }
     Ok(lab)
+}
+
+/// The programs for the lab. A checkout compiles the node's program quickly, unless the nodes
+/// must keep the times of real machines.
+fn programs(args: &Args, tools: &Tools) -> Programs {
+    match &tools.programs {
+        Programs::Checkout(workspace, _) if !args.real_times => {
+            eprintln!(
+                "  note: the lab runs a quick build; `image` and --real-times optimise fully"
+            );
+            Programs::Checkout(workspace.clone(), Effort::Quick)
+        }
+        programs => programs.clone(),
+    }
 }
 
 /// Runs the cluster's witness on this machine, with the cluster's own file. Its cable is

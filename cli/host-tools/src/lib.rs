@@ -21,7 +21,7 @@ pub use progress::Steps;
 pub type Result<T = (), E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
 
 /// Settings from the program that offers the commands.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Tools {
     /// This host.
     pub host: Host,

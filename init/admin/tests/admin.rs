@@ -28,7 +28,9 @@ fn status_is_the_nodes_own() {
     let child = Child::new(|_| Some(Reply::Status(healthy())));
     let (status, body) = child.get("/v1/status");
     assert_eq!(status, 200);
-    let expected = api::Status::from(&healthy());
+    let mut expected = api::Status::from(&healthy());
+    expected.release = "0.2.0+test".to_owned();
+    expected.nodes[0].release = Some(expected.release.clone());
     assert_eq!(serde_json::from_value::<api::Status>(body).unwrap(), expected);
     child.was_asked(&Request::Status);
 }

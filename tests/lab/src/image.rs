@@ -15,6 +15,7 @@ use kodo_image::kernel::Source;
 use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
 use kodo_image::{Request, build, plan};
+use kodo_program::COMMAND_PROGRAM;
 use kodo_qemu::WitnessProgram;
 
 /// Replacements in a cluster file, as `(old, new)` pairs.
@@ -243,16 +244,13 @@ pub(crate) fn cluster_file(cluster: Cluster) -> PathBuf {
     boot_json(cluster).with_file_name("cluster.toml")
 }
 
-/// The variable that names a `kodo` command which is built already.
-pub const COMMAND: &str = "KODO_COMMAND";
-
-/// The real `kodo` command. Without [`COMMAND`] it is built on first use.
+/// The real `kodo` command. Without [`COMMAND_PROGRAM`] it is built on first use.
 pub fn command() -> PathBuf {
     static BUILT: LazyLock<PathBuf> = LazyLock::new(|| {
         let program = programs().command(&mut Silent);
         program.unwrap_or_else(|error| panic!("{error}"))
     });
-    std::env::var_os(COMMAND).map_or_else(|| BUILT.clone(), PathBuf::from)
+    std::env::var_os(COMMAND_PROGRAM).map_or_else(|| BUILT.clone(), PathBuf::from)
 }
 
 /// The cluster's witness: the real program, with the cluster's own file.

@@ -30,6 +30,7 @@ mod shared;
 mod state;
 mod suites;
 mod synced;
+mod tutorial;
 mod volumes;
 mod votes;
 mod watchdogs;

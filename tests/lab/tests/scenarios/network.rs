@@ -256,7 +256,7 @@ fn an_enrolled_machine_brings_its_key() {
     let _machine = site.start(&machines, 1, Firmware::UefiAgain, None);
     site.serves("node1");
     until("the other machine to say what it lacks", || {
-        said(&machines.join("node2")).contains("does not keep it")
+        said(&machines.join("node2")).contains("is not enrolled on this machine")
     });
 }
 
