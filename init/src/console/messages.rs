@@ -16,8 +16,7 @@ pub(crate) enum ToConsole {
 /// What the panel shows besides the node's status.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Machine {
-    /// The name of the image that the node booted from.
-    pub(crate) image: Option<String>,
+    pub(crate) image: Option<kodo_api::Slots>,
     pub(crate) ports: Vec<PortState>,
     /// Name and MAC address of each NIC that is not in the cluster file.
     pub(crate) unused_nics: Vec<(String, String)>,

@@ -47,8 +47,11 @@ pub(super) fn render(
 }
 
 /// The cluster's health by the rules of `kodo status`, and the first reasons if it is degraded.
-fn health(status: &Status) -> Vec<String> {
-    let concerns = kodo_api::Status::from(status).concerns;
+fn health(status: &Status, machine: &Machine) -> Vec<String> {
+    let mut judged = kodo_api::Status::from(status);
+    judged.image.clone_from(&machine.image);
+    kodo_api::judge(&mut judged);
+    let concerns = judged.concerns;
     let mut lines = vec![match concerns.len() {
         0 => format!("cluster {GREEN}healthy{RESET}"),
         1..=CONCERNS => format!("cluster {RED}DEGRADED{RESET}"),
@@ -91,7 +94,7 @@ fn summary(status: &Status, machine: &Machine) -> Vec<String> {
         role(status.role),
         age(status.uptime)
     ));
-    let image = machine.image.as_ref().map(|name| format!("  image {name}"));
+    let image = machine.image.as_ref().map(|it| format!("  image {}  slot {}", it.image, it.slot));
     lines.push(format!("release {}{}", crate::RELEASE, image.unwrap_or_default()));
     lines.extend(network(machine));
     let watchdog = match &status.watchdog {
@@ -116,7 +119,7 @@ fn summary(status: &Status, machine: &Machine) -> Vec<String> {
     if status.maintenance {
         lines.push(format!("{YELLOW}maintenance: nothing is started, stopped or moved{RESET}"));
     }
-    lines.extend(health(status));
+    lines.extend(health(status, machine));
     lines.push(String::new());
     for node in status.nodes.iter().filter(|node| node.name != status.node) {
         lines.push(peer(node));

@@ -4,10 +4,7 @@
 //! no lock in the kernel. The net helper may block on the RTNL lock for seconds while a driver
 //! resets its NIC, and just then a lost carrier must be noticed.
 
-use std::sync::LazyLock;
-
 use kodo_config::cluster::Mac;
-use kodo_config::update::slot;
 use kodo_node::io::{Input, Port};
 use kodo_node::limits;
 use kodo_sys::link::LinkChange;
@@ -23,10 +20,6 @@ use crate::setup::Plan;
 
 /// Number of NICs whose carrier is remembered, whether a port uses them or not.
 const NICS: usize = 16;
-
-/// The name of the image, if this node booted from a `kodo.img`.
-static IMAGE: LazyLock<Option<String>> =
-    LazyLock::new(|| crate::kernel::parameter(slot::PARAMETER));
 
 #[derive(Debug)]
 pub(super) struct Ports {
@@ -154,7 +147,7 @@ impl Pid1 {
         });
         let unused = self.ports.unused.iter();
         Machine {
-            image: IMAGE.clone().or_else(|| self.served.clone()),
+            image: self.image_status(),
             ports: ports.collect(),
             unused_nics: unused.map(|nic| (nic.name.clone(), Mac(nic.mac).to_string())).collect(),
             vips: self.plan.duties.vips.clone(),

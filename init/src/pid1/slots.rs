@@ -109,7 +109,7 @@ impl Pid1 {
     }
 
     /// The image and its progress, if this node booted from an image that can be updated.
-    fn image_status(&self) -> Option<Slots> {
+    pub(super) fn image_status(&self) -> Option<Slots> {
         let served = State { slot: NETWORK.to_owned(), ..State::default() };
         let (image, state) = match &self.slots {
             Some(disk) => (disk.image.clone(), disk.state.clone()),

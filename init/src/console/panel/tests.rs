@@ -119,8 +119,9 @@ fn the_screen_shows_addresses_nics_peers_and_groups() {
 
 #[test]
 fn the_screen_names_the_image() {
-    let machine = Machine { image: Some("0123abcd".to_owned()), ..Machine::default() };
-    let release = format!("release {}  image 0123abcd", crate::RELEASE);
+    let image = serde_json::json!({ "name": "0123abcd", "slot": "b", "trial": "none" });
+    let machine = Machine { image: serde_json::from_value(image).unwrap(), ..Machine::default() };
+    let release = format!("release {}  image 0123abcd  slot b", crate::RELEASE);
     assert_eq!(screen(&status(), &machine, &[], (25, 80))[1], release);
 }
 
