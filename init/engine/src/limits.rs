@@ -113,6 +113,9 @@ pub const FENCE_WAIT: Now = Now::from_secs(10);
 pub const FENCE_AGAIN: Now = Now::from_secs(30);
 /// Time after which a copy that still asks gets its answer again.
 pub const ANSWER_AGAIN: Now = Now::from_secs(1);
+/// No right to promote is lengthened beyond this. Writes may be frozen for as long, and `kodo check`
+/// allows a minute.
+pub const LONG_RIGHT: Now = Now::from_secs(50);
 /// The longest time in a file. Sums with the uptime cannot overflow.
 pub const LONGEST: Now = Now::from_secs(100 * 365 * 24 * 3600);
 /// Bytes of the longest message between a node and a witness; proven by test.

@@ -11,6 +11,7 @@
 //! with the next heartbeat of another member, a keepalive later at most. If the lease is too short
 //! for that, the member answers at once.
 
+use crate::limits;
 use crate::types::Now;
 
 /// How far a clock's rate may be off, in percent. Quartz is a hundred times better, but a virtual
@@ -48,6 +49,12 @@ pub fn wait_bound(lease: Now, release: Now) -> Now {
 /// renew it, the arbiter and the votes take a keepalive each.
 pub fn right(wait: Now, keepalive: Now) -> Now {
     wait + keepalive * 4
+}
+
+/// T where the holder says that it waits longer: `right` and a deadtime. The heartbeats of a holder
+/// that can send but not receive stay fresh for that long, so its failover begins that much later.
+pub fn long_right(right: Now, deadtime: Now) -> Now {
+    (right + deadtime).min(limits::LONG_RIGHT).max(right)
 }
 
 /// After this long, a time of `span` is over by any two clocks within the bound. Rounded up.

@@ -1,5 +1,6 @@
 //! The results of a run, for judges: tenures, ends of incarnations, outages, answers.
 
+use core::ops::Range;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -45,6 +46,8 @@ pub struct Facts {
     /// The longest time between two acknowledged writes to a mirrored volume, and the last of them.
     pub frozen: Duration,
     wrote: Option<At>,
+    /// Times of more than [`NOTICED`] without an acknowledged write to a mirrored volume.
+    pub write_gaps: Vec<Range<At>>,
     /// By group: when the client was served last.
     last_served: Vec<Option<At>>,
     tidied: At,
@@ -158,6 +161,9 @@ impl Facts {
     pub(crate) fn wrote(&mut self, now: At) {
         let last = self.wrote.replace(now).unwrap_or(now);
         self.frozen = self.frozen.max(now - last);
+        if now - last > NOTICED {
+            self.write_gaps.push(last..now);
+        }
     }
 
     pub(crate) fn answered(&mut self, now: At, group: usize) {

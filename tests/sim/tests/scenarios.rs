@@ -142,6 +142,10 @@ scenarios! {
     volume_both_dark "volume-both-dark" 10,
     volume_move "volume-move" 10,
     volume_amid_faults "volume-amid-faults" 60,
+    volume_single_fault "volume-single-fault" 60,
+    volume_deaf_holder "volume-deaf-holder" 20,
+    volume_witness_stalls "volume-witness-stalls" 20,
+    volume_late_witness_loss "volume-late-witness-loss" 20,
     random "random" 75,
 }
 

@@ -61,6 +61,7 @@ impl Engine {
             self.report_witness(now, reject);
         } else if let Some(reading) = self.witness().and_then(Client::reading) {
             self.compare_clocks(None, reading);
+            self.extend_rights(now, reading.asked);
         }
         self.decide(now);
         result
@@ -104,25 +105,44 @@ impl Engine {
     /// stop, a taker when enough of the others are dead. A node whose copies are too old to serve
     /// leaves the witness to the others.
     fn side(&self, now: Now) -> NodeSet {
-        let renews = |node: &NodeId| self.config.votes[node.index()] > 0 && self.renews(now, *node);
+        let renews = |node: &NodeId| {
+            self.config.votes[node.index()] > 0
+                && self.renews(now, *node)
+                && !self.is_deaf(now, *node)
+        };
         let renewing: NodeSet = self.fellows().iter().filter(renews).collect();
         let side = renewing.with(self.config.me);
         // Nodes that were written off may boot elsewhere and ask as well.
         let cluster = self.electorate_without(NodeSet::EMPTY);
         let alive = self.mesh().with(self.config.me);
-        let wants = match self.views.role() {
-            MemberState::Member | MemberState::Leaving if self.holds_any() => true,
-            MemberState::Member => cluster.authority(alive) != Authority::Own,
-            MemberState::Observer => {
-                self.views.has_waited() && cluster.authority(alive) != Authority::Own
-            }
-            MemberState::Leaving | MemberState::Left | MemberState::Refused => false,
-        };
+        let wants = self.hears_witness(now)
+            && match self.views.role() {
+                MemberState::Member | MemberState::Leaving if self.holds_any() => true,
+                MemberState::Member => cluster.authority(alive) != Authority::Own,
+                MemberState::Observer => {
+                    self.views.has_waited() && cluster.authority(alive) != Authority::Own
+                }
+                MemberState::Leaving | MemberState::Left | MemberState::Refused => false,
+            };
         if wants && !self.is_in_the_way() && cluster.authority(side) == Authority::Asks {
             side
         } else {
             NodeSet::EMPTY
         }
+    }
+
+    /// Whether a member has not granted this node's last two heartbeats. Its own ones may still
+    /// arrive, and stay fresh for longer than a lease lasts.
+    fn is_deaf(&self, now: Now, node: NodeId) -> bool {
+        let renewed = self.incarnation(node).and_then(|incarnation| incarnation.renewed);
+        renewed.is_some_and(|sent| now >= sent + self.interval(node) * 5 / 2)
+    }
+
+    /// Whether the witness answered within a lease. A node that cannot receive a vote must not take
+    /// it away from the others.
+    fn hears_witness(&self, now: Now) -> bool {
+        let newest = self.witness().and_then(Client::newest);
+        newest.is_some_and(|(_, at)| now <= at + self.config.timing.lease)
     }
 
     fn hear_witness(&mut self, now: Now, bytes: &[u8]) -> Result<(), Reject> {

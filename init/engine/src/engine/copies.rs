@@ -10,22 +10,29 @@
 //! - The holder lets its copy write alone only when the partner's right is over for certain.
 //!
 //! The right is in memory only, and lasts for T on the partner's clock, from when the partner
-//! *sent* the heartbeat that the holder's one echoes. The holder counts T′ from its own newest
-//! lending heartbeat, which is later. See "Mirrored data" in `docs/protocol.md`.
+//! *sent* the heartbeat that the holder's one echoes. The holder counts T′ from when it *received*
+//! that heartbeat, which is later. [`right`] has the partner's side. See "Mirrored data" in
+//! `docs/protocol.md`.
 //!
 //! A seized resource has no partner. Its data here is either usable by itself, or not at all.
 
+mod right;
+
+use self::right::Right;
 use super::Engine;
 use super::outbox::Queued;
 use crate::claims::Hold;
 use crate::codec::{Acceptance, Beat, Standing};
+use crate::config::SplitBrain;
 use crate::group::Member;
 use crate::limits;
+use crate::membership::Authority;
 use crate::pauses::Reading;
 use crate::schedule::Timer;
 use crate::surface::{CopyState, CopyStatus, Event, Fatal, Gone};
 use crate::timing;
 use crate::types::{GroupId, NodeId, NodeSet, Now, ResourceId};
+use crate::witness::Client;
 
 /// In [`crate::codec::GroupLine::fit`] of a group with a mirrored resource: the copy there is in
 /// sync. From the holder, this lends the right to promote.
@@ -37,19 +44,24 @@ const USABLE: i16 = 4;
 /// From a holder that stops the group: it still lends the right, for it may die before it is done.
 /// Older releases lend none then, and do not say this.
 const STILL_LENDS: i16 = 8;
+/// As a holder, that node waits for [`timing::long_right`]. Older releases do not.
+const WAITS_LONG: i16 = 16;
+/// As a holder, that node then waits for a new vote of the witness. Older releases do not.
+const AWAITS_VOTE: i16 = 32;
 
 /// What this node knows of the copies of a group's data.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Copies {
     /// The copy here.
     own: CopyStatus,
-    /// This node has a right to promote until then.
-    right: Option<Now>,
+    /// This node's right to promote.
+    right: Right,
     /// This node's clock may have stood still until then, so no right counts from an earlier time.
     awake: Now,
     /// The partner may have gone on alone meanwhile: it has not said since then that it is in sync.
     doubted: bool,
-    /// When this node lent the partner a right that may not be over yet, and with which heartbeat.
+    /// From when a right counts that this node lent and that may not be over yet, and with which
+    /// heartbeat it was lent.
     lent: Option<Now>,
     lent_by: u64,
     /// This node took the group over by its right, and its copy has not asked since.
@@ -68,7 +80,7 @@ impl Copies {
     pub(crate) fn new(now: Now) -> Copies {
         Copies {
             own: CopyStatus::default(),
-            right: None,
+            right: Right::default(),
             awake: Now::ZERO,
             doubted: false,
             lent: Some(now),
@@ -89,6 +101,9 @@ impl Engine {
         if let Some(group) = group {
             let before = core::mem::replace(&mut self.groups[group.index()].copies.own, copy);
             self.groups[group.index()].copies.doubted &= copy.state != CopyState::Alone;
+            if copy.state == CopyState::Unusable {
+                self.groups[group.index()].copies.right.end();
+            }
             let in_use = match self.resources[resource.index()] {
                 Member::Idle => false,
                 Member::Running => true,
@@ -120,9 +135,11 @@ impl Engine {
         let releasing = self.groups[id.index()].claim.hold == Hold::Releasing;
         let said = [
             (synced, SYNCED),
-            (self.has_right(id), RIGHT),
+            (copies.right.is_alive(self.schedule.now), RIGHT),
             (!self.is_copy_old(id), USABLE),
             (releasing, STILL_LENDS),
+            (true, WAITS_LONG),
+            (self.awaits_vote(), AWAITS_VOTE),
         ];
         said.into_iter().filter(|(yes, _)| *yes).map(|(_, bit)| bit).sum()
     }
@@ -152,20 +169,36 @@ impl Engine {
     }
 
     fn has_right(&self, id: GroupId) -> bool {
-        let right = self.groups[id.index()].copies.right;
-        right.is_some_and(|until| self.schedule.now < until)
+        self.groups[id.index()].copies.right.is_valid(self.schedule.now)
+    }
+
+    /// Whether this node needs the witness whenever its partner is silent.
+    fn awaits_vote(&self) -> bool {
+        let alone =
+            self.electorate_without(NodeSet::EMPTY).authority(NodeSet::only(self.config.me));
+        let is_pair = self.config.nodes.len() == 2;
+        self.config.split_brain == SplitBrain::WITNESS && is_pair && alone == Authority::Asks
+    }
+
+    /// Passes the witness's newest answer, to a question sent at `asked`, to the rights to promote.
+    pub(super) fn extend_rights(&mut self, now: Now, asked: Now) {
+        let Some((answer, _)) = self.witness().and_then(Client::newest) else { return };
+        for group in &mut self.groups {
+            group.copies.right.hear_witness(now, &answer, asked + self.config.timing.lease);
+        }
     }
 
     /// T: how long a right to promote lasts. It spans a takeover: the silence, the arbiter's answer
-    /// and the votes.
-    fn right_lasts(&self, id: GroupId) -> Now {
+    /// and the votes. `is_long` is false for a holder of an older release.
+    fn right_lasts(&self, id: GroupId, is_long: bool) -> Now {
         if self.fences() {
             // Switching a node off may take long. Only that ends its right.
             return limits::LONGEST;
         }
         let timing = &self.config.timing;
         let wait = self.grants.wait(self.config.groups[id.index()].guarded);
-        timing::right(wait.max(timing.deadtime), timing.keepalive)
+        let right = timing::right(wait.max(timing.deadtime), timing.keepalive);
+        if is_long { timing::long_right(right, timing.deadtime) } else { right }
     }
 
     /// Records that the heartbeat that is encoded now lends the partner a right.
@@ -176,8 +209,11 @@ impl Engine {
                 && self.copy_word(id) & SYNCED != 0
                 && !self.is_partner_off(id);
             if lends {
+                // The right counts from the partner's heartbeat that this one echoes.
+                let partner = self.partner(id).and_then(|partner| self.incarnation(partner));
+                let heard = partner.and_then(|it| it.heard_at.into_iter().flatten().max());
                 let copies = &mut self.groups[id.index()].copies;
-                (copies.lent, copies.lent_by) = (Some(self.schedule.now), self.beats.sequence());
+                (copies.lent, copies.lent_by) = (copies.lent.max(heard), self.beats.sequence());
                 copies.taken = false;
             }
         }
@@ -199,7 +235,8 @@ impl Engine {
         for id in self.config.group_ids() {
             if self.data(id).is_some() && self.partner(id) != node {
                 let copies = &mut self.groups[id.index()].copies;
-                (copies.right, copies.awake) = (None, now);
+                copies.right.end();
+                copies.awake = now;
                 copies.doubted = copies.own.state != CopyState::Alone;
             }
         }
@@ -217,6 +254,7 @@ impl Engine {
             if self.data(id).is_none() || self.partner(id) != Some(sender) {
                 continue;
             }
+            self.groups[id.index()].copies.right.hear_partner();
             let Some(peer) = self.incarnation(sender) else { continue };
             let Some(word) = peer.reported.groups[id.index()] else { continue };
             let newest = beat.core.seq == peer.heard;
@@ -226,7 +264,8 @@ impl Engine {
                 && echo.acceptance == Acceptance::Confirmed
                 && !self.groups[id.index()].claim.may_act();
             let sent = sent.filter(|sent| *sent >= self.groups[id.index()].copies.awake);
-            let until = sent.filter(|_| lends).map(|sent| sent + self.right_lasts(id));
+            let lasts = self.right_lasts(id, said & WAITS_LONG != 0);
+            let until = sent.filter(|_| lends).map(|sent| sent + lasts);
             let copies = &mut self.groups[id.index()].copies;
             copies.doubted &= sent.is_none() || said & SYNCED == 0;
             // It heard a later heartbeat than the last one that lent a right, and accepts no older
@@ -234,9 +273,16 @@ impl Engine {
             if said & RIGHT == 0 && echo.heard > copies.lent_by {
                 copies.lent = None;
             }
-            // A holder that restarted does not know what it lent, and waits until that is over.
-            if newest && word.claim.hold != Hold::Never {
-                copies.right = until.and_then(|until| Some(until).max(copies.right));
+            match until {
+                _ if !newest => {}
+                // A holder that restarted does not know what it lent, and waits until that is over.
+                _ if word.claim.hold == Hold::Never => copies.right.forget_witness(),
+                Some(until) => copies.right.grant(until, said & AWAITS_VOTE != 0),
+                None => {
+                    if copies.right.recall(self.schedule.now, echo.heard, self.beats.sequence()) {
+                        self.beats.urge();
+                    }
+                }
             }
         }
     }
@@ -280,23 +326,25 @@ impl Engine {
             self.outbox.log(Event::CopyOld { group: id, yes: old });
             self.changed();
         }
-        if let Some(until) = self.groups[id.index()].copies.right.filter(|until| now < *until) {
+        if let Some(until) =
+            self.groups[id.index()].copies.right.expires_at().filter(|until| now < *until)
+        {
             self.schedule.set(Timer::Run, until);
         }
     }
 
     /// This node begins to hold the group. A primary needs no right.
     pub(super) fn use_right(&mut self, id: GroupId) {
-        let taken = self.has_right(id);
         let copies = &mut self.groups[id.index()].copies;
-        (copies.taken, copies.right) = (taken, None);
+        copies.taken = copies.right.exercise(self.schedule.now);
     }
 
     /// Answers a copy that asks whether it may write alone. If this node has lost its lease
     /// meanwhile or was paused, the frozen copy cannot be unmounted, so the node resets itself.
     pub(super) fn answer_copy(&mut self, now: Now, id: GroupId) {
         let Some(resource) = self.data(id) else { return };
-        let over = timing::surely_over(self.right_lasts(id));
+        let over = timing::surely_over(self.right_lasts(id, true));
+        let (awaits_vote, voted) = (self.awaits_vote(), self.lease.word.map(|(asked, _)| asked));
         let leased = self.holds_lease(now) && !self.groups[id.index()].yielding;
         // An incarnation that leaves in order starts nothing any more, so its right does not matter.
         let partner = self.partner(id).and_then(|partner| self.incarnation(partner));
@@ -318,8 +366,10 @@ impl Engine {
             }
             return;
         }
-        let until = copies.lent.filter(|_| !left).map_or(now, |lent| lent + over);
-        if copies.taken || now >= until {
+        let until = copies.lent.filter(|_| !left).map(|lent| lent + over);
+        // The partner learns of such a vote from the witness, and so that its right is void.
+        let passed = if awaits_vote { voted } else { Some(now) };
+        if copies.taken || passed >= until {
             let first = copies.answered.replace(now).is_none();
             copies.taken = false;
             self.schedule.set(Timer::Run, now + limits::ANSWER_AGAIN);
@@ -327,11 +377,11 @@ impl Engine {
             if first {
                 self.outbox.log(Event::CopyAlone { group: id });
             }
-        } else {
+        } else if let Some(until) = until {
             let told = core::mem::replace(&mut copies.told, true);
             self.schedule.set(Timer::Run, until);
             if !told {
-                self.outbox.log(Event::CopyWaits { group: id, left: until - now });
+                self.outbox.log(Event::CopyWaits { group: id, left: until.saturating_sub(now) });
             }
         }
     }
@@ -342,6 +392,10 @@ impl Engine {
         let me = self.config.me;
         let own =
             || self.config.group_ids().filter(|id| self.config.groups[id.index()].may_run(me));
-        own().next().is_some() && own().all(|id| self.is_copy_old(id))
+        let is_hopeless = |id: GroupId| {
+            self.is_copy_old(id)
+                && !self.groups[id.index()].copies.right.is_alive(self.schedule.now)
+        };
+        own().next().is_some() && own().all(is_hopeless)
     }
 }

@@ -97,7 +97,7 @@ impl Client {
             seq: self.sends.next(now),
             wait: millis(self.wait),
             side,
-            heard: self.newest.map(|(answer, _)| answer.challenge),
+            heard: self.newest.map(|(answer, _)| answer.challenge.echo()),
         })
     }
 

@@ -7,6 +7,10 @@
 //! version 1 | kind 1 | cluster id 4, LE | body (postcard) | MAC 16
 //! ```
 //!
+//! An answer of kind 3 has [`Answer::last_rival`] after the body of kind 2. Older nodes reject it,
+//! and older witnesses reject any other question, so a node requests it by the lowest bit of the
+//! echoed clock: see [`Challenge::echo`].
+//!
 //! The MAC is HMAC-SHA-256 over a label and everything before it, truncated to 16 bytes (RFC 2104
 //! section 5). It is verified before the body is decoded. The label keeps these messages and
 //! heartbeats apart, even if somebody uses one key for both.
@@ -29,6 +33,7 @@ const LABEL: &[u8; 16] = b"kodo witness 1\0\0";
 const HEADER: usize = 6;
 const QUESTION: u8 = 1;
 const ANSWER: u8 = 2;
+const LONG_ANSWER: u8 = 3;
 
 /// A node's question to the witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +81,10 @@ pub struct Answer {
     pub word: Word,
     /// The node with a grant: the asker, or the one that blocks it; otherwise any.
     pub holder: Option<Holder>,
+    /// A number that grows with each grant of this witness incarnation to another node than the
+    /// asker. `None` unless the question requested it and the witness knows it.
+    #[serde(skip)]
+    pub last_rival: Option<u64>,
 }
 
 /// The witness's verdict on one question.
@@ -103,6 +112,28 @@ pub struct Holder {
     pub node: NodeId,
     /// How long the grant lasts, in milliseconds, rounded up.
     pub left: u32,
+}
+
+impl Challenge {
+    /// The challenge of a witness whose clock shows `now`. The microseconds are even.
+    pub(super) fn new(life: u64, now: Now) -> Challenge {
+        Challenge { life, at: u64::try_from(now.as_micros()).unwrap_or(u64::MAX) & !1 }
+    }
+
+    /// The echo that requests a long answer. Its microseconds are odd, and never later.
+    pub(super) fn echo(self) -> Challenge {
+        Challenge { at: self.at.checked_sub(1).map_or(0, |earlier| earlier | 1), ..self }
+    }
+
+    /// When this witness made the challenge of an echo.
+    pub(super) fn issued_at(self) -> Now {
+        Now::from_micros(self.at.saturating_add(self.at & 1))
+    }
+
+    /// Whether this echo requests a long answer from the witness incarnation `life`.
+    pub(super) fn requests_long_answer(self, life: u64) -> bool {
+        self.life == life && self.at & 1 == 1
+    }
 }
 
 impl Question {
@@ -170,7 +201,10 @@ impl Codec {
 
     /// Encodes an answer.
     pub fn answer(&self, answer: &Answer) -> WitnessFrame {
-        self.seal(ANSWER, answer)
+        match answer.last_rival {
+            Some(last_rival) => self.seal(LONG_ANSWER, &(answer, last_rival)),
+            None => self.seal(ANSWER, answer),
+        }
     }
 
     /// Checks and decodes a question.
@@ -187,7 +221,12 @@ impl Codec {
     /// # Errors
     /// [`Reject::Malformed`], [`Reject::OtherCluster`] or [`Reject::Forged`].
     pub fn heard(&self, bytes: &[u8]) -> Result<Answer, Reject> {
-        let answer: Answer = self.open(ANSWER, bytes)?;
+        let answer = if bytes.get(1) == Some(&LONG_ANSWER) {
+            let (answer, last_rival) = self.open(LONG_ANSWER, bytes)?;
+            Answer { last_rival: Some(last_rival), ..answer }
+        } else {
+            self.open(ANSWER, bytes)?
+        };
         answer.valid().then_some(answer).ok_or(Reject::Malformed)
     }
 

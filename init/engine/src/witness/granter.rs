@@ -23,6 +23,8 @@ pub struct Granter {
     /// Until then, nothing is granted.
     free_at: Now,
     lives: Vec<Life, { limits::WITNESS_LIVES }>,
+    /// By node: the stamp of its newest grant, or 0. See [`Granter::stamp`].
+    stamps: [u64; limits::NODES],
 }
 
 /// An incarnation of a node that asked a fresh question lately.
@@ -40,7 +42,13 @@ struct Life {
 impl Granter {
     /// Creates a witness that has just started. It grants nothing for `hold_off`.
     pub fn new(life: u64, hold_off: Now, now: Now) -> Granter {
-        Granter { life, hold_off, free_at: now + hold_off, lives: Vec::new() }
+        Granter {
+            life,
+            hold_off,
+            free_at: now + hold_off,
+            lives: Vec::new(),
+            stamps: [0; limits::NODES],
+        }
     }
 
     /// Answers an authentic question that was received at `now`.
@@ -54,14 +62,17 @@ impl Granter {
         }
         let word =
             if self.remember(now, question) { self.decide(now, question) } else { Word::Unproven };
+        let is_long = question.heard.is_some_and(|heard| heard.requests_long_answer(self.life));
+        let rivals = self.stamps.iter().enumerate().filter(|(n, _)| *n != question.node.index());
         Ok(Answer {
             node: question.node,
             boot: question.boot,
             seq: question.seq,
             side: question.side,
-            challenge: Challenge { life: self.life, at: micros(now) },
+            challenge: Challenge::new(self.life, now),
             word,
             holder: self.holder(now, question),
+            last_rival: rivals.map(|(_, stamp)| *stamp).max().filter(|_| is_long),
         })
     }
 
@@ -90,12 +101,13 @@ impl Granter {
     /// Then it must not change anything.
     fn remember(&mut self, now: Now, question: &Question) -> bool {
         let heard = question.heard.filter(|heard| heard.life == self.life);
-        let Some(age) = heard.map(|heard| now.checked_sub(Now::from_micros(heard.at))) else {
+        let Some(age) = heard.map(|heard| now.checked_sub(heard.issued_at())) else {
             return false;
         };
         let Some(age) = age else {
             // The challenge is from the future of this clock, so this memory is an old copy.
             self.free_at = now + self.hold_off;
+            self.stamps = [self.stamp(now); limits::NODES];
             return false;
         };
         if age > question.wait() {
@@ -143,7 +155,13 @@ impl Granter {
         let until = now + question.wait();
         let before = asker.word(now).map_or(until, |(_, before)| before);
         asker.granted = Some((question.side, until.max(before)));
+        self.stamps[question.node.index()] = self.stamp(now);
         Word::Granted
+    }
+
+    /// A number greater than all stamps so far: the clock in microseconds, if that has advanced.
+    fn stamp(&self, now: Now) -> u64 {
+        self.stamps.iter().fold(micros(now), |stamp, old| stamp.max(old.saturating_add(1)))
     }
 
     /// A grant that excludes this question's side.

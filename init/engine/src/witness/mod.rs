@@ -44,6 +44,9 @@
 //!   witness must not be restored from a snapshot without a restart, and there must be only one of
 //!   it.
 //!
+//! An answer also shows whether any other node got a grant since an earlier answer
+//! ([`Answer::last_rival`]). A replica that is still current proves that by it.
+//!
 //! If the witness's machine stops for a while, its grants last longer, which is safe.
 
 mod client;

@@ -56,6 +56,7 @@ mod layout {
             challenge: challenge(),
             word: Word::HoldingOff(300),
             holder: Some(Holder { node: A, left: 999 }),
+            last_rival: None,
         }
     }
 
@@ -105,6 +106,28 @@ mod layout {
     }
 
     #[test]
+    fn long_answer_is_the_short_one_and_the_stamp() {
+        let long = Answer { last_rival: Some(300), ..answer() };
+        let (short, bytes) = (hex(&codec().answer(&answer())), codec().answer(&long));
+        assert!(hex(&bytes).starts_with(&format!("0103{}ac02", &short[4..short.len() - 32])));
+        assert_eq!(codec().heard(&bytes), Ok(long));
+    }
+
+    #[test]
+    fn only_a_node_that_requests_it_gets_a_long_answer() {
+        let now = Now::from_micros(5_000_001);
+        let mut granter = Granter::new(LIFE, ms(2000), Now::ZERO);
+        let mut ask = |seq, heard| {
+            granter.judge(now, &Question { seq, heard, ..question() }).expect("an answer")
+        };
+        let first = ask(1, Some(Challenge { life: LIFE + 1, at: 7 }));
+        assert_eq!(first.last_rival, None, "the challenge of an older witness may be odd");
+        assert_eq!(ask(2, Some(first.challenge)).last_rival, None, "older nodes echo it as it is");
+        let long = ask(3, Some(first.challenge.echo()));
+        assert_eq!((long.word, long.last_rival), (Word::Granted, Some(0)));
+    }
+
+    #[test]
     fn the_longest_messages_fit() {
         let most = Challenge { life: u64::MAX, at: u64::MAX };
         let question = Question {
@@ -123,6 +146,7 @@ mod layout {
             challenge: most,
             word: Word::HoldingOff(u32::MAX),
             holder: Some(Holder { node: NodeId(31), left: u32::MAX }),
+            last_rival: Some(u64::MAX),
         };
         assert!(codec().ask(&question).len() <= limits::WITNESS);
         assert!(codec().answer(&answer).len() <= limits::WITNESS);

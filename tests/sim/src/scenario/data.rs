@@ -12,7 +12,7 @@ use crate::facts::Facts;
 use crate::plan::{Fault, On, Part, Plan, Policy, Way, Wish};
 
 /// A pair with a witness or with power fencing, or two nodes with copies and a third one that votes.
-fn mirrored(draft: &mut Draft) {
+pub(super) fn mirrored(draft: &mut Draft) {
     match draft.rng.below(5) {
         0..3 => witness::pair(draft),
         3 => fence::pair(draft),
@@ -25,7 +25,7 @@ fn mirrored(draft: &mut Draft) {
     with_volume(draft);
 }
 
-fn with_volume(draft: &mut Draft) {
+pub(super) fn with_volume(draft: &mut Draft) {
     draft.plan.cluster.volume = true;
     // Longer than a volume may take to start.
     draft.plan.cluster.failure_timeout = secs(90);
@@ -34,13 +34,13 @@ fn with_volume(draft: &mut Draft) {
 }
 
 /// Nothing passes between the two copies.
-fn unreplicated() -> Fault {
+pub(super) fn unreplicated() -> Fault {
     let (these, those) = (Part::only(0), Part::only(1));
     Fault::Apart { these, those, way: Way::Both, on: On::Replication }
 }
 
 /// Nothing passes between the two nodes with copies.
-fn cut() -> Fault {
+pub(super) fn cut() -> Fault {
     let (these, those) = (Part::only(0), Part::only(1));
     Fault::Apart { these, those, way: Way::Both, on: On::All }
 }

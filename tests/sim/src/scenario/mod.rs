@@ -2,6 +2,7 @@
 //!
 //! The checkers judge the promises in every run. A judge adds the conditions of its own scenario.
 
+mod availability;
 mod boots;
 mod chaos;
 mod data;
@@ -177,6 +178,10 @@ static ALL: &[Scenario] = &[
     data::VOLUME_BOTH_DARK,
     data::VOLUME_MOVE,
     data::VOLUME_AMID_FAULTS,
+    availability::VOLUME_SINGLE_FAULT,
+    availability::VOLUME_DEAF_HOLDER,
+    availability::VOLUME_WITNESS_STALLS,
+    availability::VOLUME_LATE_WITNESS_LOSS,
     chaos::RANDOM,
 ];
 

@@ -1,0 +1,109 @@
+//! A standby's right to promote its replica: the proof that the holder has not run degraded.
+//!
+//! Owns how the right begins, is prolonged and ends. The parent module has the holder's side.
+//!
+//! In a pair with a witness, the holder runs degraded only with a vote that it requested after the
+//! right had expired. So an expired right is as good as new while the witness shows that the holder
+//! has had no vote since.
+
+use crate::types::Now;
+use crate::witness::{Answer, Word};
+
+/// The right to promote of one group on this node.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(super) struct Right {
+    /// The holder granted it until then.
+    until: Option<Now>,
+    /// The holder promised to wait for a vote of the witness.
+    is_extensible: bool,
+    /// The witness's incarnation and its stamp of the holder's newest vote, from before `until`.
+    /// `None` once either has changed.
+    witnessed: Option<(u64, u64)>,
+    /// The witness's vote for this node keeps the holder from a vote until then.
+    extended_until: Option<Now>,
+    /// This node's newest heartbeat when the holder ceased to grant the right.
+    recalled_after: Option<u64>,
+    /// This node has taken the group over. Only `witnessed` is left, in case it loses its lease
+    /// before its disk records the other replica as outdated.
+    is_used: bool,
+}
+
+impl Right {
+    /// Whether the replica here has every acknowledged write.
+    pub(super) fn is_valid(&self, now: Now) -> bool {
+        self.until.max(self.extended_until).is_some_and(|until| now < until)
+    }
+
+    /// Whether the right is valid, or a vote of the witness may make it so.
+    pub(super) fn is_alive(&self, now: Now) -> bool {
+        self.is_valid(now) || self.witnessed.is_some()
+    }
+
+    /// When [`Right::is_valid`] ends.
+    pub(super) fn expires_at(&self) -> Option<Now> {
+        self.until.max(self.extended_until)
+    }
+
+    /// Takes a heartbeat that grants the right.
+    pub(super) fn grant(&mut self, until: Now, is_extensible: bool) {
+        (self.until, self.recalled_after) = (self.until.max(Some(until)), None);
+        match is_extensible {
+            true => self.is_extensible = true,
+            false => self.forget_witness(),
+        }
+    }
+
+    /// Takes a heartbeat that does not grant it. `echoed` is this node's newest heartbeat that the
+    /// holder received, and `sent` the newest one sent. The right ends only once the holder has
+    /// shown that it still receives: a deaf holder gains nothing by that, and its standby needs the
+    /// right. True if the holder should get a heartbeat to show it.
+    pub(super) fn recall(&mut self, now: Now, echoed: u64, sent: u64) -> bool {
+        match self.recalled_after {
+            None if self.is_alive(now) => {
+                self.recalled_after = Some(sent);
+                return true;
+            }
+            Some(after) if echoed <= after => {}
+            _ => self.end(),
+        }
+        false
+    }
+
+    /// Takes an answer of the witness. A vote in it would last until `lease_end`.
+    pub(super) fn hear_witness(&mut self, now: Now, answer: &Answer, lease_end: Now) {
+        let shown = answer.last_rival.map(|stamp| (answer.challenge.life, stamp));
+        if self.is_extensible && self.until.is_some_and(|until| now < until) {
+            self.witnessed = shown;
+        } else if self.witnessed != shown {
+            self.witnessed = None;
+        }
+        if self.witnessed.is_some() && answer.word == Word::Granted {
+            self.extended_until = Some(lease_end);
+        }
+    }
+
+    /// The witness proves nothing any more: the holder has not promised to wait for it.
+    pub(super) fn forget_witness(&mut self) {
+        (self.is_extensible, self.witnessed, self.extended_until) = (false, None, None);
+    }
+
+    /// This node takes the group over. True if it does so by this right.
+    pub(super) fn exercise(&mut self, now: Now) -> bool {
+        let is_valid = self.is_valid(now);
+        let witnessed = self.witnessed.filter(|_| is_valid);
+        *self = Right { witnessed, is_used: true, ..Right::default() };
+        is_valid
+    }
+
+    /// Takes any fresh heartbeat of the partner. It may get a lease by this node's answer, which the
+    /// witness would not show, so a right that was used is void.
+    pub(super) fn hear_partner(&mut self) {
+        if self.is_used {
+            self.end();
+        }
+    }
+
+    pub(super) fn end(&mut self) {
+        *self = Right::default();
+    }
+}
