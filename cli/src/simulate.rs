@@ -249,7 +249,7 @@ mod tests {
              \nfail node1\n  start www on node2 (failover)\n    because node1: not a member\n\
              \njoin node1\n  nothing is done\n\
              \nwait\n  nothing is done\n\
-             \nmove www=node1\n  stop www on node2\n  start www on node1 (operator's order)\n    \
+             \nmove www=node1\n  stop www on node2\n  start www on node1 (operator command)\n    \
              because worth 1 there; node2: open, worth 0\n\
              \nfail node2\n  nothing is done\n"
         );
@@ -329,7 +329,7 @@ mod tests {
         assert_eq!(
             told,
             "now, as node2 says\n  www on node2\n\
-             \nonline node1\n  stop www on node2\n  start www on node1 (operator's order)\n    \
+             \nonline node1\n  stop www on node2\n  start www on node1 (operator command)\n    \
              because worth 1 there; node2: open, worth 0\n"
         );
         let banned = running(|status| {
@@ -365,10 +365,10 @@ mod tests {
     #[test]
     fn what_a_node_cannot_know_is_refused() {
         for (word, change) in [
-            ("no member", "view"),
+            ("not a member", "view"),
             ("another cluster file", "file"),
             ("too old", "groups"),
-            ("does not hear node1", "nodes"),
+            ("cannot reach node1", "nodes"),
         ] {
             let status = running(|status| match change {
                 "view" => status["view"] = serde_json::Value::Null,

@@ -163,21 +163,21 @@ fn it_speaks_for_one_of_two_and_then_for_the_other() {
     let to = witness.address;
     let (mut a, mut b) = (Node::new("web", WEB, 0), Node::new("web", WEB, 1));
     a.until(to, Word::Granted);
-    assert!(witness.read("web: speaks for").contains("speaks for a from now on"));
+    assert!(witness.read("web: votes for").contains("votes for a from now on"));
     assert_eq!(b.wants(to), Word::Unproven);
     let begin = Instant::now();
     while begin.elapsed() < 2 * WAIT {
         assert_eq!(a.wants_freshly(to), Word::Granted);
         assert_eq!(b.wants_freshly(to), Word::Taken);
     }
-    witness.read("web: b is refused: a has the word");
+    witness.read("web: b is refused: a has the vote");
     // a stops asking, and b gets the grant no earlier than W after a's last one
     let before = Instant::now();
     assert_eq!(a.wants_freshly(to), Word::Granted);
     b.until(to, Word::Granted);
     assert!(before.elapsed() >= WAIT, "after {:?}", before.elapsed());
     assert_eq!(a.wants_freshly(to), Word::Taken);
-    witness.read("web: speaks for b from now on");
+    witness.read("web: votes for b from now on");
     // the witness runs as nobody, whoever started it
     let status = std::fs::read_to_string(format!("/proc/{}/status", witness.child.id())).unwrap();
     let user = status.lines().find(|line| line.starts_with("Uid:")).unwrap();
@@ -215,7 +215,7 @@ fn clusters_are_strangers_to_each_other() {
     let short = Duration::from_millis(100);
     assert_eq!(Node::new("shop", WEB, 0).ask(to, true, short), None);
     assert_eq!(Node::new("else", WEB, 0).ask(to, true, short), None);
-    witness.read("packets ignored since the start: 1 signed by no key");
+    witness.read("packets ignored since the start: 1 not signed with a key");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use kodo_engine::types::{NodeId, NodeSet};
 use super::{Future, words};
 
 /// The error for an older node, whose status lacks some facts.
-const OLD: &str = "the node that answered is too old to tell its whole state: name a newer one \
+const OLD: &str = "the node that answered is too old to report its whole state: name a newer one \
                    with --node";
 
 impl Future {
@@ -68,7 +68,7 @@ impl Future {
             let member = future.nodes.members.contains(id);
             if member && node.role == ClusterRole::Dead {
                 return Err(format!(
-                    "{} does not hear {}, a member of its view: it is cut off, or the cluster is \
+                    "{} cannot reach {}, a member of its view: it is cut off, or the cluster is \
                      just changing. Ask again, or name another node with --node",
                     status.node, node.name
                 ));
@@ -137,7 +137,7 @@ impl Future {
 fn view(status: &Status) -> Result<&View, String> {
     status.view.as_ref().ok_or_else(|| {
         format!(
-            "{} is no member of the cluster at present, so it does not know its state: name \
+            "{} is not a member of the cluster at present, so it does not know its state: name \
              another node with --node",
             status.node
         )

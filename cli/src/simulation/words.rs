@@ -135,8 +135,8 @@ fn cause(cause: Cause) -> &'static str {
         Cause::Start => "first start",
         Cause::Failover => "failover",
         Cause::Failback => "failback",
-        Cause::Move => "operator's order",
-        Cause::Health => "clients out of reach",
+        Cause::Move => "operator command",
+        Cause::Health => "unreachable for clients",
         Cause::Displaced => "makes room, or follows",
     }
 }

@@ -57,7 +57,7 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
     log(&Line {
         level: Level::Info,
         text: format!(
-            "listens on {place} for {number}: {names}; grants nothing for {} s after this start",
+            "listens on {place} for {number}: {names}; no votes during the hold-off of {} s",
             options.hold_off.as_secs_f64()
         ),
     });

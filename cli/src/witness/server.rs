@@ -172,7 +172,7 @@ impl Server {
             self.free = true;
             self.lines.push(Line {
                 level: Level::Info,
-                text: "the hold-off is over: speaks for whoever needs it from now on".to_owned(),
+                text: "the hold-off is over: voting from now on".to_owned(),
             });
         }
         for cluster in &mut self.clusters {
@@ -213,10 +213,10 @@ impl Server {
         }
         rejects.told = (total, Some(now));
         let kinds = counted(&[
-            (rejects.forged, "signed by no key of their cluster"),
+            (rejects.forged, "not signed with a key of their cluster"),
             (rejects.unknown, "of a cluster that is not served here"),
-            (rejects.replayed, "sent before"),
-            (rejects.malformed, "not a question at all"),
+            (rejects.replayed, "replayed"),
+            (rejects.malformed, "malformed"),
         ]);
         let from = rejects.newest.map(|from| format!("; the last came from {from}"));
         let from = from.unwrap_or_default();
@@ -259,18 +259,21 @@ impl Client {
         match known.filter(|known| known.fresh.is_some()) {
             None => say(
                 Level::Info,
-                format!("{name} asks from {from}; a word to it lasts {}", seconds(question.wait())),
+                format!(
+                    "{name} connected from {from}; a vote for it lasts {}",
+                    seconds(question.wait())
+                ),
             ),
             Some(known) if known.boot != question.boot => {
                 say(Level::Info, format!("{name} has restarted"));
             }
             Some(known) if known.silent || known.unheard => {
-                say(Level::Info, format!("{name} asks again, from {from}"));
+                say(Level::Info, format!("{name} is back, at {from}"));
             }
             Some(known) if known.from.ip() != from.ip() => {
                 say(
                     Level::Warn,
-                    format!("{name} asks from {from} now, before from {}", known.from),
+                    format!("{name} changed its address from {} to {from}", known.from),
                 );
             }
             Some(_) => {}
@@ -297,7 +300,7 @@ impl Client {
         if now - first >= AGAIN && !asker.unheard {
             asker.unheard = true;
             let text = format!(
-                "questions of {name} come from {from}, but it does not seem to hear the answers: \
+                "requests of {name} come from {from}, but it does not seem to receive the answers: \
                  is UDP from this machine to it blocked?"
             );
             lines.push(self.line(Level::Warn, &text));
@@ -320,7 +323,7 @@ impl Client {
             Word::Taken => {
                 let holder = answer.holder.map_or_else(String::new, |holder| {
                     format!(
-                        ": {} has the word, for {} more",
+                        ": {} has the vote, for {} more",
                         self.node(holder.node),
                         seconds(Duration::from_millis(holder.left.into()))
                     )
@@ -331,15 +334,15 @@ impl Client {
                 Level::Warn,
                 format!(
                     "{name} is refused for {} more: this witness has just started and may have \
-                     forgotten a word",
+                     forgotten a vote",
                     seconds(Duration::from_millis(left.into()))
                 ),
             ),
             Word::WaitTooLong => (
                 Level::Alert,
                 format!(
-                    "{name} can never be helped: its bound W of {} is longer than the hold-off of \
-                     {}; start this witness again with a longer --hold-off",
+                    "{name} can never get a vote: its failover wait W of {} is longer than the hold-off of \
+                     {}; restart this witness with a longer --hold-off",
                     seconds(question.wait()),
                     seconds(hold_off)
                 ),
@@ -366,7 +369,7 @@ impl Client {
             return;
         }
         for (node, _) in self.told.iter().filter(|old| !words.contains(old)) {
-            let text = format!("speaks for {} no more", self.node(*node));
+            let text = format!("the vote for {} has expired", self.node(*node));
             lines.push(self.line(Level::Info, &text));
         }
         for (node, side) in words.iter().filter(|new| !self.told.contains(new)) {
@@ -375,7 +378,7 @@ impl Client {
                 true => others,
                 false => format!(" with {others}"),
             };
-            let text = format!("speaks for {}{others} from now on", self.node(*node));
+            let text = format!("votes for {}{others} from now on", self.node(*node));
             lines.push(self.line(Level::Alert, &text));
         }
         self.told = words;
@@ -390,7 +393,7 @@ impl Client {
             });
             if silent {
                 let name = self.node(NodeId::from_index(n));
-                let text = format!("{name} has not asked for {} s", SILENT.as_secs());
+                let text = format!("{name} has been silent for {} s", SILENT.as_secs());
                 lines.push(self.line(Level::Warn, &text));
                 if let Some(asker) = &mut self.askers[n] {
                     asker.silent = true;

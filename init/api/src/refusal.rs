@@ -1,5 +1,6 @@
 //! Reasons why a node refuses a request, each with one text and the next step for the operator.
 
+use kodo_engine::NodeId;
 use kodo_engine::surface::Refusal;
 use kodo_node::io::Refused;
 use serde::{Deserialize, Serialize};
@@ -41,10 +42,11 @@ impl Error {
     /// The refusal to switch to a file that a member has not staged yet.
     #[must_use]
     pub fn not_staged(node: &str) -> Error {
-        Error::new(
-            format!("{node} has not staged that cluster file"),
-            "POST it to /v1/file of every node first: `kodo apply` does it",
-        )
+        Error::refused(Refused::Engine(Refusal::NotStaged(NodeId(0))), node)
+    }
+
+    fn refused(refused: Refused, member: &str) -> Error {
+        Error::new(refused.reason(member).to_string(), hint(refused))
     }
 }
 
@@ -55,62 +57,55 @@ impl From<FileRefused> for Error {
                 Error::new(READS_ANOTHER, "nothing was done; try again in a few seconds")
             }
             FileRefused::Unread => Error::new(
-                "the process that reads cluster files ended without an answer, or took too long",
-                "nothing was done; look at the node's log, then try again",
+                "the process that reads cluster files exited without an answer, or timed out",
+                "nothing was done; check the node's log, then try again",
             ),
-            FileRefused::Wrong(why) => {
-                Error::new(why, "the running file goes on; correct this one and apply it again")
-            }
+            FileRefused::Wrong(why) => Error::new(
+                why,
+                "the running file stays active; correct this one and apply it again",
+            ),
         }
     }
 }
 
 impl From<Refused> for Error {
     fn from(refused: Refused) -> Error {
-        let (error, hint) = match refused {
-            Refused::NothingToReload => (
-                "nothing of that group runs here that could read its files again",
-                "ask the node that runs it; its `[[service]]` says by which `reload_signal`",
-            ),
-            Refused::DrillsForbidden => (
-                "drills are not allowed on this cluster",
-                "say drills = true under [cluster] in the cluster file and `kodo apply` it",
-            ),
-            Refused::Engine(Refusal::Unknown) => {
-                ("no such node or group in the cluster file", "look at the names in the status")
-            }
-            Refused::Engine(Refusal::NotMember) => (
-                "that node is not a member of the view at present",
-                "wait until the status shows it as standby or active, or choose another node",
-            ),
-            Refused::Engine(Refusal::NotEligible) => (
-                "that node may not take it: it is on standby, the group failed there too often, or no instance \
-                 is ready there",
-                "bring the node online, clean up the group's fail count, or wait until the status shows the \
-                 instance; then try again",
-            ),
-            Refused::Engine(Refusal::PeerAlive) => (
-                "the peer is heard: it is alive",
-                "use move or standby; takeover-anyway is for a peer that you know to be dead",
-            ),
-            Refused::Engine(Refusal::Untouched) => (
-                "nothing is moved: maintenance is on, or this group is not managed",
-                "end it with maintenance off, or manage the group again, then try again",
-            ),
-            Refused::Engine(Refusal::Blocked) => (
-                "the group is blocked: a stop failed on a node, and it stays there",
-                "see to what could not be stopped there, then clean up the group",
-            ),
-            Refused::Engine(Refusal::NotNow) => (
-                "this node is leaving, or is refused because another machine carries its identity",
-                "ask the other node",
-            ),
-            Refused::Engine(Refusal::NotStaged(_)) => return Error::not_staged("a member"),
-            Refused::Engine(Refusal::Frozen) => (
-                "the nodes run different cluster files: groups are not moved by hand",
-                "apply the file that shall run with `kodo apply`: nodes that have another one take it over",
-            ),
-        };
-        Error::new(error, hint)
+        Error::refused(refused, "a member")
+    }
+}
+
+/// The next step after a refusal. The node's log has the same reason, without this.
+fn hint(refused: Refused) -> &'static str {
+    match refused {
+        Refused::NothingToReload => {
+            "send it to the node that runs the group; the `[[service]]` needs a `reload_signal`"
+        }
+        Refused::DrillsForbidden => {
+            "set drills = true under [cluster] in the cluster file and `kodo apply` it"
+        }
+        Refused::Engine(Refusal::Unknown) => "check the names in `kodo status`",
+        Refused::Engine(Refusal::NotMember) => {
+            "wait until the status shows it as standby or active, or choose another node"
+        }
+        Refused::Engine(Refusal::NotEligible) => {
+            "run `kodo online NODE` or `kodo cleanup GROUP`, or wait until the status shows the \
+             instance or replica as ready; then try again"
+        }
+        Refused::Engine(Refusal::PeerAlive) => {
+            "use move or standby; takeover-anyway is for a peer that you know to be dead"
+        }
+        Refused::Engine(Refusal::Untouched) => {
+            "run `kodo maintenance off` or `kodo manage GROUP`, then try again"
+        }
+        Refused::Engine(Refusal::Blocked) => {
+            "fix what could not be stopped there, then run `kodo cleanup GROUP`"
+        }
+        Refused::Engine(Refusal::NotNow) => "send it to another node",
+        Refused::Engine(Refusal::NotStaged(_)) => {
+            "POST it to /v1/file of every node first, as `kodo apply` does"
+        }
+        Refused::Engine(Refusal::Frozen) => {
+            "run `kodo apply` with the right file: nodes that have another one activate it"
+        }
     }
 }

@@ -72,18 +72,18 @@ impl fmt::Display for Unfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Unfit::Fault(fault) => write!(f, "no node can run it: {fault}"),
-            Unfit::Fixed(fixed) => write!(f, "it changes {fixed}: that needs new images"),
-            Unfit::Slot(resource) => write!(f, "the place of resource {} is gone", resource.0),
+            Unfit::Fixed(fixed) => write!(f, "it changes {fixed}: that requires new images"),
+            Unfit::Slot(resource) => write!(f, "resource #{} no longer has its slot", resource.0),
             Unfit::NewKey => f.write_str(
                 "the running file does not accept the key that the new one signs with: \
-                 add it as the second key first, adopt that file, then swap the two",
+                 add it as the second key first, apply that file, then swap the two",
             ),
             Unfit::OldKey => f.write_str(
                 "the new file does not accept the key that the running one signs with: \
-                 keep it as the second key until the file with the new key first is adopted",
+                 keep it as the second key until the file with the new key first is active",
             ),
             Unfit::Keys => f.write_str("it has the running file's hash, and other keys"),
-            Unfit::Busy => f.write_str("the switch to the staged file is under way: try again"),
+            Unfit::Busy => f.write_str("the staged file is being activated: try again"),
         }
     }
 }

@@ -44,7 +44,7 @@ impl<W: Write> Text<'_, W> {
                 self.path(path)?;
                 self.put(match state {
                     PathState::Up => " is up",
-                    PathState::OneWay => " is heard one way only",
+                    PathState::OneWay => " works in one direction only",
                     PathState::Down => " is down",
                 })
             }
@@ -53,21 +53,21 @@ impl<W: Write> Text<'_, W> {
                 self.put(if up { ": carrier" } else { ": no carrier" })
             }
             Event::Health { health } => self.put(match health {
-                Health::Green => "this node is well again",
-                Health::Yellow => "this node is strained (health yellow)",
-                Health::Red => "this node is ill (health red)",
+                Health::Green => "this node is healthy again",
+                Health::Yellow => "this node is under strain (health yellow)",
+                Health::Red => "this node is unhealthy (health red)",
             }),
             Event::Reachable { yes, ping } => {
                 self.put(if yes {
-                    "clients reach this node"
+                    "this node is reachable for clients"
                 } else {
-                    "clients no longer reach this node"
+                    "this node is unreachable for clients"
                 })?;
                 self.ping(ping)
             }
             Event::Heard { peer, boot, uptime } => {
                 self.node(peer)?;
-                self.put(" is heard")?;
+                self.put(" is reachable")?;
                 self.incarnation(boot, uptime)
             }
             Event::Late { peer, silent } => {
@@ -76,7 +76,7 @@ impl<W: Write> Text<'_, W> {
             }
             Event::Back { peer, silent } => {
                 self.node(peer)?;
-                self.put(" is heard again after ")?;
+                self.put(" is reachable again after ")?;
                 self.ms(silent)
             }
             Event::Dead { peer, evidence } => {
@@ -88,25 +88,25 @@ impl<W: Write> Text<'_, W> {
                 self.node(peer)?;
                 write!(self.out, " restarted (boot {:016x} after {:016x}): up for ", new.0, old.0)?;
                 self.ms(uptime)?;
-                self.put(", its old incarnation silent for ")?;
+                self.put(", previous boot silent for ")?;
                 self.ms(silent)
             }
             Event::Twin { node, kept, refused } => {
-                self.put("two machines are ")?;
+                self.put("duplicate identity: two machines are ")?;
                 self.node(node)?;
                 write!(self.out, ": boot {:016x} stays, boot {:016x} is refused", kept.0, refused.0)
             }
             Event::Refused { yes: true, other } => {
-                write!(self.out, "another machine is ")?;
+                write!(self.out, "duplicate identity: another machine is ")?;
                 self.node(self.config.me)?;
                 write!(
                     self.out,
-                    " (boot {:016x}) and was there first: this one gives everything up",
+                    " (boot {:016x}) and was there first: releasing all groups",
                     other.0
                 )
             }
             Event::Refused { yes: false, .. } => {
-                self.put("the other machine with this identity is gone: taking part again")
+                self.put("the other machine with this identity is gone: rejoining the cluster")
             }
             Event::OtherFile { peer, yes: true, hash } => {
                 self.node(peer)?;
@@ -115,7 +115,7 @@ impl<W: Write> Text<'_, W> {
                     " runs another cluster file ({hash:016x}, here {:016x}): ",
                     self.config.file_hash
                 )?;
-                self.put("takeover goes on, voluntary moves are frozen")
+                self.put("failover still works, planned moves are suspended")
             }
             Event::OtherFile { peer, .. } => {
                 self.node(peer)?;
@@ -123,29 +123,29 @@ impl<W: Write> Text<'_, W> {
             }
             Event::Staged { hash } => {
                 write!(self.out, "a new cluster file ({hash:016x}) is staged: ")?;
-                self.put("it runs when an operator adopts it")
+                self.put("waiting for the command to activate it")
             }
             Event::Parts { group } => {
                 self.group(group)?;
-                self.put(": stops, the new cluster file changes it; it starts again when that runs")
+                self.put(": stops, the new cluster file changes it; it restarts once that file is active")
             }
-            Event::Adopted { hash, before } => write!(
-                self.out,
-                "the new cluster file ({hash:016x}) runs from here on (until now {before:016x})"
-            ),
+            Event::Adopted { hash, before } => {
+                write!(self.out, "activated cluster file {hash:016x}, replacing {before:016x}")
+            }
             Event::Withdrawn { unready } => {
-                self.put("the switch to the new cluster file is given up, the old one goes on: ")?;
+                self.put(
+                    "activation of the new cluster file is cancelled, the old file stays active: ",
+                )?;
                 if unready.is_empty() {
-                    return self
-                        .put("an operator wants another one, or a node that was waited for");
+                    return self.put("another file was requested, or a node did not respond");
                 }
                 self.nodes(unready)?;
-                self.put(" did not get ready; look there, then adopt again")
+                self.put(" did not get ready; check the log there, then run `kodo apply` again")
             }
             Event::Stalled { gap } => {
-                self.put("this node stood still for ")?;
+                self.put("this node stalled for ")?;
                 self.ms(gap)?;
-                self.put(": silence in that time proves nothing")
+                self.put(": heartbeats missed in that time do not count")
             }
             Event::Waiting { until } => {
                 write!(
@@ -165,9 +165,9 @@ impl<W: Write> Text<'_, W> {
                 self.ping(ping)
             }
             Event::NoQuorum { heard, votes, of } => {
-                write!(self.out, "no quorum: {votes} of {of} votes hear each other (")?;
+                write!(self.out, "no quorum: {votes} of {of} votes are reachable (")?;
                 self.nodes(heard)?;
-                self.put("), too few to decide")
+                self.put(")")
             }
             Event::Unguarded { group, granted } => {
                 self.group(group)?;
@@ -182,7 +182,7 @@ impl<W: Write> Text<'_, W> {
             }
             Event::LeftOut { epoch } => write!(
                 self.out,
-                "the others went on without this node: its view {epoch} is void, it joins anew"
+                "the other nodes excluded this node: leaving view {epoch} and rejoining"
             ),
             Event::View { epoch, members } => {
                 write!(self.out, "view {epoch}: ")?;
@@ -200,8 +200,8 @@ impl<W: Write> Text<'_, W> {
                     Cause::Start => " (first start)",
                     Cause::Failover => " (failover)",
                     Cause::Failback => " (failback to a preferred node)",
-                    Cause::Move => " (an operator's order)",
-                    Cause::Health => " (its node does not reach the clients)",
+                    Cause::Move => " (operator command)",
+                    Cause::Health => " (its node is unreachable for clients)",
                     Cause::Displaced => " (it makes room, or follows another group)",
                 })?;
                 self.reasons(&reasons)
@@ -221,7 +221,7 @@ impl<W: Write> Text<'_, W> {
             }
             Event::Awaits { group, first } => {
                 self.group(group)?;
-                self.put(": waits until this runs: ")?;
+                self.put(": waiting for group ")?;
                 self.group(first)
             }
             Event::Started { group, took } => {
@@ -249,17 +249,14 @@ impl<W: Write> Text<'_, W> {
                 self.node(by)?;
                 write!(
                     self.out,
-                    ", which took over (epoch {newer}) while we held it (epoch {epoch})"
+                    ", which took over (epoch {newer}) while this node held it (epoch {epoch})"
                 )
             }
             Event::Conflict { group, peer, ours, theirs } => {
                 self.group(group)?;
-                self.put(": also held by ")?;
+                self.put(": split brain, also active on ")?;
                 self.node(peer)?;
-                write!(
-                    self.out,
-                    " (epoch {theirs}, here {ours}), neither from the other: giving way"
-                )
+                write!(self.out, " (epoch {theirs}, here {ours}): giving way")
             }
             Event::Kept { group, from } => {
                 self.group(group)?;
@@ -268,14 +265,14 @@ impl<W: Write> Text<'_, W> {
                 self.put(" gives way; announcing again")
             }
             Event::LeaseEnded { peer, ping } => {
-                self.put("the lease ended: ")?;
+                self.put("the lease expired: ")?;
                 match peer {
                     Some(silent) => {
-                        self.put("last peer heard ")?;
+                        self.put("last heartbeat ")?;
                         self.ms(silent)?;
                         self.put(" ago")?;
                     }
-                    None => self.put("no peer heard")?,
+                    None => self.put("no heartbeat received")?,
                 }
                 self.ping(ping)
             }
@@ -289,7 +286,7 @@ impl<W: Write> Text<'_, W> {
             }
             Event::StartFailed { resource, overdue } => {
                 self.resource(resource)?;
-                self.put(if overdue { ": start took too long" } else { ": start failed" })
+                self.put(if overdue { ": start timed out" } else { ": start failed" })
             }
             Event::StopBlocked { group, resource } => {
                 self.group(group)?;
@@ -302,21 +299,21 @@ impl<W: Write> Text<'_, W> {
             Event::Obstructed { resource } => {
                 self.resource(resource)?;
                 self.put(
-                    ": another host on the network has it; not used here until that host has gone",
+                    ": address conflict with a foreign host; not bound here until that host is gone",
                 )
             }
             Event::Banned { group, until: Some(until) } => {
                 self.group(group)?;
                 write!(
                     self.out,
-                    ": may not run here until {}.{:03} s",
+                    ": banned from this node until uptime {}.{:03} s",
                     until.as_secs(),
                     until.subsec_millis()
                 )
             }
             Event::Banned { group, until: None } => {
                 self.group(group)?;
-                self.put(": may run here again")
+                self.put(": ban lifted")
             }
             Event::Retrying { group, attempt } => {
                 self.group(group)?;
@@ -349,58 +346,62 @@ impl<W: Write> Text<'_, W> {
                 self.node(node)?;
                 write!(
                     self.out,
-                    " restarted {exits} times without leaving: it runs nothing, as long as others can, until `kodo online "
+                    " crashed {exits} times and is in quarantine: it runs no group that another node can run, until `kodo online "
                 )?;
                 self.node(node)?;
                 self.put("`")
             }
             Event::CopyOld { group, yes: true } => {
                 self.group(group)?;
-                self.put(": may not start here at present: its data here is missing, or may be old")
+                self.put(": may not start here: the local replica is missing or may be outdated")
             }
             Event::CopyOld { group, yes: false } => {
                 self.group(group)?;
-                self.put(": its data here can be used")
+                self.put(": the local replica is usable")
             }
             Event::CopyWaits { group, left } => {
                 self.group(group)?;
-                self.put(": the other copy is out of reach, writes wait for ")?;
+                self.put(": the other replica is unreachable; writes are paused for ")?;
                 self.ms(left)?;
                 self.put(", until its node can no longer take over")
             }
             Event::CopyAlone { group } => {
                 self.group(group)?;
-                self.put(": goes on with the copy here alone, the other one is outdated now")
+                self.put(
+                    ": running degraded on the local replica; the other replica is now outdated",
+                )
             }
             Event::Fencing { peer } => {
                 self.node(peer)?;
-                self.put(" is silent and may still serve: switching it off")
+                self.put(" is silent and may still be active: fencing it (power off)")
             }
             Event::Fenced { peer, off: true } => {
                 self.node(peer)?;
-                self.put(" was switched off, and holds nothing any more")
+                self.put(" was fenced: it is powered off")
             }
             Event::Fenced { peer, off: false } => {
                 self.node(peer)?;
                 self.put(
-                    " could not be switched off: nothing is taken over from it until that works, ",
+                    " could not be fenced: its groups do not fail over until fencing succeeds, ",
                 )?;
-                self.put("or until you are sure that it is off and say `kodo takeover-anyway`")
+                self.put(
+                    "or until you have made sure that it is off and run `kodo takeover-anyway`",
+                )
             }
             Event::Commanded { command } => self.command(command),
             Event::Restored { wishes, serial } => write!(
                 self.out,
-                "state partition: {wishes} earlier orders of operators are known again (table {serial})"
+                "state partition: restored {wishes} operator settings (table {serial})"
             ),
             Event::ImageFile => self.put(
-                "state partition: another cluster file was adopted before this boot, the one of \
-                 this image runs; apply that file again, and flash an image that carries it",
+                "state partition: another cluster file was active before this boot, but the \
+                 image's file runs now; apply that file again, and install an image that has it",
             ),
             Event::Disk { trouble } => self.disk(trouble),
             Event::DiskWorks => {
-                self.put("state partition: works again, and keeps operators' orders")
+                self.put("state partition: works again; operator settings are stored")
             }
-            Event::Left => self.put("left in order"),
+            Event::Left => self.put("left the cluster gracefully"),
             Event::Watchdog { granted } => {
                 self.put("hardware watchdog fires after ")?;
                 self.ms(granted)
@@ -415,7 +416,7 @@ impl<W: Write> Text<'_, W> {
                 self.since(silent)
             }
             Event::WitnessRestarted => {
-                self.put("the witness was restarted: it holds off before it speaks for anybody")
+                self.put("the witness was restarted: it does not vote during its hold-off")
             }
             Event::WitnessSaid { word, holder } => self.word(word, holder),
             Event::WitnessRejected { reject, total } => write!(
@@ -437,7 +438,7 @@ impl<W: Write> Text<'_, W> {
                         Fatal::ReleaseOverdue => "the release was not confirmed in time",
                         Fatal::HelperLost => "a privileged helper was lost",
                         Fatal::DiskLost => "its disk has failed, or was taken away",
-                        Fatal::Drill => "an operator's drill",
+                        Fatal::Drill => "drill requested by an operator",
                     },
                     fatal as u8
                 )
@@ -458,21 +459,21 @@ impl<W: Write> Text<'_, W> {
     fn evidence(&mut self, evidence: &Evidence) -> Result {
         match (evidence.gone, evidence.silent) {
             (Gone::Silent, None) => {
-                self.put("never heard, waited ")?;
+                self.put("never seen, waited ")?;
                 self.ms(self.config.timing.initdead)?;
             }
             (Gone::Silent, Some(silent)) if silent < self.config.timing.deadtime => {
-                self.put("heard ")?;
+                self.put("last heartbeat ")?;
                 self.ms(silent)?;
-                self.put(" ago, but no member")?;
+                self.put(" ago, but not a member")?;
             }
             (Gone::Silent, Some(silent)) => {
                 self.compare("silent", silent, "deadtime", self.config.timing.deadtime)?;
             }
-            (Gone::Restarted, _) => self.put("it restarted, its new incarnation holds nothing")?,
-            (Gone::Left, _) => self.put("it left in order")?,
-            (Gone::Fenced, _) => self.put("it was switched off")?,
-            (Gone::DeclaredDead, _) => self.put("an operator vouches that it is dead")?,
+            (Gone::Restarted, _) => self.put("it rebooted and holds nothing")?,
+            (Gone::Left, _) => self.put("it shut down gracefully")?,
+            (Gone::Fenced, _) => self.put("it was fenced")?,
+            (Gone::DeclaredDead, _) => self.put("an operator declared it dead")?,
         }
         let mut separator = "; ";
         for n in 0..self.config.paths.len() {
@@ -502,8 +503,8 @@ impl<W: Write> Text<'_, W> {
                 self.node(node)
             }
             Command::Maintenance(on) => self.put(match on {
-                true => "maintenance: nothing is touched",
-                false => "maintenance is over",
+                true => "maintenance on",
+                false => "maintenance off",
             }),
             Command::Manage(group, on) => {
                 self.put(if on { "manage " } else { "unmanage " })?;
@@ -516,13 +517,13 @@ impl<W: Write> Text<'_, W> {
                 self.node(node)?;
                 self.put(if once { " once" } else { "" })
             }
-            Command::TakeoverAnyway => self.put("takeover anyway, the silent nodes are dead"),
+            Command::TakeoverAnyway => self.put("takeover-anyway"),
             Command::Cleanup(group) => {
                 self.put("cleanup ")?;
                 self.group(group)
             }
             Command::Leave => self.put("leave"),
-            Command::Adopt(hash) => write!(self.out, "adopt cluster file {hash:016x}"),
+            Command::Adopt(hash) => write!(self.out, "activate cluster file {hash:016x}"),
         }
     }
 
@@ -533,28 +534,25 @@ impl<W: Write> Text<'_, W> {
             DiskTrouble::Unread(waited) => {
                 self.put("not found or not read for ")?;
                 self.ms(waited)?;
-                self.put("; look at the disk and the partition's name")?;
+                self.put("; check the disk and the partition's name")?;
             }
             DiskTrouble::Foreign => {
-                self.put("holds something that is not kodo's and is left alone; clear it with `wipefs` or name another")?;
+                self.put("contains foreign data and is not used; clear it with `wipefs` or name another partition")?;
             }
             DiskTrouble::Unreadable => {
-                return self.put("what is on it does not open (damaged, another cluster, an earlier key): earlier orders are lost, it is written anew");
+                return self.put("cannot be read (corrupt, of another cluster, or signed with an earlier key): stored operator settings are lost, and it is rewritten");
             }
             DiskTrouble::Overdue(waited) => {
                 self.put("a write is not confirmed for ")?;
                 self.ms(waited)?;
-                self.put("; look at the disk")?;
+                self.put("; check the disk")?;
             }
             DiskTrouble::Refused(errno) => {
-                write!(
-                    self.out,
-                    "the kernel refused a write with errno {errno}; look at the disk"
-                )?;
+                write!(self.out, "the kernel refused a write with errno {errno}; check the disk")?;
             }
-            DiskTrouble::Gone => self.put("it went away; look at the disk")?,
+            DiskTrouble::Gone => self.put("it disappeared; check the disk")?,
         }
-        self.put(". Until it works, this node keeps no orders through a power loss")
+        self.put(". Until it works, operator settings on this node do not survive a power loss")
     }
 
     /// `; last 120 ms ago`
@@ -569,11 +567,11 @@ impl<W: Write> Text<'_, W> {
 
     fn word(&mut self, word: Word, holder: Option<Holder>) -> Result {
         match word {
-            Word::Granted => self.put("the witness speaks for this node"),
-            Word::Idle => self.put("the witness was not asked for its word"),
-            Word::Unproven => self.put("the witness wants a fresh question first"),
+            Word::Granted => self.put("the witness votes for this node"),
+            Word::Idle => self.put("the witness's vote was not requested"),
+            Word::Unproven => self.put("the witness requires a fresh request"),
             Word::Taken => {
-                self.put("the witness speaks for ")?;
+                self.put("the witness votes for ")?;
                 match holder {
                     Some(Holder { node, left }) => {
                         self.node(node)?;
@@ -583,10 +581,10 @@ impl<W: Write> Text<'_, W> {
                 }
             }
             Word::HoldingOff(left) => {
-                write!(self.out, "the witness has just started and grants nothing for {left} ms more")
+                write!(self.out, "the witness has just started and does not vote for {left} ms more")
             }
             Word::WaitTooLong => self.put(
-                "the witness never grants: its hold-off is shorter than this cluster's bound W; start it with a longer --hold-off",
+                "the witness can never vote: its hold-off is shorter than this cluster's failover wait W; restart it with a longer --hold-off",
             ),
         }
     }
@@ -606,12 +604,12 @@ impl<W: Write> Text<'_, W> {
     fn ping(&mut self, age: Option<Now>) -> Result {
         match age {
             Some(age) if self.config.split_brain == SplitBrain::WITNESS => {
-                self.put("; the witness spoke for a question of ")?;
+                self.put("; the witness voted for a request sent ")?;
                 self.ms(age)?;
                 self.put(" ago")
             }
             None if self.config.split_brain == SplitBrain::WITNESS => {
-                self.put("; the witness did not speak for this node")
+                self.put("; the witness has not voted for this node")
             }
             Some(age) => {
                 self.put("; ping answered ")?;
@@ -682,13 +680,13 @@ impl<W: Write> Text<'_, W> {
 
 fn why(reject: Reject) -> &'static str {
     match reject {
-        Reject::Malformed => "it does not decode",
-        Reject::OtherCluster => "it is of another cluster",
-        Reject::Forged => "no accepted key signed it",
-        Reject::WrongPath => "it was sent on another path",
-        Reject::Own => "it is our own",
-        Reject::Replayed => "it was sent before",
-        Reject::Stale => "it answers nothing that we sent lately",
-        Reject::Twin => "it is of a second machine with one identity",
+        Reject::Malformed => "malformed",
+        Reject::OtherCluster => "from another cluster",
+        Reject::Forged => "not signed with an accepted key",
+        Reject::WrongPath => "sent on another path",
+        Reject::Own => "sent by this node",
+        Reject::Replayed => "replayed",
+        Reject::Stale => "stale",
+        Reject::Twin => "from a duplicate node",
     }
 }

@@ -49,11 +49,17 @@ impl Node {
                     match result {
                         Ok(ack) => write!(
                             out,
-                            ": agreed, {} node(s) will hear of it, {} will keep it on disk",
+                            ": accepted, sent to {} node(s), to be stored on disk by {}",
                             ack.nodes,
                             ack.disks.len()
                         ),
-                        Err(refusal) => write!(out, ": refused: {}", why(refusal)),
+                        Err(refusal) => {
+                            let member = match refusal {
+                                Refusal::NotStaged(node) => config.nodes[node.index()].as_str(),
+                                _ => "",
+                            };
+                            write!(out, ": refused: {}", Refused::Engine(refusal).reason(member))
+                        }
                     }
                 });
                 match (result, move_blocker) {
@@ -74,9 +80,8 @@ impl Node {
                 What::Ok(HERE)
             }
             Request::Drill { drill, operator } => {
-                let text = format_args!(
-                    "operator {operator}: drill {drill} refused: the cluster file does not say drills = true"
-                );
+                let why = Refused::DrillsForbidden.reason("");
+                let text = format_args!("operator {operator}: drill {drill}: refused: {why}");
                 self.log.write(self.now, Level::Warn, text);
                 What::Refused(Refused::DrillsForbidden)
             }
@@ -85,7 +90,7 @@ impl Node {
                 let name = self.config.engine.groups.get(group.index());
                 let name = name.map_or("unknown group", |group| group.name.as_str());
                 let text =
-                    format_args!("operator {operator}: reload {name}: {told} service(s) asked");
+                    format_args!("operator {operator}: reload {name}: {told} service(s) signalled");
                 self.log.write(self.now, Level::Info, text);
                 match told {
                     0 => What::Refused(Refused::NothingToReload),
@@ -170,22 +175,6 @@ fn describe(out: &mut impl fmt::Write, config: &Config, command: Command) -> fmt
         Command::TakeoverAnyway => out.write_str("takeover-anyway"),
         Command::Cleanup(g) => write!(out, "cleanup {}", group(g)),
         Command::Leave => out.write_str("leave"),
-        Command::Adopt(hash) => write!(out, "adopt cluster file {hash:016x}"),
-    }
-}
-
-fn why(refusal: Refusal) -> &'static str {
-    match refusal {
-        Refusal::Unknown => "no such node or group in the cluster file",
-        Refusal::NotMember => "the node is not a member of the view",
-        Refusal::NotEligible => {
-            "the node is on standby, its fail count forbids it, or no instance or data is ready there"
-        }
-        Refusal::PeerAlive => "the peer is heard: it is alive",
-        Refusal::Frozen => "the nodes run different cluster files",
-        Refusal::Untouched => "maintenance is on, or the group is not managed",
-        Refusal::Blocked => "its stop failed on a node: it stays there until `cleanup`",
-        Refusal::NotNow => "this node is leaving, refused as a twin, or in no view",
-        Refusal::NotStaged(_) => "a member has not staged that cluster file",
+        Command::Adopt(hash) => write!(out, "activate cluster file {hash:016x}"),
     }
 }

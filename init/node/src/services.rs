@@ -84,7 +84,7 @@ impl Node {
             && self.supervisor.state(index) == State::Running
         {
             let name = self.service_name(index);
-            let text = format_args!("service {name}: probe failed: {error}");
+            let text = format_args!("service {name}: health check failed: {error}");
             self.log.write(self.now, Level::Warn, text);
         }
         self.supervisor.handle_probed(self.now, index, result.is_ok());
@@ -107,7 +107,7 @@ impl Node {
             }
             Event::StopFailed(index) => (service(index), Report::StopFailed),
             Event::Failed(index, why) => {
-                self.log_failure(index, "failed, is restarted in place", why);
+                self.log_failure(index, "failed and is restarted in place", why);
                 (service(index), Report::Failed)
             }
             Event::Recovered(index) => (service(index), Report::Recovered),
@@ -153,11 +153,11 @@ impl Node {
 
     fn log_failure(&mut self, index: ServiceIndex, what: &str, why: FailedWhy) {
         let why = match why {
-            FailedWhy::Spawn => "it could not be run",
-            FailedWhy::Exited => "its main process ended",
+            FailedWhy::Spawn => "it could not be executed",
+            FailedWhy::Exited => "its main process exited",
             FailedWhy::NotReady => "not ready within its start timeout",
-            FailedWhy::Probe => "its probe failed too often in a row",
-            FailedWhy::Role => "it did not take its role in time",
+            FailedWhy::Probe => "its health check failed too often in a row",
+            FailedWhy::Role => "its promotion or demotion failed",
         };
         let name = self.service_name(index);
         let text = format_args!("service {name} {what}: {why}");

@@ -43,15 +43,15 @@ impl fmt::Display for Unfit {
         match self {
             Unfit::Engine(unfit) => unfit.fmt(f),
             Unfit::Ports => f.write_str(
-                "it changes ports, addresses of a node, or ping targets: that needs new images",
+                "it changes ports, addresses of a node, or ping targets: that requires new images",
             ),
-            Unfit::Tables => f.write_str("its tables do not fit what runs: build it anew"),
+            Unfit::Tables => f.write_str("its resource tables do not match the running configuration: install an image with it"),
             Unfit::Volumes => f.write_str(
-                "it has a volume that this machine was not started with: that needs new images",
+                "it has a volume that this machine was not booted with: that requires new images",
             ),
             Unfit::Full => f.write_str(
-                "too many services or VIPs came and went since boot: \
-                 restart the nodes one by one with a new image",
+                "too many services or VIPs were added and removed since boot: \
+                 reboot the nodes one by one with a new image",
             ),
         }
     }

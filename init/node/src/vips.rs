@@ -67,7 +67,7 @@ impl Node {
             Vip::Up if !young => "has two owners on the LAN",
             _ => "is not bound here until that machine is gone",
         };
-        let remedy = "; switch it off or give it another address";
+        let remedy = "; power that host off or give it another address";
         self.log_rival(vip, mac, what, remedy);
         self.cue(vip.0, if young { Cue::Contested } else { Cue::Taken });
     }

@@ -1,26 +1,65 @@
-//! Texts of actions, errors and drills, as the log shows them.
+//! Texts of actions, refusals, errors and drills, as the log shows them.
 
 use core::fmt;
 
-use crate::io::{ActError, Action, AgentCode, Drill, Exit, Halt, ProbeError};
+use kodo_engine::surface::Refusal;
 
-impl fmt::Display for Action {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Action::AddAddress(port, address) => write!(f, "binding {address} on port {}", port.0),
-            Action::DelAddress(port, address) => {
-                write!(f, "removing {address} from port {}", port.0)
-            }
-            Action::Spawn(service, _) => write!(f, "running service {}", service.0),
-            Action::Terminate(service) => write!(f, "terminating service {}", service.0),
-            Action::Kill(service) => write!(f, "killing service {}", service.0),
-            Action::Promote(service, reason) => {
-                write!(f, "promoting service {} ({reason:?})", service.0)
-            }
-            Action::Demote(service) => write!(f, "demoting service {}", service.0),
-            Action::Mount(volume, _) => write!(f, "mounting volume {}", volume.0),
-            Action::Unmount(volume) => write!(f, "unmounting volume {}", volume.0),
-        }
+use crate::config::{Config, Target};
+use crate::io::{
+    ActError, Action, AgentCode, Drill, Exit, Halt, ProbeError, Refused, ServiceId, VolumeId,
+};
+
+impl Action {
+    /// Describes the action with the names of the cluster file.
+    pub fn describe<'a>(&'a self, config: &'a Config) -> impl fmt::Display + 'a {
+        let name = |wanted: Target| {
+            let mut all = config.resources.iter().zip(&config.engine.resources);
+            let found = all.find(|(target, _)| **target == wanted);
+            found.map_or("unknown", |(_, resource)| resource.name.as_str())
+        };
+        let service = move |id: &ServiceId| name(Target::Service(*id));
+        let volume = move |id: &VolumeId| name(Target::Volume(*id));
+        fmt::from_fn(move |f| match self {
+            Action::AddAddress(_, address) => write!(f, "binding VIP {address}"),
+            Action::DelAddress(_, address) => write!(f, "removing VIP {address}"),
+            Action::Spawn(id, _) => write!(f, "starting service {}", service(id)),
+            Action::Terminate(id) => write!(f, "terminating service {}", service(id)),
+            Action::Kill(id) => write!(f, "killing service {}", service(id)),
+            Action::Promote(id, _) => write!(f, "promoting service {}", service(id)),
+            Action::Demote(id) => write!(f, "demoting service {}", service(id)),
+            Action::Mount(id, _) => write!(f, "mounting volume {}", volume(id)),
+            Action::Unmount(id) => write!(f, "unmounting volume {}", volume(id)),
+        })
+    }
+}
+
+impl Refused {
+    /// The reason, for the log and the API alike. `member` names the node of
+    /// [`Refusal::NotStaged`].
+    pub fn reason(self, member: &str) -> impl fmt::Display + '_ {
+        fmt::from_fn(move |f| {
+            f.write_str(match self {
+                Refused::NothingToReload => "no service of that group that can reload runs here",
+                Refused::DrillsForbidden => "drills are not allowed on this cluster",
+                Refused::Engine(Refusal::Unknown) => "no such node or group in the cluster file",
+                Refused::Engine(Refusal::NotMember) => "that node is not a cluster member at present",
+                Refused::Engine(Refusal::NotEligible) => {
+                    "that node is on standby, has banned the group, or has no instance or data ready"
+                }
+                Refused::Engine(Refusal::PeerAlive) => "the peer sends heartbeats: it is alive",
+                Refused::Engine(Refusal::Frozen) => {
+                    "the nodes run different cluster files, so planned moves are suspended"
+                }
+                Refused::Engine(Refusal::Untouched) => "maintenance is on, or the group is not managed",
+                Refused::Engine(Refusal::Blocked) => "the group is blocked: its stop failed on a node",
+                Refused::Engine(Refusal::NotNow) => {
+                    "this node is shutting down, has a duplicate identity, or is not a cluster member"
+                }
+                Refused::Engine(Refusal::NotStaged(_)) => {
+                    return write!(f, "{member} has not staged that cluster file");
+                }
+            })
+        })
     }
 }
 
@@ -39,7 +78,7 @@ impl fmt::Display for Exit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Exit::Code(code) => write!(f, "exited with status {code}"),
-            Exit::Signal(signal) => write!(f, "was ended by signal {signal}"),
+            Exit::Signal(signal) => write!(f, "was killed by signal {signal}"),
         }
     }
 }
@@ -47,13 +86,13 @@ impl fmt::Display for Exit {
 impl fmt::Display for ProbeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ProbeError::Refused => f.write_str("nobody listens"),
-            ProbeError::Timeout => f.write_str("no answer in time"),
-            ProbeError::Tls => f.write_str("it listens, but the TLS handshake failed"),
+            ProbeError::Refused => f.write_str("connection refused"),
+            ProbeError::Timeout => f.write_str("timed out"),
+            ProbeError::Tls => f.write_str("TLS handshake failed"),
             ProbeError::Status(status) => write!(f, "HTTP status {status}"),
-            ProbeError::Garbage => f.write_str("the answer is not HTTP"),
+            ProbeError::Garbage => f.write_str("the response is not HTTP"),
             ProbeError::Text => f.write_str("the page lacks the text of `body`"),
-            ProbeError::Agent(code) => write!(f, "its agent says: {code}"),
+            ProbeError::Agent(code) => write!(f, "its agent reports: {code}"),
             ProbeError::Program(exit) => write!(f, "its `command` {exit}"),
         }
     }
@@ -64,17 +103,17 @@ impl fmt::Display for AgentCode {
         let words = match self.0 {
             0 => "success",
             1 => "failed",
-            2 => "wrong arguments",
+            2 => "invalid arguments",
             3 => "action not implemented",
             4 => "not permitted",
-            5 => "something that it needs is not installed",
-            6 => "configured wrongly",
+            5 => "a dependency is not installed",
+            6 => "misconfigured",
             7 => "not running",
             8 => "running and promoted",
             9 => "promoted and failed",
             190 => "running, but degraded",
             191 => "promoted, but degraded",
-            _ => "no code that OCF knows",
+            _ => "not an OCF exit status",
         };
         write!(f, "{words} (code {})", self.0)
     }
@@ -97,5 +136,12 @@ impl fmt::Display for Halt {
             Halt::PowerOff => "power off",
             Halt::Reboot => "reboot",
         })
+    }
+}
+
+// TEMP
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self:?}")
     }
 }

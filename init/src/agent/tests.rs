@@ -213,7 +213,7 @@ fn a_monitor_that_fails_is_told_with_its_code() {
     bench("monitor) exit 7;;", times(), |bench| {
         let said = bench.probe(1).unwrap_err();
         assert_eq!(said, ProbeError::Agent(AgentCode(7)));
-        assert_eq!(said.to_string(), "its agent says: not running (code 7)");
+        assert_eq!(said.to_string(), "its agent reports: not running (code 7)");
         bench.stop();
     });
 }

@@ -397,7 +397,7 @@ fn an_ill_node_says_why_for_as_long_as_it_is_ill() {
     // Two minutes until yellow, and two more until green.
     let well = [20, 140, 270].map(|second| read(second, Health::Green, ""));
     assert_eq!(well, ["hot", "hot", ""]);
-    assert!(said.contains("this node is ill (health red): hot"), "{said}");
+    assert!(said.contains("this node is unhealthy (health red): hot"), "{said}");
 }
 
 #[test]

@@ -250,7 +250,7 @@ mod tests {
             ),
             (
                 "  stop www on node2",
-                "info  www: stopping (an operator's order)",
+                "info  www: stopping (operator command)",
                 Some("stop www on node2"),
             ),
             ("  www is down", "info  www: started in 40 ms", None),

@@ -31,7 +31,7 @@ pub(crate) fn group_of(service: ServiceId) -> usize {
 impl World {
     pub(crate) fn act(&mut self, id: usize, token: Token, action: Action) {
         let now = self.now();
-        self.story.machine(now, id, format_args!("{action}"));
+        self.story.machine(now, id, format_args!("{action:?}"));
         if let Action::Spawn(service, reason) | Action::Promote(service, reason) = action
             && reason != Reason::Recover
             && group_of(service) < self.plan.cluster.group_count()

@@ -89,8 +89,8 @@ fn a_split_reads_like_a_story() {
     assert_eq!(
         room.read(),
         [
-            "info web: node1 asks from 192.168.0.18:5581; a word to it lasts 2.0 s",
-            "info web: node2 asks from 192.168.0.19:5581; a word to it lasts 2.0 s",
+            "info web: node1 connected from 192.168.0.18:5581; a vote for it lasts 2.0 s",
+            "info web: node2 connected from 192.168.0.19:5581; a vote for it lasts 2.0 s",
         ]
     );
     assert!(room.ask(&mut one, true) && !room.ask(&mut two, true));
@@ -98,18 +98,18 @@ fn a_split_reads_like_a_story() {
     assert_eq!(
         room.read(),
         [
-            "ALERT web: speaks for node1 from now on",
-            "warn web: node2 is refused: node1 has the word, for 2.0 s more",
+            "ALERT web: votes for node1 from now on",
+            "warn web: node2 is refused: node1 has the vote, for 2.0 s more",
         ]
     );
     room.pass(2_000);
-    assert_eq!(room.read(), ["info web: speaks for node1 no more"]);
+    assert_eq!(room.read(), ["info web: the vote for node1 has expired"]);
     assert!(room.ask(&mut two, true) && !room.ask(&mut one, true));
     assert_eq!(
         room.read(),
         [
-            "ALERT web: speaks for node2 from now on",
-            "warn web: node1 is refused: node2 has the word, for 2.0 s more",
+            "ALERT web: votes for node2 from now on",
+            "warn web: node1 is refused: node2 has the vote, for 2.0 s more",
         ]
     );
 }
@@ -123,9 +123,9 @@ fn a_restart_refuses_until_the_hold_off_is_over() {
     assert_eq!(
         room.read(),
         [
-            "info web: node1 asks from 192.168.0.18:5581; a word to it lasts 2.0 s",
+            "info web: node1 connected from 192.168.0.18:5581; a vote for it lasts 2.0 s",
             "warn web: node1 is refused for 20 s more: this witness has just started and may have \
-             forgotten a word",
+             forgotten a vote",
         ]
     );
     for _ in 0..199 {
@@ -138,7 +138,7 @@ fn a_restart_refuses_until_the_hold_off_is_over() {
     assert_eq!(lines.len(), 3, "{lines:?}");
     assert!(lines[0].contains("refused for"), "once more after a while");
     assert!(lines[1].contains("the hold-off is over"));
-    assert_eq!(lines[2], "ALERT web: speaks for node1 from now on");
+    assert_eq!(lines[2], "ALERT web: votes for node1 from now on");
 }
 
 #[test]
@@ -154,8 +154,8 @@ fn a_bound_that_is_too_long_is_an_alert_before_it_is_needed() {
     assert_eq!(lines.len(), 2, "{lines:?}");
     assert_eq!(
         lines[1],
-        "ALERT web: node1 can never be helped: its bound W of 21 s is longer than the hold-off of \
-         20 s; start this witness again with a longer --hold-off"
+        "ALERT web: node1 can never get a vote: its failover wait W of 21 s is longer than the hold-off of \
+         20 s; restart this witness with a longer --hold-off"
     );
 }
 
@@ -190,16 +190,18 @@ fn what_is_not_authentic_is_counted_and_told_now_and_then() {
     }
     assert_eq!(
         room.read(),
-        ["warn packets ignored since the start: 1 signed by no key of their cluster; the last \
-             came from 192.168.0.99:5581"]
+        [
+            "warn packets ignored since the start: 1 not signed with a key of their cluster; the last \
+             came from 192.168.0.99:5581"
+        ]
     );
     room.pass(9_999);
     assert_eq!(room.read(), Vec::<String>::new());
     room.pass(1);
     assert_eq!(
         room.read(),
-        ["warn packets ignored since the start: 2 signed by no key of their cluster, 1 of a \
-             cluster that is not served here, 1 sent before, 2 not a question at all; the last \
+        ["warn packets ignored since the start: 2 not signed with a key of their cluster, 1 of a \
+             cluster that is not served here, 1 replayed, 2 malformed; the last \
              came from 192.168.0.99:5581"]
     );
     room.pass(60_000);
@@ -222,15 +224,15 @@ fn restarts_moves_silence_and_deaf_nodes_are_told() {
     room.server.hear(room.now, from(77), &question);
     assert_eq!(
         room.read(),
-        ["warn web: node1 asks from 192.168.0.77:5581 now, before from 192.168.0.18:5581"]
+        ["warn web: node1 changed its address from 192.168.0.18:5581 to 192.168.0.77:5581"]
     );
     room.pass(30_000);
-    assert_eq!(room.read(), ["warn web: node1 has not asked for 30 s"]);
+    assert_eq!(room.read(), ["warn web: node1 has been silent for 30 s"]);
     room.pass(30_000);
     assert!(room.read().is_empty());
     room.ask(&mut again, false);
     room.ask(&mut again, false);
-    assert_eq!(room.read(), ["info web: node1 asks again, from 192.168.0.18:5581"]);
+    assert_eq!(room.read(), ["info web: node1 is back, at 192.168.0.18:5581"]);
     // its questions arrive, but the answers do not
     let mut deaf = node("web", 1, 1, 9);
     for _ in 0..21 {
@@ -240,7 +242,7 @@ fn restarts_moves_silence_and_deaf_nodes_are_told() {
     }
     assert_eq!(
         room.read(),
-        ["warn web: questions of node2 come from 192.168.0.19:5581, but it does not seem to \
-             hear the answers: is UDP from this machine to it blocked?"]
+        ["warn web: requests of node2 come from 192.168.0.19:5581, but it does not seem to \
+             receive the answers: is UDP from this machine to it blocked?"]
     );
 }

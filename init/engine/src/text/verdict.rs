@@ -21,10 +21,10 @@ impl Verdict {
             Verdict::NotMember => text.put("not a member"),
             Verdict::OtherFile => text.put("its file does not have the group"),
             Verdict::Never => text.put("the file does not let it run there"),
-            Verdict::Leaving => text.put("leaves"),
+            Verdict::Leaving => text.put("shutting down"),
             Verdict::Standby => text.put("on standby"),
             Verdict::Banned => text.put("it failed there"),
-            Verdict::Unwell => text.put("the node is too ill for it"),
+            Verdict::Unwell => text.put("unhealthy"),
             Verdict::Unfit => text.put("no instance or data is ready there"),
             Verdict::Without(with) => {
                 text.group(with)?;
@@ -38,7 +38,7 @@ impl Verdict {
                 write!(text.out, "no room: takes {weight} of {free}")
             }
             Verdict::Open { score, serves } => {
-                let serves = if serves { "" } else { ", clients out of reach" };
+                let serves = if serves { "" } else { ", unreachable for clients" };
                 write!(text.out, "open, worth {score}{serves}")
             }
         }
@@ -109,9 +109,9 @@ impl<W: Write> Text<'_, W> {
                 self.put(" run on ")?;
                 self.node(node)
             }
-            Verdict::Leaving => self.of_node(what, " is leaving"),
+            Verdict::Leaving => self.of_node(what, " is shutting down"),
             Verdict::Standby if quarantined => {
-                self.of_node(what, " is in quarantine until it is called online")
+                self.of_node(what, " is in quarantine until `kodo online`")
             }
             Verdict::Standby => self.of_node(what, " is on standby"),
             Verdict::Banned => {
@@ -120,7 +120,7 @@ impl<W: Write> Text<'_, W> {
                 self.node(node)
             }
             Verdict::Unwell => {
-                self.of_node(what, " is too ill for ")?;
+                self.of_node(what, " is too unhealthy for ")?;
                 self.group(group)
             }
             Verdict::Unfit => {
@@ -146,7 +146,7 @@ impl<W: Write> Text<'_, W> {
                 write!(self.out, ": it takes {weight} of {free}")
             }
             Verdict::Open { serves: false, .. } => {
-                self.of_node(what, " does not reach the clients")
+                self.of_node(what, " is unreachable for clients")
             }
             Verdict::Open { .. } => self.put("other groups would have to leave for it"),
         }

@@ -85,7 +85,7 @@ fn wishes_outlive_a_loss_of_all_power_and_new_ones_win_against_them() {
     for n in [A, B] {
         let engine = world.engine(n);
         assert!(engine.standby(NODE1) && engine.maintenance());
-        assert_eq!(world.said(n, "earlier orders of operators are known again").len(), 1);
+        assert_eq!(world.said(n, "state partition: restored").len(), 1);
     }
     // An order of this incarnation, made under a small epoch.
     commands(&mut world, B, &[Command::Standby(NODE1, false), Command::Maintenance(false)]);
@@ -284,8 +284,8 @@ fn a_node_that_still_searches_its_partition_holds_up_nobody() {
     world.power_on(A);
     world.power_on(B);
     world.until("node2 serves", ms(6000), |w| w.serves(B));
-    let told = world.said(B, "deciding alone: heard ");
-    assert!(told[0].contains(" ago, but no member"), "{told:?}");
+    let told = world.said(B, "deciding alone: last heartbeat ");
+    assert!(told[0].contains(" ago, but not a member"), "{told:?}");
     world.until("both are members", ms(20_000), |w| w.members() == [true; 2]);
     world.one_owner();
 }
@@ -320,7 +320,7 @@ fn the_newer_slot_wins_and_a_torn_one_loses_nothing() {
     }
     blackout(&mut world);
     assert!(world.engine(A).standby(NODE2), "the last but one is there whole");
-    assert!(world.said(A, "does not open").is_empty(), "a torn write is nothing to alert");
+    assert!(world.said(A, "cannot be read").is_empty(), "a torn write is nothing to alert");
 }
 
 #[test]
@@ -369,7 +369,7 @@ fn wishes_outlive_the_keys_that_signed_them() {
     blackout(&mut world);
     assert!(world.engine(B).standby(NODE1));
     for n in [A, B] {
-        assert_eq!(world.said(n, "this image"), [""; 0]);
+        assert_eq!(world.said(n, "image's file"), [""; 0]);
     }
 }
 
@@ -417,7 +417,7 @@ fn a_file_that_the_image_does_not_carry_is_an_alert_after_a_loss_of_power() {
     }
     world.run(ms(60_000));
     for n in [A, B] {
-        assert_eq!(world.said(n, "given up"), [""; 0], "nobody waits for it");
+        assert_eq!(world.said(n, "is cancelled"), [""; 0], "nobody waits for it");
     }
 }
 

@@ -24,7 +24,7 @@ fn a_group_leaves_an_ill_node_once_and_stays_away() {
     reads(&mut world, A, Health::Red, 16);
     assert!(world.serves(B) || world.serves(C), "it left");
     assert_eq!(world.engine(C).health(NodeId(0)), Health::Red);
-    assert!(!world.said(A, "this node is ill").is_empty());
+    assert!(!world.said(A, "this node is unhealthy").is_empty());
     // It is well again, but its readings flap: nothing moves back, and nothing is logged twice.
     for _ in 0..4 {
         reads(&mut world, A, Health::Green, 30);

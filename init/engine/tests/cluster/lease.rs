@@ -30,7 +30,7 @@ fn the_isolated_holder_lets_go_before_the_other_takes() {
             world.until("node2 serves", ms(2000), |w| w.serves(B));
             assert!(!world.machines[A].acts[VIP.index()]);
             assert_eq!(world.machines[A].stops[1], [Reason::Yield]);
-            assert!(!world.said(A, "the lease ended").is_empty());
+            assert!(!world.said(A, "the lease expired").is_empty());
             world.one_owner();
         }
     }
@@ -203,7 +203,7 @@ fn an_operator_may_stand_in_for_the_arbiter() {
     assert!(world.owners().is_empty());
     world.command(B, Command::TakeoverAnyway).expect("taken");
     world.until("node2 serves", ms(500), |w| w.serves(B));
-    assert!(!world.said(B, "an operator vouches that it is dead").is_empty());
+    assert!(!world.said(B, "an operator declared it dead").is_empty());
     world.one_owner();
 }
 

@@ -74,7 +74,7 @@ fn a_node_in_quarantine() {
     world.run(ms(500));
     assert_eq!(
         hindered(&mut world, DB, 2),
-        "node3 is in quarantine until it is called online; until that ends db stays on node2"
+        "node3 is in quarantine until `kodo online`; until that ends db stays on node2"
     );
     world.command(A, Command::Standby(NodeId(2), false)).expect("taken");
     world.until("the wish is fulfilled", ms(3000), |w| w.machines[C].acts[BASE.index()]);
@@ -87,7 +87,7 @@ fn a_node_without_clients() {
     world.run(ms(2000));
     assert_eq!(
         hindered(&mut world, WWW, 2),
-        "node3 does not reach the clients; until that ends www stays on node1"
+        "node3 is unreachable for clients; until that ends www stays on node1"
     );
 }
 

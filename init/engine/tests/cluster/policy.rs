@@ -45,7 +45,7 @@ fn what_comes_after_waits_for_what_comes_first() {
     assert!(runs(&world, A, BASE) || runs(&world, C, BASE), "db is back");
     assert!(world.serves(A), "www is back");
     assert_eq!(world.machines[A].starts[WEB.index()].len(), 2, "www was restarted");
-    assert!(!world.said(A, "waits until this runs: db").is_empty());
+    assert!(!world.said(A, "waiting for group db").is_empty());
     world.one_owner();
 }
 
@@ -217,13 +217,7 @@ fn a_node_that_dies_again_and_again_is_given_nothing() {
     }
     world.run(ms(9000));
     assert!(!world.serves(A), "it would come home by failback");
-    assert_eq!(
-        [B, C]
-            .iter()
-            .filter(|n| !world.said(**n, "restarted 3 times without leaving").is_empty())
-            .count(),
-        1
-    );
+    assert_eq!([B, C].iter().filter(|n| !world.said(**n, "crashed 3 times").is_empty()).count(), 1);
     // The order may go to any node: all of them reset their counts of the deaths.
     world.command(A, Command::Standby(NodeId(0), false)).expect("taken");
     world.until("called online", ms(8000), |w| w.serves(A));

@@ -88,7 +88,7 @@ fn turns(world: &World) -> usize {
 fn unharmed(world: &World) {
     world.one_owner();
     for n in 0..world.machines.len() {
-        for text in ["is late", "is dead", "another cluster file", "lease ended"] {
+        for text in ["is late", "is dead", "another cluster file", "lease expired"] {
             assert_eq!(world.said(n, text), [""; 0], "machine {n}");
         }
     }
@@ -357,8 +357,8 @@ fn a_switch_that_a_member_missed_by_a_restart_is_withdrawn() {
     });
     world.until("what stopped starts again", ms(9000), |w| w.serves(A) && runs(w, B, BASE));
     assert!(all_run(&world, &ALL, 1), "under the old file");
-    world.until("it is given up", ms(25_000), |w| !w.said(A, "is given up").is_empty());
-    assert!(world.said(A, "is given up")[0].contains("node3 did not get ready"));
+    world.until("it is given up", ms(25_000), |w| !w.said(A, "is cancelled").is_empty());
+    assert!(world.said(A, "is cancelled")[0].contains("node3 did not get ready"));
     world.stage(C, |config| config.file_hash = 2).expect("fit");
     world.run(ms(3000));
     assert!(all_run(&world, &ALL, 1), "nobody wants it any more");

@@ -55,7 +55,7 @@ fn a_lan_that_fails_one_way_ends_no_short_lease() {
             _ => vec![ms(1)],
         });
         world.run(ms(2000));
-        let ended = world.said(holder, "the lease ended");
+        let ended = world.said(holder, "the lease expired");
         assert!(ended.is_empty(), "{phase} ms apart");
     }
 }

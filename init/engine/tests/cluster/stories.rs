@@ -406,7 +406,7 @@ fn lonely_boot() {
         let took = world.until("node2 serves", ms(8000), |w| w.serves(B));
         // The crossover has no carrier: linkwait 1 s, then initdead 2 s.
         assert!(took >= ms(3000) && took < ms(3200), "{took:?} after a kernel of {kernel:?}");
-        assert!(!world.said(B, "deciding alone: never heard").is_empty());
+        assert!(!world.said(B, "deciding alone: never seen").is_empty());
         world.power_on(A);
         world.until("failback", ms(3000), |w| w.serves(A));
         world.one_owner();
@@ -516,10 +516,7 @@ fn strangers_meet() {
     assert_eq!(world.owners().len(), 1);
     assert_eq!(world.doubled, doubled);
     assert_eq!(world.members(), [true, true]);
-    assert!(
-        !world.said(A, "neither from the other").is_empty()
-            || !world.said(B, "neither from the other").is_empty()
-    );
+    assert!(!world.said(A, "split brain").is_empty() || !world.said(B, "split brain").is_empty());
 }
 
 #[test]
@@ -572,7 +569,7 @@ fn stall_of_the_standby_is_no_evidence() {
     world.unstall(B);
     world.run(ms(5000));
     assert_eq!(world.changes_since(since), 0, "its own silence is not node1's death");
-    assert!(!world.said(B, "stood still").is_empty());
+    assert!(!world.said(B, "stalled").is_empty());
     world.one_owner();
 }
 
@@ -706,7 +703,7 @@ fn taken() -> (World, usize, usize) {
 #[test]
 fn duplicate_address() {
     let (mut world, holder, _) = taken();
-    assert!(!world.said(holder, "another host on the network has it").is_empty());
+    assert!(!world.said(holder, "address conflict").is_empty());
     // The other machine is gone, and the VIP comes up by itself.
     world.machines[holder].acts[VIP.index()] = true;
     world.report(holder, VIP, Report::Started);

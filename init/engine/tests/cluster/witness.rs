@@ -73,7 +73,7 @@ fn of_two_that_do_not_hear_each_other_one_serves() {
     assert_eq!(world.owners().len(), 1);
     let [held, refused] = if world.serves(A) { [A, B] } else { [B, A] };
     assert!(granted(&world, held) > 0);
-    assert!(!world.said(refused, "the witness speaks for node").is_empty());
+    assert!(!world.said(refused, "the witness votes for node").is_empty());
     world.one_owner();
 }
 

@@ -70,16 +70,22 @@ impl ServiceConfig {
     fn fault(&self) -> Option<&'static str> {
         let probe = self.probe.as_ref();
         let rules = [
-            (!self.start_timeout.is_zero(), "a start takes time"),
-            (!self.stop_timeout.is_zero(), "a stop takes time"),
-            (!self.backoff_min.is_zero(), "restarting without a pause is a busy loop"),
-            (self.backoff_min <= self.backoff_max, "backoff grows"),
+            (!self.start_timeout.is_zero(), "the start timeout is zero"),
+            (!self.stop_timeout.is_zero(), "the stop timeout is zero"),
+            (!self.backoff_min.is_zero(), "the shortest back-off is zero"),
+            (self.backoff_min <= self.backoff_max, "the shortest back-off exceeds the longest"),
             (
                 probe.is_none_or(|probe| !probe.interval.is_zero()),
-                "probing without a pause is a busy loop",
+                "the health check interval is zero",
             ),
-            (probe.is_none_or(|probe| !probe.timeout.is_zero()), "an answer takes time"),
-            (probe.is_none_or(|probe| probe.rise > 0 && probe.fall > 0), "no answer means nothing"),
+            (
+                probe.is_none_or(|probe| !probe.timeout.is_zero()),
+                "the health check timeout is zero",
+            ),
+            (
+                probe.is_none_or(|probe| probe.rise > 0 && probe.fall > 0),
+                "`rise` or `fall` is zero",
+            ),
         ];
         let mut broken = rules.into_iter().filter(|(holds, _)| !holds);
         broken.next().map(|(_, rule)| rule)

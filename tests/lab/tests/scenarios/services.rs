@@ -109,7 +109,7 @@ fn stuck_stop() {
     story.served_by(&heir, SOON);
     println!("stuck-stop: outage {:?}", story.outage(before));
     let stopped = format!("{GROUP}: stopped");
-    story.says(&active, "service web was ended by signal 9", before, SOON);
+    story.says(&active, "service web was killed by signal 9", before, SOON);
     story.says(&active, &stopped, before, SOON);
     let took = story.now().at.saturating_sub(before.at);
     println!("stuck-stop: down after {took:?}");

@@ -31,7 +31,7 @@ fn witness_all_heartbeats_cut() {
     silence_heartbeats(&story);
     hears(&story, &holder, "granted");
     hears(&story, &other, "taken");
-    story.says("witness", &format!("speaks for {holder}"), since, SOON);
+    story.says("witness", &format!("votes for {holder}"), since, SOON);
     assert_eq!(story.serving(SOON), holder);
     // The holder's machine fails, and the witness's grant goes to the other node. To the holder,
     // that node was dead all the time.
