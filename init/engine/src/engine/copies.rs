@@ -44,7 +44,8 @@ const USABLE: i16 = 4;
 /// From a holder that stops the group: it still lends the right, for it may die before it is done.
 /// Older releases lend none then, and do not say this.
 const STILL_LENDS: i16 = 8;
-/// As a holder, that node waits for [`timing::long_right`]. Older releases do not.
+/// As a holder, that node waits for [`timing::long_right`], even if the partner has held the group
+/// in between. Older releases do not.
 const WAITS_LONG: i16 = 16;
 /// As a holder, that node then waits for a new vote of the witness. Older releases do not.
 const AWAITS_VOTE: i16 = 32;
@@ -64,8 +65,6 @@ pub(crate) struct Copies {
     /// heartbeat it was lent.
     lent: Option<Now>,
     lent_by: u64,
-    /// This node took the group over by its right, and its copy has not asked since.
-    taken: bool,
     /// When the copy's question was answered last. The answer may get lost on its way.
     answered: Option<Now>,
     /// The wait for the answer is logged.
@@ -85,7 +84,6 @@ impl Copies {
             doubted: false,
             lent: Some(now),
             lent_by: 0,
-            taken: false,
             answered: None,
             told: false,
             old: false,
@@ -214,7 +212,6 @@ impl Engine {
                 let heard = partner.and_then(|it| it.heard_at.into_iter().flatten().max());
                 let copies = &mut self.groups[id.index()].copies;
                 (copies.lent, copies.lent_by) = (copies.lent.max(heard), self.beats.sequence());
-                copies.taken = false;
             }
         }
     }
@@ -254,7 +251,6 @@ impl Engine {
             if self.data(id).is_none() || self.partner(id) != Some(sender) {
                 continue;
             }
-            self.groups[id.index()].copies.right.hear_partner();
             let Some(peer) = self.incarnation(sender) else { continue };
             let Some(word) = peer.reported.groups[id.index()] else { continue };
             let newest = beat.core.seq == peer.heard;
@@ -277,7 +273,9 @@ impl Engine {
                 _ if !newest => {}
                 // A holder that restarted does not know what it lent, and waits until that is over.
                 _ if word.claim.hold == Hold::Never => copies.right.forget_witness(),
-                Some(until) => copies.right.grant(until, said & AWAITS_VOTE != 0),
+                Some(until) => {
+                    copies.right.grant(until, said & WAITS_LONG != 0, said & AWAITS_VOTE != 0)
+                }
                 None => {
                     if copies.right.recall(self.schedule.now, echo.heard, self.beats.sequence()) {
                         self.beats.urge();
@@ -333,10 +331,9 @@ impl Engine {
         }
     }
 
-    /// This node begins to hold the group. A primary needs no right.
+    /// This node begins to hold the group.
     pub(super) fn use_right(&mut self, id: GroupId) {
-        let copies = &mut self.groups[id.index()].copies;
-        copies.taken = copies.right.exercise(self.schedule.now);
+        self.groups[id.index()].copies.right.exercise();
     }
 
     /// Answers a copy that asks whether it may write alone. If this node has lost its lease
@@ -369,9 +366,8 @@ impl Engine {
         let until = copies.lent.filter(|_| !left).map(|lent| lent + over);
         // The partner learns of such a vote from the witness, and so that its right is void.
         let passed = if awaits_vote { voted } else { Some(now) };
-        if copies.taken || passed >= until {
+        if passed >= until {
             let first = copies.answered.replace(now).is_none();
-            copies.taken = false;
             self.schedule.set(Timer::Run, now + limits::ANSWER_AGAIN);
             self.outbox.push(Queued::GoAlone(resource));
             if first {

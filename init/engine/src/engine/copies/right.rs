@@ -23,9 +23,8 @@ pub(super) struct Right {
     extended_until: Option<Now>,
     /// This node's newest heartbeat when the holder ceased to grant the right.
     recalled_after: Option<u64>,
-    /// This node has taken the group over. Only `witnessed` is left, in case it loses its lease
-    /// before its disk records the other replica as outdated.
-    is_used: bool,
+    /// The holder honours the right even after this node has held the group. Older releases do not.
+    outlasts_takeover: bool,
 }
 
 impl Right {
@@ -45,7 +44,8 @@ impl Right {
     }
 
     /// Takes a heartbeat that grants the right.
-    pub(super) fn grant(&mut self, until: Now, is_extensible: bool) {
+    pub(super) fn grant(&mut self, until: Now, outlasts_takeover: bool, is_extensible: bool) {
+        self.outlasts_takeover = outlasts_takeover;
         (self.until, self.recalled_after) = (self.until.max(Some(until)), None);
         match is_extensible {
             true => self.is_extensible = true,
@@ -87,18 +87,10 @@ impl Right {
         (self.is_extensible, self.witnessed, self.extended_until) = (false, None, None);
     }
 
-    /// This node takes the group over. True if it does so by this right.
-    pub(super) fn exercise(&mut self, now: Now) -> bool {
-        let is_valid = self.is_valid(now);
-        let witnessed = self.witnessed.filter(|_| is_valid);
-        *self = Right { witnessed, is_used: true, ..Right::default() };
-        is_valid
-    }
-
-    /// Takes any fresh heartbeat of the partner. It may get a lease by this node's answer, which the
-    /// witness would not show, so a right that was used is void.
-    pub(super) fn hear_partner(&mut self) {
-        if self.is_used {
+    /// This node takes the group over. It keeps the right, because it may lose its lease before its
+    /// disk records the other replica as outdated.
+    pub(super) fn exercise(&mut self) {
+        if !self.outlasts_takeover {
             self.end();
         }
     }
