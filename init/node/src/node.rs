@@ -350,6 +350,7 @@ impl Node {
     /// Handles the answer of a helper, or its absence.
     fn acted(&mut self, action: &Action, result: Result<(), ActError>) {
         if let Err(error) = result {
+            let action = action.describe(&self.config);
             let text = format_args!("{action} failed: {error}");
             self.log.write(self.now, Level::Warn, text);
         }

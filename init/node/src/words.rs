@@ -138,10 +138,3 @@ impl fmt::Display for Halt {
         })
     }
 }
-
-// TEMP
-impl fmt::Display for Action {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{self:?}")
-    }
-}
