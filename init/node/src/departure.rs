@@ -53,7 +53,7 @@ pub enum Hindrance {
 impl Node {
     /// Hands the groups over as far as possible, leaves, and then stops the machine.
     pub(crate) fn leave(&mut self, halt: Halt, who: &str) {
-        let text = format_args!("{who}: leaving in order, then {halt}");
+        let text = format_args!("{who}: shutting down gracefully, then {halt}");
         self.log.write(self.now, Level::Info, text);
         let engine = &self.engine;
         let movable = |id: GroupId| {

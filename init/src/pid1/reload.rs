@@ -432,11 +432,8 @@ impl Pid1 {
     /// Logs why an update is not taken, and answers who asked. The tables of the state partition no
     /// longer wait for it.
     fn refuse(&mut self, asked: Asked, refused: FileRefused) {
-        let why = match &refused {
-            FileRefused::Busy => "another one is being read",
-            FileRefused::Unread => "it was not read",
-            FileRefused::Wrong(why) => why.lines().next().unwrap_or_default(),
-        };
+        let answer = kodo_api::Error::from(refused.clone());
+        let why = answer.error.lines().next().unwrap_or_default();
         match asked {
             Asked::Question(question) => {
                 let text = format!("a cluster file of {} is refused: {why}", question.by);
