@@ -59,9 +59,9 @@ impl<W: Write> Text<'_, W> {
             }),
             Event::Reachable { yes, ping } => {
                 self.put(if yes {
-                    "this node is reachable for clients"
+                    "clients can reach this node"
                 } else {
-                    "this node is unreachable for clients"
+                    "clients cannot reach this node"
                 })?;
                 self.ping(ping)
             }
