@@ -274,7 +274,7 @@ impl Engine {
                 // A holder that restarted does not know what it lent, and waits until that is over.
                 _ if word.claim.hold == Hold::Never => copies.right.forget_witness(),
                 Some(until) => {
-                    copies.right.grant(until, said & WAITS_LONG != 0, said & AWAITS_VOTE != 0)
+                    copies.right.grant(until, said & WAITS_LONG != 0, said & AWAITS_VOTE != 0);
                 }
                 None => {
                     if copies.right.recall(self.schedule.now, echo.heard, self.beats.sequence()) {
