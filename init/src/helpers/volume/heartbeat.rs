@@ -16,6 +16,7 @@ use kodo_sys::{Result, clock};
 
 use super::Node;
 use super::partition::{self, APPEARS};
+use super::superblock::has_backup;
 use crate::helpers::volume::messages::{FromVolume, HeartbeatSetup};
 
 const MAGIC: &[u8] = b"kodo heartbeat\0";
@@ -42,15 +43,24 @@ pub(super) fn run(setup: &HeartbeatSetup, node: &Node) {
 fn open(name: &str) -> Result<Disk> {
     let found = partition::named(name).and_then(|it| it.ok_or_else(|| partition::absent(name)));
     let disk = Disk::open(&found.map_err(Error::other)?.path())?;
+    match holds_only_heartbeats(&disk)? {
+        true => Ok(disk),
+        false => Err(Error::other(format!(
+            "{name} contains other data; erase it, or name another partition"
+        ))),
+    }
+}
+
+fn holds_only_heartbeats(disk: &Disk) -> Result<bool> {
+    let mut in_use = false;
     for number in 0..PAGES {
         let Page(page) = disk.read(number)?;
+        in_use |= page.starts_with(MAGIC);
         if page != [0; PAGE] && !page.starts_with(MAGIC) {
-            return Err(Error::other(format!(
-                "{name} contains other data; erase it, or name another partition"
-            )));
+            return Ok(false);
         }
     }
-    Ok(disk)
+    Ok(in_use || !has_backup(disk, &[disk.size()?])?)
 }
 
 /// Carries heartbeats until the disk fails. PID 1 then sees its line hang up.
@@ -91,7 +101,19 @@ fn newest(bytes: &mut Vec<u8>) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use kodo_config::cluster::FileSystem;
+
     use super::*;
+    use crate::helpers::volume::format::tests::Image;
+
+    #[test]
+    fn file_system_with_an_erased_start_gets_no_heartbeats() {
+        let Some(image) = Image::formatted(FileSystem::Ext4) else { return };
+        image.write(0, &vec![0; 1 << 20]);
+        assert!(!holds_only_heartbeats(&image.disk).unwrap());
+        image.write(0, MAGIC);
+        assert!(holds_only_heartbeats(&image.disk).unwrap(), "it was in use before");
+    }
 
     #[test]
     fn a_slow_disk_gets_only_the_newest_whole_frame() {
