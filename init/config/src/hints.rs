@@ -47,25 +47,23 @@ const OF_PORTS: [(&[&str], &str); 8] = [
 const OF_MOUNTS: [(&[&str], &str); 6] = [
     (
         &["device", "disk", "dev", "uuid", "label"],
-        "write `partition`, the name that `sgdisk -c` gave it on both nodes: the kernel may exchange the names of disks",
+        "write `partition`, the GPT name that `sgdisk -c` gave it on both nodes: device names \
+         are not stable",
     ),
     (&["fs", "fstype", "format", "type"], "write `file_system = \"ext4\"` or \"xfs\""),
     (
         &["directory", "mountpoint", "mount_point", "path", "target"],
-        "write `mount`, the directory where services see it",
+        "write `mount`, the mount point that services see",
     ),
     (
         &["node", "nodes", "on", "prefer", "peer"],
-        "its copies are on the two nodes that may run its group: write `prefer` there",
+        "its replicas are on the two nodes that may run its group: write `prefer` there",
     ),
     (
         &["address", "port", "net", "protocol", "secret", "shared_secret"],
-        "remove this line: the nodes' addresses and the cluster key are enough to mirror it",
+        "remove this line: replication needs only the nodes' addresses and the cluster key",
     ),
-    (
-        &["size"],
-        "a volume is as large as its partition, or the smaller one of the two: remove this line",
-    ),
+    (&["size"], "a volume is as large as the smaller of its partitions: remove this line"),
 ];
 
 /// Settings of other programs' fencing devices, and what to do instead.
@@ -116,7 +114,7 @@ pub(crate) fn unknown_key(
         (_, Some(header), _) => item.help(format!("did you mean the table `{header}`?")),
         (Some(near), _, _) => item.help(format!("did you mean `{near}`?")).fix(near),
         (_, _, Some(header)) => item.help(format!("`{word}` belongs to `{header}`")),
-        _ => item.help(format!("it knows {}", list(known))),
+        _ => item.help(format!("valid are: {}", list(known))),
     };
 }
 

@@ -10,7 +10,7 @@ const LONGEST: usize = 36;
 pub(crate) struct PartitionName(pub(crate) String);
 
 impl Parse for PartitionName {
-    const WHAT: &'static str = "a partition's name in quotes";
+    const WHAT: &'static str = "a partition name in quotes";
 
     fn parse(text: &str) -> Result<Self, ParseError> {
         let error = |message: String| ParseError {
@@ -24,7 +24,7 @@ impl Parse for PartitionName {
             return Err(error(format!("{text:?} is a path, not a partition's name")));
         }
         if !(1..=LONGEST).contains(&text.len()) {
-            return Err(error(format!("the partition's name is {} bytes long", text.len())));
+            return Err(error(format!("the partition name is {} bytes long", text.len())));
         }
         let odd = |c: &char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '_' | '.');
         if let Some(odd) = text.chars().find(odd) {

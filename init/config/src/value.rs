@@ -135,7 +135,7 @@ impl<T: Choice> Parse for T {
         Err(ParseError {
             message: format!("\"{text}\" is not {}", <T as Choice>::WHAT),
             help: Some(match near {
-                Some(near) => format!("did you mean \"{near}\"? It can be {}", one_of(words())),
+                Some(near) => format!("did you mean \"{near}\"? Valid values: {}", one_of(words())),
                 None => format!("write {}", one_of(words())),
             }),
             fix: near.map(Into::into),

@@ -100,7 +100,8 @@ fn the_examples_pass_with_exactly_their_remarks() {
     let token = ("warning", "this is the token of the published example");
     let drills = ("note", "failure drills are enabled");
     let ping = ("note", "in a network partition, the side that reaches the ping targets serves");
-    let quorum = ("note", "in a split, the part with more than half of the 3 votes serves");
+    let quorum =
+        ("note", "in a network partition, the side with more than half of the 3 votes serves");
     let witness = ("note", "in a network partition, the half that the witness votes for serves");
     example("web.toml", &[key, token, ping, drills]);
     example("services.toml", &[key, token, ping, drills]);
@@ -112,7 +113,8 @@ fn the_examples_pass_with_exactly_their_remarks() {
     example("mutual.toml", &[key, token, ping, drills]);
     example("witness.toml", &[key, key, token, witness, drills]);
     example("database.toml", &[key, key, token, witness, drills]);
-    let halves = ("note", "in a split, the part with more than half of the 4 votes serves");
+    let halves =
+        ("note", "in a network partition, the side with more than half of the 4 votes serves");
     example("nplus1.toml", &[key, token, halves, drills]);
 }
 

@@ -22,7 +22,10 @@ pub(crate) fn members(
     if let Some(volume) = members.iter().find(|member| member.get_ref().volume().is_some()) {
         sink.error(clones, "a group with a volume cannot be a clone")
             .see(volume, "a volume is mounted on one node at a time")
-            .because("a clone runs on several nodes at once, and two of them must never write to one file system")
+            .because(
+                "a clone runs on several nodes at once, and two nodes must never write to one \
+                 file system",
+            )
             .help("remove `clones`");
     }
     let vip = |member: &&Spanned<Member>| matches!(member.get_ref(), Member::Vip(_));

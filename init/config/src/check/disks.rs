@@ -38,20 +38,20 @@ pub(crate) fn path(sink: &mut Sink<'_>, nodes: &[Node], keepalive: Duration) -> 
         let Some(own) = &table.heartbeat_partition else { continue };
         ends.push(End { node, port: table.serial.len() });
         if own.get_ref().0 != *name {
-            sink.error(own, "the nodes name different partitions for heartbeats")
+            sink.error(own, "the nodes name different heartbeat partitions")
                 .see(first, "the first one")
-                .because("they write to one partition, on a disk that all of them reach")
+                .because("all nodes write to the same partition, on a shared disk")
                 .help(format!("write \"{name}\" here too"));
         }
         if let Some(state) = table.state_partition.as_ref().filter(|it| it.get_ref().0 == *name) {
-            sink.error(own, format!("the partition {name} is taken"))
+            sink.error(own, format!("the partition {name} is already in use"))
                 .see(state, "it is named here")
-                .help("make a partition of 1 MB for heartbeats, on a shared disk");
+                .help("create a partition of 1 MB for heartbeats, on a shared disk");
         }
     }
     if ends.len() < 2 {
         sink.error(first, "no other node has a `heartbeat_partition`")
-            .help("write the same line in every node that reaches the disk");
+            .help("write the same line in every node that is attached to the disk");
     }
     let (kind, budget) = (PathKind::Disk, limits::FRAME);
     Some(Path { name: "disk".to_owned(), kind, index: 0, ends, keepalive, budget, public: false })

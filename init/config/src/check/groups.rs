@@ -198,9 +198,9 @@ fn members(
             continue;
         };
         if let Some(first) = used.insert(member, place.clone()) {
-            sink.error(place, format!("`{name}` is a member already"))
+            sink.error(place, format!("`{name}` is already a member of a group"))
                 .see(first, "here")
-                .because("a resource belongs to one group, once: it could not follow two")
+                .because("a resource belongs to exactly one group, and is listed once")
                 .help("remove one of the two");
             continue;
         }
@@ -262,7 +262,7 @@ fn prefer(
     }
     let runners = nodes.list.iter().filter(|node| node.runs()).count();
     let all = match runners {
-        2 => "name both nodes, the better one first",
+        2 => "list both nodes, the preferred one first",
         _ => "list several nodes, the preferred one first",
     };
     if sound && order.is_empty() {
@@ -271,7 +271,7 @@ fn prefer(
             .help(format!("{all}, or omit `prefer` to use the order of the file"));
     } else if sound && order.len() == 1 && runners > 1 {
         sink.warning(span, "the group can run on one node only")
-            .because("only the nodes that `prefer` names may run it: nothing takes over when that one fails")
+            .because("only the nodes in `prefer` may run it, so it cannot fail over")
             .help(all);
     }
     order
@@ -284,9 +284,9 @@ fn unused(sink: &mut Sink<'_>, resources: &Resources, used: &Unique<Member>) {
             continue;
         }
         if member.volume().is_some() {
-            sink.error(name, "no group has this volume")
-                .because("a volume has its copies on the two nodes that may run its group")
-                .help("name it first in the `members` of the group whose services use it");
+            sink.error(name, "this volume is not in any group")
+                .because("a volume has its replicas on the two nodes that may run its group")
+                .help("list it first in the `members` of the group whose services use it");
         } else {
             sink.warning(name, "this resource is not in any group")
                 .because("only members of groups are started")

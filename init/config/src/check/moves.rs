@@ -44,9 +44,12 @@ pub(crate) fn read(
     let returns = place.clone().filter(|_| rule != raw::Failback::Manual);
     match table.place("clones").zip(returns.or(table.place("stickiness"))) {
         Some((clones, place)) => {
-            sink.error(place, "a clone has nowhere to return to")
+            sink.error(place, "a clone has no failback")
                 .see(clones, "it runs on several nodes at once")
-                .because("where it runs and may run, it stays; a node that returns gets the next free instance")
+                .because(
+                    "a running instance stays where it is; a returning node gets the next \
+                     unplaced instance",
+                )
                 .help("remove `failback`, `failback_delay` and `stickiness`");
         }
         None if known => sticks(sink, raw.stickiness.as_ref(), rule, place.as_ref()),
@@ -63,7 +66,7 @@ fn threshold(sink: &mut Sink<'_>, value: Option<&Spanned<u8>>) -> u8 {
     let Some(value) = value else { return 3 };
     if *value.get_ref() == 0 {
         sink.error(value, "a `migration_threshold` of 0 would ban every node at once")
-            .help("write 1 to leave a node at the first failure")
+            .help("write 1 to move the group at the first failure")
             .fix("1");
     }
     *value.get_ref()
@@ -106,15 +109,15 @@ pub(crate) fn forgets(
         return;
     }
     let (longest, timeout) = (Show(longest), Show(timeout));
-    let item = sink
-        .error(place, format!("failures are forgotten after {timeout}, before they can add up"));
+    let item =
+        sink.error(place, format!("failures expire after {timeout}, before they can add up"));
     if default {
-        item.label(format!("`failure_timeout` is {timeout} unless the file says otherwise"));
+        item.label(format!("`failure_timeout` is {timeout} by default"));
     }
-    item.see(member, format!("a {what} of this one may take {longest}"))
+    item.see(member, format!("a {what} of this member may take {longest}"))
         .because(format!(
-            "a {what} that never ends fails every {longest}; each time the failure before it would be forgotten, and \
-             `migration_threshold` would never be reached"
+            "a {what} that hangs fails every {longest}; by then the previous failure has \
+             expired, so `migration_threshold` is never reached"
         ))
         .help(format!("write a `failure_timeout` of several times {longest}{or}"));
 }
@@ -130,15 +133,18 @@ fn sticks(
     let score = *value.get_ref();
     if score < 0 || !SCORES.contains(&score) {
         sink.error(value, format!("the stickiness {score} is out of range"))
-            .because("it is how much better another node must be before the group moves there")
+            .because(
+                "stickiness is the score by which another node must be better before the group \
+                 moves there",
+            )
             .help(format!("write 0 to {}", SCORES.end()));
     } else if rule == raw::Failback::Manual {
-        let item = sink.error(value, "`stickiness` has nothing to hold back");
+        let item = sink.error(value, "`stickiness` has no effect");
         match place {
-            Some(place) => item.see(place, "it moves only when an operator moves it"),
-            None => item.label("`failback` is \"manual\" unless the file says otherwise"),
+            Some(place) => item.see(place, "the group moves back only on an operator's command"),
+            None => item.label("`failback` is \"manual\" by default"),
         }
-        .because("with `failback = \"manual\"` no better node ever draws the group away")
+        .because("with `failback = \"manual\"` the group never moves to a better node by itself")
         .help("write `failback = \"auto\"` or \"delayed\", or remove `stickiness`");
     }
 }
@@ -156,14 +162,16 @@ fn delay(
     match (rule, written) {
         (raw::Failback::Delayed, None) => {
             sink.error(place.unwrap_or(0..0), "`failback = \"delayed\"` has no `failback_delay`")
-                .because("the group returns once the better node has been healthy for so long")
+                .because(
+                    "the group fails back when the preferred node has been healthy for that long",
+                )
                 .help("add a line such as `failback_delay = \"5min\"`");
         }
         (raw::Failback::Auto | raw::Failback::Manual, Some(written)) if known => {
-            let item = sink.error(written, "`failback_delay` delays nothing here");
+            let item = sink.error(written, "`failback_delay` has no effect");
             match place {
                 Some(place) => item.see(place, "only \"delayed\" waits"),
-                None => item.label("`failback` is \"manual\" unless the file says otherwise"),
+                None => item.label("`failback` is \"manual\" by default"),
             }
             .help("write `failback = \"delayed\"`, or remove `failback_delay`");
         }

@@ -151,11 +151,11 @@ fn quorum(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, 
     };
     sink.note(
         policy,
-        format!("in a split, the part with more than half of the {total} votes serves"),
+        format!("in a network partition, the side with more than half of the {total} votes serves"),
     )
     .because(format!(
-        "\"quorum\" promises one owner: a part {who} gives its groups up before another part takes them. \
-         It cannot promise service: where no part has so many, nobody serves"
+        "\"quorum\" prevents split brain: a side {who} releases its groups before another side \
+         takes them. It does not guarantee service: if no side has quorum, no node serves"
     ))
     .help(help);
 }

@@ -56,10 +56,10 @@ impl Resources {
             names.find(|(known, _)| known.get_ref().eq_ignore_ascii_case(name))
         {
             self.complete = false;
-            sink.error(&place, format!("the name `{name}` is taken"))
+            sink.error(&place, format!("the name `{name}` is already in use"))
                 .see(first, "by this one")
-                .because("groups name their members, services, VIPs and volumes alike")
-                .help("give it another name; capitals make no difference");
+                .because("services, VIPs and volumes share one namespace")
+                .help("choose another name; letter case is ignored");
         }
         self.names.push((Spanned::new(place, name.clone()), member));
     }

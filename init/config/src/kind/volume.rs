@@ -132,7 +132,7 @@ impl FileSystem {
 }
 
 impl Choice for FileSystem {
-    const WHAT: &'static str = "a file system of volumes";
+    const WHAT: &'static str = "a supported file system";
     const WORDS: &'static [(&'static str, Self)] = &[("ext4", Self::Ext4), ("xfs", Self::Xfs)];
 }
 
@@ -265,7 +265,7 @@ pub(crate) fn port_free(sink: &mut Sink<'_>, all: &Resources, port: u16, place: 
     let mut copied = (0..all.volumes.len()).filter(|at| !all.volumes[*at].is_shared());
     if let Some(at) = copied.find(|at| replication::port(*at) == port) {
         sink.error(place, format!("port {port} is taken"))
-            .see(all.name(Member::Volume(at)), "this volume is mirrored over it")
+            .see(all.name(Member::Volume(at)), "this volume uses it for replication")
             .because("services and the API listen on every address of their node")
             .help("write another `port`");
     }
@@ -275,14 +275,17 @@ pub(crate) fn port_free(sink: &mut Sink<'_>, all: &Resources, port: u16, place: 
 fn free(sink: &mut Sink<'_>, partition: &Spanned<PartitionName>, first: Option<Range<usize>>) {
     let name = &partition.get_ref().0;
     if IMAGE.contains(&name.as_str()) {
-        sink.error(partition, format!("the partition {name} belongs to the node itself"))
-            .because("a disk with `kodo.img` has one of that name, and nodes start from it")
-            .help("make a partition for the volume on both nodes, and give it another name by `sgdisk -c`");
+        sink.error(partition, format!("the partition {name} is reserved"))
+            .because("it is a partition of `kodo.img`, from which nodes boot")
+            .help(
+                "create a partition for the volume on both nodes, and give it another name \
+                 with `sgdisk -c`",
+            );
     } else if let Some(first) = first {
-        sink.error(partition, format!("the partition {name} is taken"))
+        sink.error(partition, format!("the partition {name} is already in use"))
             .see(first, "it is named here")
-            .because("a volume fills its partition, and would overwrite what else is there")
-            .help("make a partition for each volume, with a name of its own");
+            .because("a volume uses its whole partition, and would overwrite the other data")
+            .help("create a separate partition with a unique name for each volume");
     }
 }
 
@@ -292,15 +295,15 @@ fn directory(sink: &mut Sink<'_>, mount: &Spanned<Place>) {
     let provided = PROVIDED.into_iter().find(|own| below(path, own));
     let why = match provided {
         _ if path == "/" => "the service's own program is there".to_owned(),
-        Some(own) => format!("every service gets its {own} from the node"),
+        Some(own) => format!("the node provides {own} to every service"),
         None if PROGRAMS.contains(&path) => {
             "the volume would hide the programs, libraries or settings that are there".to_owned()
         }
         None => return,
     };
-    sink.error(mount, format!("a volume cannot be at {path}"))
+    sink.error(mount, format!("a volume cannot be mounted at {path}"))
         .because(why)
-        .help("write a directory for the data alone, such as \"/data\" or \"/var/lib/NAME\"");
+        .help("write a dedicated data directory, such as \"/data\" or \"/var/lib/NAME\"");
 }
 
 /// A volume with its file, which says on which nodes it is and what their images contain.

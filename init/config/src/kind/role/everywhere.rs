@@ -106,7 +106,10 @@ fn refused(
     if let Some(volume) = group.members.iter().find(|member| member.volume().is_some()) {
         sink.error(place, format!("`{name}` cannot run everywhere"))
             .see(resources.name(*volume), "its group has this volume")
-            .because("a volume is mounted on one node at a time: on the others the service would find no data")
+            .because(
+                "a volume is mounted on one node at a time, so the service would have no data \
+                 on the other nodes",
+            )
             .help("remove `mode`, or move the service to a group without a volume");
         return true;
     }

@@ -81,7 +81,7 @@ pub(crate) enum Mode {
 }
 
 impl Choice for Mode {
-    const WHAT: &'static str = "a mode of a service";
+    const WHAT: &'static str = "a service mode";
     const WORDS: &'static [(&'static str, Self)] =
         &[("with-group", Self::WithGroup), ("everywhere", Self::Everywhere)];
 }
@@ -249,9 +249,8 @@ fn service(
     if let Some(files) = &files
         && (files.get_ref().is_empty() || files.get_ref().contains('\0'))
     {
-        sink.error(files, "`files` names no directory").help(
-            "write a directory relative to this file, such as \"site\", or leave the line out",
-        );
+        sink.error(files, "`files` is empty")
+            .help("write a directory relative to this file, such as \"site\", or remove the line");
     }
     let (start, stop) = match agent {
         Some(_) => AGENT_ACTIONS,
@@ -273,8 +272,8 @@ fn service(
         let [min, max] = [min, max].map(Show);
         let wrong = format!("`backoff_min` {min} is longer than `backoff_max` {max}");
         sink.error(backoff.unwrap_or(span.clone()), wrong)
-            .because("the wait before a restart begins with the one and grows to the other")
-            .help("exchange the two, or leave one out");
+            .because("the restart delay starts at `backoff_min` and grows to `backoff_max`")
+            .help("swap the two values, or omit one");
     }
     let asks = probe.as_ref().and_then(|probe| probe.place("kind"));
     let probe = probe::read(sink, probe, advised, agent.as_ref());
@@ -329,19 +328,15 @@ fn promoted(
     if let Some(root) = kind.and_then(ServiceKind::root)
         && !matches!(agent, Some(Provider::Ocf(_)))
     {
-        sink.error(promotable, "nothing can tell this program its role")
-            .see(&root.origin, "where the program comes from")
-            .because(
-                "the built-in web server and OCF agents can be told; other programs know no roles",
-            )
-            .help("remove `promotable`, or name an agent that can promote it by `ocf`");
+        sink.error(promotable, "this program cannot be promoted")
+            .see(&root.origin, "the program's origin")
+            .because("only the built-in web server and OCF agents support promotion")
+            .help("remove `promotable`, or set `ocf` to an agent that can promote it");
     }
     if let Some(mode) = everywhere {
-        sink.error(mode, "a service that is promoted runs everywhere by `clones`")
-            .see(promotable, "one instance of it is told that it is the one")
-            .help(
-                "remove `mode`; its clone and the group that promotes it are written as two groups",
-            );
+        sink.error(mode, "a promotable service cannot use `mode`")
+            .see(promotable, "one of its instances is promoted")
+            .help("remove `mode`, and write two groups: a clone, and a group that promotes it");
     }
 }
 
@@ -355,14 +350,17 @@ fn builtin_probe(
 ) {
     match (probe, kind) {
         (ProbeKind::Exec(_), _) => {
-            sink.error(span, "there is no program beside the built-in web server")
-                .because("a probe of kind \"exec\" runs in the service's own root, and this one has none")
-                .help("ask it for a page: it answers `path`, with `status` and `body`");
+            sink.error(span, "the built-in web server cannot run a health check program")
+                .because(
+                    "a health check of kind \"exec\" runs in the service's root file system, \
+                     and this service has none",
+                )
+                .help("use an HTTP health check with `path`, `status` and `body`");
         }
         (ProbeKind::Http { secure: true, .. }, Some(kind)) => {
-            sink.error(kind, "the built-in web server speaks no TLS")
-                .because("the probe would never find it well")
-                .help("write kind = \"http\", or bring a server with a certificate: recipe = \"nginx\"")
+            sink.error(kind, "the built-in web server does not support TLS")
+                .because("the health check would always fail")
+                .help("write kind = \"http\", or use a server with TLS: recipe = \"nginx\"")
                 .fix("\"http\"");
         }
         _ => {}

@@ -42,7 +42,8 @@ fn sound(text: &str, what: &str) -> Result<String, ParseError> {
         return Err(ParseError {
             message: format!("\"{text}\" is not an absolute path"),
             help: Some(format!(
-                "write {what} as the service sees it, from its own root on, beginning with a slash"
+                "write {what} as the service sees it in its root file system, beginning with a \
+                 slash"
             )),
             fix: (!text.is_empty() && !text.starts_with('.')).then(|| format!("/{text}")),
         });
@@ -56,8 +57,9 @@ fn sound(text: &str, what: &str) -> Result<String, ParseError> {
     let parts = || text.split('/').filter(|part| !matches!(*part, "" | "."));
     if parts().any(|part| part == "..") {
         return Err(ParseError::new(
-            format!("\"{text}\" climbs with `..`"),
-            "write where it leads to: nothing above a service's root can be reached",
+            format!("\"{text}\" contains `..`"),
+            "write the resolved path: a service cannot access anything outside its root file \
+             system",
         ));
     }
     Ok(format!("/{}", parts().collect::<Vec<_>>().join("/")))

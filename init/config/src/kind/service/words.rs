@@ -422,7 +422,7 @@ fn writable(sink: &mut Sink<'_>, texts: Option<Spanned<Vec<Text<Place>>>>) -> Ve
                 .help("list the directories that it writes to: [\"/run/NAME\", \"/tmp\"]");
         } else if let Some(own) = OWN.into_iter().find(|own| within(own)) {
             sink.error(&span, format!("{path} cannot be made writable"))
-                .because(format!("every service gets its {own} from the node"))
+                .because(format!("the node provides {own} to every service"))
                 .help("name another directory, or remove this one");
         }
         all.push(Spanned::new(span, path));

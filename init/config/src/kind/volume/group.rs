@@ -44,28 +44,36 @@ pub(crate) fn in_group(
     };
     let (place, name) = (&members[at], &resources.volumes[volume].name);
     if let Some((second, _)) = found.next() {
-        sink.error(&members[second], "a group has one volume at most")
+        sink.error(&members[second], "a group can have only one volume")
             .see(place, "the first one")
             .because("a group runs where the newest replica of its volume is; of two volumes these can be on different nodes")
-            .help("give each volume a group of its own, or keep one: every service can have a directory on it");
+            .help("move each volume to its own group, or keep one volume with a directory for \
+                 each service");
     }
     let service = |member: &&Spanned<Member>| member.get_ref().service().is_some();
     if let Some(early) = members[..at].iter().find(service) {
         sink.error(place, format!("`{name}` is mounted too late"))
             .see(early, "this service starts before it")
-            .because("members are started first to last; until the volume is mounted, a service finds no data")
-            .help(format!("name `{name}` first in `members`"));
+            .because(
+                "members start in the listed order; a service has no data until the volume is \
+                 mounted",
+            )
+            .help(format!("list `{name}` first in `members`"));
     }
     if let Some(promotes) = table.place("promotes") {
-        sink.error(promotes, "a group with a volume promotes nothing")
+        sink.error(promotes, "a group with a volume cannot promote a clone")
             .see(place, "the volume")
             .because("a group runs where the newest replica of its volume is, which need not be where an instance can be promoted")
-            .help("remove `promotes`, and make the service an ordinary member; or leave the volume out: instances that are promoted copy their data themselves");
+            .help("remove `promotes` and make the service an ordinary member; or remove the \
+                 volume, because promotable services replicate their own data");
     }
     if let Some(block) = table.place("on_stop_failure").filter(|_| stop == OnStopFailure::Block) {
-        sink.error(block, "a group with a volume cannot be left as it is")
+        sink.error(block, "a group with a volume cannot block on a failed stop")
             .see(place, "the volume")
-            .because("a volume that cannot be unmounted may still take writes: the other node takes over once this one was reset")
+            .because(
+                "a volume that cannot be unmounted may still accept writes, so the node must \
+                 be reset before the other node takes over",
+            )
             .help("remove the line, or write \"fence\"");
     }
     let services = members.iter().filter_map(|member| member.get_ref().service());
@@ -76,7 +84,10 @@ pub(crate) fn in_group(
     }
     if !used {
         sink.warning(place, format!("no service of this group can use `{name}`"))
-            .because("a volume is seen in the roots of its group's services, and the image's own web server has no root")
+            .because(
+                "a volume is mounted in the root file systems of its group's services, and the \
+                 built-in web server has none",
+            )
             .help("add a service with an origin: `recipe`, `debian`, `program` or `oci`");
     }
 }
@@ -93,8 +104,11 @@ fn in_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize, service: u
     if let Some(memory) = writable.find(|it| below(it, mount) || below(mount, it)) {
         sink.error(place, format!("`{name}` has {memory} in memory"))
             .see(title, format!("{memory} is `writable` in this service or its recipe"))
-            .because("a `writable` directory is empty at each start: what is written there is lost")
-            .help(format!("remove {memory} from `writable`, since the volume can be written to; or mount the volume elsewhere"));
+            .because("a `writable` directory is empty at each start, so its data is lost")
+            .help(format!(
+                "remove {memory} from `writable`, because the volume is already writable; or \
+                 mount the volume elsewhere"
+            ));
     }
     let files = root.files_at.as_ref().filter(|_| files.is_some());
     let mut needed = root.command.iter().chain(files);
@@ -103,14 +117,19 @@ fn in_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize, service: u
     {
         sink.error(place, format!("the volume would hide {hidden}"))
             .see(title, "this service needs it")
-            .help("write a directory for the data alone, such as \"/data\"");
+            .help("write a dedicated data directory, such as \"/data\"");
     }
     let lasts = resources.volumes[volume].partition().is_some();
     if lasts && root.user.is_none() && !matches!(root.origin.get_ref(), Origin::Oci(_)) {
-        sink.warning(title, format!("`{name}` can lose the right to read its data"))
+        sink.warning(title, format!("`{name}` may lose access to its data"))
             .see(place, "its data is here")
-            .because("files keep the number of the user who wrote them. Without `user`, that number depends on the services that the file has")
-            .help("write `user`: a name in the service's root, or a number, such as 1000");
+            .because(
+                "files keep the UID that wrote them. Without `user`, the UID depends on the \
+                 other services in the file",
+            )
+            .help(
+                "write `user`: a name from the service's root file system, or a UID such as 1000",
+            );
     }
 }
 
@@ -161,7 +180,7 @@ pub(crate) fn validate(
                 .see(volume, "two of them have a replica of this volume")
                 .because("a volume has two replicas, on the nodes that may run its group")
                 .help(format!(
-                    "name the two nodes that have its partition: `prefer = [\"{}\", \"{}\"]`",
+                    "list the two nodes that have its partition: `prefer = [\"{}\", \"{}\"]`",
                     titles[0], titles[1]
                 ));
         } else if !sink.failed() {
@@ -169,7 +188,7 @@ pub(crate) fn validate(
             sink.error(place, format!("`{}` has no second node", group.name))
                 .see(volume, "this volume has a replica on each of two nodes")
                 .because("the replicas are on the nodes that may run its group")
-                .help("let two nodes run the group, by `prefer` and `[[location]]`");
+                .help("allow two nodes to run the group, with `prefer` and `[[location]]`");
         }
     }
 }
@@ -211,13 +230,11 @@ fn one_writer(sink: &mut Sink<'_>, general: &General, volume: &Spanned<String>, 
             "afterwards each replica has writes that the other one lacks, and one of the two must be thrown away",
         ),
     };
-    sink.error(volume, message)
-        .see(policy, both)
-        .because(harm)
-        .help(
-            "write `split_brain = \"witness\"` with a `[witness]` on a third machine, or \"quorum\" with a third \
-             node, if only a small one with `voter = true`, or \"fence\" with a `[[node.fence]]` in each node",
-        );
+    sink.error(volume, message).see(policy, both).because(harm).help(
+        "write `split_brain = \"witness\"` with a `[witness]` on a third machine, \
+             \"quorum\" with a third node, which may be a small one with `voter = true`, or \
+             \"fence\" with a `[[node.fence]]` in each node",
+    );
 }
 
 /// Refuses timings with which a node does not survive the loss of the other one: until that one can
@@ -234,8 +251,9 @@ fn frozen(sink: &mut Sink<'_>, volume: &Spanned<String>, guarded: bool, clocks: 
     if longest > FROZEN_MAX {
         let longest = Show(ceil_ms(longest));
         sink.error(volume, format!("writes to `{}` can be paused for {longest}", volume.get_ref()))
-            .see(place, "the time follows from here")
-            .because("when the other node is lost, every write waits until that node can no longer take over; a process that waits for its disk for a minute takes its node down")
+            .see(place, "the time is derived from this")
+            .because("when the other node is lost, every write waits until that node can no longer \
+                 take over; the kernel panics if a process waits for its disk for a minute")
             .help(match guarded {
                 true => "write a shorter `deadtime` or a shorter watchdog `timeout`, or remove `guarded`",
                 false => "write a shorter `deadtime`",
@@ -259,7 +277,7 @@ fn reachable(sink: &mut Sink<'_>, directory: &Spanned<String>, nodes: &[&Node]) 
         |pair: &[&Node; 2]| link(*pair, NicRole::Lan).or(link(*pair, NicRole::Crossover)).is_none();
     if let Some([one, other]) = pairs.find(apart).map(|pair| pair.map(Node::title)) {
         sink.error(directory, format!("{one} and {other} cannot sync `{}`", directory.get_ref()))
-            .help("give their lan or crossover ports an `address` in one network");
+            .help("give their LAN or crossover NICs an `address` in the same network");
     }
 }
 
@@ -273,13 +291,20 @@ fn linked(sink: &mut Sink<'_>, volume: &Spanned<String>, one: &Node, other: &Nod
             let [first, second] = [one, other].map(Node::title);
             sink.error(volume, format!("{first} and {second} cannot mirror `{name}`"))
                 .because("the replicas reach each other in a network in which both nodes have an address: that of the crossover ports, or else of the lan ports")
-                .help("give their crossover ports addresses of one network: `address = [\"10.9.9.1/24\"]` and `address = [\"10.9.9.2/24\"]`");
+                .help("give their crossover NICs addresses in the same network: `address = \
+                     [\"10.9.9.1/24\"]` and `address = [\"10.9.9.2/24\"]`");
         }
         (None, Some(_), [Some(port), Some(_)]) => {
             sink.warning(volume, format!("`{name}` is mirrored over the clients' LAN"))
                 .see(&port.span, "the crossover has no network in which both nodes have an address")
-                .because("every write waits until it has crossed the LAN, among the clients' requests")
-                .help("give both crossover ports addresses of one network: `address = [\"10.9.9.1/24\"]` and `address = [\"10.9.9.2/24\"]`");
+                .because(
+                    "every write waits for replication over the LAN, and competes with the \
+                     clients' traffic",
+                )
+                .help(
+                    "give both crossover NICs addresses in the same network: `address = \
+                     [\"10.9.9.1/24\"]` and `address = [\"10.9.9.2/24\"]`",
+                );
         }
         _ => {}
     }

@@ -34,7 +34,7 @@ pub(super) fn read(sink: &mut Sink<'_>, tables: Vec<Entry<Table>>, all: &mut Res
             let [least, most] = [*SIZES.start(), *SIZES.end()].map(show);
             sink.error(size, format!("a synced directory cannot have {}", show(size.get_ref().0)))
                 .because(
-                    "it is in the memory of every node, and a node that starts copies all of it",
+                    "it is kept in the memory of every node, and a booting node copies all of it",
                 )
                 .help(format!("write \"{least}\" to \"{most}\"; for more, use a `[[volume]]`"));
         }
