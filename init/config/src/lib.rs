@@ -29,9 +29,12 @@ pub mod words;
 
 mod boot_range;
 mod check;
+mod entry;
+mod fixed;
 mod hints;
 mod identity;
 mod kind;
+mod lists;
 mod lower;
 mod network;
 mod partition;

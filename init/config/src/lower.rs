@@ -10,7 +10,7 @@ use core::fmt;
 use core::net::IpAddr;
 use core::time::Duration;
 
-use heapless::{String, Vec};
+use heapless::Vec;
 use kodo_engine::config as engine;
 use kodo_engine::timing::wait_bound;
 use kodo_engine::{GroupId, NodeId, NodeSet, ResourceId, limits};
@@ -23,6 +23,7 @@ use crate::cluster::{
     Cidr, Cluster, EvenSplit, Group, Member, Nic, NicId, NicRole, Node, Path, PathKind, Service,
     SplitBrain, Worth, guard,
 };
+use crate::fixed::{id, word};
 use crate::kind::{role, volume};
 use crate::words;
 
@@ -333,16 +334,6 @@ fn ends(path: &Path) -> NodeSet {
 pub(crate) fn port(node: &Node, lan: usize) -> Port {
     let found = Cluster::ports(node, NicRole::Lan).nth(lan);
     Port(found.map_or(0, |(position, _)| id(position)))
-}
-
-/// Converts a position into an id.
-pub(crate) fn id(position: usize) -> u8 {
-    u8::try_from(position).unwrap_or_else(|_| unreachable!("checked: tables are short"))
-}
-
-/// Copies a name into a string of fixed capacity.
-pub(crate) fn word<const N: usize>(text: &str) -> String<N> {
-    String::try_from(text).unwrap_or_else(|_| unreachable!("checked: names are short"))
 }
 
 /// Collects items into a list of fixed capacity.

@@ -6,10 +6,10 @@ use toml::Spanned;
 
 use super::nodes::{Node, Nodes};
 use super::policy::{General, WitnessChecked};
-use super::{Unique, too_many};
 use crate::cluster::{NicRole, SplitBrain};
 use crate::diagnostic::Sink;
 use crate::kind::Resources;
+use crate::lists::{Unique, too_many};
 use crate::words::and;
 
 /// Checks that `split_brain` has the arbiter that it needs, and that the arbiter's address fits.

@@ -11,12 +11,13 @@ use toml::Spanned;
 use super::circles::{self, Edge};
 use super::groups::Groups;
 use super::nodes::Nodes;
-use super::{Unique, suggest, take, too_many};
+use super::{suggest, take};
 use crate::cluster::{Affinity, Colocation, Order};
 use crate::diagnostic::Sink;
+use crate::entry::Entry;
 use crate::kind::role::{self, Promotes};
+use crate::lists::{Unique, too_many};
 use crate::raw;
-use crate::read::Entry;
 use crate::value::{Name, Text};
 
 /// All rules between groups. A colocation has the place of its score, an order that of its first

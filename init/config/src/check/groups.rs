@@ -9,12 +9,13 @@ use kodo_engine::operator::tag;
 use toml::Spanned;
 
 use super::nodes::Nodes;
-use super::{Unique, clones, failures, moves, suggest, take, too_many};
+use super::{clones, failures, moves, suggest, take};
 use crate::cluster::{Failback, Group, HealthRule, Member, OnStopFailure};
 use crate::diagnostic::Sink;
+use crate::entry::Entry;
 use crate::kind::{Resources, volume};
+use crate::lists::{Unique, too_many};
 use crate::raw;
-use crate::read::Entry;
 use crate::value::{Name, Text};
 
 /// All groups, and some places in the file for messages.

@@ -5,11 +5,12 @@ use toml::Spanned;
 use super::constraints::named;
 use super::groups::Groups;
 use super::nodes::Nodes;
-use super::{Unique, take};
+use super::take;
 use crate::cluster::{Location, Worth};
 use crate::diagnostic::Sink;
+use crate::entry::Entry;
+use crate::lists::Unique;
 use crate::raw;
-use crate::read::Entry;
 
 pub(crate) fn read(
     sink: &mut Sink<'_>,

@@ -13,9 +13,9 @@ use super::at_least;
 use super::value;
 use crate::cluster::{Failback, Group, Member};
 use crate::diagnostic::Sink;
+use crate::entry::Entry;
 use crate::kind::Resources;
 use crate::raw;
-use crate::read::Entry;
 use crate::time::Show;
 use crate::value::Text;
 

@@ -7,9 +7,10 @@ use kodo_engine::limits;
 use kodo_node::limits as node;
 use toml::Spanned;
 
-use super::{fences, suggest, take, too_many};
+use super::{fences, suggest, take};
 use crate::cluster::{self, Cidr, Fence, NicRole};
 use crate::diagnostic::Sink;
+use crate::lists::too_many;
 use crate::network::consistency::{distinct, own_networks, same_networks};
 use crate::network::nic::{Nic, port};
 use crate::network::serial::{Serial, line};

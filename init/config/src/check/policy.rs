@@ -7,15 +7,16 @@ use core::time::Duration;
 use kodo_engine::Key;
 use toml::Spanned;
 
-use super::{Unique, port, quarantine, take, take_all, timing};
+use super::{port, quarantine, take, take_all, timing};
 use crate::boot_range::BootRange;
 use crate::cluster::{
     Admin, EvenSplit, Firmware, Profile, Quarantine, SplitBrain, Token, Watchdog, Witness,
 };
 use crate::diagnostic::Sink;
+use crate::entry::Entry;
 use crate::image::{self, Image};
+use crate::lists::Unique;
 use crate::raw;
-use crate::read::Entry;
 use crate::secrets::{self, Loader, Secret};
 use crate::time::Show;
 use crate::value::{Hex256, Parsed, Text};

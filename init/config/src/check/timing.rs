@@ -10,8 +10,8 @@ use toml::Spanned;
 use super::value;
 use crate::cluster::{Profile, Timing, Written};
 use crate::diagnostic::Sink;
+use crate::entry::{self, Entry};
 use crate::raw;
-use crate::read::{self, Entry};
 use crate::time::Show;
 use crate::value::{Choice, Text};
 
@@ -82,7 +82,7 @@ pub(crate) fn read(
     let profile = profile.map_or(Profile::Default, |profile| *profile.get_ref());
     let preset = profile.preset();
     let (keys, raw) = table.map(|table| (table.keys, table.value)).unwrap_or_default();
-    let place = |key: &str| read::place(&keys, key);
+    let place = |key: &str| entry::place(&keys, key);
     let written = |key: &str| place(key).is_some();
     let mut whole = true;
     let mut get = |text: Option<Text<Duration>>, default| {

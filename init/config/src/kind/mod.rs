@@ -26,7 +26,8 @@ use crate::check::nodes::Nodes;
 use crate::check::policy::AdminChecked;
 use crate::cluster::{Cidr, Member, Service, Vip, Volume};
 use crate::diagnostic::Sink;
-use crate::read::{Entry, ServiceEntry};
+use crate::entry::Entry;
+use crate::read::ServiceEntry;
 use crate::secrets::Loader;
 use crate::value::Name;
 

@@ -13,13 +13,15 @@ use toml::Spanned;
 use super::Resources;
 use crate::changes::{Named, Row, Takes};
 use crate::check::nodes::{self, Nodes};
-use crate::check::{Unique, take, too_many};
+use crate::check::take;
 use crate::cluster::{Cidr, Member, NicRole, Node};
 use crate::diagnostic::Sink;
+use crate::entry::Entry;
+use crate::fixed::{id, word};
 use crate::identity::spec_hash;
-use crate::lower::{id, port, word};
+use crate::lists::{Unique, too_many};
+use crate::lower::port;
 use crate::network::nic::usable;
-use crate::read::Entry;
 use crate::value::{Name, Text};
 
 /// `[[vip]]` as it is in the file.

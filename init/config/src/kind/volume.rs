@@ -25,13 +25,14 @@ use super::service::size;
 use super::service::words::below;
 use crate::changes::{Named, Row, Takes, each, or_none};
 use crate::check::nodes::Nodes;
-use crate::check::{Unique, take, too_many};
+use crate::check::take;
 use crate::cluster::{Cluster, Member};
 use crate::diagnostic::Sink;
+use crate::entry::Entry;
+use crate::fixed::{id, word};
 use crate::identity::spec_hash;
-use crate::lower::{id, word};
+use crate::lists::{Unique, too_many};
 use crate::partition::PartitionName;
-use crate::read::Entry;
 use crate::time::Show;
 use crate::value::{Choice, Name, Parse, ParseError, Text};
 

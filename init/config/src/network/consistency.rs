@@ -1,10 +1,10 @@
 //! Checks across the ports and lines of all nodes: unique names and addresses, and matching
 //! networks.
 
-use crate::check::Unique;
 use crate::check::nodes::Node;
 use crate::cluster::{NicId, NicRole};
 use crate::diagnostic::Sink;
+use crate::lists::Unique;
 
 /// Refuses names, hardware addresses and IP addresses that are used twice.
 pub(crate) fn distinct(sink: &mut Sink<'_>, nodes: &[Node]) {

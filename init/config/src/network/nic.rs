@@ -6,11 +6,12 @@ use core::ops::Range;
 use kodo_node::limits as node;
 use toml::Spanned;
 
-use crate::check::{Unique, take, take_all, too_many};
+use crate::check::{take, take_all};
 use crate::cluster::{Cidr, NicId, NicRole};
 use crate::diagnostic::Sink;
+use crate::entry::Entry;
+use crate::lists::{Unique, too_many};
 use crate::raw;
-use crate::read::Entry;
 
 #[derive(Debug)]
 pub(crate) struct Nic {

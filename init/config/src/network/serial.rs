@@ -7,8 +7,8 @@ use toml::Spanned;
 
 use crate::check::{nodes::string, take};
 use crate::diagnostic::Sink;
+use crate::entry::Entry;
 use crate::raw;
-use crate::read::Entry;
 
 /// The rates that the kernel's serial drivers set exactly.
 const BAUDS: [u32; 10] =

@@ -9,11 +9,12 @@ use kodo_engine::operator::tag;
 use toml::Spanned;
 
 use super::Promotes;
+use crate::check::clones;
 use crate::check::groups::{Groups, Places};
-use crate::check::{clones, too_many};
 use crate::cluster::{Failback, Group, HealthRule, Member};
 use crate::diagnostic::Sink;
 use crate::kind::Resources;
+use crate::lists::too_many;
 use crate::value::Clones;
 
 /// Moves the services that run everywhere from each group to a new clone.

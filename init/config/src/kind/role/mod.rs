@@ -13,12 +13,13 @@ use toml::Spanned;
 
 use crate::check::constraints::named;
 use crate::check::groups::Groups;
+use crate::check::moves;
 use crate::check::nodes::Nodes;
-use crate::check::{Unique, moves, too_many};
 use crate::cluster::{Affinity, Cluster, Colocation, Member, Order, Service};
 use crate::diagnostic::Sink;
+use crate::fixed::{id, word};
 use crate::kind::Resources;
-use crate::lower::{id, word};
+use crate::lists::{Unique, too_many};
 use crate::value::{Name, Text};
 
 /// The groups that promote, by position, with their clones and the place of `promotes`.

@@ -11,7 +11,7 @@ use super::root::{Agent, Origin, Provider, Root};
 use super::words::{Ready, Words, below};
 use super::{ServiceKind, start};
 use crate::diagnostic::Sink;
-use crate::read::place;
+use crate::entry::place;
 
 /// What a service runs, by its own settings and those of its recipe. `span` is the place of the
 /// service's table. `own_files_at` tells whether the service itself has `files_at`.

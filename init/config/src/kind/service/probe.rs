@@ -10,7 +10,7 @@ use super::root::Provider;
 use super::words;
 use crate::check::{at_least, take, value};
 use crate::diagnostic::Sink;
-use crate::read::Entry;
+use crate::entry::Entry;
 use crate::value::{Choice, Text};
 
 /// `[service.probe]`, and `[probe]` of a recipe

@@ -17,10 +17,10 @@ use crate::cluster::{
     Member, NicRole, OnStopFailure, Origin, Service, ServiceKind, SplitBrain, guard,
 };
 use crate::diagnostic::Sink;
+use crate::entry::Entry;
 use crate::kind::Resources;
 use crate::kind::service::words::below;
 use crate::raw;
-use crate::read::Entry;
 use crate::time::Show;
 use crate::words::and;
 

@@ -6,10 +6,10 @@ use serde::Deserialize;
 use super::{START, STOP, Store, directory, enter};
 use crate::check::take;
 use crate::diagnostic::Sink;
+use crate::entry::Entry;
 use crate::kind::Resources;
 use crate::kind::service::place::Place;
 use crate::kind::service::size::{Size, show};
-use crate::read::Entry;
 use crate::value::{Name, Text};
 
 /// The default `size`.
