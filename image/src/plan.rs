@@ -108,8 +108,8 @@ pub(crate) struct Machine {
 
 /// Reads and checks a cluster file and all files that it names. Also returns its warnings.
 pub fn load(cluster_file: &Path) -> Result<(Plan, Vec<Diagnostic>)> {
-    let text = String::from_utf8(read(cluster_file)?)
-        .map_err(|error| Error::file("read", cluster_file, &error).next("save it as UTF-8"))?;
+    let text = kodo_config::text::decode(read(cluster_file)?)
+        .map_err(|error| Error::file("read", cluster_file, &error))?;
     load_text(cluster_file, text)
 }
 
