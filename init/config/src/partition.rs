@@ -21,7 +21,7 @@ impl Parse for PartitionName {
             fix: None,
         };
         if text.starts_with('/') {
-            return Err(error(format!("{text:?} is a path, not a partition's name")));
+            return Err(error(format!("{text:?} is a path, not a partition name")));
         }
         if !(1..=LONGEST).contains(&text.len()) {
             return Err(error(format!("the partition name is {} bytes long", text.len())));

@@ -265,7 +265,7 @@ fn enter(
 pub(crate) fn port_free(sink: &mut Sink<'_>, all: &Resources, port: u16, place: &Range<usize>) {
     let mut copied = (0..all.volumes.len()).filter(|at| !all.volumes[*at].is_shared());
     if let Some(at) = copied.find(|at| replication::port(*at) == port) {
-        sink.error(place, format!("port {port} is taken"))
+        sink.error(place, format!("port {port} is already in use"))
             .see(all.name(Member::Volume(at)), "this volume uses it for replication")
             .because("services and the API listen on every address of their node")
             .help("write another `port`");

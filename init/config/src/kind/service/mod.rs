@@ -205,7 +205,7 @@ pub(crate) fn read(
         all.enter(sink, &name, Member::Service(all.services.len()));
         volume::port_free(sink, all, service.port, &port);
         if let Some(first) = ports.insert(service.port, port.clone()) {
-            sink.error(port, format!("port {} is taken", service.port))
+            sink.error(port, format!("port {} is already in use", service.port))
                 .label(label)
                 .see(first, "by this one")
                 .because("a service listens on every address of its node")
