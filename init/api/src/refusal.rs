@@ -105,7 +105,8 @@ fn hint(refused: Refused) -> &'static str {
             "POST it to /v1/file of every node first, as `kodo apply` does"
         }
         Refused::Engine(Refusal::Frozen) => {
-            "run `kodo apply` with the right file: nodes that have another one activate it"
+            "finish an interrupted `kodo update` by running it again; otherwise run `kodo apply` \
+             with the right file"
         }
     }
 }
