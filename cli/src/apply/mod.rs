@@ -435,17 +435,17 @@ const LAST_KEY: &str = "Keys, step 3 of 3 is done: the old one is accepted nowhe
 /// The next step of a key rotation, from the change to the keys.
 fn next_key(keys: &str) -> Option<&'static str> {
     let ends = |words: &str| keys.ends_with(words);
-    if ends("accepts a fresh one too") {
+    if ends("accepts a new key too") {
         Some(
             "Keys, step 1 of 3 is done: both are accepted, the old one signs. Next: swap the two lines \
              of the key file, and apply again.",
         )
-    } else if ends("accepts the one that signed too") {
+    } else if ends("accepts the previous signing key too") {
         Some(
             "Keys, step 2 of 3 is done: the new one signs. Next: delete the second line of the key \
              file, the old key, and apply again.",
         )
-    } else if ends("accepts no other") {
+    } else if ends("accepts no other key") {
         Some(LAST_KEY)
     } else {
         None
