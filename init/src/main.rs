@@ -2,7 +2,7 @@
 //!
 //! As process 1 it boots the machine and runs the decision loop ([`pid1`]). Started again with a
 //! name, it is a privileged helper ([`helpers`]), an unprivileged child ([`child`], [`console`]),
-//! the built-in web service or its hook, or the process that runs a service's agent ([`agent`]).
+//! the built-in web service or its hook, or the process that runs a service's agent ([`mod@agent`]).
 //! `kodo-node` makes all decisions about the cluster, and never waits for anything here.
 
 mod agent;

@@ -1,7 +1,7 @@
 //! Converts the files of Heartbeat, Pacemaker, keepalived and DRBD to a cluster file.
 //!
 //! [`format`] detects each file's format. One module for each format reads all files of it into a
-//! [`Draft`], and [`write`](mod@write) makes the cluster file from that. The order of the files
+//! `Draft`, and `write` makes the cluster file from that. The order of the files
 //! makes no difference.
 //!
 //! Nothing is left out silently: each directive that cannot be carried over becomes a [`Note`] with

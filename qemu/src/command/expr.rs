@@ -112,7 +112,7 @@ fn term(words: &[String]) -> Result<Term> {
             ["absent", text] => (false, text),
             [text] => (true, text),
             _ => {
-                let why = "`log` wants a node or `any`, then a text in double quotes";
+                let why = "`log` needs a node or `any`, then a text in double quotes";
                 return Err(Error::Command(why.to_owned()));
             }
         };

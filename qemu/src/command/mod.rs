@@ -533,14 +533,14 @@ mod tests {
     #[test]
     fn mistakes_are_explained() {
         for (line, why) in [
-            ("power sideways node1", "`power` wants on, off, reset or button, not `sideways`"),
+            ("power sideways node1", "`power` needs on, off, reset or button, not `sideways`"),
             ("cut", "`cut` needs a cable"),
-            ("heat node1 much", "`heat` wants degrees Celsius, not `much`"),
-            ("move www node2 twice", "`move` wants once, or nothing, not `twice`"),
+            ("heat node1 much", "`heat` needs degrees Celsius, not `much`"),
+            ("move www node2 twice", "`move` needs once, or nothing, not `twice`"),
             ("maintenance", "`maintenance` needs on or off"),
-            ("loss crossover lots", "`loss` wants a chance like 30%, not `lots`"),
+            ("loss crossover lots", "`loss` needs a chance like 30%, not `lots`"),
             ("part node1", "`part` needs a second station, or `->` and one"),
-            ("part node1 node2 node3", "`part` wants on SWITCH, or nothing, not `node3`"),
+            ("part node1 node2 node3", "`part` needs on SWITCH, or nothing, not `node3`"),
             ("status now", "`status` does not know what to do with `now`"),
             ("stauts", "Did you mean `status`?"),
             ("note \"a", "not closed"),

@@ -136,7 +136,7 @@ pub fn secured(dir: &Path, plain: u16, secure: u16) {
     std::fs::write(dir.join("nginx.conf"), text).expect("a file");
 }
 
-/// Compiles [`PROGRAM`], statically linked, to `server` in the directory.
+/// Compiles `PROGRAM`, statically linked, to `server` in the directory.
 pub fn program(dir: &Path) {
     let source = dir.join("server.rs");
     std::fs::write(&source, PROGRAM).expect("a source file");

@@ -158,7 +158,7 @@ pub struct Outcome {
     pub ticks: u64,
     /// The longest history, in ticks.
     pub longest: u64,
-    /// The longest time from the end of all faults until the cluster was calm for [`CALM`] ticks.
+    /// The longest time from the end of all faults until the cluster was calm for `CALM` ticks.
     pub slowest: u64,
     /// How long the search took.
     pub took: Duration,

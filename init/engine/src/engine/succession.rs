@@ -1,7 +1,7 @@
 //! The node that has a group after this one, or had it before.
 //!
 //! An address can change hands without a gap if both nodes know of each other. A group that returns
-//! while its services still run for their last clients keeps those services.
+//! while its resources still run for their last clients keeps them.
 
 use super::Engine;
 use super::desired_state::Desired;

@@ -56,7 +56,7 @@ pub(crate) struct ServiceSetup {
     pub(crate) promote: Vec<String>,
     /// The hook that demotes it.
     pub(crate) demote: Vec<String>,
-    /// Whether its main process runs an OCF agent and takes [`ToAgent`] on its channel.
+    /// Whether its main process runs an OCF agent and takes [`ToAgent`](crate::agent::messages::ToAgent) on its channel.
     pub(crate) agent: bool,
     /// Whether it binds a port below 1024.
     pub(crate) low_port: bool,
