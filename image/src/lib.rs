@@ -4,7 +4,7 @@
 //! initramfs.
 //!
 //! Order of a build: [`apt`] finds the packages, [`kernel`] fetches and unpacks the package into the [`cache`], [`modules`]
-//! chooses the modules, [`root`] builds the services' roots, [`program`] compiles, [`assemble`]
+//! chooses the modules, [`root`] builds the services' roots, [`program`] compiles, `assemble`
 //! packs and writes.
 
 pub mod apt;

@@ -1,8 +1,8 @@
 //! Debian's packages, by way of apt's tools. Never installs anything, and never changes the host's
 //! sources or lists.
 //!
-//! [`Repository`] is the entry. It asks the [`lists`] of a named suite, which come from the host's
-//! [`mirrors`], or a [`Lock`] that an earlier build wrote.
+//! [`Repository`] is the entry. It asks the `lists` of a named suite, which come from the host's
+//! `mirrors`, or a [`Lock`] that an earlier build wrote.
 
 mod lists;
 mod lock;

@@ -11,8 +11,8 @@
 //! ```
 //!
 //! An update writes the inactive slot and two bytes of `env`, nothing else. Each part has its own
-//! module: [`fat`], [`uki`], [`tables`], [`cd`], [`loaders`]. [`layout`] chooses the sizes, and
-//! [`install`] writes the image to a real disk.
+//! module: `fat`, `uki`, `tables`, `cd`, `loaders`. `layout` chooses the sizes, and
+//! `install` writes the image to a real disk.
 
 mod cd;
 mod fat;

@@ -1,6 +1,6 @@
 //! Builds a service's root directory, and finds out how to start the service in it.
 //!
-//! Order: the origin ([`debian`], [`oci`], [`host`]), then links, the recipe's overlay and the
+//! Order: the origin ([`debian`], [`oci`], `host`), then links, the recipe's overlay and the
 //! service's files, where later ones replace earlier ones. Last, the mount points for the node. The
 //! started program must exist in the result. Equal inputs give equal trees.
 

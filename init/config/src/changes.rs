@@ -2,7 +2,7 @@
 //! can change over from one file to the other.
 //!
 //! Each setting is a row: its key, the cost of a change, and its value. The rows for a kind of
-//! resource are in [`crate::kind`], all others are below. Each list of rows names every field of
+//! resource are in `crate::kind`, all others are below. Each list of rows names every field of
 //! its struct, so that none is forgotten: a difference that changes the hash is in the list too. No
 //! secret is shown.
 

@@ -1,4 +1,4 @@
-//! The files with the cluster's keys and the operators' tokens. [`crate::password`] has those of
+//! The files with the cluster's keys and the operators' tokens. `crate::password` has those of
 //! BMCs.
 //!
 //! A key file holds one or two keys, each a line of 64 hex digits. The first one signs, and both

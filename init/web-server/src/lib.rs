@@ -8,7 +8,7 @@
 //!
 //! Every answer names the node in `X-Kodo-Node`. A promotable service also gives its role in
 //! `X-Kodo-Role` ([`role`]). The kernel opens files with `openat2(RESOLVE_BENEATH)`, so no path
-//! leaves the directory, not even through a symbolic link ([`files`]).
+//! leaves the directory, not even through a symbolic link (`files`).
 //!
 //! The supervisor starts and stops it like any other service, and it exits gracefully on TERM. It
 //! knows only the names of the node and the cluster. The image is in memory, so a read never waits

@@ -2,7 +2,7 @@
 //! socket for a second terminal.
 //!
 //! Owns the output, and the end of the lab by a command, a signal or the end of the input.
-//! [`crate::command`] defines the commands.
+//! `crate::command` defines the commands.
 
 pub mod control;
 mod editor;

@@ -2,7 +2,7 @@
 //! hashes of the running files that it may replace. It is sealed: only the holder of a cluster key
 //! can read, forge or reuse it.
 //!
-//! Owns the content of the bundle and its size limits; [`crate::update::seal`] does the sealing. The key is
+//! Owns the content of the bundle and its size limits; `crate::update::seal` does the sealing. The key is
 //! derived from the first cluster key of the new file. The running file must accept that key
 //! anyway, or the nodes would not hear each other after the change. So a file whose key skips a
 //! step of a rotation cannot even be opened. A recording of an earlier change is rejected, because

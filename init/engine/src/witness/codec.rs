@@ -9,7 +9,7 @@
 //!
 //! An answer of kind 3 has [`Answer::last_rival`] after the body of kind 2. Older nodes reject it,
 //! and older witnesses reject any other question, so a node requests it by the lowest bit of the
-//! echoed clock: see [`Challenge::echo`].
+//! echoed clock: see `Challenge::echo`.
 //!
 //! The MAC is HMAC-SHA-256 over a label and everything before it, truncated to 16 bytes (RFC 2104
 //! section 5). It is verified before the body is decoded. The label keeps these messages and

@@ -1,7 +1,7 @@
 //! Services: when to start, probe, restart, stop and kill them.
 //!
-//! Owns one state machine per service ([`life`]), the schedule of its probes ([`probe`]) and the
-//! waits between its restarts ([`backoff`]). The supervisor returns each [`Action`] to carry out,
+//! Owns one state machine per service (`life`), the schedule of its probes (`probe`) and the
+//! waits between its restarts (`backoff`). The supervisor returns each [`Action`] to carry out,
 //! takes its result, and reports the state of the service as an [`Event`].
 //!
 //! One rule makes this safe: **a service is dead only when a [`Action::Kill`] of its whole cgroup

@@ -4,7 +4,7 @@
 //! `overlay/`, whose files go into the service's root. Some recipes are built in. To make another
 //! one, copy a directory and name it by its path. This module finds the text of a recipe; the image
 //! builder owns the overlays. A new built-in recipe also needs a copy of its `recipe.toml` in
-//! `hashed-recipes/`: see [`Edition::Hashed`].
+//! `hashed-recipes/`: see `Edition::Hashed`.
 
 use toml::Spanned;
 
