@@ -23,7 +23,7 @@ pub struct Options {
     pub memory_mb: u32,
     /// QEMU's machine type.
     pub machine: String,
-    /// The accelerator; `None` to choose by the processor (see [`crate::accel`]).
+    /// The accelerator; `None` to choose by the processor.
     pub accel: Option<Accel>,
     /// Model of the network cards.
     pub nic_model: NicModel,

@@ -216,7 +216,7 @@ pub enum Level {
 }
 
 /// A decision with its evidence, or an observation. The engine logs nothing else.
-/// [`crate::Engine::text`] formats it with the file's names, and [`Event::level`] returns its
+/// The module `text` formats it with the file's names, and [`Event::level`] returns its
 /// severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(

@@ -20,7 +20,7 @@ pub struct Root {
     /// Patterns of further files to keep in the root. They are absolute; `*` stays within one name,
     /// `**` crosses directories.
     pub keep: Vec<String>,
-    /// The place of [`Service::files`] in the root.
+    /// The place of `Service::files` in the root.
     pub files_at: Option<String>,
     /// Links to make in the root, with their targets, as Debian's `update-alternatives` would make
     /// them.
@@ -145,7 +145,7 @@ impl fmt::Display for Provider {
     }
 }
 
-/// Serialized by name, because [`Cluster::file_hash`] of files with OCF agents is older than the
+/// Serialized by name, because `Cluster::file_hash` of files with OCF agents is older than the
 /// other kinds.
 impl Serialize for Provider {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
