@@ -73,7 +73,7 @@ impl Node {
     #[must_use]
     pub fn hindrance(&self) -> Option<Hindrance> {
         let leaving = self.departure.map(|_| Obstacle::Leaving(self.config.engine.me));
-        let other = || self.engine.obstacle(self.now, |id| self.engine.is_in_service(id));
+        let other = || self.engine.obstacle(self.now, |id| self.engine.is_available(id));
         leaving.or_else(other).map(Hindrance::Obstacle)
     }
 
@@ -99,7 +99,7 @@ impl Node {
         self.cancelled = None;
         match self.engine.role() {
             MemberState::Member => {
-                let groups = self.select(|id| self.engine.is_in_service(id));
+                let groups = self.select(|id| self.engine.is_available(id));
                 self.hand_over(Halt::Reboot, true, groups);
             }
             _ => self.depart(Halt::Reboot),

@@ -69,7 +69,7 @@ impl Engine {
     }
 
     /// Whether a group runs or starts on any node, as far as heard.
-    pub fn is_in_service(&self, id: GroupId) -> bool {
+    pub fn is_available(&self, id: GroupId) -> bool {
         let mut nodes = NodeSet::first(self.config.nodes.len()).iter();
         nodes.any(|node| matches!(self.phase_on(node, id), Phase::Starting | Phase::Running))
     }
