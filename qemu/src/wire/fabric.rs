@@ -19,7 +19,7 @@ pub(crate) use state::{CableState, CarrierChange, FlowState, Part};
 use super::flow::{Fate, Faults, Flow, Medium};
 use super::pcap::Pcap;
 use super::record::{Ownership, Recorded, Tape, VipRecord};
-use super::sighting::{Sighting, speaks_for};
+use super::sighting::Sighting;
 use super::switch::{Forward, Switch};
 use crate::error::Result;
 use crate::time::{Clock, LabTime};
@@ -429,12 +429,10 @@ impl Fabric {
         if let Some(pcap) = &mut cable.pcap {
             pcap.add(wall, 1 - end, &data);
         }
-        if cable.watched == Some(1 - end)
-            && let Some((vip, kind, mac)) = speaks_for(&data)
-            && let Some(record) = self.vips.iter_mut().find(|record| record.vip == vip)
-        {
-            let node = Arc::clone(&cable.ends[1 - end].name);
-            self.ownership.extend(record.add(Sighting { at: now, vip, node, kind, mac }));
+        if cable.watched == Some(1 - end) {
+            let node = &cable.ends[1 - end].name;
+            let changes = self.vips.iter_mut().filter_map(|vip| vip.observe(now, node, &data));
+            self.ownership.extend(changes);
         }
         match cable.ends[end].far {
             Far::Plug(plug) => self.arrived.push_back((plug, data)),

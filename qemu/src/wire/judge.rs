@@ -9,6 +9,9 @@
 //! as a node does that binds the address again. The lab asks the LAN for each VIP ten times a
 //! second (see [`crate::Options::census`]), so an owner is never silent for that long. Without
 //! these requests, only other traffic can be judged.
+//!
+//! A planned move can be reversed in less than [`HANDOVER`]. Silence proves nothing then, so the
+//! sequence ends only if the node was seen to give the VIP up: see [`Sighting::released`].
 
 use std::fmt;
 use std::net::IpAddr;
@@ -22,7 +25,7 @@ use crate::time::{LabTime, seconds};
 
 /// An owner that was silent for this long while another node answered had given the VIP up.
 pub(crate) const SILENCE: Duration = Duration::from_secs(1);
-/// Minimum time to give a VIP up, to agree on a move, and to take the VIP back.
+/// An owner that was silent for this long, and then announces the VIP, had given it up.
 pub const HANDOVER: Duration = Duration::from_millis(250);
 /// A node that is asked just as it binds an address answers before it announces the address.
 pub(crate) const BINDING: Duration = Duration::from_millis(100);
@@ -94,17 +97,24 @@ pub(crate) fn tenures<'a>(frames: impl IntoIterator<Item = &'a Sighting>) -> Vec
         let mut own = soon.filter(|frame| frame.node == first.node);
         own.any(|frame| frame.kind == Kind::Announcement)
     };
+    // Otherwise this frame may accept the last connection of the previous tenure.
+    let claims_next = |at: usize| {
+        let next = frames[at..].iter().find(|frame| frame.kind != Kind::Ip);
+        next.is_some_and(|next| next.node == frames[at].node)
+    };
     let mut tenures: Vec<Tenure> = Vec::new();
     let mut spoke_last: Option<Arc<str>> = None;
     for (at, frame) in frames.iter().enumerate() {
         let other_spoke = spoke_last.as_ref().is_some_and(|last| *last != frame.node);
+        let succeeded = tenures.last().is_some_and(|last| last.node != frame.node);
+        let reversed = succeeded && frame.released && claims_next(at) && announces(at);
         let open = tenures.iter_mut().rev().find(|tenure| tenure.node == frame.node);
         let silent = open.as_ref().map(|tenure| frame.at.saturating_sub(tenure.until));
         let came_back = other_spoke
             && silent
                 .is_some_and(|silent| silent >= SILENCE || (silent >= HANDOVER && announces(at)));
         match open {
-            Some(tenure) if !came_back => tenure.until = frame.at,
+            Some(tenure) if !came_back && !reversed => tenure.until = frame.at,
             _ => tenures.push(Tenure {
                 vip: frame.vip,
                 node: Arc::clone(&frame.node),

@@ -4,14 +4,14 @@
 //! Owns the limits of these records. The oldest entries are dropped first. Capture files are
 //! complete.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::flow::Fate;
 use super::mac::EtherType;
-use super::sighting::{Kind, Sighting};
+use super::sighting::{Kind, Sighting, connects_to, speaks_for};
 use crate::time::LabTime;
 
 /// Number of frames of common protocols kept per cable.
@@ -79,6 +79,8 @@ pub(super) struct VipRecord {
     recent: Vec<Speaker>,
     /// The owners that were reported last.
     told: Vec<Arc<str>>,
+    /// The nodes whose next frames are [`Sighting::released`].
+    released: HashSet<Arc<str>>,
 }
 
 #[derive(Debug)]
@@ -99,12 +101,34 @@ pub(crate) struct Ownership {
 
 impl VipRecord {
     pub(super) fn new(vip: IpAddr) -> Self {
-        Self { vip, sightings: VecDeque::new(), recent: Vec::new(), told: Vec::new() }
+        let (sightings, released) = (VecDeque::new(), HashSet::new());
+        Self { vip, sightings, recent: Vec::new(), told: Vec::new(), released }
     }
 
-    /// Adds a frame. Returns the new owners if it changed them.
-    pub(super) fn add(&mut self, sighting: Sighting) -> Option<Ownership> {
+    /// Takes any frame that a node sent. Returns the new owners if it changed them.
+    pub(super) fn observe(
+        &mut self,
+        at: LabTime,
+        node: &Arc<str>,
+        frame: &[u8],
+    ) -> Option<Ownership> {
+        if connects_to(frame) == Some(self.vip) {
+            self.released.insert(Arc::clone(node));
+        }
+        let (vip, kind, mac) = speaks_for(frame).filter(|(vip, ..)| *vip == self.vip)?;
+        let released = match kind {
+            Kind::Ip => self.released.contains(node),
+            _ => self.released.remove(node),
+        };
+        self.add(Sighting { at, vip, node: Arc::clone(node), kind, mac, released })
+    }
+
+    fn add(&mut self, sighting: Sighting) -> Option<Ownership> {
         let at = sighting.at;
+        if sighting.released && sighting.kind == Kind::Announcement {
+            // It has come back, and is the newest owner.
+            self.recent.retain(|speaker| speaker.node != sighting.node);
+        }
         let mut recent = self.recent.iter_mut();
         match recent.find(|speaker| speaker.node == sighting.node) {
             Some(speaker) => speaker.last = at,
@@ -174,12 +198,13 @@ impl VipRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::frames;
     use crate::wire::mac::Mac;
 
     fn seen(at: u64, node: &str) -> Sighting {
         let at = Duration::from_millis(at);
         let vip = [192, 168, 0, 33].into();
-        Sighting { at, vip, node: node.into(), kind: Kind::Ip, mac: Mac([0; 6]) }
+        Sighting { at, vip, node: node.into(), kind: Kind::Ip, mac: Mac([0; 6]), released: false }
     }
 
     #[test]
@@ -207,6 +232,28 @@ mod tests {
         assert_eq!(names(record.add(seen(2300, "b"))), None);
         record.add(seen(2900, "b"));
         assert_eq!(names(record.expire(Duration::from_millis(3250))), Some((2200, "b".into())));
+    }
+
+    #[test]
+    fn passing_a_connection_on_marks_the_frames_up_to_the_next_claim() {
+        let (vip, node) = (std::net::Ipv4Addr::new(192, 168, 0, 33), Arc::from("a"));
+        let segment = |from: [u8; 4], to: [u8; 4], flags: u8| {
+            let ip = [0x45, 0, 0, 40, 0, 0, 0, 0, 64, 6, 0, 0];
+            let tcp = [0, 80, 0, 80, 0, 0, 0, 0, 0, 0, 0, 0, 0x50, flags, 0, 0, 0, 0, 0, 0];
+            let packet = [&ip[..], &from, &to, &tcp].concat();
+            frames::ethernet(Mac([2; 6]), Mac([4; 6]), EtherType::IPV4, &packet)
+        };
+        let (client, syn, ack) = ([192, 168, 0, 100], 0x02, 0x10);
+        let accept = segment(vip.octets(), client, syn | ack);
+        let claim = frames::arp_announcement(Mac([2; 6]), vip);
+        // An open gate also passes on segments of established connections.
+        let [old, new] = [ack, syn].map(|flags| segment(client, vip.octets(), flags));
+        let mut record = VipRecord::new(vip.into());
+        for (second, frame) in (0..).zip([&old, &claim, &new, &accept, &claim, &accept]) {
+            record.observe(Duration::from_secs(second), &node, frame);
+        }
+        let marks: Vec<bool> = record.all().iter().map(|it| it.released).collect();
+        assert_eq!(marks, [false, true, true, false]);
     }
 
     #[test]

@@ -55,6 +55,29 @@ pub struct Sighting {
     pub kind: Kind,
     /// The MAC address that the frame gives for the VIP, or else its source address.
     pub mac: Mac,
+    /// Whether the node has passed a new connection on since its last ARP or ND frame for the VIP.
+    /// Only a node that has given the VIP up does that.
+    pub released: bool,
+}
+
+/// The target of a request for a new TCP connection. A node that sends one for a VIP passes it on.
+pub(crate) fn connects_to(frame: &[u8]) -> Option<IpAddr> {
+    let eth = EthernetFrame::new_checked(frame).ok()?;
+    let is_request = |protocol: IpProtocol, payload: &[u8]| {
+        protocol == IpProtocol::Tcp
+            && TcpPacket::new_checked(payload).is_ok_and(|it| it.syn() && !it.ack())
+    };
+    match EtherType::of(frame)? {
+        EtherType::IPV4 => {
+            let ip = Ipv4Packet::new_checked(eth.payload()).ok()?;
+            is_request(ip.next_header(), ip.payload()).then(|| ip.dst_addr().into())
+        }
+        EtherType::IPV6 => {
+            let ip = Ipv6Packet::new_checked(eth.payload()).ok()?;
+            is_request(ip.next_header(), ip.payload()).then(|| ip.dst_addr().into())
+        }
+        _ => None,
+    }
 }
 
 /// The address that a probe asks for, and the sender. Probes have no source IP address: ARP probes

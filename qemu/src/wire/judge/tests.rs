@@ -26,6 +26,7 @@ fn record(runs: &[String]) -> Vec<Sighting> {
                 other => panic!("{other}"),
             },
             mac: Mac([0; 6]),
+            released: words.get(3) == Some(&"released"),
         }
     };
     let mut frames: Vec<Sighting> = runs.concat().lines().map(sighting).collect();
@@ -39,9 +40,13 @@ fn only_two_owners_at_once_overlap() {
     let b = |from, until| run("b", "ann", from, until);
     let frames = str::to_owned;
     let moved = |last: &str| format!("0 a ann\n900 a arp\n1000 b ann\n{last}\n1100 b arp\n");
+    // The times of a capture: `b` passes a connection back at 1028, which `a` accepts.
+    let reversed = |mark: &str| {
+        format!("0 a ann\n993 a ip{mark}\n1000 b ann\n1018 b ip\n1030 a ip{mark}\n1037 a ann{mark}\n")
+    };
     // Old owner, new owner, start and end.
     type Found = &'static [(&'static str, &'static str, u128, u128)];
-    let cases: [(&str, Vec<String>, Found); 19] = [
+    let cases: [(&str, Vec<String>, Found); 24] = [
         ("nobody", vec![], &[]),
         ("one owner", vec![a(0, 60_000)], &[]),
         ("a reboot of the only one", vec![a(0, 1000), a(15_000, 16_000)], &[]),
@@ -113,6 +118,19 @@ fn only_two_owners_at_once_overlap() {
             &[("a", "b", 1000, 1001)],
         ),
         ("nor accept for longer", vec![moved("1060 a ip")], &[("a", "b", 1000, 1060)]),
+        ("not even after a release", vec![moved("1060 a ip released")], &[("a", "b", 1000, 1060)]),
+        ("a move that is reversed at once", vec![reversed(" released")], &[]),
+        ("the same frames without a release", vec![reversed("")], &[("a", "b", 1000, 1018)]),
+        (
+            "the other node must be silent after the return",
+            vec![reversed(" released"), frames("1040 b arp\n1100 a arp\n")],
+            &[("b", "a", 1030, 1040)],
+        ),
+        (
+            "the last connection of a move that is reversed",
+            vec![frames("900 a ann\n1000 b ann\n1001 a ip released\n1040 b ann\n1080 a ann released\n")],
+            &[],
+        ),
     ];
     for (what, runs, expected) in cases {
         let found = overlaps(&record(&runs));
