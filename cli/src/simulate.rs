@@ -117,8 +117,8 @@ pub(crate) fn tell(
     let mut file = cluster.clone();
     let mut future = begin(simulation::config(cluster)?, status, start)?;
     let mut text = match status {
-        Some(status) => format!("now, as {} says\n", status.node),
-        None => String::from("at first\n"),
+        Some(status) => format!("current state, from {}\n", status.node),
+        None => String::from("initial state\n"),
     };
     for n in 0..future.config().groups.len() {
         let _ = writeln!(text, "  {}", place(&future, GroupId::from_index(n)));
@@ -151,7 +151,7 @@ pub(crate) fn tell(
             lines.extend(because.map(|why| format!("  because {why}")));
         }
         if lines.is_empty() {
-            lines.push("nothing is done".to_owned());
+            lines.push("no action".to_owned());
         }
         for line in lines {
             let _ = writeln!(text, "  {line}");
@@ -245,13 +245,13 @@ mod tests {
         ]);
         assert_eq!(
             told.unwrap(),
-            "at first\n  www on node1\n\
+            "initial state\n  www on node1\n\
              \nfail node1\n  start www on node2 (failover)\n    because node1: not a member\n\
-             \njoin node1\n  nothing is done\n\
-             \nwait\n  nothing is done\n\
+             \njoin node1\n  no action\n\
+             \nwait\n  no action\n\
              \nmove www=node1\n  stop www on node2\n  start www on node1 (operator command)\n    \
              because worth 1 there; node2: open, worth 0\n\
-             \nfail node2\n  nothing is done\n"
+             \nfail node2\n  no action\n"
         );
     }
 
@@ -290,7 +290,7 @@ mod tests {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../image/examples/web.toml");
         let told = run(&["--runs", "www=node2", "--apply", file]).unwrap();
         assert!(
-            told.starts_with("at first\n  www on node2\n") && told.ends_with("nothing is done\n"),
+            told.starts_with("initial state\n  www on node2\n") && told.ends_with("no action\n"),
             "{told}"
         );
         assert!(run(&["--fail", "node3"]).unwrap_err().contains("no node `node3`"));
@@ -328,7 +328,7 @@ mod tests {
         let told = of(Some(&running(|_| ())), &["--running", "--online", "node1"]).unwrap();
         assert_eq!(
             told,
-            "now, as node2 says\n  www on node2\n\
+            "current state, from node2\n  www on node2\n\
              \nonline node1\n  stop www on node2\n  start www on node1 (operator command)\n    \
              because worth 1 there; node2: open, worth 0\n"
         );
@@ -336,7 +336,7 @@ mod tests {
             status["groups"][0]["placement"]["banned"] = serde_json::json!(["node1"]);
         });
         let told = of(Some(&banned), &["--running", "--online", "node1"]).unwrap();
-        assert!(told.ends_with("nothing is done\n"), "it failed there: {told}");
+        assert!(told.ends_with("no action\n"), "it failed there: {told}");
         let alone = running(|status| {
             status["view"]["members"] = serde_json::json!(["node2"]);
         });
@@ -358,7 +358,7 @@ mod tests {
         };
         let simulate = line.unwrap().simulate;
         let told = tell(&load(&simulate.file).unwrap(), None, &simulate, &load).unwrap();
-        let says = "refused while the nodes run: cluster: ping: 192.168.0.1 -> 192.168.0.9";
+        let says = "`kodo apply` would refuse it: cluster: ping: 192.168.0.1 -> 192.168.0.9";
         assert!(told.contains(says), "{told}");
     }
 

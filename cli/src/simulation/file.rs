@@ -20,14 +20,14 @@ impl Future {
     /// running nodes would refuse the file, the first line says why.
     ///
     /// # Errors
-    /// When a group would have to stop that operators ordered to leave alone. Then the old file
+    /// When a group would have to stop that is unmanaged or in maintenance. Then the old file
     /// stays.
     pub(crate) fn apply(&mut self, old: &Cluster, new: &Cluster) -> Result<Vec<String>, String> {
         let next = super::config(new)?;
         let (refused, parts) = match new.parting(old) {
             Ok(parts) => (None, parts),
             Err(why) => {
-                let why = format!("refused while the nodes run: {why}; with these:");
+                let why = format!("`kodo apply` would refuse it: {why}; with new images:");
                 (Some(why), self.gone(&next))
             }
         };
@@ -35,7 +35,7 @@ impl Future {
         let pinned = |id: &&GroupId| self.is_pinned(id.index()) && runs(id);
         if let (None, Some(id)) = (&refused, parts.iter().find(pinned)) {
             let name = &self.config.groups[id.index()].name;
-            return Err(format!("refused: {name} would have to stop, and is left alone"));
+            return Err(format!("refused: {name} would have to stop, but is unmanaged or in maintenance"));
         }
         let stops = parts.iter().rev().flat_map(|group| {
             let runs = self.states[group.index()].holders;

@@ -247,7 +247,7 @@ impl Future {
             Event::Promotion => {
                 let (group, node, score) = words::score(&self.config, value)?;
                 if self.config.promoted(group).is_none() {
-                    return refused("the group promotes nothing");
+                    return refused("the group has no promoted role");
                 }
                 let state = &mut self.states[group.index()];
                 state.scores[node.index()] = score.max(0);
@@ -347,7 +347,7 @@ impl Future {
         } else if self.stuck[group.index()].is_some() {
             "it could not be stopped, and stays where it is until `cleanup`"
         } else if self.is_pinned(group.index()) {
-            "it is left alone"
+            "it is unmanaged or in maintenance"
         } else if !self.nodes.members.contains(node) {
             "the node is not a member"
         } else if state.banned.contains(node) || self.nodes.standby.contains(node) {

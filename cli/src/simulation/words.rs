@@ -13,29 +13,29 @@ use super::{Action, Why};
 pub(crate) enum Event {
     /// The node loses power, and the others know that it is gone
     Fail,
-    /// The node is a healthy member (again), and has reached the clients for a while
+    /// The node joins or rejoins as a healthy member that clients can reach
     Join,
-    /// The node is halted in order: it stops all its groups first
+    /// The node shuts down gracefully: it stops all its groups first
     Leave,
     /// Like `kodo standby NODE`
     Standby,
-    /// A split has healed, and the other part had got the order `kodo standby NODE`
+    /// A network partition has healed, and the other side had received `kodo standby NODE`
     StandbyElsewhere,
     /// Like `kodo online NODE`; ends a quarantine too
     Online,
-    /// The node is in quarantine, because it died too often
+    /// The node is in quarantine, because it failed too often
     Quarantine,
-    /// The node has been ill for a while: health red
+    /// The node is unhealthy: health red
     Red,
-    /// The node has been strained for a while: health yellow
+    /// The node is under pressure: health yellow
     Yellow,
-    /// The node has been well again for a while
+    /// The node is healthy again: health green
     Green,
     /// The group cannot be stopped on the node, and `on_stop_failure` is "block"
     Stuck,
-    /// The node has not reached the clients for longer than the settling time
+    /// Clients have been unable to reach the node for longer than the settling time
     LoseClients,
-    /// The node has reached the clients again for the settling time; failbacks to it still wait
+    /// Clients have reached the node again for the settling time; failbacks to it still wait
     RegainClients,
     /// The node runs another cluster file than the rest: voluntary moves stop
     OtherFile,
@@ -60,7 +60,7 @@ pub(crate) enum Event {
     MoveOnce,
     /// Maintenance: no group is started, stopped or moved until it is off
     Maintenance,
-    /// Like `kodo unmanage GROUP`: the cluster only watches the group
+    /// Like `kodo unmanage GROUP`: the cluster only monitors the group
     Unmanage,
     /// Like `kodo manage GROUP`: the cluster manages the group again
     Manage,
@@ -137,7 +137,7 @@ fn cause(cause: Cause) -> &'static str {
         Cause::Failback => "failback",
         Cause::Move => "operator command",
         Cause::Health => "unreachable for clients",
-        Cause::Displaced => "makes room, or follows",
+        Cause::Displaced => "displaced, or follows another group",
     }
 }
 
@@ -157,8 +157,8 @@ pub(crate) fn action(config: &Config, action: Action) -> String {
             format!("start {} on {} (changed)", group(id), node(at))
         }
         Action::Keep(id, at) => format!("keep {} on {}", group(id), node(at)),
-        Action::Quorum(false) => "too few votes are left to decide".to_owned(),
-        Action::Quorum(true) => "there are enough votes again".to_owned(),
+        Action::Quorum(false) => "quorum is lost".to_owned(),
+        Action::Quorum(true) => "quorum is regained".to_owned(),
         Action::Down(id) => format!("{} is down", group(id)),
         Action::Wait(id, first) => format!("{} waits for {}", group(id), group(first)),
     }
