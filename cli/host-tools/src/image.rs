@@ -178,9 +178,8 @@ fn build_with(
     }
     if !notes.is_empty() {
         let (count, file) = (notes.len(), cluster.display());
-        steps.note(&format!(
-            "{count} notes on this file's policies: `kodo check {file}` prints them"
-        ));
+        let notes = if count == 1 { "note" } else { "notes" };
+        steps.note(&format!("{count} {notes} on this file's policies: see `kodo check {file}`"));
     }
     Ok(kodo_image::build(&request, &Cache::user()?, &mut steps)?)
 }

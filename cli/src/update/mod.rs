@@ -142,7 +142,10 @@ impl Upgrade<'_> {
         };
         let name = &status.node;
         let Some(slots) = &status.image else {
-            let why = format!("{name} did not boot from a kodo.img: write one to its disk first");
+            let why = format!(
+                "{name} did not boot from a kodo.img\n  try: write one to its disk first, with \
+                 `kodo image --cluster FILE --out DIR --to /dev/sdX`"
+            );
             // A node that has just booted may answer before it has reported its image.
             return if known.is_some() { Ok(None) } else { Err(Error::Refused(why)) };
         };

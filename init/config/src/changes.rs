@@ -78,8 +78,8 @@ impl Cluster {
         let fixed: String = fixed(changes).map(|change| format!("\n  {change}")).collect();
         if !fixed.is_empty() {
             return Err(format!(
-                "running nodes cannot apply these changes:{fixed}\nbuild images of the new \
-                 file and boot the nodes from them one by one"
+                "running nodes cannot apply these changes:{fixed}\nbuild an image of the new \
+                 file, and install it with `kodo update`: see docs/upgrading.md"
             ));
         }
         self.hears(old)

@@ -78,8 +78,8 @@ pub(super) fn digests(
         }
         let digest = new.map(|new| new.digest).or(old).ok_or_else(|| {
             format!(
-                "service {name}: the image of this node has no files for it; build images of the \
-                 new file and boot the nodes from them one by one"
+                "service {name}: the image of this node has no files for it; build an image of \
+                 the new file, and install it with `kodo update`"
             )
         })?;
         digests.insert(name.clone(), digest);

@@ -131,7 +131,7 @@ fn files_that_it_cannot_run() {
     ] {
         let why = made(change, "old", "old").unwrap_err().to_string();
         assert!(why.contains(says), "{why}");
-        assert!(why.contains("build images of the new file"), "{why}");
+        assert!(why.contains("install it with `kodo update`"), "{why}");
     }
 }
 

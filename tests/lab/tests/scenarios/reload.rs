@@ -160,7 +160,7 @@ fn reload_touches_only_what_it_names() {
     story.settled();
     undisturbed(&story, since, &active);
     for node in story.nodes() {
-        assert!(!story.said(&node, &format!("{GROUP}: stops"), since));
+        assert!(!story.said(&node, &format!("{GROUP}: stopping"), since));
     }
     story.end();
 }
