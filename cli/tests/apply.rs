@@ -41,8 +41,8 @@ struct Files {
     /// The pieces that it still wants, last first.
     wanted: Vec<Vec<Range>>,
     trial: Trial,
-    /// The fields of `applied` in its status.
-    applied: &'static str,
+    /// The fields of `applied` in its next statuses, last first. The final one stays.
+    applied: Vec<&'static str>,
 }
 
 impl Files {
@@ -172,7 +172,11 @@ fn serve(mut stream: TcpStream, state: &mut State) {
     );
 }
 
-fn told(state: &State) -> String {
+fn told(state: &mut State) -> String {
+    let applied = state.files.as_mut().map_or("null", |files| match files.applied[..] {
+        [last] => last,
+        _ => files.applied.pop().unwrap(),
+    });
     let node = |name: &str| {
         format!(
             r#"{{"name":"{name}","role":"standby","standby":false,"boot":null,"silent_ms":null,
@@ -189,9 +193,8 @@ fn told(state: &State) -> String {
             .collect();
         let file = state.running.file_hash();
         format!(
-            r#"{{"file":"{file:016x}","image":"1","number":6,"files":{{{}}},"applied":{}}}"#,
+            r#"{{"file":"{file:016x}","image":"1","number":6,"files":{{{}}},"applied":{applied}}}"#,
             digests.join(","),
-            state.files.as_ref().map_or("null", |files| files.applied),
         )
     });
     format!(
@@ -501,8 +504,12 @@ fn with_site(site: &str, files: &[(&str, &[u8])], trial: &Trial) -> (PathBuf, [N
         let mut state = node.state.lock().unwrap();
         state.running = cluster(&text);
         state.serves = Some(Digests::from([("web".to_owned(), 1)]));
-        state.files =
-            Some(Files { offered: None, wanted: Vec::new(), trial: trial.clone(), applied });
+        state.files = Some(Files {
+            offered: None,
+            wanted: Vec::new(),
+            trial: trial.clone(),
+            applied: vec![applied],
+        });
     }
     (file, nodes)
 }
@@ -513,8 +520,9 @@ fn only_missing_files_of_a_large_site_are_sent_and_only_confirmed_storage_is_cla
     let (file, [one, two]) =
         with_site("large", &files, &Trial::Passed { checked: true, probed: true });
     let (code, text) = kodo(&[&one, &two], &["apply", "--yes"], &file);
-    assert_eq!(code, 0, "{text}");
+    assert_eq!(code, 1, "{text}");
     for says in [
+        "the update is active, but a state partition does not keep it",
         "node1: sent 1025 kB of files\n",
         "node2: web passed its check command, and is healthy",
         "\nKept through a power loss on node1.\n",
@@ -522,6 +530,15 @@ fn only_missing_files_of_a_large_site_are_sent_and_only_confirmed_storage_is_cla
     ] {
         assert!(text.contains(says), "{says}: {text}");
     }
+
+    // The same command again, while a node is still writing.
+    let writing = r#"{"storage":"writing","progress":1}"#;
+    let mut state = two.state.lock().unwrap();
+    state.files.as_mut().unwrap().applied = vec![r#"{"storage":"stored"}"#, writing, writing];
+    drop(state);
+    let (code, text) = kodo(&[&one, &two], &["apply", "--yes"], &file);
+    assert_eq!(code, 0, "{text}");
+    assert!(text.contains("Kept through a power loss on node1 and node2."), "{text}");
 }
 
 #[test]

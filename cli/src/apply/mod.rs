@@ -35,7 +35,7 @@ use kodo_engine::Key;
 use self::delivery::Delivery;
 use self::nodes::{Node, Nodes};
 use self::served::Served;
-use self::storage::Stored;
+use self::storage::{Stored, applied};
 use crate::cli::Apply;
 use crate::client::{Authority, Failure, NOBODY_ANSWERS};
 use crate::exit::Error;
@@ -77,11 +77,18 @@ pub(crate) fn run(
         status.file == hash && is_served(status) && install(status) == Install::Done
     };
     // Applying the same again is the way to retry a write that failed.
-    let retries_write = !look_only && Stored::before(&nodes.found).has_failed();
+    let before = Stored::before(&nodes.found);
+    let retries_write = !look_only && before.has_failed();
     if nodes.found.iter().all(|node| is_done(&node.status)) && !retries_write {
         say("Every node runs this file already: nothing to do.\n");
         say(&served.not_compared(&nodes));
-        return Ok(());
+        if look_only || !before.is_unknown() {
+            return Ok(());
+        }
+        // An earlier command was interrupted while the nodes were writing.
+        let stored = Stored::awaited(&nodes.found);
+        say(&stored.describe());
+        return stored.result();
     }
     say(&differences(&nodes.found, &read));
     say(&moves(&cluster, &nodes));
@@ -132,19 +139,18 @@ pub(crate) fn run(
         }
     }
     wait(&nodes.found, &is_done, known, patience(&cluster))?;
-    let stored = Stored::awaited(&nodes.found, served.size());
+    let stored = Stored::awaited(&nodes.found);
     say(&after(&asked.file, &stored, &read, &nodes));
     say(&served.not_compared(&nodes));
     if !known {
         say("From now on use a token of this file: --token-file FILE or KODO_TOKEN.\n");
     }
-    Ok(())
+    stored.result()
 }
 
 /// Whether a node has installed the files of its active update. An earlier release does at once.
 fn install(status: &Status) -> Install {
-    let applied = status.active.as_ref().and_then(|active| active.applied.as_ref());
-    applied.map_or(Install::Done, |applied| applied.install)
+    applied(status).map_or(Install::Done, |applied| applied.install)
 }
 
 /// Adds to an error before the switch that the cluster is as it was.

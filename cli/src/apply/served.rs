@@ -91,11 +91,6 @@ impl Served {
         self.0.get(service).is_some_and(|(_, ours)| theirs != Some(&api::hash(ours.digest)))
     }
 
-    /// The size of all files in bytes.
-    pub(super) fn size(&self) -> u64 {
-        self.0.values().flat_map(|(_, listing)| &listing.entries).map(|entry| entry.size).sum()
-    }
-
     /// The listings for a manifest.
     ///
     /// # Errors
@@ -156,7 +151,7 @@ impl Served {
             true => String::new(),
             false => format!(
                 "The `files` of {} were not compared: nodes of an earlier release have them from \
-                 their images. If they changed, build images and boot the nodes from them one by one.\n",
+                 their images. If they changed, build an image and install it with `kodo update`.\n",
                 and(&names)
             ),
         }

@@ -4,78 +4,138 @@ use std::fmt::Write as _;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use kodo_api::{Applied, Storage};
+use kodo_api::{Applied, Status, Storage};
 use kodo_config::words::and;
 
 use super::LOOK;
 use super::nodes::Node;
+use crate::client::Failure;
+use crate::exit::Error;
+use crate::terminal::Progress;
 
-/// Time for a node to write a small update.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// Bytes that a slow USB drive writes in a second.
-const SLOWEST: u64 = 1 << 20;
+/// Time without progress after which a node is not waited for. It reports a hanging disk sooner.
+const PATIENCE: Duration = Duration::from_secs(45);
 
-/// What the nodes report about their state partitions. `None` for one that does not report it.
-pub(super) struct Stored<'a>(Vec<(&'a str, Option<Applied>)>);
+/// What is known of the update on one node's state partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Kept {
+    Yes,
+    NoPartition,
+    Failed(String),
+    /// The node is still writing, or does not answer.
+    Unknown,
+    /// The node cannot report it: it runs an earlier release, or has revoked the token.
+    Unreported,
+}
+
+impl Kept {
+    fn of(applied: Option<&Applied>) -> Kept {
+        applied.map_or(Kept::Unreported, |applied| match applied.storage {
+            Storage::Stored => Kept::Yes,
+            Storage::None => Kept::NoPartition,
+            Storage::Failed => Kept::Failed(applied.storage_error.clone()),
+            Storage::Writing => Kept::Unknown,
+        })
+    }
+}
+
+pub(super) fn applied(status: &Status) -> Option<&Applied> {
+    status.active.as_ref()?.applied.as_ref()
+}
+
+/// What the nodes report about their state partitions.
+pub(super) struct Stored<'a>(Vec<(&'a str, Kept)>);
 
 impl<'a> Stored<'a> {
     /// The state when the nodes were found.
     pub(super) fn before(nodes: &'a [Node]) -> Stored<'a> {
-        let applied = |node: &Node| node.status.active.as_ref()?.applied.clone();
-        Stored(nodes.iter().map(|node| (node.name.as_str(), applied(node))).collect())
+        Stored(nodes.iter().map(|it| (it.name.as_str(), Kept::of(applied(&it.status)))).collect())
     }
 
-    /// Waits until the nodes have written an update with this many bytes of files.
-    pub(super) fn awaited(nodes: &'a [Node], bytes: u64) -> Stored<'a> {
-        let deadline = Instant::now() + PATIENCE + Duration::from_secs(bytes / SLOWEST);
-        let wait = |node: &Node| loop {
-            let status = super::patiently(|| node.client.status());
-            match status.ok()?.active?.applied? {
-                applied if applied.storage != Storage::Writing || Instant::now() >= deadline => {
-                    return Some(applied);
-                }
-                _ => sleep(LOOK),
-            }
-        };
-        Stored(nodes.iter().map(|node| (node.name.as_str(), wait(node))).collect())
+    /// Waits until the nodes have written the update, for as long as they make progress.
+    pub(super) fn awaited(nodes: &'a [Node]) -> Stored<'a> {
+        Stored(nodes.iter().map(|node| (node.name.as_str(), await_write(node))).collect())
     }
 
-    fn nodes(&self, storage: Option<Storage>) -> Vec<&str> {
-        let all = self.0.iter().filter(|(_, it)| it.as_ref().map(|it| it.storage) == storage);
-        all.map(|(name, _)| *name).collect()
+    fn nodes(&self, kept: &Kept) -> Vec<&str> {
+        self.0.iter().filter(|(_, it)| it == kept).map(|(name, _)| *name).collect()
     }
 
     pub(super) fn is_everywhere(&self) -> bool {
-        self.nodes(Some(Storage::Stored)).len() == self.0.len()
+        self.nodes(&Kept::Yes).len() == self.0.len()
     }
 
     pub(super) fn has_failed(&self) -> bool {
-        !self.nodes(Some(Storage::Failed)).is_empty()
+        self.0.iter().any(|(_, it)| matches!(it, Kept::Failed(_)))
+    }
+
+    pub(super) fn is_unknown(&self) -> bool {
+        !self.nodes(&Kept::Unknown).is_empty()
     }
 
     /// One line for each state that some node is in.
     pub(super) fn describe(&self) -> String {
         let mut text = String::new();
-        for (storage, before, after) in [
-            (Some(Storage::Stored), "Kept through a power loss on", "."),
-            (Some(Storage::None), "NOT kept through a power loss on", ": no state partition."),
-            (
-                Some(Storage::Writing),
-                "NOT kept yet on",
-                ": the disk is slow or hangs; see `kodo status`.",
-            ),
-            (None, "Not confirmed as kept through a power loss on", "."),
+        for (kept, before, after) in [
+            (Kept::Yes, "Kept through a power loss on", "."),
+            (Kept::NoPartition, "NOT kept through a power loss on", ": no state partition."),
+            (Kept::Unknown, "NOT confirmed as kept on", ": no progress, or no answer."),
+            (Kept::Unreported, "Not confirmed as kept through a power loss on", "."),
         ] {
-            let nodes = self.nodes(storage);
+            let nodes = self.nodes(&kept);
             if !nodes.is_empty() {
                 let _ = writeln!(text, "{before} {}{after}", and(&nodes));
             }
         }
-        for (name, applied) in &self.0 {
-            if let Some(Applied { storage: Storage::Failed, storage_error, .. }) = applied {
-                let _ = writeln!(text, "NOT kept through a power loss on {name}: {storage_error}.");
+        for (name, kept) in &self.0 {
+            if let Kept::Failed(why) = kept {
+                let _ = writeln!(text, "NOT kept through a power loss on {name}: {why}.");
             }
         }
         text
     }
+
+    /// The command's result. A node without a state partition is no error: it was set up that way.
+    ///
+    /// # Errors
+    /// If a state partition lacks the update, or may lack it.
+    pub(super) fn result(&self) -> Result<(), Error> {
+        let text = |what: &str| {
+            format!(
+                "the update is active, but {what}\n  try: kodo status; correct what it reports, and \
+                 run this command again"
+            )
+        };
+        if self.has_failed() {
+            Err(Error::Refused(text("a state partition does not keep it")))
+        } else if self.is_unknown() {
+            Err(Error::Unknown(text("a node has not confirmed that it is stored")))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+fn await_write(node: &Node) -> Kept {
+    let (begun, mut progress) = (Instant::now(), Progress::new());
+    let (mut bytes, mut advanced_at) = (0, begun);
+    while advanced_at.elapsed() < PATIENCE {
+        match node.client.status() {
+            Ok(status) => match applied(&status) {
+                Some(&Applied { storage: Storage::Writing, progress: now, .. }) => {
+                    if std::mem::replace(&mut bytes, now) != now {
+                        advanced_at = Instant::now();
+                    }
+                }
+                applied => return Kept::of(applied),
+            },
+            Err(Failure::Unauthorised(..)) => return Kept::Unreported,
+            Err(_) => {}
+        }
+        if begun.elapsed() > LOOK * 4 {
+            progress.say(&format!("{} writes its state partition", node.name), begun.elapsed());
+        }
+        sleep(LOOK);
+    }
+    Kept::Unknown
 }

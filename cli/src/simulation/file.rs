@@ -35,7 +35,9 @@ impl Future {
         let pinned = |id: &&GroupId| self.is_pinned(id.index()) && runs(id);
         if let (None, Some(id)) = (&refused, parts.iter().find(pinned)) {
             let name = &self.config.groups[id.index()].name;
-            return Err(format!("refused: {name} would have to stop, but is unmanaged or in maintenance"));
+            return Err(format!(
+                "refused: {name} would have to stop, but is unmanaged or in maintenance"
+            ));
         }
         let stops = parts.iter().rev().flat_map(|group| {
             let runs = self.states[group.index()].holders;

@@ -23,6 +23,9 @@ pub struct Applied {
     pub storage: Storage,
     /// Why not, if `storage` is `failed`.
     pub storage_error: String,
+    /// Bytes of the update's files that were loaded or stored so far. Grows while `install` or
+    /// `storage` makes progress.
+    pub progress: u64,
     /// Whole days left for each service whose certificate expires soon; negative once it has.
     pub certificates: BTreeMap<String, i64>,
 }
@@ -54,7 +57,7 @@ pub enum Storage {
     Writing,
     /// It is, with all files.
     Stored,
-    /// The partition is too small, or writing failed.
+    /// The partition is too small, writing failed, or the disk hangs.
     #[serde(other)]
     Failed,
 }
@@ -64,10 +67,14 @@ impl Applied {
     pub(crate) fn concerns(&self, node: &str) -> Vec<String> {
         let mut all = Vec::from_iter(match self.install {
             Install::Done => None,
-            Install::Working => Some(format!("{node} is installing the applied `files`")),
+            Install::Working => Some(format!(
+                "{node} is loading the applied `files` ({} MB so far); its services start afterwards",
+                self.progress >> 20
+            )),
             Install::Missing => Some(format!(
-                "{node} serves older `files` than were applied, and is waiting for another node \
-                 to send them; if none has them, run `kodo apply` again"
+                "{node} has older `files` than were applied, and is fetching them from another node \
+                 ({} MB so far); if none has them, run `kodo apply` again",
+                self.progress >> 20
             )),
             Install::Failed => {
                 Some(format!("{node} cannot install the applied `files`: {}", self.install_error))

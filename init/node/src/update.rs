@@ -288,6 +288,14 @@ impl Node {
         self.engine.handle_new_files(now);
     }
 
+    /// Takes the news that the files of services are being loaded, or no longer are. A node that has
+    /// just booted does not join the cluster meanwhile. Drain [`Node::poll`] afterwards.
+    pub fn files_loading(&mut self, now: Now, loading: bool) {
+        assert!(now >= self.now, "time went back");
+        self.now = now;
+        self.engine.handle_loading(now, loading);
+    }
+
     /// Activates the staged file in all other parts, after the engine did.
     pub(crate) fn adopt(&mut self, hash: u64) -> Option<Output> {
         let next = self.staged.take()?;

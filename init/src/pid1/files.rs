@@ -1,14 +1,16 @@
 //! PID 1's side of the files helper, and the certificates that health checks have seen.
 //!
 //! Starts the helper when it is first needed, and relays to it. Owns the order of files and
-//! processes: a service starts after the files of an update are installed, and a reload signal that
-//! a starting service may have missed is repeated.
+//! processes: while the files of an update are being loaded, a node that boots does not join the
+//! cluster, and no service with files starts. That wait ends if loading makes no progress. A reload
+//! signal that a starting service may have missed is repeated.
 
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use kodo_api::{Applied, Install};
+use kodo_config::files::Digests;
 use kodo_node::io::{Action, Input, ServiceId, Token};
 use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::{AsFd, clock};
@@ -16,11 +18,14 @@ use kodo_sys::{AsFd, clock};
 use super::helper::{self, Heard};
 use super::key::Key;
 use super::{Level, Pid1};
+use crate::helpers::files::DISK_TIMEOUT;
 use crate::helpers::files::messages::{FromFiles, Report, ToFiles};
 use crate::helpers::svc::messages::ToSvc;
 
-/// The longest that starts wait for files: half of the default `start_timeout`.
-const HOLD: Duration = Duration::from_secs(5);
+/// Time without progress after which the helper is not waited for. It reports a hanging disk first.
+const HELPER_TIMEOUT: Duration = DISK_TIMEOUT.saturating_add(Duration::from_secs(5));
+/// The same for files that must come from another node. Possibly no node has them.
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 const DEAD: &str = "the files helper died; reboot this node";
 
 #[derive(Debug, Default)]
@@ -28,11 +33,14 @@ pub(super) struct Files {
     helper: Link,
     /// Counts the updates that became active.
     serial: u64,
+    /// The services that have files in the active update.
+    wanted: Digests,
     /// Whether the helper needs the results of health checks.
     watching: bool,
-    /// Starts that wait for files, and the time until which they may.
-    held: Vec<(Token, Action)>,
-    hold_until: Duration,
+    /// Set while files are being loaded: the time at which the wait ends without further progress.
+    wait_until: Option<Duration>,
+    /// Starts that wait for files.
+    held: Vec<(ServiceId, ToSvc)>,
     /// By `ServiceId`.
     services: BTreeMap<u8, Observed>,
 }
@@ -104,7 +112,13 @@ impl Pid1 {
     }
 
     /// Hands the plan of an update that has become active to the helper, if there is a plan.
-    pub(super) fn activate_files(&mut self, plan: Option<&OwnedFd>, stored_on: Option<String>) {
+    pub(super) fn activate_files(
+        &mut self,
+        plan: Option<&OwnedFd>,
+        wanted: Digests,
+        stored_on: Option<String>,
+    ) {
+        self.reload.files.wanted = wanted;
         self.reload.files.serial += 1;
         let request = ToFiles::Activate { serial: self.reload.files.serial, stored_on };
         let (install, install_error) = match plan.map(|plan| self.tell_files(&request, Some(plan)))
@@ -113,8 +127,7 @@ impl Pid1 {
             Some(Ok(())) => (Install::Working, String::new()),
             Some(Err(why)) => (Install::Failed, why),
         };
-        self.reload.files.hold_until = clock::boottime() + HOLD;
-        self.set_applied(Applied { install, install_error, ..Applied::default() });
+        self.set_applied(Applied { install, install_error, ..Applied::default() }, true);
         self.tell_partition();
     }
 
@@ -150,7 +163,7 @@ impl Pid1 {
                 (self.reload.files.helper, self.reload.files.watching) = (Link::Dead, false);
                 self.note(Level::Alert, DEAD);
                 let (install, install_error) = (Install::Failed, DEAD.to_owned());
-                self.set_applied(Applied { install, install_error, ..Applied::default() });
+                self.set_applied(Applied { install, install_error, ..Applied::default() }, true);
             }
         }
     }
@@ -166,47 +179,79 @@ impl Pid1 {
                 self.node.files_replaced(clock::boottime());
                 self.drain();
             }
-            self.set_applied(report.applied);
+            let (old, new) = (&self.reload.active.applied, &report.applied);
+            let advanced = (old.install, old.progress) != (new.install, new.progress);
+            self.set_applied(report.applied, advanced);
         }
     }
 
-    fn set_applied(&mut self, new: Applied) {
+    /// `advanced`: the installation has begun, ended or made progress.
+    fn set_applied(&mut self, new: Applied, advanced: bool) {
+        let timeout = match new.install {
+            Install::Working => Some(HELPER_TIMEOUT),
+            Install::Missing => Some(PEER_TIMEOUT),
+            Install::Done | Install::Failed => None,
+        };
         let applied = &mut self.reload.active.applied;
         *applied = Applied { certificates: core::mem::take(&mut applied.certificates), ..new };
-        self.release_starts();
+        if advanced {
+            self.wait_for_files(timeout.map(|timeout| clock::boottime() + timeout));
+        }
         self.tell_active();
     }
 
-    fn awaits_files(&self) -> bool {
-        self.reload.active.applied.install == Install::Working
-            && clock::boottime() < self.reload.files.hold_until
+    /// Begins, extends or ends the wait for files.
+    fn wait_for_files(&mut self, until: Option<Duration>) {
+        let before = core::mem::replace(&mut self.reload.files.wait_until, until);
+        if until.is_none() {
+            self.send_held(|_| true);
+        }
+        if before.is_some() != until.is_some() {
+            self.node.files_loading(clock::boottime(), until.is_some());
+            self.drain();
+        }
+    }
+
+    /// Whether files are being loaded, with recent progress.
+    pub(super) fn loads_files(&self) -> bool {
+        self.reload.files.wait_until.is_some()
+    }
+
+    /// Ends a wait for files that has made no progress. Called regularly.
+    pub(super) fn watch_files(&mut self, now: Duration) {
+        if self.reload.files.wait_until.is_some_and(|until| now >= until) {
+            let text = "loading the applied files makes no progress: services run with older files \
+                        until they arrive";
+            self.note(Level::Alert, text);
+            self.wait_for_files(None);
+        }
     }
 
     /// Whether this action on a service has to wait for files. It is sent later then.
     pub(super) fn hold_for_files(&mut self, token: Token, action: &Action) -> bool {
-        if let Action::Spawn(id, _) = *action {
-            self.reload.files.service(id).starting = true;
-            if self.awaits_files() {
-                self.reload.files.held.push((token, action.clone()));
-                return true;
+        match *action {
+            Action::Spawn(id, _) => {
+                self.reload.files.service(id).starting = true;
+                let setup = self.plan.duties.service(id);
+                let has_files =
+                    setup.is_some_and(|it| self.reload.files.wanted.contains_key(&it.name));
+                let waits = has_files && self.loads_files();
+                if waits {
+                    self.reload.files.held.push((id, ToSvc::Act(token, action.clone())));
+                }
+                return waits;
             }
+            // The start has timed out, or is no longer wanted. Its stop must not overtake it.
+            Action::Terminate(id) | Action::Kill(id) => self.send_held(|held| held == id),
+            _ => {}
         }
-        // Actions must not overtake each other.
-        self.send_held();
         false
     }
 
-    /// Sends the starts that need not wait any longer.
-    pub(super) fn release_starts(&mut self) {
-        if !self.awaits_files() {
-            self.send_held();
-        }
-    }
-
-    fn send_held(&mut self) {
-        for (token, action) in core::mem::take(&mut self.reload.files.held) {
+    fn send_held(&mut self, selected: impl Fn(ServiceId) -> bool) {
+        for (_, start) in self.reload.files.held.extract_if(.., |(id, _)| selected(*id)) {
             // If the svc helper takes no requests, the start fails by its deadline.
-            let _ = self.svc.send(&ToSvc::Act(token, action));
+            let _ = self.svc.send(&start);
         }
     }
 

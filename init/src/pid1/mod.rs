@@ -233,7 +233,7 @@ impl Pid1 {
             self.watch_helpers(now);
             self.children.watch(now);
             self.watch_partition(now);
-            self.release_starts();
+            self.watch_files(now);
             self.give(Input::Operator(OWN_TOKEN, Request::Status));
         }
         Ok(())

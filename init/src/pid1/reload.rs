@@ -414,7 +414,7 @@ impl Pid1 {
             self.plan.duties.services.iter().flatten().any(|setup| setup.name == *service)
         });
         (reload.running, reload.for_nodes) = (Ok(staged.running), staged.parts.nodes);
-        self.activate_files(staged.parts.files.as_ref(), staged.stored_on);
+        self.activate_files(staged.parts.files.as_ref(), files, staged.stored_on);
     }
 
     /// Tells the admin child what is active, because other nodes ask for it over the API.

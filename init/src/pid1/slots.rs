@@ -150,7 +150,10 @@ impl Pid1 {
             ImageStep::Reboot { operator, check } => return self.reboot(token, &operator, check),
         };
         let refused = match &self.slots {
-            None => "this node did not boot from a kodo.img: write one to its disk first",
+            None => {
+                "this node did not boot from a kodo.img: write one to its disk first, with \
+                 `kodo image --to`"
+            }
             Some(disk) => match disk.helper.send_with(&message, memory.map(AsFd::as_fd)) {
                 Ok(()) => return,
                 Err(_) => "the disk does not respond: see the node's log",
@@ -189,7 +192,7 @@ impl Pid1 {
 
     /// Reports the progress of an update, and judges an image on trial. Called every second.
     pub(super) fn judge_image(&mut self, status: &Status) {
-        let image = self.image_status();
+        let (image, loads_files) = (self.image_status(), self.loads_files());
         if image != self.told_slots {
             self.tell_slots();
         }
@@ -204,7 +207,7 @@ impl Pid1 {
         let sample = Sample {
             defect: Defect::of(&status),
             started: started.map(|group| group.name.clone()).collect(),
-            resyncing: status.volumes.iter().any(|volume| volume.resync.is_some()),
+            catching_up: loads_files || status.volumes.iter().any(|volume| volume.resync.is_some()),
             indispensable: self.node.is_indispensable(),
         };
         // If the helper takes no requests, the image stays on trial, and the status shows that.

@@ -113,6 +113,8 @@ pub struct Engine {
     partition: StatePartition,
     /// This node hands its groups over before it leaves.
     handing_over: bool,
+    /// The files of this node's services are being loaded.
+    loading: bool,
 }
 
 impl Engine {
@@ -143,6 +145,7 @@ impl Engine {
             update: Update::default(),
             partition: StatePartition::new(config.keeps_state),
             handing_over: false,
+            loading: false,
             config,
         }
     }

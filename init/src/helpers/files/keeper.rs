@@ -3,7 +3,7 @@
 //! Runs in a thread of its own, so a disk that hangs does not prevent changes.
 
 use std::io::{Error, ErrorKind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, SyncSender};
@@ -28,23 +28,28 @@ pub(super) struct Keeper {
 }
 
 impl Keeper {
-    /// Starts the thread. `store` is the directory of the store.
-    pub(super) fn start(store: PathBuf, events: SyncSender<Event>) -> Result<Keeper> {
+    /// Starts the thread. `store` is the directory of the store, and `open` opens a device.
+    pub(super) fn start(
+        store: PathBuf,
+        open: fn(&Path) -> Result<Disk>,
+        events: SyncSender<Event>,
+    ) -> Result<Keeper> {
         let (jobs, queue) = mpsc::channel::<(Job, PathBuf, Arc<Plan>)>();
         let latest = Arc::new(AtomicU64::new(0));
         let wanted = Arc::clone(&latest);
         std::thread::Builder::new().spawn(move || {
             for (job, device, plan) in queue {
-                let disk = Disk::open(&device);
+                let disk = open(&device);
                 let event = match job {
                     Job::Load => Event::Loaded(disk.and_then(|disk| load(&disk, &plan, &events))),
                     Job::Keep { number, files } => {
-                        let read = |ranges: &[Range]| match wanted.load(Ordering::Relaxed) == number
-                        {
-                            true => {
-                                seal(&Message::Content(store::read(&store, ranges)?), &plan.key)
+                        let read = |ranges: &[Range]| {
+                            if wanted.load(Ordering::Relaxed) != number {
+                                return Err(ErrorKind::Interrupted.into());
                             }
-                            false => Err(ErrorKind::Interrupted.into()),
+                            let bytes = ranges.iter().map(|range| range.length).sum();
+                            let _ = events.send(Event::Writing(number, bytes));
+                            seal(&Message::Content(store::read(&store, ranges)?), &plan.key)
                         };
                         Event::Kept(number, disk.and_then(|disk| keep(&disk, &plan, files, read)))
                     }
@@ -63,7 +68,8 @@ impl Keeper {
         let _ = self.jobs.send((Job::Load, device, Arc::clone(plan)));
     }
 
-    /// Stores an update with these files. Answered by `Event::Kept`.
+    /// Stores an update with these files. Answered by `Event::Writing` for each piece, and
+    /// `Event::Kept`.
     pub(super) fn keep(&self, device: PathBuf, plan: &Arc<Plan>, files: Vec<Range>) {
         let _ =
             self.jobs.send((Job::Keep { number: self.cancel(), files }, device, Arc::clone(plan)));

@@ -7,26 +7,27 @@
 mod keeper;
 pub(crate) mod messages;
 mod offer;
+mod partition;
 mod site;
 mod store;
 mod watch;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{Error, ErrorKind};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::FileExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
 use std::time::Duration;
 
 use kodo_api::{Applied, Install, Storage};
-use kodo_config::files::{DIRECTORY, Entry, Id, Listing};
-use kodo_config::update::transfer::{self, Extent, Message, Range};
+use kodo_config::files::{DIRECTORY, Entry, Listing};
+use kodo_config::update::transfer::{self, Extent, Message};
 use kodo_engine::Key;
 use kodo_sys::beneath::Beneath;
-use kodo_sys::disk::PAGE;
+use kodo_sys::disk::{Disk, PAGE};
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::{Result, clock};
 
@@ -45,8 +46,10 @@ const PLAN: usize = 4 * kodo_config::update::LARGEST;
 /// Bytes of memory that new files must leave to the services and the node. On a small node it is
 /// half of the available memory.
 const RESERVE: u64 = 24 << 20;
-/// Interval at which the deadlines of an offer are checked.
+/// Interval at which deadlines are checked, and progress is reported.
 const TICK: Duration = Duration::from_millis(500);
+/// Time for the disk to read or write one piece: the kernel's timeout of a SCSI command.
+pub(crate) const DISK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the helper uses of the machine.
 pub(crate) struct Host {
@@ -57,6 +60,8 @@ pub(crate) struct Host {
     /// A directory of its own, in the same file system as `roots`.
     work: PathBuf,
     devices: PathBuf,
+    open: fn(&Path) -> Result<Disk>,
+    disk_timeout: Duration,
     check: fn(ServiceSetup) -> std::result::Result<(), String>,
 }
 
@@ -66,6 +71,8 @@ pub(crate) fn run() -> Result<()> {
         listings: DIRECTORY.into(),
         work: "/var/lib/kodo".into(),
         devices: "/dev".into(),
+        open: Disk::open,
+        disk_timeout: DISK_TIMEOUT,
         check: svc::check::run,
     };
     serve(Link::inherit("kodo-files")?, host)
@@ -79,6 +86,8 @@ enum Event {
     /// A piece from the state partition.
     Content(Vec<Extent>),
     Loaded(Result<()>),
+    /// The write with this number has reached a piece of this size.
+    Writing(u64, u64),
     Kept(u64, Result<()>),
 }
 
@@ -105,6 +114,11 @@ struct Helper {
     written: bool,
     /// Whether the keeper is reading the partition.
     loading: bool,
+    /// When the keeper's next answer is overdue, if it reads or writes.
+    disk_due_at: Duration,
+    /// Bytes that were loaded or stored for the active update, and when that was last reported.
+    progress: u64,
+    progress_reported_at: Duration,
     /// Whether a check command runs.
     checking: bool,
     reported: Report,
@@ -123,7 +137,7 @@ fn serve(pid1: Link, host: Host) -> Result<()> {
     })?;
     let store = Store::new(host.work.join("store"))?;
     let mut helper = Helper {
-        keeper: Keeper::start(store.directory().to_owned(), events.clone())?,
+        keeper: Keeper::start(store.directory().to_owned(), host.open, events.clone())?,
         pid1,
         host,
         events,
@@ -136,15 +150,20 @@ fn serve(pid1: Link, host: Host) -> Result<()> {
         partition: None,
         written: false,
         loading: false,
+        disk_due_at: Duration::ZERO,
+        progress: 0,
+        progress_reported_at: Duration::ZERO,
         checking: false,
         reported: Report::default(),
     };
     loop {
-        match queue.recv_timeout(if helper.offer.is_some() { TICK } else { Duration::MAX }) {
+        let has_deadline = helper.offer.is_some() || helper.awaits_disk();
+        match queue.recv_timeout(if has_deadline { TICK } else { Duration::MAX }) {
             Ok(Event::Pid1(None)) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
             Ok(event) => helper.handle(event)?,
             Err(RecvTimeoutError::Timeout) => helper.watch(None),
         }
+        helper.watch_disk();
         helper.advance()?;
     }
 }
@@ -161,6 +180,7 @@ impl Helper {
                 }
             }
             Event::Content(extents) => {
+                self.disk_answered(size(&extents));
                 if let Some(Err(error)) =
                     self.active.as_ref().map(|it| it.receive(&mut self.store, &extents))
                 {
@@ -173,7 +193,15 @@ impl Helper {
                     self.log(format!("reading files from the state partition: {error}"), true);
                 }
             }
-            Event::Kept(number, _) if !self.keeper.is_latest(number) => {}
+            Event::Writing(number, _) | Event::Kept(number, _)
+                if !self.keeper.is_latest(number) =>
+            {
+                self.disk_answered(0);
+            }
+            Event::Writing(_, bytes) => {
+                self.disk_answered(bytes);
+                self.set_storage(Storage::Writing);
+            }
             Event::Kept(_, Ok(())) => self.stored(),
             Event::Kept(_, Err(error)) => self.storage_failed(error.to_string()),
         }
@@ -204,12 +232,11 @@ impl Helper {
                     self.roll_back(&offer.update.plan.services);
                 }
                 self.keeper.cancel();
-                self.serial = serial;
+                (self.serial, self.progress) = (serial, 0);
                 self.applied = Applied { install: Install::Working, ..Applied::default() };
                 self.written = stored_on.is_some();
                 if let Some(device) = stored_on {
-                    self.keeper.load(self.host.devices.join(&device), &update.plan);
-                    (self.partition, self.loading) = (Some(device), true);
+                    self.load(device, &update.plan);
                 }
                 self.active = Some(update);
                 self.collect_garbage();
@@ -222,7 +249,7 @@ impl Helper {
             ToFiles::Partition(device) => {
                 self.keeper.cancel();
                 (self.partition, self.written) = (device, false);
-                self.applied.storage = Storage::None;
+                self.set_storage(Storage::None);
             }
             ToFiles::Transfer(token) => {
                 let result = self.transfer(memory).map_err(|error| error.to_string());
@@ -311,6 +338,7 @@ impl Helper {
             (Message::Ask, _) => update.next_wanted(&self.store),
             (Message::Content(extents), _) => {
                 update.receive(&mut self.store, &extents)?;
+                self.progress += if is_offer { 0 } else { size(&extents) };
                 update.next_wanted(&self.store)
             }
             (Message::Want(ranges), _) => {
@@ -342,6 +370,10 @@ impl Helper {
                 }
             }
             self.keep(&plan);
+        }
+        let now = clock::boottime();
+        if self.progress != self.applied.progress && now >= self.progress_reported_at + TICK {
+            (self.applied.progress, self.progress_reported_at) = (self.progress, now);
         }
         let services = self.active.iter().flat_map(|active| &active.plan.services);
         let sites = services.filter_map(|it| self.sites.get_key_value(&it.service));
@@ -391,39 +423,6 @@ impl Helper {
         Ok(changed)
     }
 
-    /// Has the active update written to the state partition, if that is due.
-    fn keep(&mut self, plan: &Arc<Plan>) {
-        let (Some(device), Some(active), false) = (&self.partition, &self.active, self.written)
-        else {
-            return;
-        };
-        if self.applied.install == Install::Missing || plan.sealed.is_empty() {
-            return;
-        }
-        // The image brings its own files at each boot, and an inline update contains its files.
-        let sites = plan.services.iter().filter_map(|it| self.sites.get(&it.service));
-        let in_image: HashSet<Id> =
-            sites.flat_map(|it| &it.image.entries).map(|it| it.id).collect();
-        let files = active.wanted.values().filter(|it| plan.listed && !in_image.contains(&it.id));
-        let files = files.map(|it| Range { id: it.id, offset: 0, length: it.size });
-        self.keeper.keep(self.host.devices.join(device), plan, files.collect());
-        (self.written, self.applied.storage) = (true, Storage::Writing);
-    }
-
-    /// The active update is on the state partition.
-    fn stored(&mut self) {
-        let is_left_out = |delivery: &&Delivery| {
-            let site = self.sites.get(&delivery.service);
-            delivery.listing.is_none() && site.is_some_and(|site| site.active != site.image)
-        };
-        match self.active.iter().flat_map(|it| &it.plan.services).find(is_left_out) {
-            None => self.applied.storage = Storage::Stored,
-            Some(Delivery { service, .. }) => self.storage_failed(format!(
-                "the update did not include the files of {service}; apply it with a current `kodo`"
-            )),
-        }
-    }
-
     fn collect_garbage(&mut self) {
         let updates = self.active.iter().chain(self.offer.iter().map(|offer| &offer.update));
         let installed = self.sites.values().flat_map(|site| &site.active.entries).map(|it| &it.id);
@@ -437,11 +436,6 @@ impl Helper {
     fn install_failed(&mut self, why: String) {
         self.log(format!("the applied files are not installed: {why}"), true);
         (self.applied.install, self.applied.install_error) = (Install::Failed, why);
-    }
-
-    fn storage_failed(&mut self, why: String) {
-        self.log(format!("the update is not kept through a power loss: {why}"), true);
-        (self.applied.storage, self.applied.storage_error) = (Storage::Failed, why);
     }
 
     fn log(&mut self, text: String, warning: bool) {
@@ -462,6 +456,10 @@ impl Update {
             None => Ok(()),
         })
     }
+}
+
+fn size(extents: &[Extent]) -> u64 {
+    extents.iter().map(|extent| extent.bytes.len() as u64).sum()
 }
 
 fn seal(message: &Message, key: &Key) -> Result<Vec<u8>> {

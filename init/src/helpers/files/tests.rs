@@ -1,10 +1,8 @@
 //! Tests of the helper on real directories and a real partition file. The test plays PID 1 and the
 //! operator.
 
-use std::path::Path;
-
 use kodo_config::files::File as Content;
-use kodo_config::update::transfer::Trial;
+use kodo_config::update::transfer::{Range, Trial};
 use kodo_node::io::{ServiceId, Token};
 use kodo_sys::seqpacket;
 
@@ -84,6 +82,10 @@ struct Node {
 
 impl Node {
     fn boot(devices: &Path) -> Node {
+        Node::boot_with(devices, Disk::open, DISK_TIMEOUT)
+    }
+
+    fn boot_with(devices: &Path, open: fn(&Path) -> Result<Disk>, disk_timeout: Duration) -> Node {
         let directory = tempfile::tempdir().unwrap();
         let write = |path: &str, bytes: &[u8]| {
             let path = directory.path().join(path);
@@ -98,7 +100,8 @@ impl Node {
             .for_each(|file| write(&format!("roots/web/srv/{}", file.path), &file.content));
         let [roots, listings, work] =
             ["roots", "listings", "work"].map(|it| directory.path().join(it));
-        let host = Host { roots, listings, work, devices: devices.to_owned(), check };
+        let host =
+            Host { roots, listings, work, devices: devices.to_owned(), open, disk_timeout, check };
         let (ours, theirs) = seqpacket::pair().unwrap();
         std::thread::spawn(move || serve(Link::new(theirs), host));
         Node { directory, helper: Link::new(ours), report: Report::default(), reloads: 0 }
@@ -251,7 +254,9 @@ fn only_changes_are_sent_and_all_files_survive_a_power_loss() {
 
     let mut node = Node::boot(devices.path());
     node.activate(&second, Some("state"));
-    assert_eq!(node.report.applied, Applied { storage: Storage::Stored, ..Applied::default() });
+    let Applied { install, storage, progress, .. } = node.report.applied;
+    assert_eq!((install, storage), (Install::Done, Storage::Stored));
+    assert!(progress > 0, "PID 1 waits only while there is progress");
     assert_eq!(node.report.digests["web"], Listing::of(&site).digest);
     assert!(site.iter().all(|file| node.file(&file.path).as_ref() == Some(&file.content)));
 }
@@ -277,6 +282,27 @@ fn small_partition_is_reported_and_a_peer_supplies_what_it_could_not_keep() {
     node.transfer(&peer.transfer(&wanted).unwrap()).unwrap();
     assert_eq!(node.report.applied.install, Install::Done);
     assert!(node.file("picture") == peer.file("picture"));
+}
+
+#[test]
+fn hanging_disk_is_reported_and_a_peer_supplies_the_files() {
+    let mut peer = Node::boot(Path::new(""));
+    let (plan, _) = peer.upload(1, &changed(&[("certificate", b"renewed")]));
+    peer.activate(&plan, None);
+
+    let hang = |_: &Path| loop {
+        std::thread::park();
+    };
+    let mut node = Node::boot_with(Path::new(""), hang, Duration::from_secs(1));
+    node.activate(&plan, Some("state"));
+    let Applied { install, storage, storage_error, .. } = node.report.applied.clone();
+    assert_eq!((install, storage), (Install::Missing, Storage::Failed));
+    assert_eq!(storage_error, "the disk has not answered for 1 s");
+    let wanted = node.transfer(b"").unwrap();
+    node.transfer(&peer.transfer(&wanted).unwrap()).unwrap();
+    assert_eq!(node.file("certificate").unwrap(), b"renewed");
+    assert_eq!(node.report.applied.storage, Storage::Writing);
+    node.until(|it| it.applied.storage == Storage::Failed);
 }
 
 #[test]

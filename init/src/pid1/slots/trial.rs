@@ -24,8 +24,8 @@ pub(super) struct Sample {
     pub(super) defect: Option<Defect>,
     /// The groups that run on this node.
     pub(super) started: Vec<String>,
-    /// A replica is being resynchronised, which may take hours.
-    pub(super) resyncing: bool,
+    /// A replica is being resynchronised, which may take hours, or files are being loaded.
+    pub(super) catching_up: bool,
     /// A reboot would take a group away from clients.
     pub(super) indispensable: bool,
 }
@@ -70,7 +70,7 @@ impl Judge {
                 self.proven.insert(group);
             }
         }
-        if sample.resyncing {
+        if sample.catching_up {
             self.deadline = self.deadline.max(now + PATIENCE);
         }
         let barred =
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn a_resync_extends_the_trial() {
         let syncing =
-            |at| Sample { resyncing: at < 900, ..with((at < 900).then_some(Defect::NoMember)) };
+            |at| Sample { catching_up: at < 900, ..with((at < 900).then_some(Defect::NoMember)) };
         assert_eq!(verdicts(syncing)[0], (920, Verdict::Confirm));
     }
 

@@ -1,5 +1,6 @@
 //! A new cluster file on its way through the loop: from an operator, another node or the disk.
 
+use kodo_api::{Applied, Install};
 use kodo_config::Update;
 use kodo_config::files::File;
 use kodo_node::io::{Action, ServiceId};
@@ -135,6 +136,29 @@ fn new_pages_alone_are_served_at_once() {
 
     // A service that starts now waits for its files.
     let spawn = Action::Spawn(ServiceId(0), kodo_engine::surface::Reason::Start);
+    assert!(bench.pid1.hold_for_files(Token(70), &spawn));
+    // It waits for as long as they make progress. The stop of another service does not end that.
+    assert!(!bench.pid1.hold_for_files(Token(72), &Action::Kill(ServiceId(1))));
+    let report_progress = |bench: &mut Bench, install, progress| {
+        let applied = Applied { install, progress, ..Applied::default() };
+        let report = Report { serial: 1, applied, ..Report::default() };
+        helper::send(&files, &FromFiles::Report(report)).unwrap();
+        bench.turn();
+    };
+    let sent_start = |bench: &Bench, token| {
+        let mut sent = core::iter::from_fn(|| next(&bench.svc));
+        sent.any(|(it, _)| matches!(it, ToSvc::Act(sent, _) if sent == Token(token)))
+    };
+    let waits = |bench: &mut Bench, seconds| {
+        bench.pid1.watch_files(kodo_sys::clock::boottime() + Duration::from_secs(seconds));
+        bench.pid1.loads_files()
+    };
+    report_progress(&mut bench, Install::Working, 1);
+    assert!(waits(&mut bench, 20) && !sent_start(&bench, 70));
+    assert!(!waits(&mut bench, 35) && sent_start(&bench, 70));
+    report_progress(&mut bench, Install::Working, 1);
+    assert!(!waits(&mut bench, 0));
+    report_progress(&mut bench, Install::Missing, 2);
     assert!(bench.pid1.hold_for_files(Token(70), &spawn));
     let report = Report { serial: 1, digests: [("web".to_owned(), 2)].into(), ..Report::default() };
     helper::send(&files, &FromFiles::Report(report)).unwrap();

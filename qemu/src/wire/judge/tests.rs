@@ -42,7 +42,9 @@ fn only_two_owners_at_once_overlap() {
     let moved = |last: &str| format!("0 a ann\n900 a arp\n1000 b ann\n{last}\n1100 b arp\n");
     // The times of a capture: `b` passes a connection back at 1028, which `a` accepts.
     let reversed = |mark: &str| {
-        format!("0 a ann\n993 a ip{mark}\n1000 b ann\n1018 b ip\n1030 a ip{mark}\n1037 a ann{mark}\n")
+        format!(
+            "0 a ann\n993 a ip{mark}\n1000 b ann\n1018 b ip\n1030 a ip{mark}\n1037 a ann{mark}\n"
+        )
     };
     // Old owner, new owner, start and end.
     type Found = &'static [(&'static str, &'static str, u128, u128)];
@@ -128,7 +130,9 @@ fn only_two_owners_at_once_overlap() {
         ),
         (
             "the last connection of a move that is reversed",
-            vec![frames("900 a ann\n1000 b ann\n1001 a ip released\n1040 b ann\n1080 a ann released\n")],
+            vec![frames(
+                "900 a ann\n1000 b ann\n1001 a ip released\n1040 b ann\n1080 a ann released\n",
+            )],
             &[],
         ),
     ];

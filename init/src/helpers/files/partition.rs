@@ -1,0 +1,89 @@
+//! The helper's use of the state partition: when the keeper reads and writes, and what the status
+//! says about it. A disk that hangs is reported, and the files may then come from another node.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use kodo_api::{Install, Storage};
+use kodo_config::files::Id;
+use kodo_config::update::transfer::Range;
+use kodo_sys::clock;
+
+use super::Helper;
+use super::messages::{Delivery, Plan};
+
+impl Helper {
+    /// Has the files of the update that was found on this device read.
+    pub(super) fn load(&mut self, device: String, plan: &Arc<Plan>) {
+        self.keeper.load(self.host.devices.join(&device), plan);
+        (self.partition, self.loading) = (Some(device), true);
+        self.disk_answered(0);
+        if plan.services.iter().any(|it| it.listing.is_some()) {
+            let text = "loading the applied files from the state partition before services start";
+            self.log(text.to_owned(), false);
+        }
+    }
+
+    pub(super) fn awaits_disk(&self) -> bool {
+        self.loading || self.applied.storage == Storage::Writing
+    }
+
+    /// Counts progress, and gives the disk new time.
+    pub(super) fn disk_answered(&mut self, bytes: u64) {
+        self.progress += bytes;
+        self.disk_due_at = clock::boottime() + self.host.disk_timeout;
+    }
+
+    /// Stops waiting for a disk that hangs. What it delivers later is still used.
+    pub(super) fn watch_disk(&mut self) {
+        if self.awaits_disk() && clock::boottime() >= self.disk_due_at {
+            self.loading = false;
+            let seconds = self.host.disk_timeout.as_secs();
+            self.storage_failed(format!("the disk has not answered for {seconds} s"));
+        }
+    }
+
+    /// Has the active update written to the state partition, if that is due.
+    pub(super) fn keep(&mut self, plan: &Arc<Plan>) {
+        let (Some(device), Some(active), false) = (&self.partition, &self.active, self.written)
+        else {
+            return;
+        };
+        if self.applied.install == Install::Missing || plan.sealed.is_empty() {
+            return;
+        }
+        // The image brings its own files at each boot, and an inline update contains its files.
+        let sites = plan.services.iter().filter_map(|it| self.sites.get(&it.service));
+        let in_image: HashSet<Id> =
+            sites.flat_map(|it| &it.image.entries).map(|it| it.id).collect();
+        let files = active.wanted.values().filter(|it| plan.listed && !in_image.contains(&it.id));
+        let files = files.map(|it| Range { id: it.id, offset: 0, length: it.size });
+        self.keeper.keep(self.host.devices.join(device), plan, files.collect());
+        self.written = true;
+        self.set_storage(Storage::Writing);
+        self.disk_answered(0);
+    }
+
+    /// The active update is on the state partition.
+    pub(super) fn stored(&mut self) {
+        let is_left_out = |delivery: &&Delivery| {
+            let site = self.sites.get(&delivery.service);
+            delivery.listing.is_none() && site.is_some_and(|site| site.active != site.image)
+        };
+        match self.active.iter().flat_map(|it| &it.plan.services).find(is_left_out) {
+            None => self.set_storage(Storage::Stored),
+            Some(Delivery { service, .. }) => self.storage_failed(format!(
+                "the update did not include the files of {service}; apply it with a current `kodo`"
+            )),
+        }
+    }
+
+    pub(super) fn storage_failed(&mut self, why: String) {
+        self.log(format!("the update is not kept through a power loss: {why}"), true);
+        (self.applied.storage, self.applied.storage_error) = (Storage::Failed, why);
+    }
+
+    pub(super) fn set_storage(&mut self, storage: Storage) {
+        (self.applied.storage, self.applied.storage_error) = (storage, String::new());
+    }
+}
