@@ -255,7 +255,8 @@ pub(crate) enum Command {
         #[arg(long)]
         yes: bool,
     },
-    /// Show a volume on all nodes; compare, grow or repair it.
+    /// Show a volume on all nodes; compare, grow or repair it; export or import its files.
+    #[command(after_help = crate::volume::EXAMPLES)]
     Volume(crate::volume::Asked),
     /// Clear a group's failure counts and bans, so that all nodes may run it again.
     ///
@@ -274,6 +275,11 @@ pub(crate) enum Command {
         /// The group's name in the cluster file.
         group: String,
     },
+    /// Stop a service and start it again on the same node, and wait until it is ready.
+    ///
+    /// Its group keeps its node, its VIPs and its volume, and no failure is counted. A service that
+    /// runs on several of the named nodes is restarted on one after the other.
+    Restart(crate::restart::Restart),
     /// Break a node on purpose, to see how the cluster handles it.
     ///
     /// Works only if the cluster file says `drills = true`. Name exactly one node with --node.

@@ -17,6 +17,7 @@ mod hardware;
 mod init;
 mod kept;
 mod offline;
+mod restart;
 mod run;
 mod show;
 mod simulate;

@@ -79,6 +79,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             order(&connect(access)?, &Order::Cleanup { group }, &said)
         }
         Command::Reload { group } => reload(access, &group),
+        Command::Restart(asked) => crate::restart::run(&asked, each(access)?),
         Command::Volume(asked) => volume::run(&asked, each(access)?),
         Command::Drill { kind } => {
             let client = connect_to_one(access)?;

@@ -1,27 +1,80 @@
 //! `kodo volume`: shows a volume as each node has it, and sends an action to the nodes that it
 //! concerns. The nodes decide whether it is safe.
 
-use std::io::{self, IsTerminal as _};
+mod archive;
 
-use kodo_api::{Bytes, CopyState, VOLUME, Volume, VolumeAction, VolumeKind};
+use std::io::{self, IsTerminal as _};
+use std::path::PathBuf;
+
+use clap::ValueEnum;
+use clap::builder::PossibleValue;
+use kodo_api::{Bytes, CopyState, Direction, VOLUME, Volume, VolumeAction, VolumeKind};
 
 use crate::client::Client;
 use crate::exit::Error;
 use crate::table::table;
 use crate::terminal::{agrees, print};
 
+pub(crate) const EXAMPLES: &str = "\
+Back up a volume, and restore it to this or another cluster:
+  kodo volume data export backup.tar --cluster cluster.toml --stop
+  kodo volume data import backup.tar --cluster cluster.toml
+
+With compression:
+  kodo volume data export - --cluster cluster.toml --stop | zstd > backup.tar.zst
+  zstd -dc backup.tar.zst | kodo volume data import - --cluster cluster.toml --yes";
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct Asked {
     /// The volume's name in the cluster file.
     volume: String,
     /// Without an action, the state of the volume is shown.
-    action: Option<VolumeAction>,
-    /// The node whose replica is discarded, or vouched for.
-    #[arg(required_if_eq_any = [("action", "discard"), ("action", "vouch")])]
-    node: Option<String>,
+    action: Option<Action>,
+    /// The node whose replica is discarded or vouched for; or the archive, `-` for a pipe.
+    #[arg(value_name = "NODE|FILE", required_if_eq_any = [("action", "discard"), ("action", "vouch"), ("action", "export"), ("action", "import")])]
+    target: Option<String>,
+    /// For export and import: the cluster file. Its key encrypts the transfer.
+    #[arg(long, value_name = "FILE", required_if_eq_any = [("action", "export"), ("action", "import")])]
+    cluster: Option<PathBuf>,
+    /// Stop the volume's services during the export, so that the archive is consistent.
+    #[arg(long)]
+    stop: bool,
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Action {
+    Order(VolumeAction),
+    Transfer(Direction),
+}
+
+impl ValueEnum for Action {
+    fn value_variants<'a>() -> &'a [Action] {
+        &[
+            Action::Order(VolumeAction::Compare),
+            Action::Order(VolumeAction::Grow),
+            Action::Order(VolumeAction::Discard),
+            Action::Order(VolumeAction::Vouch),
+            Action::Transfer(Direction::Export),
+            Action::Transfer(Direction::Import),
+        ]
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        let (name, help) = match self {
+            Action::Order(order) => return order.to_possible_value(),
+            Action::Transfer(Direction::Export) => {
+                ("export", "Write the volume's files to a new tar archive FILE")
+            }
+            Action::Transfer(Direction::Import) => (
+                "import",
+                "Replace all files of the volume with those of the tar archive FILE, and restart its services",
+            ),
+        };
+        Some(PossibleValue::new(name).help(help))
+    }
 }
 
 /// The volume on one node.
@@ -37,12 +90,17 @@ pub(crate) fn run<'a>(
 ) -> Result<(), Error> {
     let name = &asked.volume;
     let mut found = find(name, nodes)?;
+    let action = match asked.action {
+        Some(Action::Transfer(direction)) => return archive::run(asked, direction, &found),
+        Some(Action::Order(action)) => Some(action),
+        None => None,
+    };
     print(&table(found.iter().map(|one| row(&one.node, &one.volume))))?;
     let problems = found.iter().filter_map(|one| Some((&one.node, one.volume.problem.as_ref()?)));
     print(&problems.map(|(node, text)| format!("{node}: {text}\n")).collect::<Vec<_>>().concat())?;
-    let Some(mut action) = asked.action else { return Ok(()) };
+    let Some(mut action) = action else { return Ok(()) };
     let mut others = Vec::new();
-    if let Some(node) = &asked.node {
+    if let Some(node) = &asked.target {
         (found, others) = found.into_iter().partition(|one| one.node == *node);
         if found.is_empty() {
             return Err(Error::Usage(format!("{node} is not one of the nodes above")));
@@ -116,7 +174,8 @@ fn find<'a>(
                 found.extend(volume.map(|volume| Found { client, node: status.node, volume }));
             }
             Err(failure) => {
-                print(&format!("  {address} did not answer\n"))?;
+                // Standard output may be an archive.
+                eprintln!("  {address} did not answer");
                 error = failure.into();
             }
         }

@@ -72,6 +72,7 @@ fn main() -> ExitCode {
         "slots" => helpers::slots::run().map_err(Into::into),
         "volume" => helpers::volume::run().map_err(Into::into),
         "sync" => helpers::volume::sync_child().map_err(Into::into),
+        "archive" => helpers::volume::archive_child().map_err(Into::into),
         "dev" => helpers::dev::run().map_err(Into::into),
         helpers::feeder::NAME => helpers::feeder::run().map_err(Into::into),
         "console" => console::run().map_err(Into::into),

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use kodo_boot_server::BootServer;
 use kodo_config::cluster::{
-    self, Agent, Cluster, NicId, Node, ProbeKind, Replication, Root, Service, ServiceKind,
+    self, Agent, Cluster, NicId, Node, ProbeKind, Root, Service, ServiceKind,
 };
 use kodo_config::start::{BOOT, COMMON_FILTER, Identity, Start};
 use kodo_config::update::member_token;
@@ -30,7 +30,7 @@ use crate::helpers::SELF;
 use crate::helpers::dev::messages::{LineSetup, Nic};
 use crate::helpers::net::messages::PortSetup;
 use crate::helpers::svc::messages::{RootSetup, ServiceSetup};
-use crate::helpers::volume::messages::{HeartbeatSetup, VolumeSetup};
+use crate::helpers::volume::messages::{HeartbeatSetup, Secrets, VolumeSetup};
 use crate::start;
 
 /// The state partition of every `kodo.img`.
@@ -73,8 +73,8 @@ pub(crate) struct Duties {
     pub(crate) boot: Option<BootServer>,
     /// Controllers of the other nodes, by `NodeId`.
     pub(crate) fences: Vec<FencedNode>,
-    /// The secrets by which the copies of volumes know each other.
-    pub(crate) secrets: Vec<String>,
+    /// The secrets of the volume helper.
+    pub(crate) secrets: Secrets,
 }
 
 impl Duties {
@@ -202,7 +202,7 @@ pub(crate) fn duties(
         signers: cluster.keys.iter().map(signer).collect(),
         boot: boot(cluster, node),
         fences: fences(cluster, node),
-        secrets: cluster.keys.iter().map(Replication::secret).collect(),
+        secrets: volumes::secrets(cluster),
     })
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kodo_api::{Device, FileRefused, Slots, VolumeOrder};
+use kodo_api::{ArchiveStep, Device, FileRefused, Slots, VolumeOrder};
 use kodo_node::io::{Reply, Request, Token};
 use kodo_node::status::Name;
 use serde::{Deserialize, Serialize};
@@ -64,6 +64,15 @@ pub enum ToNode {
         operator: Name,
         /// The order.
         order: VolumeOrder,
+    },
+    /// A sealed request of an export or import, in memory as for [`ToNode::Transfer`].
+    Archive {
+        /// Returned with the answer.
+        token: Token,
+        /// Name of the operator, for the log.
+        operator: Name,
+        /// Its place in the transfer.
+        step: ArchiveStep,
     },
     /// The answer to [`FromNode::Ping`].
     Pong,

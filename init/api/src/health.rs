@@ -97,6 +97,15 @@ fn check_group(
     let conflicts = conflicts.filter(|conflict| conflict.group == *name);
     concerns.extend(conflicts.map(|conflict| address_conflict(status, group, conflict)));
     concerns.extend(place(status, group));
+    if group.state == GroupState::Started {
+        let down = group.members.iter().filter(|member| member.state == GroupState::Starting);
+        concerns.extend(down.map(|member| {
+            format!(
+                "{} is down on {}: it is being restarted, or waits for an export or import",
+                member.name, status.node
+            )
+        }));
+    }
     if !group.managed {
         concerns.push(format!(
             "{name} is not managed: it is only monitored, and does not fail over, until \

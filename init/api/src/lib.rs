@@ -20,7 +20,10 @@ pub use image::{
 };
 pub use order::{DrillKind, HaltKind, Order};
 pub use refusal::{Error, FileRefused};
-pub use volume::{Bytes, CopyState, Resync, Volume, VolumeAction, VolumeKind, VolumeOrder};
+pub use volume::{
+    ArchiveStep, Bytes, CopyState, Direction, Resync, VOLUME_ARCHIVE, Volume, VolumeAction,
+    VolumeKind, VolumeOrder,
+};
 
 use std::collections::BTreeMap;
 

@@ -30,6 +30,8 @@ pub enum Order {
     Cleanup { group: String },
     /// Send the reload signal to the group's services, if they run on the node that answers.
     Reload { group: String },
+    /// Stop the service on the node that answers, and start it again there.
+    Restart { service: kodo_node::status::Name },
     /// Take over the groups of silent nodes. The operator confirms that these nodes are dead.
     TakeoverAnyway,
     /// Break the node that answers, on purpose.
@@ -43,13 +45,14 @@ pub enum Order {
 
 impl Order {
     /// Names of all orders that have a body.
-    pub const NAMES: [&str; 9] = [
+    pub const NAMES: [&str; 10] = [
         "standby",
         "move",
         "maintenance",
         "manage",
         "cleanup",
         "reload",
+        "restart",
         "drill",
         "halt",
         "file/adopt",

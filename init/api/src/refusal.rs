@@ -80,6 +80,10 @@ fn hint(refused: Refused) -> &'static str {
         Refused::NothingToReload => {
             "send it to the node that runs the group; the `[[service]]` needs a `reload_signal`"
         }
+        Refused::NothingToRestart => {
+            "`kodo status` shows the services of each group, and their node"
+        }
+        Refused::Promoted => "`kodo move` its group to another node, then restart it here",
         Refused::DrillsForbidden => {
             "set drills = true under [cluster] in the cluster file and `kodo apply` it"
         }

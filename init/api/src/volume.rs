@@ -105,6 +105,40 @@ pub struct VolumeOrder {
     pub action: VolumeAction,
 }
 
+/// `POST`: a sealed request of an export or import. The query is an [`ArchiveStep`].
+pub const VOLUME_ARCHIVE: &str = "/v1/volume/archive";
+
+/// The place of a request in an export or import.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ArchiveStep {
+    /// The volume's name.
+    pub volume: kodo_node::status::Name,
+    /// Export or import.
+    pub direction: Direction,
+    /// Counts the requests of one transfer from 0.
+    pub number: u64,
+}
+
+/// The way that the files of a volume take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Direction {
+    /// From the volume to the operator.
+    Export,
+    /// From the operator to the volume.
+    Import,
+}
+
+impl fmt::Display for Direction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Direction::Export => "export",
+            Direction::Import => "import",
+        })
+    }
+}
+
 /// An action on a node's copy of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]

@@ -161,6 +161,8 @@ pub enum Input<'a> {
     Copy(VolumeId, CopyStatus),
     /// New facts about a volume, for the status.
     Volume(VolumeId, VolumeFacts),
+    /// True: stop the services that use this volume, and keep them down. False: start them again.
+    Hold(VolumeId, bool),
     /// Result of [`Output::Fence`]: whether the node is off for certain.
     Fenced(NodeId, bool),
     /// An operator's request from the admin child. The node answers with [`Output::Reply`].
@@ -370,6 +372,13 @@ pub enum Request {
         /// Name of the operator's token.
         operator: String<{ limits::NAME }>,
     },
+    /// Stop a service that runs here, and start it again.
+    Restart {
+        /// Name of the service.
+        service: String<{ limits::NAME }>,
+        /// Name of the operator's token.
+        operator: String<{ limits::NAME }>,
+    },
     /// Leave in order, then power off or reboot.
     Halt {
         /// Power off or reboot.
@@ -421,6 +430,10 @@ pub enum Refused {
     DrillsForbidden,
     /// No running service of this group on this node has a `reload_signal`.
     NothingToReload,
+    /// No service of this name is running on this node.
+    NothingToRestart,
+    /// The instance to restart is promoted.
+    Promoted,
 }
 
 /// A fault that an operator can cause on purpose.

@@ -7,6 +7,7 @@
 
 pub mod config;
 mod departure;
+mod hold;
 pub mod io;
 pub mod limits;
 mod log;

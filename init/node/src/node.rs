@@ -18,6 +18,7 @@ use kodo_resource::volume::{self, Volume};
 
 use crate::config::{Config, Wire};
 use crate::departure::{Departure, Hindrance};
+use crate::hold::Hold;
 use crate::io::{
     ActError, Action, CopyStatus, Drill, Halt, Input, Line, Output, Port, Token, VolumeFacts,
 };
@@ -52,6 +53,7 @@ pub struct Node {
     pub(crate) volumes: [Volume; limits::VOLUMES],
     /// The copies of the volumes here.
     pub(crate) copies: [(CopyStatus, VolumeFacts); limits::VOLUMES],
+    pub(crate) holds: [Hold; limits::VOLUMES],
     pub(crate) gates: [VipGate; limits::VIPS],
     pub(crate) delayed_stops: [Option<DelayedStop>; limits::SERVICES],
     pub(crate) neighbours: Neighbours,
@@ -88,6 +90,7 @@ impl Node {
             vips: [Vip::default(); limits::VIPS],
             volumes: [Volume::default(); limits::VOLUMES],
             copies: Default::default(),
+            holds: Default::default(),
             gates: [VipGate::default(); limits::VIPS],
             delayed_stops: [None; limits::SERVICES],
             neighbours: [[None; limits::PORTS]; kodo_engine::limits::NODES],
@@ -138,6 +141,7 @@ impl Node {
             Input::Probed(token, result) => self.probed(token, result),
             Input::Copy(volume, copy) => self.copy(volume, copy),
             Input::Volume(volume, facts) => self.volume_facts(volume, facts),
+            Input::Hold(volume, wanted) => self.hold(volume, wanted),
             Input::Fenced(node, off) => self.engine.handle_fenced(now, node, off),
             Input::Operator(token, request) => self.request(token, request),
             Input::Stage(token, next) => self.stage(token, next),
@@ -205,7 +209,7 @@ impl Node {
                 if let Some(output) = self.perform(effect) {
                     return Some(output);
                 }
-            } else {
+            } else if !self.advance_holds() {
                 return self.poll_operator();
             }
         }

@@ -7,7 +7,7 @@ use core::fmt::{self, Write as _};
 use heapless::String;
 use kodo_engine::surface::{Ack, Command, Level, MemberState, Refusal};
 use kodo_engine::{Config, GroupId, MoveBlocker, NodeId, NodeSet};
-use kodo_resource::service::ServiceIndex;
+use kodo_resource::service::{NoRestart, ServiceIndex};
 
 use crate::config::Target;
 use crate::io::{Output, Refused, Reply, Request, Token};
@@ -97,12 +97,29 @@ impl Node {
                     _ => What::Ok(HERE),
                 }
             }
+            Request::Restart { service, operator } => {
+                let result = self.restart(&service);
+                self.log.write_with(self.now, Level::Info, |out| {
+                    write!(out, "operator {operator}: restart {}", service.escape_debug())?;
+                    result.or_else(|why| write!(out, ": refused: {}", why.reason("")))
+                });
+                result.map_or_else(What::Refused, |()| What::Ok(HERE))
+            }
             Request::Halt { halt, operator } => {
                 self.leave(halt, &operator);
                 What::Ok(HERE)
             }
         };
         self.answer = Some((token, Answer(answer)));
+    }
+
+    fn restart(&mut self, name: &str) -> Result<(), Refused> {
+        let found = self.supervisor.services().find(|(_, config, _)| config.name == name);
+        let (service, ..) = found.ok_or(Refused::NothingToRestart)?;
+        self.supervisor.restart(self.now, service).map_err(|why| match why {
+            NoRestart::NotRunning => Refused::NothingToRestart,
+            NoRestart::Promoted => Refused::Promoted,
+        })
     }
 
     /// Asks a group's services for a service reload. Returns how many can do it.

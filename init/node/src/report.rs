@@ -205,7 +205,10 @@ impl Node {
                 .iter()
                 .map(|member| MemberStatus {
                     name: config.resources[member.index()].name.clone(),
-                    state: state(self.engine.resource(*member)),
+                    state: match state(self.engine.resource(*member)) {
+                        GroupState::Started if self.is_restarting(*member) => GroupState::Starting,
+                        state => state,
+                    },
                 })
                 .collect(),
         }

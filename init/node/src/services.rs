@@ -164,6 +164,13 @@ impl Node {
         self.log.write(self.now, Level::Warn, text);
     }
 
+    /// Whether a resource is a service that is down for a restart in place.
+    pub(crate) fn is_restarting(&self, resource: ResourceId) -> bool {
+        let Target::Service(service) = self.target(resource) else { return false };
+        let state = self.supervisor.state(ServiceIndex(service.0));
+        matches!(state, State::Recovering | State::Restarting)
+    }
+
     pub(crate) fn service_resource(&self, service: ServiceId) -> ResourceId {
         self.resource_of(Target::Service(service)).expect("every service has a resource")
     }

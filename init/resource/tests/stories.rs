@@ -11,8 +11,8 @@ use kodo_resource::service::Event::{
     StopFailed, Stopped,
 };
 use kodo_resource::service::{
-    Action, Cause, Config, Event, FailedWhy, ProbeConfig, ServiceConfig, ServiceIndex, State,
-    Supervisor, limits,
+    Action, Cause, Config, Event, FailedWhy, NoRestart, ProbeConfig, ServiceConfig, ServiceIndex,
+    State, Supervisor, limits,
 };
 
 const WEB: ServiceIndex = ServiceIndex(0);
@@ -561,4 +561,51 @@ fn only_what_is_ready_reads_its_files_again() {
     plain.start(0);
     plain.did(0, Did::Spawn, Ok(()));
     assert!(!plain.supervisor.reload(WEB), "it cannot");
+}
+
+impl Story {
+    /// The service obeys its TERM. Returns what follows the confirmed kill.
+    fn ends(&mut self, at: u64) -> Seen {
+        assert_eq!(self.drain(), seen(&[Terminate(WEB)], &[]));
+        self.supervisor.handle_exited(ms(at), WEB);
+        assert_eq!(self.drain(), seen(&[Kill(WEB)], &[]));
+        assert!(!self.supervisor.is_held_down(WEB), "the kill is not confirmed");
+        self.did(at, Did::Kill, Ok(()))
+    }
+}
+
+#[test]
+fn restart_is_reported_only_if_it_fails() {
+    let mut story = Story::running();
+    assert_eq!(story.supervisor.restart(ms(20), WEB), Ok(()));
+    assert_eq!(story.supervisor.restart(ms(20), WEB), Err(NoRestart::NotRunning));
+    assert_eq!(story.ends(30), seen(&[Spawn(WEB, Cause::Recover)], &[]));
+    story.did(30, Did::Spawn, Ok(()));
+    assert_eq!(story.state(), State::Restarting);
+    assert_eq!(story.probe(40, true), seen(&[], &[]));
+
+    assert_eq!(story.supervisor.restart(ms(50), WEB), Ok(()));
+    story.ends(60);
+    let failed = seen(&[Kill(WEB)], &[Failed(WEB, FailedWhy::Spawn)]);
+    assert_eq!(story.did(60, Did::Spawn, Err(())), failed);
+}
+
+#[test]
+fn promoted_instance_is_not_restarted() {
+    let mut story = Story::running();
+    story.promote(20);
+    assert_eq!(story.supervisor.restart(ms(30), WEB), Err(NoRestart::Promoted));
+}
+
+#[test]
+fn held_service_stays_down_through_a_stop_and_a_start() {
+    let mut story = Story::running();
+    story.supervisor.hold(ms(20), WEB);
+    assert_eq!(story.ends(30), seen(&[], &[]));
+    assert_eq!(story.supervisor.poll_deadline(), None);
+    assert_eq!(story.stop(40), seen(&[], &[Stopped(WEB)]));
+    assert_eq!(story.start(50), seen(&[], &[]));
+    assert!(story.supervisor.is_held_down(WEB));
+    story.supervisor.release(ms(60), WEB);
+    assert_eq!(story.drain(), seen(&[Spawn(WEB, Cause::Commanded(FAILOVER))], &[]));
 }

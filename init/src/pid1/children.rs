@@ -354,6 +354,9 @@ impl Pid1 {
             relay::ToNode::Volume { token, operator, order } => {
                 self.volume_order(token, &operator, &order);
             }
+            relay::ToNode::Archive { token, operator, step } => {
+                self.archive_step(token, operator, step, memory.as_ref());
+            }
             relay::ToNode::Enrol(token) => self.enrol(token),
             relay::ToNode::Offer { token, operator } => {
                 self.read_update(Asked::announced(token, operator), memory);

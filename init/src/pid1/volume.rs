@@ -2,16 +2,20 @@
 //! without it a volume could not be unmounted.
 
 use std::net::IpAddr;
+use std::os::fd::{AsFd as _, OwnedFd};
 
-use kodo_api::{VolumeAction, VolumeOrder};
+use kodo_api::{ArchiveStep, VolumeAction, VolumeOrder};
 use kodo_engine::surface::PathState;
 use kodo_node::io::{Input, Token, VolumeId};
 use kodo_node::limits::VOLUMES;
-use kodo_node::status::Status;
+use kodo_node::status::{Name, Status};
 
 use super::{Helper, Level, Pid1};
 use crate::helpers::net::messages::ToNet;
-use crate::helpers::volume::messages::{FromVolume, StoreSetup, ToVolume, VolumeSetup};
+use crate::helpers::volume::messages::{FromVolume, Relayed, StoreSetup, ToVolume, VolumeSetup};
+
+const UNKNOWN: &str = "this node has no such volume";
+const NOT_READY: &str = "this node has not set up its volumes yet";
 
 #[derive(Debug)]
 pub(super) struct Volumes {
@@ -89,22 +93,45 @@ impl Pid1 {
     /// Passes on an operator's order.
     pub(super) fn volume_order(&mut self, token: Token, operator: &str, order: &VolumeOrder) {
         let (name, action) = (order.volume.as_str(), order.action);
-        let mut all = (0..).zip(&self.plan.volumes);
-        let found = all.find(|(_, setup)| setup.as_ref().is_some_and(|setup| setup.name == name));
-        let silent = |id| self.volumes.as_ref().is_some_and(|it| it.silent[usize::from(id)]);
-        let why = match found {
-            None => "this node has no such volume",
-            Some((id, _)) if action == VolumeAction::Vouch && !silent(id) => {
+        let silent =
+            |id: VolumeId| self.volumes.as_ref().is_some_and(|it| it.silent[usize::from(id.0)]);
+        let why = match self.volume_named(name) {
+            None => UNKNOWN,
+            Some(id) if action == VolumeAction::Vouch && !silent(id) => {
                 "vouch is for a mirrored volume whose other node is powered off"
             }
-            Some((id, _)) if self.tell_volumes(&ToVolume::Obey(token, VolumeId(id), action)) => {
+            Some(id) if self.tell_volumes(&ToVolume::Obey(token, id, action)) => {
                 let action = format!("{action:?}").to_lowercase();
                 return self
                     .note(Level::Info, &format!("operator {operator}: volume {name} {action}"));
             }
-            Some(_) => "this node has not set up its volumes yet",
+            Some(_) => NOT_READY,
         };
         self.answer_done(token, Err(why.to_owned()));
+    }
+
+    /// Passes on a request of an export or import. Its memory is not read here.
+    pub(super) fn archive_step(
+        &mut self,
+        token: Token,
+        operator: Name,
+        step: ArchiveStep,
+        memory: Option<&OwnedFd>,
+    ) {
+        let sent = self.volume_named(&step.volume).ok_or(UNKNOWN).and_then(|id| {
+            let relayed = Relayed { token, operator, step, held: self.node.is_held(id) };
+            let volumes = self.volumes.as_ref().filter(|it| it.begun).ok_or(NOT_READY)?;
+            let request = ToVolume::Archive(id, relayed);
+            volumes.helper.send_with(&request, memory.map(OwnedFd::as_fd)).or(Err(NOT_READY))
+        });
+        if let Err(why) = sent {
+            self.answer_done(token, Err(why.to_owned()));
+        }
+    }
+
+    fn volume_named(&self, name: &str) -> Option<VolumeId> {
+        let mut all = (0..).map(VolumeId).zip(&self.plan.volumes);
+        all.find_map(|(id, setup)| (setup.as_ref()?.name == name).then_some(id))
     }
 
     /// Passes on the node's answer to the newest question that it knows.
@@ -135,6 +162,7 @@ impl Pid1 {
                 }
             }
             FromVolume::Facts(id, facts) => self.give(Input::Volume(id, facts)),
+            FromVolume::Hold(id, wanted) => self.give(Input::Hold(id, wanted)),
             FromVolume::Done(token, result) => self.give(Input::Done(token, result)),
             FromVolume::Obeyed(token, result) => self.answer_done(token, result),
             FromVolume::Line(line) => attached.into_iter().for_each(|it| self.line_ready(line, it)),

@@ -5,13 +5,14 @@ use std::net::SocketAddr;
 use kodo_config::cluster::{
     Cluster, End, Member, Path, PathKind, Replication, Service, Store, Volume,
 };
+use kodo_config::update::archive;
 use kodo_engine::{NodeId, NodeSet};
 use kodo_node::io::Line;
 
 use super::{Duties, FIRST_SERVICE_ID, id};
 use crate::helpers::svc::messages::ServiceSetup;
 use crate::helpers::volume::messages::{
-    HeartbeatSetup, MirrorSetup, SharedSetup, StoreSetup, SyncSetup, VolumeSetup,
+    HeartbeatSetup, MirrorSetup, Secrets, SharedSetup, StoreSetup, SyncSetup, VolumeSetup,
 };
 
 /// The setup of a volume at its position in the file. `None` if this node never uses it.
@@ -70,6 +71,13 @@ fn crossover(cluster: &Cluster, node: usize, way: &Replication) -> Option<String
         |path: &&Path| path.kind == PathKind::Crossover && path.ends.contains(&End { node, port });
     let path = cluster.paths.iter().find(is)?;
     (own.is_ipv4() == lan.is_ipv4()).then(|| path.name.clone())
+}
+
+pub(super) fn secrets(cluster: &Cluster) -> Secrets {
+    Secrets {
+        replication: cluster.keys.iter().map(Replication::secret).collect(),
+        archive: cluster.keys.iter().map(archive::key).collect(),
+    }
 }
 
 pub(super) fn heartbeat(cluster: &Cluster, node: usize) -> Option<HeartbeatSetup> {

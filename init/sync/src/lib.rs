@@ -13,7 +13,7 @@ mod serve;
 
 use std::fs;
 use std::io::{Error, Result};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
@@ -59,6 +59,8 @@ pub struct Replica {
     unlisted: bool,
     /// Fetches in a row that did not bring the exact version.
     misses: u32,
+    /// The node whose version was fetched last, until [`Replica::take_source`].
+    source: Option<IpAddr>,
 }
 
 impl Replica {
@@ -82,6 +84,7 @@ impl Replica {
             seen: Default::default(),
             unlisted: false,
             misses: 0,
+            source: None,
         };
         let number = fs::read_to_string(home.join(NUMBER)).ok().and_then(|it| it.parse().ok());
         let listing = replica.scan().unwrap_or_default();
@@ -112,6 +115,11 @@ impl Replica {
         }
         *self.server.offer() = offer;
         done.map(|()| self.version.listing.values().map(Entry::size).sum())
+    }
+
+    /// The node whose files have replaced those here since the last call, if any.
+    pub fn take_source(&mut self) -> Option<IpAddr> {
+        self.source.take()
     }
 
     fn scan(&mut self) -> Result<Listing> {
@@ -180,6 +188,7 @@ impl Replica {
         let known = if self.unlisted { &Listing::new() } else { &**listing };
         let lenient = !follows || self.misses >= limits::MISSES;
         self.misses = self.misses.saturating_add(1);
+        self.source = Some(at.ip());
         if self.unlisted && lenient {
             // These files may leave no room for those that replace them.
             fs::read_dir(&self.current)?.try_for_each(|entry| fetch::remove(&entry?.path()))?;

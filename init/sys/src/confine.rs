@@ -96,6 +96,57 @@ pub fn shed_root(id: u32) -> Result<()> {
     Ok(())
 }
 
+/// What a process may do to files, whoever owns them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Read them.
+    Read,
+    /// Also create, change and remove them, and set their owners and modes.
+    Write,
+}
+
+/// Confines the calling process to its working directory for good: that becomes its root. It loses the
+/// network, and becomes an unprivileged user that keeps only the capabilities for `access`. The filter
+/// must refuse `open_by_handle_at`. The process must be root and single-threaded, and must exit if this
+/// fails.
+pub fn jail(user: u32, access: Access, filter: &Filter) -> Result<()> {
+    leave_network()?;
+    rustix::process::chroot(c".")?;
+    let write = CapabilitySet::DAC_OVERRIDE
+        | CapabilitySet::CHOWN
+        | CapabilitySet::FOWNER
+        | CapabilitySet::FSETID;
+    let kept = if access == Access::Write { write } else { CapabilitySet::DAC_READ_SEARCH };
+    drop_privileges(&Identity::alone(user), kept)?;
+    filter.install()
+}
+
+fn leave_network() -> Result<()> {
+    match crate::process::new_network() {
+        // The kernel has no network namespaces. User and capabilities still protect the network.
+        Err(error) if matches!(crate::errno(&error), libc::EINVAL | libc::ENOSYS) => Ok(()),
+        result => result,
+    }
+}
+
+/// Switches to an identity with these capabilities only, also in the programs that it executes.
+fn drop_privileges(identity: &Identity, kept: CapabilitySet) -> Result<()> {
+    for capability in CapabilitySet::all().iter() {
+        if !kept.contains(capability) {
+            // An older kernel does not know the newest capabilities of this list.
+            let _ = rustix::thread::remove_capability_from_bounding_set(capability);
+        }
+    }
+    rustix::thread::set_keep_capabilities(!kept.is_empty())?;
+    identity.assume()?;
+    let sets = CapabilitySets { effective: kept, permitted: kept, inheritable: kept };
+    rustix::thread::set_capabilities(None, sets)?;
+    for capability in kept.iter() {
+        rustix::thread::configure_capability_in_ambient_set(capability, true)?;
+    }
+    Ok(rustix::thread::set_no_new_privs(true)?)
+}
+
 impl Confinement {
     /// Removes all privileges of the calling process except those granted here. The process is
     /// about to execute `program`.
@@ -109,33 +160,13 @@ impl Confinement {
         limit(Resource::Nproc, self.processes)?;
         limit(Resource::Memlock, 0)?;
         if !self.network {
-            match crate::process::new_network() {
-                // The kernel has no network namespaces. User and capabilities still protect the
-                // network.
-                Err(error) if matches!(crate::errno(&error), libc::EINVAL | libc::ENOSYS) => {}
-                result => result?,
-            }
+            leave_network()?;
         }
-
         let kept = match self.low_ports {
             true => CapabilitySet::NET_BIND_SERVICE,
             false => CapabilitySet::empty(),
         };
-        for capability in CapabilitySet::all().iter() {
-            if !kept.contains(capability) {
-                // An older kernel does not know the newest capabilities of this list.
-                let _ = rustix::thread::remove_capability_from_bounding_set(capability);
-            }
-        }
-        rustix::thread::set_keep_capabilities(!kept.is_empty())?;
-
-        self.identity.assume()?;
-        let sets = CapabilitySets { effective: kept, permitted: kept, inheritable: kept };
-        rustix::thread::set_capabilities(None, sets)?;
-        if !kept.is_empty() {
-            rustix::thread::configure_capability_in_ambient_set(kept, true)?;
-        }
-        rustix::thread::set_no_new_privs(true)?;
+        drop_privileges(who, kept)?;
         match &self.reach {
             Files::All => Ok(()),
             Files::Nothing => sandbox::forget_files(program, None),

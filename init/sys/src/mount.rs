@@ -44,6 +44,11 @@ pub fn unmount(target: &Path) -> Result<()> {
     }
 }
 
+/// Writes all changes of the file system at a path to its disk.
+pub fn sync(path: &Path) -> Result<()> {
+    Ok(rustix::fs::syncfs(std::fs::File::open(path)?)?)
+}
+
 /// Bind-mounts a file over another one, and makes it readable for all. If it is already mounted
 /// there, that is success.
 pub fn show(file: &Path, at: &Path) -> Result<()> {

@@ -38,7 +38,7 @@ async fn exchange(
     _: OperatorOrMember,
     Sealed(message): Sealed,
 ) -> Result<Bytes, Failure> {
-    app.node.transfer(&message).await?.map_err(|why| {
+    app.node.transfer(ToNode::Transfer, &message).await?.map_err(|why| {
         Failure::new(
             StatusCode::UNPROCESSABLE_ENTITY,
             why,
@@ -71,7 +71,7 @@ async fn fetch_from(app: &App, peer: SocketAddr, token: &str) -> Option<()> {
     // An empty message asks this node what it lacks.
     let mut content = Bytes::new();
     while is_missing() {
-        let wanted = app.node.transfer(&content).await.ok()?.ok()?;
+        let wanted = app.node.transfer(ToNode::Transfer, &content).await.ok()?.ok()?;
         let answer = others::request(peer, api::FILES, token, Some(wanted), limits::FILE);
         content = timeout(limits::UPDATE_TIMEOUT, answer).await.ok()??;
     }

@@ -12,6 +12,7 @@
 //! | `POST /v1/takeover-anyway` | | `Done` |
 //! | `POST /v1/cleanup` | `{"group": "www"}` | `Done` |
 //! | `POST /v1/reload` | `{"group": "www"}` | `Done`, for the answering node alone |
+//! | `POST /v1/restart` | `{"service": "web"}` | `Done`, for the answering node alone |
 //! | `POST /v1/drill` | `{"kind": "service-kill"}` | `Done` |
 //! | `POST /v1/halt` | `{"kind": "power-off"}` | `Done` |
 //! | `GET /v1/active` | | [`api::PeerReport`](kodo_api::PeerReport); for other nodes |
@@ -23,6 +24,7 @@
 //! | `POST /v1/files` | a sealed message about those files | a sealed message; also for other nodes |
 //! | `POST /v1/image?at=N` | a part of a new image, the first one with 0 | `null` |
 //! | `POST /v1/image/start` | | `null`: the node starts the image next |
+//! | `POST /v1/volume/archive?...` | a sealed request of an export or import | a sealed answer |
 //! | `POST /v1/enrol` | | `null`: the machine stores the cluster's keys |
 //!
 //! Everything under `/v1` needs `Authorization: Bearer TOKEN`. A failed request gets an
@@ -35,6 +37,7 @@
 //! child never has more than [`limits::PENDING`] open requests to PID 1, so many operators cost the
 //! decision loop a bounded amount of work.
 
+mod archive;
 mod auth;
 mod events;
 mod files;

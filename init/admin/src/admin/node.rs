@@ -87,10 +87,14 @@ impl Node {
         }
     }
 
-    /// Sends PID 1 a sealed message about files, and returns the sealed answer or the refusal.
-    pub(super) async fn transfer(&self, sealed: &[u8]) -> Result<Result<Bytes, String>, NoAnswer> {
+    /// Sends PID 1 a sealed message, and returns the sealed answer or the refusal.
+    pub(super) async fn transfer(
+        &self,
+        message: impl FnOnce(Token) -> ToNode,
+        sealed: &[u8],
+    ) -> Result<Result<Bytes, String>, NoAnswer> {
         let memory = memory(sealed).map_err(|_| NoAnswer::Busy)?;
-        match self.exchange_with(ToNode::Transfer, Some(&memory), limits::FILE_TIMEOUT).await? {
+        match self.exchange_with(message, Some(&memory), limits::FILE_TIMEOUT).await? {
             FromNode::Done { result: Err(why), .. } => Ok(Err(why)),
             FromNode::Done { .. } => content(memory).map(Ok).map_err(|_| NoAnswer::Silent),
             _ => Err(NoAnswer::Silent),

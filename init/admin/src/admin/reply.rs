@@ -85,7 +85,10 @@ impl From<Refused> for Failure {
     fn from(refused: Refused) -> Failure {
         let status = match refused {
             Refused::Engine(Refusal::Unknown) => StatusCode::NOT_FOUND,
-            Refused::Engine(_) | Refused::NothingToReload => StatusCode::CONFLICT,
+            Refused::Engine(_)
+            | Refused::NothingToReload
+            | Refused::NothingToRestart
+            | Refused::Promoted => StatusCode::CONFLICT,
             Refused::DrillsForbidden => StatusCode::FORBIDDEN,
         };
         let body = refused.into();

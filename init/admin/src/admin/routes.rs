@@ -71,6 +71,9 @@ impl App {
                 let group = self.group_id(&group)?;
                 return self.ask(Ask::Reload { group, operator }, "").await;
             }
+            Order::Restart { service } => {
+                return self.ask(Ask::Restart { service, operator }, "").await;
+            }
             Order::Drill { kind } => {
                 let drill = kind.into();
                 return self.ask(Ask::Drill { drill, operator }, "").await;
@@ -177,6 +180,7 @@ pub(super) fn router(app: Arc<App>) -> Router {
         .route(api::FILE_DIFF, post(file).layer(large(limits::FILE)))
         .merge(image::routes())
         .merge(super::files::routes())
+        .merge(super::archive::routes())
         .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
         .layer(DefaultBodyLimit::max(limits::BODY))
@@ -334,7 +338,7 @@ async fn not_found() -> Failure {
         StatusCode::NOT_FOUND,
         "no such endpoint",
         "the API is under /v1: status, log, standby, move, maintenance, manage, takeover-anyway, \
-         cleanup, reload, drill, halt, file, file/diff, file/adopt, files, files/offer, image, image/start, enrol, volume",
+         cleanup, reload, restart, drill, halt, file, file/diff, file/adopt, files, files/offer, image, image/start, enrol, volume, volume/archive",
     )
 }
 

@@ -5,6 +5,7 @@
 //! A node stores an update, and passes it on, sealed for the
 //! image from which it booted. An image that is built later is newer than the update.
 
+pub mod archive;
 pub mod bundle;
 pub mod manifest;
 mod seal;

@@ -7,7 +7,9 @@
 
 use super::backoff::Backoff;
 use super::probe::{Prober, Verdict};
-use super::{Action, ActionKind, Cause, Event, FailedWhy, ServiceConfig, ServiceIndex, limits};
+use super::{
+    Action, ActionKind, Cause, Event, FailedWhy, NoRestart, ServiceConfig, ServiceIndex, limits,
+};
 use crate::Now;
 use crate::role::{Follows, Promotion};
 
@@ -22,6 +24,8 @@ pub enum State {
     Running,
     /// It failed and is being restarted: killed, waiting, or not ready yet.
     Recovering,
+    /// It is being restarted on purpose, or is held down.
+    Restarting,
     /// It is being stopped.
     Stopping,
     /// It could not be killed and may still act.
@@ -35,6 +39,8 @@ enum Phase {
     Down,
     /// There are none, until the restart at this time.
     Backoff { until: Now },
+    /// There are none, until the service is released.
+    Held,
     /// A spawn is due, or in progress (`asked`).
     Spawning { asked: bool, until: Now },
     /// They run, but are not ready.
@@ -80,6 +86,8 @@ enum Goal {
     Start(u8),
     /// Ready again, after a kill and a wait: `Recovered`.
     Recover,
+    /// Ready again, after a stop that is not a failure: no event.
+    Restart,
 }
 
 #[derive(Clone, Debug)]
@@ -92,6 +100,8 @@ pub(crate) struct Service {
     role: Promotion,
     /// Whether the reload signal is due.
     reload: bool,
+    /// Whether spawns wait for [`Service::release`].
+    held: bool,
     backoff: Backoff,
     event: Option<Event>,
     role_event: Option<Event>,
@@ -108,6 +118,7 @@ impl Service {
             goal: Goal::Stop,
             role: Promotion::default(),
             reload: false,
+            held: false,
             backoff,
             event: None,
             role_event: None,
@@ -139,7 +150,7 @@ impl Service {
     pub(crate) fn start(&mut self, now: Now, reason: u8) {
         self.backoff.reset();
         match self.phase {
-            Phase::Down | Phase::Backoff { .. } => {
+            Phase::Down | Phase::Backoff { .. } | Phase::Held => {
                 self.goal = Goal::Start(reason);
                 self.spawn(now);
             }
@@ -159,21 +170,61 @@ impl Service {
     pub(crate) fn stop(&mut self, now: Now) {
         self.goal = Goal::Stop;
         match self.phase {
-            Phase::Down | Phase::Backoff { .. } | Phase::Spawning { asked: false, .. } => {
+            Phase::Down
+            | Phase::Backoff { .. }
+            | Phase::Held
+            | Phase::Spawning { asked: false, .. } => {
                 self.phase = Phase::Down;
                 self.say(Event::Stopped(self.index));
             }
             // It is not known yet whether there is a process that could get a TERM.
             Phase::Spawning { asked: true, .. } => self.kill(now),
-            Phase::Starting { .. } | Phase::Ready { .. } => {
-                let kill_at = after(now, self.config.stop_timeout);
-                self.phase = Phase::Terminating { term: Term::Want, kill_at };
-            }
+            Phase::Starting { .. } | Phase::Ready { .. } => self.terminate(now),
             Phase::Killing { ask, give_up: None } => {
                 self.phase =
                     Phase::Killing { ask, give_up: Some(after(now, limits::KILL_TIMEOUT)) };
             }
             Phase::Terminating { .. } | Phase::Killing { .. } => {}
+        }
+    }
+
+    /// Ends the present run, and delays the next one. A start that is under way keeps its goal.
+    pub(crate) fn hold(&mut self, now: Now) {
+        self.held = true;
+        match self.phase {
+            Phase::Ready { .. } => {
+                self.goal = Goal::Restart;
+                self.terminate(now);
+            }
+            Phase::Starting { .. } => self.terminate(now),
+            Phase::Spawning { asked: true, .. } => self.kill(now),
+            Phase::Spawning { asked: false, .. } | Phase::Backoff { .. } => {
+                self.phase = Phase::Held;
+            }
+            Phase::Down | Phase::Held | Phase::Terminating { .. } | Phase::Killing { .. } => {}
+        }
+    }
+
+    pub(crate) fn release(&mut self, now: Now) {
+        self.held = false;
+        if matches!(self.phase, Phase::Held) {
+            self.spawn(now);
+        }
+    }
+
+    pub(crate) fn is_held_down(&self) -> bool {
+        self.held && matches!(self.phase, Phase::Down | Phase::Held)
+    }
+
+    pub(crate) fn restart(&mut self, now: Now) -> Result<(), NoRestart> {
+        match self.phase {
+            Phase::Ready { .. } if self.role != Promotion::Plain => Err(NoRestart::Promoted),
+            Phase::Ready { .. } => {
+                self.goal = Goal::Restart;
+                self.terminate(now);
+                Ok(())
+            }
+            _ => Err(NoRestart::NotRunning),
         }
     }
 
@@ -259,6 +310,7 @@ impl Service {
             Phase::Terminating { .. } => self.kill(now),
             Phase::Down
             | Phase::Backoff { .. }
+            | Phase::Held
             | Phase::Spawning { asked: false, .. }
             | Phase::Killing { .. } => {}
         }
@@ -311,7 +363,7 @@ impl Service {
     pub(crate) fn deadline(&self) -> Option<Now> {
         let role = self.role.deadline();
         match &self.phase {
-            Phase::Down => None,
+            Phase::Down | Phase::Held => None,
             Phase::Ready { prober: None, .. } => role,
             Phase::Backoff { until } | Phase::Spawning { until, .. } => Some(*until),
             Phase::Starting { until, prober } => Some(prober.deadline().min(*until)),
@@ -340,7 +392,9 @@ impl Service {
                 *asked = true;
                 let cause = match self.goal {
                     Goal::Start(reason) => Cause::Commanded(reason),
-                    Goal::Recover | Goal::Stop | Goal::FailStart(_) => Cause::Recover,
+                    Goal::Recover | Goal::Restart | Goal::Stop | Goal::FailStart(_) => {
+                        Cause::Recover
+                    }
                 };
                 Some(Action::Spawn(self.index, cause))
             }
@@ -371,6 +425,7 @@ impl Service {
             (_, Goal::Stop | Goal::FailStart(_)) => State::Stopping,
             (_, Goal::Start(_)) => State::Starting,
             (_, Goal::Recover) => State::Recovering,
+            (_, Goal::Restart) => State::Restarting,
         }
     }
 
@@ -385,12 +440,18 @@ impl Service {
 
     fn spawn(&mut self, now: Now) {
         let until = after(now, self.config.start_timeout);
-        self.phase = Phase::Spawning { asked: false, until };
+        self.phase = if self.held { Phase::Held } else { Phase::Spawning { asked: false, until } };
+    }
+
+    fn terminate(&mut self, now: Now) {
+        let kill_at = after(now, self.config.stop_timeout);
+        self.phase = Phase::Terminating { term: Term::Want, kill_at };
     }
 
     fn ready(&mut self, now: Now, prober: Option<Prober>) {
         self.phase = Phase::Ready { since: now, prober };
         self.say(match self.goal {
+            Goal::Restart => return,
             Goal::Recover => Event::Recovered(self.index),
             Goal::Start(_) | Goal::Stop | Goal::FailStart(_) => Event::Started(self.index),
         });
@@ -405,7 +466,7 @@ impl Service {
         if let Some(ready) = ready {
             self.backoff.lived(ready);
         }
-        if ready.is_some() || self.goal == Goal::Recover {
+        if ready.is_some() || matches!(self.goal, Goal::Recover | Goal::Restart) {
             self.goal = Goal::Recover;
             self.say(Event::Failed(self.index, why));
         } else {
@@ -434,7 +495,7 @@ impl Service {
                 self.phase = Phase::Down;
                 self.say(Event::StartFailed(self.index, why));
             }
-            Goal::Start(_) => self.spawn(now),
+            Goal::Start(_) | Goal::Restart => self.spawn(now),
             Goal::Recover => {
                 let until = after(now, self.backoff.next());
                 self.phase = Phase::Backoff { until };

@@ -67,7 +67,7 @@ pub enum Action {
 pub enum Cause {
     /// [`Supervisor::start`] was called with this code.
     Commanded(u8),
-    /// It failed and is restarted in place.
+    /// It is restarted in place, after a failure or on purpose.
     Recover,
 }
 
@@ -127,6 +127,15 @@ pub enum FailedWhy {
     Role,
 }
 
+/// Why a service is not restarted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoRestart {
+    /// It is not ready.
+    NotRunning,
+    /// The instance is promoted. Its restart would be a failure of the role.
+    Promoted,
+}
+
 /// All services of one node.
 #[derive(Clone, Debug)]
 pub struct Supervisor {
@@ -180,6 +189,32 @@ impl Supervisor {
     /// answered within [`ServiceConfig::stop_bound`].
     pub fn stop(&mut self, now: Now, service: ServiceIndex) {
         self.with(service, |service| service.stop(now));
+    }
+
+    /// Stops a ready service as [`Supervisor::stop`] does, and starts it again. There is an event
+    /// only if that start fails: `Failed`.
+    ///
+    /// # Errors
+    /// Why nothing is done.
+    pub fn restart(&mut self, now: Now, service: ServiceIndex) -> Result<(), NoRestart> {
+        self.services[usize::from(service.0)].restart(now)
+    }
+
+    /// Begins a restart in any state, but spawns nothing until [`Supervisor::release`], not even for
+    /// a start.
+    pub fn hold(&mut self, now: Now, service: ServiceIndex) {
+        self.with(service, |service| service.hold(now));
+    }
+
+    /// Ends a [`Supervisor::hold`].
+    pub fn release(&mut self, now: Now, service: ServiceIndex) {
+        self.with(service, |service| service.release(now));
+    }
+
+    /// Whether a service is held, and has no process for certain.
+    #[must_use]
+    pub fn is_held_down(&self, service: ServiceIndex) -> bool {
+        self.services[usize::from(service.0)].is_held_down()
     }
 
     /// Promotes the running instance. `reason_code` is as for a start. Answered within

@@ -73,14 +73,16 @@ pub(super) fn mount(device: &Path, kind: FileSystem, volume: &Volume) -> Outcome
         }
     };
     mounted().map_err(|error| format!("{} cannot be mounted: {error}", kind.name()))?;
+    volume.archives.mounted(volume)?;
     Ok(partition::size(device).saturating_sub(found.size) > SLACK)
 }
 
 /// Unmounts a volume. `release` gives its device up, and fails while that is in use.
-pub(super) fn unmount(volume: &str, release: impl Fn() -> Outcome) -> Outcome {
+pub(super) fn unmount(volume: &Volume, release: impl Fn() -> Outcome) -> Outcome {
+    volume.archives.unmounting();
     let end = clock::boottime() + RELEASED;
     loop {
-        let unmounted = mount::unmount(&place(volume)).map_err(|error| error.to_string());
+        let unmounted = mount::unmount(&place(&volume.name)).map_err(|error| error.to_string());
         match unmounted.and_then(|()| release()) {
             Err(_) if clock::boottime() < end => clock::sleep(PAUSE),
             done => return done.map_err(|why| format!("it cannot be unmounted: {why}")),

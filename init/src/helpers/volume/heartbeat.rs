@@ -29,8 +29,16 @@ const AGAIN: Duration = Duration::from_secs(1);
 
 pub(super) fn run(setup: &HeartbeatSetup, node: &Node) {
     let (patience, mut alerted) = (clock::boottime() + APPEARS, String::new());
+    let mut announced = false;
     loop {
-        let Err(why) = open(&setup.partition).and_then(|disk| carry(&disk, setup, node));
+        let Err(why) = open(&setup.partition).and_then(|disk| {
+            if !std::mem::replace(&mut announced, true) {
+                let text =
+                    format!("writing heartbeats to {}, which holds no other data", setup.partition);
+                node.say(&FromVolume::Log(Level::Info, text));
+            }
+            carry(&disk, setup, node)
+        });
         let text = format!("no heartbeats over the disk: {why}");
         if text != alerted && clock::boottime() >= patience {
             node.say(&FromVolume::Log(Level::Alert, text.clone()));

@@ -1,10 +1,11 @@
 //! Messages between PID 1 and the volume helper.
 
-use kodo_api::VolumeAction;
+use kodo_api::{ArchiveStep, VolumeAction};
 use kodo_config::cluster::Partition;
 use kodo_engine::surface::Level;
-use kodo_engine::{NodeId, NodeSet};
+use kodo_engine::{Key, NodeId, NodeSet};
 use kodo_node::io::{ActError, Action, CopyStatus, Line, Token, VolumeFacts, VolumeId};
+use kodo_node::status::Name;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -13,15 +14,36 @@ use std::time::Duration;
 pub(crate) enum ToVolume {
     /// All volumes by their ids, `None` for one that is never used here; the first secrets; and the
     /// disk for heartbeats. The first message, sent when all other drivers are loaded.
-    Setup(Vec<Option<VolumeSetup>>, Vec<String>, Option<HeartbeatSetup>),
-    /// The secrets by which copies know each other, one for each key of the cluster.
-    Secrets(Vec<String>),
+    Setup(Vec<Option<VolumeSetup>>, Secrets, Option<HeartbeatSetup>),
+    /// The secrets of a new cluster file.
+    Secrets(Secrets),
     /// Mount or unmount a volume. Answered by `Done`.
     Act(Token, Action),
     /// Carry out an operator's order. Answered by `Obeyed`.
     Obey(Token, VolumeId, VolumeAction),
     /// Answer the question with this number: the copy here may write alone.
     GoAlone(VolumeId, u32),
+    /// A request of an export or import, sealed in the attached memory. Answered by `Obeyed`, and in
+    /// that memory.
+    Archive(VolumeId, Relayed),
+}
+
+/// Each list has one secret for each key of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Secrets {
+    /// By these, replicas know each other.
+    pub(crate) replication: Vec<String>,
+    /// These seal exports and imports.
+    pub(crate) archive: Vec<Key>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Relayed {
+    pub(crate) token: Token,
+    pub(crate) operator: Name,
+    pub(crate) step: ArchiveStep,
+    /// The volume's services are held, and are down.
+    pub(crate) held: bool,
 }
 
 /// Settings of a volume that this node may use.
@@ -96,7 +118,9 @@ pub(crate) enum FromVolume {
     Facts(VolumeId, VolumeFacts),
     /// To `Act`.
     Done(Token, Result<(), ActError>),
-    /// To `Obey`: begun, or why not.
+    /// Stop the volume's services and keep them down, or start them again.
+    Hold(VolumeId, bool),
+    /// To `Obey` and `Archive`: done or begun, or why not.
     Obeyed(Token, Result<(), String>),
     /// The disk carries heartbeats. Attached is a stream that works like a serial line.
     Line(Line),

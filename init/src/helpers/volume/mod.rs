@@ -3,8 +3,9 @@
 //! It sets each volume up, mounts it on the node that the engine chooses, and reports its state
 //! here. Everything may hang for as long as a disk does. So each volume has a thread of its own,
 //! which carries out its [`Order`]s one after the other. Each kind has a module: [`mirror`],
-//! [`shared`] and [`synced`].
+//! [`shared`] and [`synced`]. A second thread serves exports and imports: [`archive`].
 
+mod archive;
 mod disk;
 mod file_system;
 mod format;
@@ -31,12 +32,14 @@ use kodo_node::io::{ActError, Action, CopyState, CopyStatus, Token, VolumeFacts,
 use kodo_sys::Result;
 use kodo_sys::seqpacket::Channel;
 
+use self::archive::Archives;
+pub(crate) use self::archive::child::run as archive_child;
 use self::mirror::Mirror;
 pub(crate) use self::mirror::question::{KERNEL, ask};
 pub(crate) use self::synced::child as sync_child;
 use super::Link;
 use super::storage::{Next, Storage};
-use crate::helpers::volume::messages::{FromVolume, StoreSetup, ToVolume, VolumeSetup};
+use crate::helpers::volume::messages::{FromVolume, Secrets, StoreSetup, ToVolume, VolumeSetup};
 use crate::wire::{self, MESSAGE};
 
 /// Volumes are mounted below this directory. It is a mount point, which services leave behind with
@@ -59,6 +62,7 @@ enum Order {
 struct Worker {
     orders: Sender<Order>,
     mirror: Option<Arc<Mirror>>,
+    archives: Archives,
     /// The newest order was to mount, not to unmount.
     wanted: Arc<AtomicBool>,
 }
@@ -92,7 +96,7 @@ pub(crate) fn run() -> Result<()> {
     let worker = |id: VolumeId| workers.get(usize::from(id.0))?.as_ref();
     let order = |id, order| worker(id).is_some_and(|worker| worker.order(order));
     while let Some(next) = storage.next(&mut pid1)? {
-        let Next::Asked(request, _) = next else {
+        let Next::Asked(request, attached) = next else {
             for worker in workers.iter().flatten() {
                 worker.order(Order::Look);
             }
@@ -116,6 +120,11 @@ pub(crate) fn run() -> Result<()> {
                     mirror.go_alone(question);
                 }
             }
+            ToVolume::Archive(id, relayed) => {
+                if let Some((worker, memory)) = worker(id).zip(attached) {
+                    worker.archives.relay(relayed, memory);
+                }
+            }
             ToVolume::Secrets(secrets) | ToVolume::Setup(_, secrets, _) => {
                 *node.secrets() = secrets;
             }
@@ -127,12 +136,16 @@ pub(crate) fn run() -> Result<()> {
 impl Worker {
     fn start(id: VolumeId, setup: VolumeSetup, node: &Arc<Node>, storage: &mut Storage) -> Worker {
         let (orders, received) = channel();
+        let (archives, events) = Archives::new();
         let volume = Volume {
             id,
             name: setup.name,
             start_timeout: setup.start_timeout,
             node: Arc::clone(node),
+            archives: archives.clone(),
         };
+        let own = volume.clone();
+        thread::spawn(move || archive::serve(&own, &events));
         // A module that needs a checksum does not name the module that computes it.
         let checksum = "crc32c_generic";
         let (mut mirror, wanted) = (None, Arc::<AtomicBool>::default());
@@ -151,7 +164,7 @@ impl Worker {
                 thread::spawn(move || synced::serve(&volume, &setup, &received))
             }
         };
-        Worker { orders, mirror, wanted }
+        Worker { orders, mirror, archives, wanted }
     }
 
     /// Passes an order on. It is carried out after those before it.
@@ -170,11 +183,11 @@ impl Worker {
 struct Node {
     /// The way to PID 1.
     channel: Channel,
-    secrets: Mutex<Vec<String>>,
+    secrets: Mutex<Secrets>,
 }
 
 impl Node {
-    fn secrets(&self) -> MutexGuard<'_, Vec<String>> {
+    fn secrets(&self) -> MutexGuard<'_, Secrets> {
         self.secrets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -195,11 +208,13 @@ impl Node {
 type Outcome<T = ()> = std::result::Result<T, String>;
 
 /// A volume of any kind, for reports to PID 1.
+#[derive(Clone)]
 struct Volume {
     id: VolumeId,
     name: String,
     start_timeout: Duration,
     node: Arc<Node>,
+    archives: Archives,
 }
 
 impl Volume {

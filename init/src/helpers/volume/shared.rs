@@ -65,7 +65,7 @@ pub(super) fn serve(
             Ok(Order::Mount(token, _)) => {
                 let done = find(setup).and_then(Held::open).and_then(|new| {
                     let held = held.insert(new);
-                    seize(&held.disk, setup, wanted)?;
+                    seize(&held.disk, setup, wanted, |text| volume.log(Level::Info, text))?;
                     // It may have grown on another node.
                     held.partition.reread()?;
                     adopt_if_blank(&held.partition, volume)?;
@@ -78,7 +78,7 @@ pub(super) fn serve(
                 }
             }
             Ok(Order::Unmount(token)) => {
-                let done = file_system::unmount(&volume.name, || {
+                let done = file_system::unmount(volume, || {
                     held.iter().try_for_each(|it| it.release(setup))
                 });
                 if done.is_ok() {
@@ -174,7 +174,12 @@ fn register(disk: &impl Reservable, setup: &SharedSetup) -> Outcome {
 }
 
 /// Makes this node the only one that can write.
-fn seize(disk: &impl Reservable, setup: &SharedSetup, wanted: &AtomicBool) -> Outcome {
+fn seize(
+    disk: &impl Reservable,
+    setup: &SharedSetup,
+    wanted: &AtomicBool,
+    mut log: impl FnMut(&str),
+) -> Outcome {
     let own = key(setup, setup.own);
     // The lease may end while the disk is slow.
     let goes_on = || wanted.load(Ordering::Relaxed).then_some(()).ok_or("its start was cancelled");
@@ -186,7 +191,10 @@ fn seize(disk: &impl Reservable, setup: &SharedSetup, wanted: &AtomicBool) -> Ou
         for node in nodes.iter() {
             goes_on()?;
             // A conflict says that the key is not registered.
-            insist(|| disk.preempt(own, key(setup, node)))?;
+            let other = key(setup, node);
+            if insist(|| disk.preempt(own, other))? {
+                log(&format!("preempted the reservation key {other:#x} of this cluster"));
+            }
         }
         if insist(|| disk.reserve(own))? {
             return Ok(());

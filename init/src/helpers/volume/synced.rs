@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::io::Error;
-use std::net::{Ipv6Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
@@ -31,6 +31,8 @@ const ROUND: Duration = Duration::from_secs(1);
 const FAILURES: u32 = 15;
 /// Time for the other nodes to fetch the last changes, because this one may be about to halt.
 const HAND_OVER: Duration = Duration::from_secs(5);
+/// Versions from the same node are logged at most this often, because one may come each second.
+const LOG_PAUSE: Duration = Duration::from_secs(10 * 60);
 /// The child's root, and in it this program and the directory's memory.
 const ROOT: &str = "/run/sync";
 const PROGRAM: &str = "/init";
@@ -44,7 +46,8 @@ pub(crate) fn child() -> Result<()> {
     let listener = TcpListener::bind((Ipv6Addr::UNSPECIFIED, port))?;
     let mut replica = Replica::open(Path::new(HOME), size, listener, peers)?;
     while let Some(((round, secrets), _)) = parent.receive::<(Round, Vec<String>)>()? {
-        parent.send(&replica.round(round, &secrets).map_err(|error| error.to_string()))?;
+        let done = replica.round(round, &secrets).map_err(|error| error.to_string());
+        parent.send(&(done, replica.take_source()))?;
     }
     Ok(())
 }
@@ -58,7 +61,7 @@ pub(super) fn serve(volume: &Volume, setup: &SyncSetup, orders: &Receiver<Order>
         Err(error) => return volume.alert(&format!("it cannot be created: {error}")),
     };
     volume.usable(true);
-    let mut synced = Synced { volume, setup, home, child: None, facts, failures: 0 };
+    let mut synced = Synced { volume, setup, home, child: None, facts, failures: 0, logged: None };
     let mut regular = Round::Follow;
     loop {
         match orders.recv_timeout(ROUND) {
@@ -109,6 +112,8 @@ struct Synced<'a> {
     facts: VolumeFacts,
     /// Failed rounds in a row.
     failures: u32,
+    /// The source of the last version that was logged, and when.
+    logged: Option<(IpAddr, Duration)>,
 }
 
 impl Synced<'_> {
@@ -121,6 +126,7 @@ impl Synced<'_> {
     }
 
     fn release(&mut self) -> Outcome {
+        self.logged = None;
         self.round(Round::Release)?;
         let end = clock::boottime() + HAND_OVER;
         loop {
@@ -160,13 +166,26 @@ impl Synced<'_> {
     fn ask(&mut self, round: Round) -> Result<Outcome<u64>> {
         let child = self.child.take().map_or_else(|| self.start(), Ok)?;
         let (_, link) = self.child.insert(child);
-        let secrets = self.volume.node.secrets().clone();
+        let secrets = self.volume.node.secrets().replication.clone();
         link.send(&(round, secrets))?;
-        let (answer, _) = link.receive()?.ok_or_else(|| Error::other("it has exited"))?;
+        let ((answer, source), _) = link.receive()?.ok_or_else(|| Error::other("it has exited"))?;
+        self.log_version(source);
         // A link in its place would show services another directory of this node.
         match fs::symlink_metadata(self.home.join(CURRENT))?.is_dir() {
             true => Ok(answer),
             false => Err(Error::other("it has removed the directory")),
+        }
+    }
+
+    fn log_version(&mut self, source: Option<IpAddr>) {
+        let now = clock::boottime();
+        let is_news = |source: &IpAddr| {
+            self.logged.is_none_or(|(last, at)| last != *source || now >= at + LOG_PAUSE)
+        };
+        if let Some(source) = source.filter(is_news) {
+            self.logged = Some((source, now));
+            self.volume
+                .log(Level::Info, &format!("replacing its files with the version from {source}"));
         }
     }
 

@@ -164,7 +164,7 @@ impl Mirror {
                 Ok(Order::Unmount(token)) => {
                     let done = match partition {
                         Partition::Used(_) => {
-                            file_system::unmount(&self.volume.name, || self.drbd.demote())
+                            file_system::unmount(&self.volume, || self.drbd.demote())
                         }
                         Partition::Absent | Partition::Refused => Ok(()),
                     };
@@ -273,7 +273,7 @@ impl Mirror {
         if !self.state().may_connect() {
             return Ok(());
         }
-        let secrets = self.volume.node.secrets().clone();
+        let secrets = self.volume.node.secrets().replication.clone();
         let turn = (refusals >> u8::from(self.setup.first)) % secrets.len().max(1);
         let discards = self.state().discards.is_some();
         self.drbd.connect(&self.setup, secrets.get(turn).ok_or("there is no key")?, discards)

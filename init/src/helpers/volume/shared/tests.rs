@@ -48,7 +48,7 @@ fn setup() -> SharedSetup {
 /// The reservation after a successful start.
 fn start(keys: [u64; 2], holder: Option<(usize, bool)>) -> Outcome<Option<(usize, bool)>> {
     let lun = Lun { keys: keys.into(), holder: holder.into() };
-    seize(&lun, &setup(), &AtomicBool::new(true)).map(|()| lun.holder.take())
+    seize(&lun, &setup(), &AtomicBool::new(true), |_| {}).map(|()| lun.holder.take())
 }
 
 #[test]
@@ -64,5 +64,15 @@ fn reservation_of_an_older_release_becomes_exclusive() {
     let [own, other] = [0, 1].map(|node| key(&setup(), NodeId(node)));
     for (keys, holder) in [([0, other], 1), ([own, 0], 0), ([other, 0], 0)] {
         assert_eq!(start(keys, Some((holder, true))), Ok(Some((0, false))));
+    }
+}
+
+#[test]
+fn only_a_key_that_was_registered_is_logged_as_preempted() {
+    let other = key(&setup(), NodeId(1));
+    for (keys, holder, expected) in [([0, other], Some((1, false)), 1), ([0, 0], None, 0)] {
+        let (lun, mut lines) = (Lun { keys: keys.into(), holder: holder.into() }, 0);
+        seize(&lun, &setup(), &AtomicBool::new(true), |_| lines += 1).unwrap();
+        assert_eq!(lines, expected);
     }
 }

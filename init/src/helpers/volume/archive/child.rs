@@ -1,0 +1,338 @@
+//! The process of one export or import. It opens the operator's requests and seals the answers.
+//!
+//! Its root is the volume, which it can only read, or the workplace of an import. A second thread does
+//! the work on the disk, so that each request is answered in time.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Cursor, ErrorKind, Read, Write};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel, sync_channel};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use kodo_api::Direction;
+use kodo_config::start::COMMON_FILTER;
+use kodo_config::update::archive::{Answer, LARGEST, PIECE, Request, Summary};
+use kodo_engine::Key;
+use kodo_sys::confine::{Access, jail};
+use kodo_sys::seccomp::Filter;
+use kodo_sys::{Result, machine, mount, schedule};
+use serde::{Deserialize, Serialize};
+
+use super::staging::NEW;
+use super::{pack, unpack};
+use crate::helpers::Link;
+use crate::helpers::volume::Outcome;
+use crate::reader::{content, nonce};
+
+/// Its user, `nobody`.
+const USER: u32 = 65534;
+/// Time that a request waits for the disk before it is answered with `Wait`.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// Characters of a reason for a failure, which may quote an archive.
+const REASON: usize = 240;
+
+/// The first message to the child.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Setup {
+    pub(super) volume: String,
+    pub(super) direction: Direction,
+    pub(super) keys: Vec<Key>,
+}
+
+/// Each further message. The attached memory has the request, and gets the answer.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Step {
+    pub(super) number: u64,
+    pub(super) stage: Stage,
+}
+
+/// What the helper has done for the transfer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Stage {
+    Running,
+    /// The services are down.
+    Held,
+    Replaced(Outcome),
+}
+
+/// What the transfer needs of the helper.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Wish {
+    /// Nothing: there was only a `Hello`, which may be a replay.
+    Unproven,
+    Nothing,
+    /// Hold the services down.
+    Hold,
+    /// Hold them, and replace the files.
+    Replace,
+    /// Nothing any more.
+    End(Outcome),
+}
+
+/// The reply to a [`Step`]. The error says why its request has no answer.
+pub(super) type Reply = Outcome<Wish>;
+
+pub(crate) fn run() -> Result<()> {
+    let mut parent = Link::inherit("kodo-archive")?;
+    let Some((setup, _)) = parent.receive::<Setup>()? else { return Ok(()) };
+    schedule::yield_to_others()?;
+    let access = if setup.direction == Direction::Import { Access::Write } else { Access::Read };
+    jail(USER, access, &Filter::from_bytes(&fs::read(COMMON_FILTER)?)?)?;
+    let mut session = Session::new(setup, "/".into());
+    while let Some((step, Some(memory))) = parent.receive::<Step>()? {
+        let request = content(memory.try_clone()?, LARGEST)?;
+        let answer = session.exchange(&step, request);
+        if let Ok(answer) = &answer {
+            let memory = File::from(memory);
+            memory.set_len(0)?;
+            memory.write_all_at(answer, 0)?;
+        }
+        parent.send::<Reply>(&answer.map(|_| session.wish.clone()))?;
+    }
+    session.close();
+    Ok(())
+}
+
+/// One transfer.
+pub(super) struct Session {
+    setup: Setup,
+    root: PathBuf,
+    /// The operator's key, and the serial number from which requests count.
+    agreed: Option<(Key, u64)>,
+    /// The number of the last request and its sealed answer, in case it is repeated.
+    last: (u64, Vec<u8>),
+    worker: Option<Worker>,
+    /// The result of an import whose files wait to replace the old ones.
+    unpacked: Option<Summary>,
+    /// Removes what an import has left.
+    cleaner: Option<JoinHandle<()>>,
+    pub(super) wish: Wish,
+}
+
+/// The thread that works on the disk.
+struct Worker {
+    thread: JoinHandle<()>,
+    news: Receiver<News>,
+    /// The way for the pieces of an import, until the last one.
+    pieces: Option<Sender<Vec<u8>>>,
+}
+
+enum News {
+    /// A piece of an export, and the size of the archive.
+    Piece(Vec<u8>, u64),
+    /// An import needs its next piece.
+    Hungry,
+    Ended(Result<Summary>),
+}
+
+impl Session {
+    pub(super) fn new(setup: Setup, root: PathBuf) -> Session {
+        Session {
+            setup,
+            root,
+            agreed: None,
+            last: (0, Vec::new()),
+            worker: None,
+            unpacked: None,
+            cleaner: None,
+            wish: Wish::Unproven,
+        }
+    }
+
+    /// Returns the sealed answer to a sealed request.
+    pub(super) fn exchange(&mut self, step: &Step, sealed: Vec<u8>) -> Outcome<Vec<u8>> {
+        let Some((key, first)) = self.agreed.clone() else { return self.greet(&sealed) };
+        let serial = first.wrapping_add(step.number);
+        let foreign = || "the request is damaged, or belongs to another transfer".to_owned();
+        let request = Request::open(sealed, &key, serial).ok_or_else(foreign)?;
+        if step.number == self.last.0 + 1 && !matches!(self.wish, Wish::End(_)) {
+            let answer = self.answer(request, &step.stage).unwrap_or_else(|why| {
+                let printable = why.chars().map(|c| if c.is_control() { '?' } else { c });
+                Answer::Failed(printable.take(REASON).collect())
+            });
+            match &answer {
+                Answer::Done(_) => self.end(Ok(())),
+                Answer::Failed(why) => self.end(Err(why.clone())),
+                _ => {}
+            }
+            self.last = (step.number, seal(&answer, &key, serial)?);
+        }
+        (step.number == self.last.0).then(|| self.last.1.clone()).ok_or_else(foreign)
+    }
+
+    fn greet(&mut self, sealed: &[u8]) -> Outcome<Vec<u8>> {
+        let open = |key: &Key| Some((key.clone(), Request::open(sealed.to_vec(), key, 0)?));
+        match self.setup.keys.iter().find_map(open) {
+            Some((key, Request::Hello { answer, volume })) if volume == self.setup.volume => {
+                let first = machine::unique().map_err(|error| error.to_string())?;
+                self.agreed = Some((key.clone(), first));
+                seal(&Answer::Session(first), &key, answer)
+            }
+            _ => Err("this node does not have the key of that cluster file".to_owned()),
+        }
+    }
+
+    fn answer(&mut self, request: Request, stage: &Stage) -> Outcome<Answer> {
+        match (self.setup.direction, request) {
+            (Direction::Export, Request::Read { stop }) => {
+                self.wish = if stop { Wish::Hold } else { Wish::Nothing };
+                if stop && *stage != Stage::Held {
+                    return match self.worker {
+                        None => Ok(Answer::Wait),
+                        Some(_) => Err("the services did not stay down".to_owned()),
+                    };
+                }
+                Ok(match self.news()? {
+                    Some(News::Piece(bytes, total)) => Answer::Piece { bytes, total },
+                    Some(News::Ended(result)) => Answer::Done(result.map_err(|it| it.to_string())?),
+                    Some(News::Hungry) | None => Answer::Wait,
+                })
+            }
+            (Direction::Import, Request::Write(bytes)) => {
+                self.wish = Wish::Nothing;
+                Ok(if self.feed(Some(bytes))? { Answer::Written } else { Answer::Wait })
+            }
+            (Direction::Import, Request::Replace) => match (self.unpacked, stage) {
+                (Some(summary), Stage::Replaced(result)) => {
+                    result.clone().map(|()| Answer::Done(summary))
+                }
+                _ => {
+                    if self.unpacked.is_none() {
+                        self.feed(None)?;
+                    }
+                    self.wish = if self.unpacked.is_some() { Wish::Replace } else { Wish::Nothing };
+                    Ok(Answer::Wait)
+                }
+            },
+            (_, Request::Cancel) => Err("`kodo` cancelled it".to_owned()),
+            _ => Err("the request does not fit the transfer".to_owned()),
+        }
+    }
+
+    /// Gives an import its next piece, or the end of its input. False if it does not need that yet.
+    fn feed(&mut self, piece: Option<Vec<u8>>) -> Outcome<bool> {
+        match (self.news()?, self.worker.as_mut()) {
+            (Some(News::Hungry), Some(worker)) => {
+                match piece.zip(worker.pieces.as_ref()) {
+                    // If the worker has failed meanwhile, its next news is the reason.
+                    Some((piece, pieces)) => drop(pieces.send(piece)),
+                    None => worker.pieces = None,
+                }
+                return Ok(true);
+            }
+            (Some(News::Ended(result)), _) => {
+                let unchanged = |error| format!("{error}. The volume's files are unchanged");
+                self.unpacked = Some(result.map_err(unchanged)?);
+            }
+            _ => {}
+        }
+        Ok(false)
+    }
+
+    /// The worker's next news, if it comes soon. Starts the worker first.
+    fn news(&mut self) -> Outcome<Option<News>> {
+        let start = || Worker::start(self.setup.direction, self.root.clone());
+        match self.worker.get_or_insert_with(start).news.recv_timeout(PATIENCE) {
+            Ok(news) => Ok(Some(news)),
+            Err(RecvTimeoutError::Timeout) => Ok(None),
+            Err(RecvTimeoutError::Disconnected) => Err("the transfer has ended".to_owned()),
+        }
+    }
+
+    /// Stops the worker, and then removes what an import has left: its own files, or the old ones.
+    fn end(&mut self, result: Outcome) {
+        self.wish = Wish::End(result);
+        let (worker, root) = (self.worker.take().map(|it| it.thread), self.root.clone());
+        if self.setup.direction == Direction::Import && self.cleaner.is_none() {
+            self.cleaner = Some(thread::spawn(move || {
+                worker.into_iter().for_each(|thread| drop(thread.join()));
+                // The next import or mount tries again.
+                let _ = empty(&root);
+            }));
+        }
+    }
+
+    pub(super) fn close(mut self) {
+        self.end(Ok(()));
+        self.cleaner.into_iter().for_each(|thread| drop(thread.join()));
+    }
+}
+
+fn seal(answer: &Answer, key: &Key, serial: u64) -> Outcome<Vec<u8>> {
+    let nonce = nonce().map_err(|error| error.to_string())?;
+    answer.seal(key, serial, nonce).map_err(|_| "the answer is too long".to_owned())
+}
+
+fn empty(directory: &Path) -> Result<()> {
+    fs::read_dir(directory)?.try_for_each(|entry| fs::remove_dir_all(entry?.path()))
+}
+
+impl Worker {
+    fn start(direction: Direction, root: PathBuf) -> Worker {
+        let ((sender, news), (pieces, input)) = (sync_channel(1), channel());
+        let thread = thread::spawn(move || {
+            let tell = |news| sender.send(news).map_err(|_| io::Error::from(ErrorKind::BrokenPipe));
+            let result = match direction {
+                Direction::Export => export(&root, tell),
+                Direction::Import => {
+                    import(&root, || tell(News::Hungry).map(|()| input.recv().ok()))
+                }
+            };
+            // Nobody waits for the result of a cancelled transfer.
+            let _ = tell(News::Ended(result));
+        });
+        Worker { thread, news, pieces: Some(pieces) }
+    }
+}
+
+fn export(root: &Path, tell: impl Fn(News) -> Result<()>) -> Result<Summary> {
+    let before = pack::survey(root)?;
+    let pieces = Outgoing(|piece| tell(News::Piece(piece, before.bytes)));
+    pack::pack(root, before, BufWriter::with_capacity(PIECE, pieces))
+}
+
+fn import(root: &Path, next: impl FnMut() -> Result<Option<Vec<u8>>>) -> Result<Summary> {
+    empty(root)?;
+    let new = root.join(NEW);
+    fs::create_dir(&new)?;
+    let summary = unpack::unpack(Incoming { next: Some(next), piece: Cursor::default() }, &new)?;
+    mount::sync(&new)?;
+    Ok(summary)
+}
+
+/// Cuts a stream into pieces.
+struct Outgoing<F>(F);
+
+impl<F: FnMut(Vec<u8>) -> Result<()>> Write for Outgoing<F> {
+    fn write(&mut self, bytes: &[u8]) -> Result<usize> {
+        let piece = &bytes[..bytes.len().min(PIECE)];
+        (self.0)(piece.to_vec()).map(|()| piece.len())
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// Joins pieces to a stream.
+struct Incoming<F> {
+    /// Returns the next piece; `None` after the last one.
+    next: Option<F>,
+    piece: Cursor<Vec<u8>>,
+}
+
+impl<F: FnMut() -> Result<Option<Vec<u8>>>> Read for Incoming<F> {
+    fn read(&mut self, buffer: &mut [u8]) -> Result<usize> {
+        while self.piece.position() == self.piece.get_ref().len() as u64
+            && let Some(next) = &mut self.next
+        {
+            match next()? {
+                Some(piece) => self.piece = Cursor::new(piece),
+                None => self.next = None,
+            }
+        }
+        self.piece.read(buffer)
+    }
+}

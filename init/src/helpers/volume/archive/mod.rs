@@ -1,0 +1,289 @@
+//! Export and import of a volume's files, as a tar archive.
+//!
+//! A [`child`] opens the operator's sealed requests, and writes ([`pack`]) or parses ([`unpack`]) the
+//! archive. It is confined to the volume for an export, and to a directory of its own for an import.
+//! This module starts it, relays the requests, has the volume's services held down, and puts a complete
+//! import in the place of the old files ([`staging`]). It reads no request and no file.
+
+pub(super) mod child;
+mod pack;
+mod staging;
+#[cfg(test)]
+mod tests;
+mod unpack;
+
+use std::io::Error;
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
+use std::time::Duration;
+
+use kodo_api::Direction;
+use kodo_engine::surface::Level;
+use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::process::{Child, Spawn};
+use kodo_sys::{Result, clock, seqpacket};
+
+use self::child::{Reply, Setup, Stage, Step, Wish};
+use self::staging::Staging;
+use super::messages::{FromVolume, Relayed};
+use super::{Outcome, Volume, file_system};
+use crate::helpers::{CHANNEL, Link, give, own_process};
+
+/// Without a request for this long, a transfer ends, and the services start again.
+const IDLE: Duration = Duration::from_secs(30);
+/// Time for the child's reply. It never waits for the disk.
+const REPLY: Duration = Duration::from_secs(5);
+/// Requests that wait for their turn. More are dropped, and `kodo` repeats them.
+const QUEUE: usize = 2;
+
+pub(super) enum Event {
+    Request(Relayed, OwnedFd),
+    Mounted,
+    /// The sender is dropped when nothing here uses the volume any more.
+    Unmounting(Sender<()>),
+}
+
+/// The way to a volume's thread for archives.
+#[derive(Clone)]
+pub(super) struct Archives(SyncSender<Event>);
+
+impl Archives {
+    pub(super) fn new() -> (Archives, Receiver<Event>) {
+        let (sender, events) = sync_channel(QUEUE);
+        (Archives(sender), events)
+    }
+
+    pub(super) fn relay(&self, relayed: Relayed, memory: OwnedFd) {
+        let _ = self.0.try_send(Event::Request(relayed, memory));
+    }
+
+    /// Finishes an import that a failure interrupted. The services must not start before that.
+    pub(super) fn mounted(&self, volume: &Volume) -> Outcome {
+        if let Some(staging) = Staging::find(&file_system::place(&volume.name))
+            && staging.finish().map_err(|error| format!("an import cannot be finished: {error}"))?
+        {
+            volume.log(
+                Level::Info,
+                "finished an interrupted import: its files have replaced the old ones",
+            );
+        }
+        // The thread never ends.
+        let _ = self.0.send(Event::Mounted);
+        Ok(())
+    }
+
+    /// Ends any transfer, and waits for that.
+    pub(super) fn unmounting(&self) {
+        let (sender, done) = channel();
+        let _ = self.0.send(Event::Unmounting(sender));
+        let _ = done.recv();
+    }
+}
+
+/// The thread of a volume.
+pub(super) fn serve(volume: &Volume, events: &Receiver<Event>) {
+    let mut server = Server { volume, mounted: false, process: None, transfer: None, torn: false };
+    loop {
+        let left = |it: &Transfer| (it.asked_at + IDLE).saturating_sub(clock::boottime());
+        match events.recv_timeout(server.transfer.as_ref().map_or(IDLE, left)) {
+            Ok(Event::Request(relayed, memory)) => server.request(&relayed, &memory),
+            Ok(Event::Mounted) => server.mounted(),
+            Ok(Event::Unmounting(_done)) => {
+                server.end("the volume is being unmounted");
+                server.process.take().into_iter().for_each(Child::end);
+                if std::mem::take(&mut server.torn) {
+                    server.hold(false);
+                }
+                server.mounted = false;
+            }
+            Err(RecvTimeoutError::Timeout) => server.end("`kodo` sent no more requests"),
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+    }
+}
+
+struct Server<'a> {
+    volume: &'a Volume,
+    mounted: bool,
+    /// The latest child. After an import it removes the files that are left over.
+    process: Option<Child>,
+    transfer: Option<Transfer>,
+    /// The volume may have a mixture of old and new files, so its services stay down.
+    torn: bool,
+}
+
+struct Transfer {
+    link: Link,
+    direction: Direction,
+    asked_at: Duration,
+    /// The child's latest wish.
+    wish: Wish,
+    /// The services are being held down.
+    holds: bool,
+    /// The result of replacing the files.
+    replaced: Option<Outcome>,
+}
+
+impl Transfer {
+    fn is_active(&self) -> bool {
+        !matches!(self.wish, Wish::Unproven | Wish::End(_))
+    }
+
+    fn ask(&mut self, relayed: &Relayed, memory: &OwnedFd) -> Result<Reply> {
+        let stage = match &self.replaced {
+            Some(result) => Stage::Replaced(result.clone()),
+            None if relayed.held && self.holds => Stage::Held,
+            None => Stage::Running,
+        };
+        self.link.send_with(&Step { number: relayed.step.number, stage }, Some(memory.as_fd()))?;
+        let (poller, mut ready) = (Poller::new()?, Ready::new());
+        poller.add(&self.link, 0, Interest::Read)?;
+        poller.wait(&mut ready, Some(REPLY))?;
+        ready.iter().next().ok_or_else(|| Error::other("it hangs"))?;
+        Ok(self.link.receive()?.ok_or_else(|| Error::other("it has exited"))?.0)
+    }
+}
+
+impl Server<'_> {
+    fn mounted(&mut self) {
+        self.mounted = true;
+        // A child without a link removes what an interrupted import has left.
+        if Staging::find(&file_system::place(&self.volume.name))
+            .is_some_and(|it| it.has_leftovers())
+            && let Err(error) = self.start(Direction::Import)
+        {
+            self.volume.alert(&format!("the leftovers of an import cannot be removed: {error}"));
+        }
+    }
+
+    fn request(&mut self, relayed: &Relayed, memory: &OwnedFd) {
+        let result = self.relay(relayed, memory);
+        let replace = result == Ok(Wish::Replace);
+        self.volume.obeyed(relayed.token, result.map(drop));
+        if replace {
+            self.replace();
+        }
+    }
+
+    fn relay(&mut self, relayed: &Relayed, memory: &OwnedFd) -> Outcome<Wish> {
+        let direction = relayed.step.direction;
+        if relayed.step.number == 0 {
+            self.begin(direction)?;
+        }
+        let transfer = self.transfer.as_mut().filter(|it| it.direction == direction);
+        let transfer = transfer.ok_or_else(|| format!("the {direction} has ended on this node"))?;
+        let wish = match transfer.ask(relayed, memory) {
+            Ok(reply) => reply?,
+            Err(error) => {
+                let why = format!("the process of the {direction} failed: {error}");
+                self.end(&why);
+                return Err(why);
+            }
+        };
+        transfer.asked_at = clock::boottime();
+        let before = std::mem::replace(&mut transfer.wish, wish.clone());
+        let holds = matches!(wish, Wish::Hold | Wish::Replace) && transfer.replaced.is_none();
+        let changed = std::mem::replace(&mut transfer.holds, holds) != holds;
+        if before == Wish::Unproven && wish != before {
+            let text = format!("{direction} by operator {}", relayed.operator);
+            self.volume.log(Level::Info, &text);
+        }
+        match &wish {
+            Wish::End(_) if wish == before => {}
+            Wish::End(Ok(())) => self.volume.log(Level::Info, &format!("{direction} complete")),
+            Wish::End(Err(why)) => self.failed(direction, why),
+            _ => {}
+        }
+        if changed {
+            self.hold(holds);
+        }
+        // Only while nothing else can write to the volume.
+        Ok(if wish == Wish::Replace && !(holds && relayed.held) { Wish::Hold } else { wish })
+    }
+
+    fn begin(&mut self, direction: Direction) -> Outcome {
+        if !self.mounted || self.torn {
+            return Err("the volume is not in use on this node".to_owned());
+        }
+        if let Some(other) = self.transfer.as_ref().filter(|it| it.is_active()) {
+            return Err(format!(
+                "an {} is in progress; an abandoned one ends after {} s",
+                other.direction,
+                IDLE.as_secs()
+            ));
+        }
+        let link = self.start(direction);
+        let link = link.map_err(|error| format!("the {direction} cannot begin: {error}"))?;
+        self.transfer = Some(Transfer {
+            link,
+            direction,
+            asked_at: clock::boottime(),
+            wish: Wish::Unproven,
+            holds: false,
+            replaced: None,
+        });
+        Ok(())
+    }
+
+    fn start(&mut self, direction: Direction) -> Result<Link> {
+        self.process.take().into_iter().for_each(Child::end);
+        let place = file_system::place(&self.volume.name);
+        let staging =
+            (direction == Direction::Import).then(|| Staging::create(&place)).transpose()?;
+        let home = staging.as_ref().map_or(place, Staging::workplace);
+        let (ours, theirs) = seqpacket::pair()?;
+        let mut link = Link::new(ours);
+        let keys = self.volume.node.secrets().archive.clone();
+        link.send(&Setup { volume: self.volume.name.clone(), direction, keys })?;
+        let (arguments, log) = (["init", "archive"].map(str::to_owned), std::io::stderr());
+        let given = [give(CHANNEL, &theirs), give(2, &log)];
+        // It is the first process to be killed when memory runs out.
+        let spawn = Spawn { directory: &home, oom_score: 1000, ..own_process(&arguments, &given) };
+        self.process = Some(spawn.start()?);
+        Ok(link)
+    }
+
+    /// Puts the imported files in the place of the old ones.
+    fn replace(&mut self) {
+        let Some(transfer) = self.transfer.as_mut().filter(|it| it.direction == Direction::Import)
+        else {
+            return;
+        };
+        self.volume.log(Level::Info, "replacing all its files with the imported ones");
+        let place = file_system::place(&self.volume.name);
+        let done = Staging::create(&place).and_then(|it| it.commit().and_then(|()| it.finish()));
+        self.torn = done.is_err();
+        transfer.replaced = Some(done.map(drop).map_err(|error| {
+            format!(
+                "the files cannot be replaced: {error}. The services stay down; the next mount tries again: `kodo move` the group"
+            )
+        }));
+    }
+
+    /// Ends the transfer, if there is one. Its child notices that by the closed link.
+    fn end(&mut self, why: &str) {
+        let Some(transfer) = self.transfer.take() else { return };
+        match &transfer.replaced {
+            _ if !transfer.is_active() => {}
+            Some(Ok(())) => self.volume.log(Level::Info, "import complete"),
+            Some(Err(why)) => self.failed(transfer.direction, why),
+            None => self.failed(transfer.direction, why),
+        }
+        if transfer.holds {
+            self.hold(false);
+        }
+    }
+
+    fn failed(&self, direction: Direction, why: &str) {
+        let level = if self.torn { Level::Alert } else { Level::Warn };
+        self.volume.log(level, &format!("{direction} failed: {why}"));
+    }
+
+    fn hold(&self, wanted: bool) {
+        if !self.torn {
+            let text = if wanted { "stopping its services" } else { "releasing its services" };
+            self.volume.log(Level::Info, text);
+            self.volume.node.say(&FromVolume::Hold(self.volume.id, wanted));
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Unpacks a tar archive with its modes and numeric owners. An archive that would arrive incomplete is
+//! refused, because it is about to replace a volume's files.
+
+use std::error::Error as _;
+use std::io::{BufReader, Error, Read, Result};
+use std::path::Path;
+
+use kodo_config::update::archive::Summary;
+use tar::{Archive, EntryType};
+
+/// An archive ends with two blocks of zeroes. The parser reads the first.
+const BLOCK: usize = 512;
+
+pub(super) fn unpack(input: impl Read, into: &Path) -> Result<Summary> {
+    let mut archive = Archive::new(input);
+    archive.set_preserve_permissions(true);
+    archive.set_preserve_ownerships(true);
+    let mut entries = 0;
+    for entry in archive.entries()? {
+        let mut entry = entry.map_err(|error| match entries {
+            0 => Error::other("this is not a tar archive; decompress a compressed one first"),
+            _ => Error::other(format!("the archive is damaged after {entries} entries: {error}")),
+        })?;
+        let name = entry.path()?.into_owned();
+        let refuse = |why: &str| Err(Error::other(format!("{name:?} {why}")));
+        match entry.header().entry_type() {
+            EntryType::XGlobalHeader => continue,
+            EntryType::Regular
+            | EntryType::Continuous
+            | EntryType::GNUSparse
+            | EntryType::Directory
+            | EntryType::Symlink
+            | EntryType::Link => {}
+            _ => return refuse("is not a file, directory or link: leave it out of the archive"),
+        }
+        // The parser would store the map of such a file as its content.
+        let mut keys = entry.pax_extensions()?.into_iter().flatten().flatten();
+        if keys.any(|key| key.key_bytes().starts_with(b"GNU.sparse.")) {
+            return refuse("is a sparse file in the pax format: use `tar --format=gnu`");
+        }
+        match entry.unpack_in(into) {
+            Ok(true) => entries += u64::from(name.file_name().is_some()),
+            Ok(false) => return refuse("leads out of the volume"),
+            Err(error) => return refuse(&format!("cannot be unpacked: {}", cause(&error))),
+        }
+    }
+    expect_end(archive.into_inner())?;
+    match entries {
+        0 => Err(Error::other("the archive is empty")),
+        _ => Ok(Summary { entries, changed: false }),
+    }
+}
+
+/// The parser takes the end of its input for the end of the archive, and ignores what follows that.
+fn expect_end(rest: impl Read) -> Result<()> {
+    let mut zeroes = 0;
+    for byte in BufReader::new(rest).bytes() {
+        if byte? != 0 {
+            return Err(Error::other("the archive is damaged: it has data after its end"));
+        }
+        zeroes += 1;
+    }
+    if zeroes < BLOCK { Err(Error::other("the archive is truncated")) } else { Ok(()) }
+}
+
+/// The innermost error. The others only repeat the path.
+fn cause(error: &Error) -> String {
+    let causes = std::iter::successors(error.source(), |error| (*error).source());
+    causes.last().map_or_else(|| error.to_string(), ToString::to_string)
+}
