@@ -168,7 +168,7 @@ pub(crate) enum Command {
     },
     /// Show a node's log: events, decisions and their reasons.
     ///
-    /// A node keeps the newest 256 lines since its boot. Times are seconds since the boot.
+    /// A node keeps the newest 1,024 lines since its boot. Times are seconds since the boot.
     Log {
         /// Show only this many of the newest lines.
         #[arg(short = 'n', long, value_name = "LINES")]
@@ -365,6 +365,13 @@ pub(crate) enum Command {
     Enrol,
     /// List the supported NICs and disk controllers, and those in the nodes named by --node.
     Hw,
+    /// Show the network of the nodes named by --node: links, bond members, addresses, routes,
+    /// neighbours and error counters.
+    Net {
+        /// Print the API's JSON instead, one object for each node.
+        #[arg(long)]
+        json: bool,
+    },
     /// Boot nodes over the network (PXE), from the files that an image build wrote.
     ///
     /// For machines without a disk, by BIOS and by UEFI. Runs until interrupted. Needs root for the

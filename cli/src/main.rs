@@ -16,6 +16,8 @@ mod fence;
 mod hardware;
 mod init;
 mod kept;
+mod many_groups;
+mod net;
 mod offline;
 mod restart;
 mod run;

@@ -15,7 +15,8 @@ use crate::client::{Authority, Client, Failure};
 use crate::exit::{DONE, Error, REFUSED};
 use crate::terminal::{agrees, print};
 use crate::{
-    apply, boot_server, cable, drain, fence, hardware, kept, offline, show, update, volume, witness,
+    apply, boot_server, cable, drain, fence, hardware, kept, net, offline, show, update, volume,
+    witness,
 };
 
 /// The environment variable with the operator's token.
@@ -130,6 +131,10 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         Command::Hw => {
             each(access)?.try_for_each(|(node, _)| print(&hardware::found(&node.status()?)))
         }
+        Command::Net { json } => each(access)?.try_for_each(|(node, named)| match json {
+            true => print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::NET)?)),
+            false => print(&net::show(&named.to_string(), &node.get(kodo_api::NET)?)),
+        }),
         Command::BootServer(asked) => boot_server::run(&asked).map_err(Error::Usage),
         Command::Witness(options) => return Ok(witness::run(&options)),
         Command::Cable(asked) => return cable::run(&asked),

@@ -166,7 +166,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
             files.extend(placed(served, directory, &target));
         }
     }
-    let vips = cluster.vips.iter().map(|vip| vip.address.to_string());
+    let vips = cluster.vip_addresses().map(ToString::to_string);
     let nodes = (0..cluster.nodes.len()).map(|position| machine(&cluster, position));
     let plan = Plan {
         cluster: cluster.name.clone(),

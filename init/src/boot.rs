@@ -19,6 +19,7 @@ use kodo_config::{Bundle, Secret, Severity, recipe, secrets};
 use kodo_engine::surface::Level;
 use kodo_node::{Node, WITNESS_PORT};
 use kodo_sys::clock;
+use kodo_sys::filter::DHCP_CLIENT;
 use kodo_sys::signal::{Signal, SignalFd};
 
 use crate::helpers::dev::messages::{FromDev, ToDev};
@@ -118,9 +119,10 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Result<(Pid1, Early
     let configured = clock::boottime();
 
     notes.extend(harden());
-    if cluster.witness.is_some() {
-        notes.extend(hold_answers());
-    }
+    let witness = cluster.witness.as_ref().map(|_| WITNESS_PORT);
+    let heartbeats = plan.ports().find_map(|port| port.udp);
+    let dhcp = cluster.nodes[position].nics.iter().any(|nic| nic.dhcp).then_some(DHCP_CLIENT);
+    notes.extend([witness, heartbeats, dhcp].into_iter().flatten().filter_map(reserve));
     let boot_id = kodo_sys::machine::unique().map_err(|error| format!("no boot id: {error}"))?;
     let seed = kodo_sys::machine::unique().map_err(|error| format!("no seed: {error}"))?;
     let node = Box::new(Node::new(config, boot_id, seed, clock::boottime()));
@@ -244,21 +246,15 @@ fn identify(cluster: &Cluster, dev: &Helper, early: &mut Early) -> Result<usize,
     answer.map_err(|error| error.to_string())
 }
 
-/// Reserves the UDP port of the witness's answers for as long as this process lives. The netstack
-/// receives them without the kernel, which would otherwise report to the witness that the port is
-/// closed.
-fn hold_answers() -> Option<(Level, String)> {
-    match kodo_sys::reserved_port::reserve(WITNESS_PORT) {
+/// Reserves a UDP port for as long as this process lives. Its datagrams are read from a packet
+/// socket, and the kernel would otherwise report to their senders that the port is closed.
+fn reserve(port: u16) -> Option<(Level, String)> {
+    match kodo_sys::reserved_port::reserve(port) {
         Ok(held) => {
             let _ = held.into_raw_fd();
             None
         }
-        Err(error) => Some((
-            Level::Warn,
-            format!(
-                "UDP port {WITNESS_PORT}, to which the witness replies, cannot be reserved: {error}"
-            ),
-        )),
+        Err(error) => Some((Level::Warn, format!("UDP port {port} cannot be reserved: {error}"))),
     }
 }
 

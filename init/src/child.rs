@@ -25,6 +25,7 @@ pub(crate) fn run(name: &str) -> Outcome {
             match admin::run(link.into_fd(), admin_config(setup)?)? {}
         }
         "fence" => crate::fence::run(link),
+        "dhcp" => crate::dhcp::run(link),
         "boot" => {
             let setup = first(&mut link)?;
             let why = boot_server::run(setup, |line| {

@@ -9,6 +9,7 @@ mod agent;
 mod boot;
 mod child;
 mod console;
+mod dhcp;
 mod enrolled;
 mod fence;
 mod helpers;
@@ -76,7 +77,7 @@ fn main() -> ExitCode {
         "dev" => helpers::dev::run().map_err(Into::into),
         helpers::feeder::NAME => helpers::feeder::run().map_err(Into::into),
         "console" => console::run().map_err(Into::into),
-        "admin" | "probe" | "boot" | "fence" => child::run(name),
+        "admin" | "probe" | "boot" | "fence" | "dhcp" => child::run(name),
         "reader" => reader::run(),
         "web" => child::web(&arguments[1..]),
         "web-role" => child::web_role(&arguments[1..]),

@@ -4,6 +4,7 @@
 //! [`Duties`] are the part that another cluster file may change while the machine runs.
 //! `kodo-config` makes the configuration of the engine and the other deciding parts.
 
+pub(crate) mod network;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -18,7 +19,7 @@ use kodo_config::start::{BOOT, COMMON_FILTER, Identity, Start};
 use kodo_config::update::member_token;
 use kodo_config::update::slot::{Signer, signer};
 use kodo_node::ServiceSlots;
-use kodo_node::io::{Line, Port, ServiceId};
+use kodo_node::io::{Line, ServiceId};
 use kodo_node::status::Name;
 use kodo_probe::{ProbeConfig, Target};
 use kodo_web_server::role::InstanceRole;
@@ -27,8 +28,8 @@ use serde::{Deserialize, Serialize};
 use crate::child::messages::AdminSetup;
 use crate::fence::messages::FencedNode;
 use crate::helpers::SELF;
-use crate::helpers::dev::messages::{LineSetup, Nic};
-use crate::helpers::net::messages::PortSetup;
+use crate::helpers::dev::messages::LineSetup;
+use crate::helpers::net::messages::{PortSetup, Prefixed};
 use crate::helpers::svc::messages::{RootSetup, ServiceSetup};
 use crate::helpers::volume::messages::{HeartbeatSetup, Secrets, VolumeSetup};
 use crate::start;
@@ -41,8 +42,8 @@ const FIRST_SERVICE_ID: u32 = 200;
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) node: String,
-    /// Network ports, by [`Port`].
-    pub(crate) ports: Vec<PortPlan>,
+    /// NICs and bonds, with their ports.
+    pub(crate) wires: Vec<network::WirePlan>,
     /// Serial lines, by [`Line`].
     pub(crate) lines: Vec<LineSetup>,
     /// The partition that keeps operators' orders, if any.
@@ -61,7 +62,8 @@ pub(crate) struct Plan {
 /// The part of the setup that changes with the cluster file while the machine runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Duties {
-    pub(crate) vips: Vec<IpAddr>,
+    /// The addresses of each VIP, by `VipIndex`.
+    pub(crate) vips: Vec<Vec<Prefixed>>,
     /// Services by `ServiceId`. `None` for one that the file no longer has.
     pub(crate) services: Vec<Option<ServiceSetup>>,
     /// Setup of the admin child. `None` if the file has no API.
@@ -88,38 +90,10 @@ impl Duties {
     }
 }
 
-#[derive(Clone, Debug)]
-pub(crate) struct PortPlan {
-    port: Port,
-    /// Its role in the cluster file, for the log.
-    pub(crate) role: &'static str,
-    public: bool,
-    /// How to recognise its NIC.
-    pub(crate) id: NicId,
-    pub(crate) addresses: Vec<(IpAddr, u8)>,
-    gateways: Vec<IpAddr>,
-}
-
-impl PortPlan {
-    /// Whether a NIC belongs to this port. It was the `nth` to appear, counted from 1.
-    pub(crate) fn is(&self, nic: &Nic, nth: usize) -> bool {
-        match &self.id {
-            NicId::Mac(mac) => mac.0 == nic.mac,
-            NicId::Pci(address) => nic.pci.as_ref() == Some(&address.0),
-            NicId::Order(n) => usize::from(*n) == nth,
-        }
-    }
-
-    /// The net helper's setup for this NIC.
-    pub(crate) fn setup(&self, nic: Nic) -> PortSetup {
-        PortSetup {
-            port: self.port,
-            index: nic.index,
-            name: nic.name,
-            public: self.public,
-            addresses: self.addresses.clone(),
-            gateways: self.gateways.clone(),
-        }
+impl Plan {
+    /// All network ports.
+    pub(crate) fn ports(&self) -> impl Iterator<Item = &PortSetup> {
+        self.wires.iter().flat_map(|wire| &wire.setup.ports)
     }
 }
 
@@ -156,7 +130,7 @@ pub(crate) fn plan(
     let duties = duties(cluster, position, config, &slots.collect(), starts)?;
     Ok(Plan {
         node: node.name.clone(),
-        ports: ports(node),
+        wires: network::wires(cluster, node),
         lines: lines(node),
         state_partition: node
             .state_partition
@@ -195,7 +169,7 @@ pub(crate) fn duties(
         known.map(|known| service(cluster, node, known, starts, id)).transpose()
     });
     Ok(Duties {
-        vips: config.netstack.vips.iter().map(|vip| vip.address).collect(),
+        vips: network::vips(cluster, node, config),
         services: setups.collect::<Result<_, _>>()?,
         admin: admin(cluster, node, &config.engine.nodes),
         probe: ProbeConfig { services: services.map(|known| known.map(target)).collect() },
@@ -204,18 +178,6 @@ pub(crate) fn duties(
         fences: fences(cluster, node),
         secrets: volumes::secrets(cluster),
     })
-}
-
-fn ports(node: &Node) -> Vec<PortPlan> {
-    let ports = node.nics.iter().enumerate().map(|(position, nic)| PortPlan {
-        port: Port(id(position)),
-        role: nic.role.word(),
-        public: nic.role == cluster::NicRole::Lan,
-        id: nic.id.clone(),
-        addresses: nic.addresses.iter().map(|cidr| (cidr.address, cidr.prefix)).collect(),
-        gateways: nic.gateways.clone(),
-    });
-    ports.collect()
 }
 
 fn lines(node: &Node) -> Vec<LineSetup> {
@@ -361,7 +323,10 @@ fn admin(cluster: &Cluster, node: &Node, names: &[Name]) -> Option<AdminSetup> {
     };
     Some(AdminSetup {
         port: admin.port,
-        addresses: lan(node),
+        addresses: (node.nics.iter().filter(|nic| nic.role != cluster::NicRole::Crossover))
+            .flat_map(|nic| &nic.addresses)
+            .map(|cidr| cidr.address)
+            .collect(),
         tokens: admin.tokens.iter().map(|token| (token.name.clone(), token.sha256)).collect(),
         others: names
             .iter()
@@ -388,12 +353,14 @@ fn boot(cluster: &Cluster, node: &Node) -> Option<BootServer> {
             }
         })?;
     let known = cluster.nodes.iter().flat_map(|node| {
-        lan(node).filter_map(|nic| match &nic.id {
+        lan(node).flat_map(cluster::Nic::nics).filter_map(|id| match id {
             NicId::Mac(mac) => Some((mac.to_string().to_lowercase(), node.name.clone())),
             _ => None,
         })
     });
-    let known: Vec<(String, String)> = known.collect();
+    let mut known: Vec<(String, String)> = known.collect();
+    let mut seen = std::collections::BTreeSet::new();
+    known.retain(|(mac, _)| seen.insert(mac.clone()));
     Some(BootServer {
         directory: BOOT.into(),
         address,

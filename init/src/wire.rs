@@ -6,7 +6,8 @@
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) const MESSAGE: usize = 32 * 1024;
+/// The largest are a status and a parsed cluster file with every table full.
+pub(crate) const MESSAGE: usize = 128 * 1024;
 
 pub(crate) fn encode<'b, T: Serialize>(
     message: &T,

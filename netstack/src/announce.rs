@@ -1,6 +1,7 @@
-//! One VIP on its port: announces it while it is bound here, and detects other holders.
+//! One VIP on its port: announces its addresses while they are bound here, and detects other
+//! holders.
 //!
-//! [`search`] finds out whether a machine outside the cluster has the address: before it is bound;
+//! [`search`] finds out whether a machine outside the cluster has an address: before it is bound;
 //! while it is bound, by listening and by one question with each burst and refresh; and after it
 //! was withdrawn because of such a machine. Answers of members do not count: members follow the
 //! lease, and usually one of them holds the address that is searched for.
@@ -9,8 +10,9 @@
 //! can have the address, and the start of a service must not fail because of it. This result is
 //! dropped when the link comes up. A bound VIP is then announced and searched for.
 //!
-//! The engine decides whether this node holds the VIP. Packets to send are kept as flags, so
-//! `withdraw` cancels those that have not left yet.
+//! The engine decides whether this node holds the VIP. Packets to send are kept as selections of
+//! addresses, so `withdraw` cancels those that have not left yet. They leave at a limited rate, and
+//! the schedule waits for them.
 
 mod search;
 
@@ -19,6 +21,7 @@ use core::net::{IpAddr, Ipv6Addr};
 use crate::jitter::Jitter;
 use crate::limits;
 use crate::packet::{self, Frame};
+use crate::selection::Selection;
 use crate::types::{Mac, Now};
 
 use search::Search;
@@ -44,14 +47,33 @@ enum Phase {
 /// Announcements to send, in both forms.
 #[derive(Clone, Copy, Debug, Default)]
 struct Pending {
-    request: bool,
-    reply: bool,
+    requests: Selection,
+    replies: Selection,
+    queued_at: Now,
+}
+
+impl Pending {
+    fn is_empty(&self) -> bool {
+        self.requests.is_empty() && self.replies.is_empty()
+    }
+}
+
+/// What the frames about a VIP need to know of its port.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sender {
+    pub(crate) mac: Mac,
+    /// A static IPv6 address of the port.
+    pub(crate) own: Option<Ipv6Addr>,
+    pub(crate) router: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct Vip {
-    address: IpAddr,
     search: Search,
+    /// The addresses that the kernel was last told to bind.
+    held: Selection,
+    /// The kernel may have addresses that are not in `held` any more.
+    shrunk: bool,
     /// The position in the schedule, while it is bound here.
     bound: Option<Phase>,
     bound_at: Now,
@@ -60,18 +82,21 @@ pub(crate) struct Vip {
     /// When the next announcement is due.
     due: Option<Now>,
     pending: Pending,
-    conflict: Option<Mac>,
+    conflict: Option<(usize, Mac)>,
     may_defend: bool,
     announced: Option<Now>,
     conflicted: Option<Now>,
 }
 
 impl Vip {
-    /// A VIP about which nothing is known. `standing` is as in the configuration.
-    pub(crate) fn new(address: IpAddr, standing: bool) -> Vip {
+    /// A VIP of `count` addresses about which nothing is known. `standing` is as in the
+    /// configuration.
+    pub(crate) fn new(count: usize, standing: bool) -> Vip {
+        let all = Selection::first(count);
         Vip {
-            address,
-            search: Search::new(standing),
+            search: Search::new(all, standing),
+            held: all,
+            shrunk: false,
             bound: None,
             bound_at: Now::ZERO,
             link: false,
@@ -90,12 +115,33 @@ impl Vip {
         self.search.stand(due, standing);
     }
 
-    pub(crate) fn address(&self) -> IpAddr {
-        self.address
+    /// Changes the list of addresses. Those that stay keep their state.
+    pub(crate) fn relist(&mut self, now: Now, old: &[IpAddr], new: &[IpAddr], jitter: &mut Jitter) {
+        let moved = |at: usize| new.binary_search(&old[at]).ok();
+        let kept = self.held.moved(&moved);
+        self.shrunk |= kept.len() < self.held.len();
+        self.held = kept;
+        self.pending.requests = self.pending.requests.moved(&moved);
+        self.pending.replies = self.pending.replies.moved(&moved);
+        self.conflict = None;
+        self.search.relist(now, (new.len(), &moved), self.bound(), jitter);
+    }
+
+    /// The addresses to bind now. They are the ones that are announced from then on.
+    pub(crate) fn hold(&mut self) -> Selection {
+        let kept = if self.bound() { self.held } else { Selection::NONE };
+        (self.held, self.shrunk) = (self.search.usable(kept), false);
+        self.held
+    }
+
+    /// Whether [`Vip::hold`] would give other addresses than the kernel has.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.shrunk || self.held != self.search.usable(self.held)
     }
 
     pub(crate) fn due(&self) -> Option<Now> {
-        self.due.into_iter().chain(self.search.due()).min()
+        let own = self.due.filter(|_| self.pending.is_empty());
+        own.into_iter().chain(self.search.due()).min()
     }
 
     /// True from `announce` to `withdraw`.
@@ -108,9 +154,14 @@ impl Vip {
         self.bound() && now.saturating_sub(self.bound_at) < limits::YOUNG
     }
 
-    /// The machine outside the cluster that answers for it, as far as known.
-    pub(crate) fn stranger(&self) -> Option<Mac> {
+    /// A machine outside the cluster that answers for an address, as far as known.
+    pub(crate) fn stranger(&self) -> Option<(usize, Mac)> {
         self.search.stranger()
+    }
+
+    /// Whether other machines answer for all addresses.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.search.is_blocked()
     }
 
     /// Starts a search, or confirms the result of one that is still valid.
@@ -128,6 +179,7 @@ impl Vip {
         self.bound = Some(Phase::First(limits::BURST));
         self.pending = Pending::default();
         self.search.rest();
+        self.search.catch_up(now, jitter);
         let spaced = self.announced.map_or(now, |at| at.saturating_add(limits::BURST_SPACING));
         self.due = self.link.then_some(spaced);
         self.timer(now, jitter);
@@ -148,11 +200,6 @@ impl Vip {
         self.may_defend = allowed;
     }
 
-    /// Whether it is neither announced nor searched for, and nothing is known about it.
-    pub(crate) fn idle(&self) -> bool {
-        !self.bound() && self.search.idle()
-    }
-
     /// The port became usable or unusable. `anew` if it has another device now.
     pub(crate) fn link(&mut self, now: Now, up: bool, anew: bool, jitter: &mut Jitter) {
         let came = up && (anew || !self.link);
@@ -162,41 +209,47 @@ impl Vip {
             self.due = None;
             self.search.link_down();
         } else if came {
-            self.search.link_up(now, jitter);
+            self.search.link_up(now, self.bound(), jitter);
             if self.bound() {
                 self.announce(now, jitter);
             }
         }
     }
 
-    /// Handles a packet from another machine that claims this address.
-    pub(crate) fn claimed(&mut self, now: Now, by: Claimant, jitter: &mut Jitter) {
-        if !self.bound() {
-            return self.wanted(now, by, jitter);
+    /// Handles a packet from another machine that claims the address at this position.
+    pub(crate) fn claimed(&mut self, now: Now, at: usize, by: Claimant, jitter: &mut Jitter) {
+        if !self.holds(at) {
+            return self.wanted(now, at, by, jitter);
         }
         let quiet =
             self.conflicted.is_none_or(|at| now.saturating_sub(at) >= limits::DEFEND_INTERVAL);
         if quiet {
             self.conflicted = Some(now);
             if self.may_defend && self.link {
-                self.tell(now);
+                self.tell(now, [at].into_iter().collect());
             }
         }
         match by {
-            Claimant::Stranger(mac) => self.search.heard(now, mac, jitter),
-            Claimant::Member(mac) if quiet => self.conflict = Some(mac),
+            Claimant::Stranger(mac) => {
+                self.search.heard(now, at, mac, jitter);
+                // The other machine had the address first. The rest of the list stays.
+                if self.young(now) && !self.is_blocked() {
+                    self.give_up(at);
+                }
+            }
+            Claimant::Member(mac) if quiet => self.conflict = Some((at, mac)),
             Claimant::Member(_) => {}
         }
     }
 
-    /// Handles a packet from another machine that asks whether this address is free. While it is
-    /// bound, the kernel answers.
-    pub(crate) fn wanted(&mut self, now: Now, by: Claimant, jitter: &mut Jitter) {
+    /// Handles a packet from another machine that asks whether the address at this position is
+    /// free. While it is bound, the kernel answers.
+    pub(crate) fn wanted(&mut self, now: Now, at: usize, by: Claimant, jitter: &mut Jitter) {
         if let Claimant::Stranger(mac) = by
-            && !self.bound()
+            && !self.holds(at)
             && !self.search.idle()
         {
-            self.search.heard(now, mac, jitter);
+            self.search.heard(now, at, mac, jitter);
         }
     }
 
@@ -204,7 +257,7 @@ impl Vip {
     pub(crate) fn timer(&mut self, now: Now, jitter: &mut Jitter) {
         self.search.timer(now, jitter);
         let Some(phase) = self.bound else { return };
-        if self.due.is_none_or(|due| due > now) {
+        if self.due.is_none_or(|due| due > now) || !self.pending.is_empty() {
             return;
         }
         let (next, wait) = match phase {
@@ -216,52 +269,66 @@ impl Vip {
                 (Phase::Slow, limits::REFRESH - spread)
             }
         };
-        self.tell(now);
+        self.tell(now, self.held);
         let starts = [Phase::First(limits::BURST), Phase::Second(limits::BURST), Phase::Slow];
         if starts.contains(&phase) {
-            self.search.ask();
+            self.search.ask(now);
         }
         self.bound = Some(next);
         self.due = Some(now.saturating_add(wait));
     }
 
-    /// The next frame to send from the port's hardware address, if any. `own` is a static IPv6
-    /// address of the port.
-    pub(crate) fn transmit(&mut self, mac: Mac, own: Option<Ipv6Addr>) -> Option<Frame> {
-        if !self.link {
-            return None;
-        }
+    /// Whether frames wait to be sent.
+    pub(crate) fn has_frames(&self) -> bool {
+        !self.pending.is_empty() || self.search.has_questions()
+    }
+
+    /// Whether clients wait for the next frame: it is the first announcement of its address, or
+    /// belongs to the search before that.
+    pub(crate) fn is_urgent(&self) -> bool {
+        let first = self.bound == Some(Phase::First(limits::BURST - 1));
+        (first && !self.pending.requests.is_empty()) || self.search.is_urgent()
+    }
+
+    /// The next frame to send, if any. `addresses` is the VIP's list.
+    pub(crate) fn transmit(&mut self, now: Now, addresses: &[IpAddr], by: Sender) -> Option<Frame> {
+        self.announcement(now, addresses, by).or_else(|| self.question(now, addresses, by))
+    }
+
+    fn announcement(&mut self, now: Now, addresses: &[IpAddr], by: Sender) -> Option<Frame> {
         let pending = &mut self.pending;
-        match self.address {
-            IpAddr::V4(address) => {
-                if core::mem::take(&mut pending.request) {
-                    return Some(packet::announce_request(mac, address));
-                }
-                if core::mem::take(&mut pending.reply) {
-                    return Some(packet::announce_reply(mac, address));
-                }
-                let question = self.search.take_question();
-                question.then(|| packet::query(mac, self.address))
+        let request = pending.requests.pop();
+        let at = request.or_else(|| pending.replies.pop())?;
+        let frame = match addresses[at] {
+            IpAddr::V4(address) if request.is_some() => {
+                pending.replies.insert(at);
+                packet::announce_request(by.mac, address)
             }
-            IpAddr::V6(address) => {
-                pending.reply = false;
-                if core::mem::take(&mut pending.request) {
-                    return Some(packet::advertise(mac, address));
+            IpAddr::V4(address) => packet::announce_reply(by.mac, address),
+            IpAddr::V6(address) => packet::advertise(by.mac, address, by.router),
+        };
+        if pending.is_empty() {
+            let waited = now.saturating_sub(pending.queued_at);
+            self.due = self.due.map(|due| due.saturating_add(waited));
+        }
+        Some(frame)
+    }
+
+    fn question(&mut self, now: Now, addresses: &[IpAddr], by: Sender) -> Option<Frame> {
+        loop {
+            let at = self.search.take_question(now)?;
+            let address = addresses[at];
+            // A solicitation without a source address is answered to all nodes, which would then
+            // use the other machine. With a source address, only this node gets the answer.
+            match by.own {
+                _ if address.is_ipv4() => {}
+                Some(own) if self.holds(at) || !self.search.is_probing(at) => {
+                    return packet::ask(by.mac, own.into(), address);
                 }
-                if !self.search.take_question() {
-                    return None;
-                }
-                // A solicitation without a source address is answered to all nodes, which would
-                // then use the other machine. With a source address, only this node gets the
-                // answer.
-                match own {
-                    Some(own) if self.bound() || !self.search.is_probing() => {
-                        packet::ask(mac, own.into(), self.address)
-                    }
-                    None if self.bound() => None,
-                    _ => Some(packet::query(mac, self.address)),
-                }
+                None if self.holds(at) => continue,
+                _ => {}
             }
+            return Some(packet::query(by.mac, address));
         }
     }
 
@@ -270,15 +337,31 @@ impl Vip {
         self.search.poll_verdict()
     }
 
-    /// The member that last claimed the VIP while it was bound here. Returned once.
-    pub(crate) fn poll_conflict(&mut self) -> Option<Mac> {
+    /// The member that last claimed an address while it was bound here. Returned once.
+    pub(crate) fn poll_conflict(&mut self) -> Option<(usize, Mac)> {
         self.conflict.take()
     }
 
-    /// Queues one announcement.
-    fn tell(&mut self, now: Now) {
-        self.pending.request = true;
-        self.pending.reply = true;
+    /// Whether the address at this position is bound here.
+    pub(crate) fn holds(&self, at: usize) -> bool {
+        self.bound() && self.held.contains(at)
+    }
+
+    fn give_up(&mut self, at: usize) {
+        self.held.remove(at);
+        self.pending.requests.remove(at);
+        self.pending.replies.remove(at);
+        self.shrunk = true;
+    }
+
+    /// Queues one announcement of these addresses.
+    fn tell(&mut self, now: Now, mut addresses: Selection) {
+        if self.pending.is_empty() {
+            self.pending.queued_at = now;
+        }
+        while let Some(at) = addresses.pop() {
+            self.pending.requests.insert(at);
+        }
         self.announced = Some(now);
     }
 }

@@ -1,6 +1,6 @@
 //! A node's own network stack, without any I/O.
 //!
-//! Owns the heartbeat framing on Ethernet and serial lines, the announcement of virtual addresses
+//! Owns the heartbeat framing on Ethernet, UDP and serial lines, the announcement of virtual addresses
 //! and the search for conflicts (ARP, NDP), the pings of targets (ICMP), and the transport of
 //! questions to a witness (UDP). It works beside the kernel's IP stack and shares nothing with it,
 //! so a wrong route or packet filter cannot silence it.
@@ -18,16 +18,22 @@ pub mod ethernet;
 mod jitter;
 pub mod limits;
 mod neighbour;
+mod pace;
 pub mod packet;
+mod parts;
 mod ping;
+mod selection;
 pub mod serial;
 mod stack;
 mod surface;
 mod types;
+mod udp;
+mod vips;
 mod witness;
 
 pub use config::Config;
 pub use ethernet::{ETHERTYPE, GROUP_MAC};
+pub use selection::Selection;
 pub use stack::Stack;
 pub use surface::{Counters, Event, Ingress, Transmit};
 pub use types::{Line, Mac, Now, Port, Prefix, VipIndex, Wire};

@@ -3,35 +3,52 @@
 
 use crate::types::Now;
 
-/// Network ports of one node.
-pub const PORTS: usize = 4;
+/// Network ports of one node: NICs, bonds, and the VLANs on them.
+pub const PORTS: usize = 32;
 /// Static addresses of one port: two of each family.
 pub const ADDRESSES: usize = 4;
 /// Gateways of one port: two of each family.
 pub const GATEWAYS: usize = 4;
+/// Static routes of one port.
+pub const ROUTES: usize = 16;
 /// Serial lines of one node.
 pub const LINES: usize = 4;
 /// VIPs of a cluster.
-pub const VIPS: usize = 8;
+pub const VIPS: usize = 64;
+/// Addresses of one VIP.
+pub const LIST: usize = 256;
+/// Addresses of all VIPs.
+pub const VIP_ADDRESSES: usize = 1024;
+/// Destinations of UDP heartbeats: 31 other nodes on each of eight paths.
+pub const PEERS: usize = 248;
 /// Ping targets of a node.
 pub const TARGETS: usize = 8;
 /// Hardware addresses of members: 32 nodes with two LAN ports each.
 pub const MEMBERS: usize = 64;
 
-/// Bytes of one heartbeat.
+/// Bytes of the longest heartbeat.
+pub const HEARTBEAT: usize = 2944;
+/// Bytes of the longest heartbeat that one Ethernet frame or a serial line carries.
 pub const FRAME: usize = 1280;
+/// Bytes of one part of a longer heartbeat, and of the longest one in a single UDP datagram.
+pub const PART: usize = 1200;
+/// Heartbeats whose parts arrive at the same time: one of each node.
+pub const JOINING: usize = 32;
+/// The smallest MTU that carries every frame of the netstack.
+pub const MTU: u16 = 1300;
 /// Bytes of a question to the witness, or of its answer.
 pub const DATAGRAM: usize = 128;
 /// The UDP port from which questions are sent and at which answers arrive. A witness listens on the
 /// same number by default.
 pub const WITNESS_PORT: u16 = 5581;
+/// The UDP port of heartbeats, unless the cluster file sets one.
+pub const UDP_PORT: u16 = 5582;
 /// Bytes of the largest Ethernet frame sent: a 1500-byte MTU and its header.
 pub const PACKET: usize = 1514;
 /// Bytes of the largest serial transmission: one framed heartbeat.
 pub const SERIAL: usize = 1300;
-/// Heartbeats waiting to be sent: one for each port and line. More means that the caller does not
-/// drain.
-pub const HEARTBEATS: usize = PORTS + LINES;
+/// Heartbeats waiting to be sent: one for each path. More means that the caller does not drain.
+pub const HEARTBEATS: usize = 8;
 /// Echo requests of one target that are still waiting for an answer.
 pub const ECHOES: usize = 8;
 
@@ -47,6 +64,9 @@ pub const PROBE_TIME: Now = Now::from_millis(90);
 /// Time for an answer to the one question that a takeover asks although it has a valid result. A real
 /// machine binds an address sooner than its LAN answers.
 pub const LAST_QUESTION: Now = Now::from_millis(1);
+/// The most addresses of a VIP that gets that question. A longer list would delay the failover; its
+/// announcements ask too.
+pub const LAST_QUESTIONS: usize = 16;
 /// Time between two searches for a VIP that may come to this node. A conflicting machine that sends
 /// nothing by itself stays undetected for up to this time, as on the node that has the VIP.
 pub const SEARCH: Now = REFRESH;
@@ -77,10 +97,24 @@ pub const REFRESH_JITTER: Now = Now::from_secs(1);
 /// At most one defence, and one conflict event, for each VIP in this time.
 pub const DEFEND_INTERVAL: Now = Now::from_secs(1);
 
+/// Announcements and questions that a node sends in a second, unless the cluster file sets a rate.
+pub const ANNOUNCE_RATE: u32 = 6_400;
+/// Batches of them in a second. One batch at the default rate fits in a socket's buffer.
+pub const BATCHES: u32 = 100;
+
+/// UDP heartbeats to a peer without one in return, after which its next hop is resolved again with
+/// each heartbeat. From the end of this range on, the peer is probably down: [`ASK_INTERVAL`]
+/// applies.
+pub const UNANSWERED: core::ops::Range<u8> = 3..32;
 /// At most one question for a next hop's hardware address in this time (RFC 1122, 2.3.2.1). Also
 /// the time without an answer to a ping after which the question is repeated.
 pub const ASK_INTERVAL: Now = Now::from_secs(1);
 
+const _: () = assert!(
+    40 + 8 + crate::parts::PART_PREAMBLE + PART <= 1280,
+    "a UDP heartbeat passes every link that can carry IPv6, and so every usual tunnel"
+);
+const _: () = assert!(crate::parts::PREAMBLE + FRAME <= MTU as usize, "a heartbeat fits the MTU");
 const _: () = assert!(PROBE_TIME.as_millis() <= 100, "probing adds at most 100 ms to a takeover");
 const _: () = assert!(
     (PROBES as u128 - 1) * (PROBE_SPACING.as_millis() + PROBE_JITTER.as_millis()) + 25

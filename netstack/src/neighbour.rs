@@ -1,4 +1,4 @@
-//! The next hop to a host outside the cluster, found without the kernel's routes and neighbours.
+//! The next hop to a host, found without the kernel's routes and neighbours.
 //!
 //! Owns when to ask for its hardware address, and which answers to accept. A known address stays in
 //! use until another one replaces it, also while the question is repeated.
@@ -75,9 +75,14 @@ impl NextHop {
         let old =
             |at: Option<Now>| at.is_none_or(|at| now.saturating_sub(at) >= limits::ASK_INTERVAL);
         if (self.mac.is_none() || old(self.confirmed)) && old(self.asked) {
-            self.asked = Some(now);
-            self.question = true;
+            self.ask_at_once(now);
         }
+    }
+
+    /// Queues a question for the address.
+    pub(crate) fn ask_at_once(&mut self, now: Now) {
+        self.asked = Some(now);
+        self.question = true;
     }
 
     /// The queued question, from the port's hardware address.
@@ -101,8 +106,9 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// A host in a network of the port is reached directly, any other through the first gateway
-    /// that is in such a network. `None` when there is neither. The host can then never answer.
+    /// A host in a network of the port is reached directly, any other by the most specific route,
+    /// or through the first gateway that is in such a network. `None` when there is no way. The
+    /// host can then never answer.
     pub(crate) fn to(target: IpAddr, port: &PortConfig) -> Option<Route> {
         let own = |hop: IpAddr| {
             let addresses = port.addresses.iter();
@@ -112,7 +118,9 @@ impl Route {
                 || addresses.clone().find(|prefix| link_local(hop) && prefix.address.is_ipv6());
             near.or_else(any).map(|prefix| prefix.address)
         };
+        let routes = port.routes.iter().filter(|(network, _)| network.contains(target));
         core::iter::once(target)
+            .chain(routes.max_by_key(|(network, _)| network.len).map(|(_, via)| *via))
             .chain(port.gateways.iter().copied())
             .filter(|hop| hop.is_ipv4() == target.is_ipv4())
             .find_map(|hop| own(hop).map(|own| Route { own, hop }))

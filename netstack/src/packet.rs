@@ -17,6 +17,8 @@ use smoltcp::wire::{
 
 use crate::ethernet::{self, ETHERTYPE, HEADER};
 use crate::limits;
+pub use crate::parts::Part;
+use crate::parts::{self, Body};
 use crate::types::Mac;
 
 /// A whole Ethernet frame.
@@ -32,6 +34,8 @@ const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 const NDP_HOPS: u8 = 255;
 /// Hop limit of echo requests and datagrams.
 const HOPS: u8 = 64;
+/// The DSCP of routing protocols: class selector 6 (RFC 4594, 3.2).
+const NETWORK_CONTROL: u8 = 48;
 
 /// A received packet and its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +51,8 @@ pub struct Received<'a> {
 pub enum Packet<'a> {
     /// A heartbeat's payload.
     Heartbeat(&'a [u8]),
+    /// A part of a heartbeat.
+    Part(Part<'a>),
     /// A machine claims to have `address` at `mac`: an ARP packet of either form with a sender
     /// address, or a neighbour advertisement.
     Claim {
@@ -67,7 +73,7 @@ pub enum Packet<'a> {
     },
     /// An answer to a ping.
     EchoReply(EchoReply<'a>),
-    /// A UDP datagram to [`limits::WITNESS_PORT`].
+    /// A UDP datagram.
     Datagram(Datagram<'a>),
     /// Anything else.
     Other,
@@ -135,15 +141,24 @@ pub fn parse(frame: &[u8]) -> Result<Received<'_>, Malformed> {
     }
     let body = ethernet.payload();
     let packet = match ethernet.ethertype() {
-        EthernetProtocol::Unknown(ETHERTYPE) => {
-            Packet::Heartbeat(ethernet::payload(body).ok_or(Malformed::Heartbeat)?)
-        }
+        EthernetProtocol::Unknown(ETHERTYPE) => parse_heartbeat(body)?,
         EthernetProtocol::Arp => parse_arp(body)?,
         EthernetProtocol::Ipv4 => parse_ipv4(body)?,
         EthernetProtocol::Ipv6 => parse_ipv6(body, source)?,
         EthernetProtocol::Unknown(_) => Packet::Other,
     };
     Ok(Received { source, packet })
+}
+
+/// Parses the body of a heartbeat's Ethernet frame or UDP datagram.
+///
+/// # Errors
+/// [`Malformed::Heartbeat`] when it is not one.
+pub fn parse_heartbeat(body: &[u8]) -> Result<Packet<'_>, Malformed> {
+    Ok(match parts::decode(body).ok_or(Malformed::Heartbeat)? {
+        Body::Whole(payload) => Packet::Heartbeat(payload),
+        Body::Part(part) => Packet::Part(part),
+    })
 }
 
 fn parse_arp(body: &[u8]) -> Result<Packet<'static>, Malformed> {
@@ -238,9 +253,6 @@ fn parse_udp(
     (source, destination): (IpAddr, IpAddr),
 ) -> Result<Packet<'_>, Malformed> {
     let udp = UdpPacket::new_checked(body).map_err(|_| Malformed::Udp)?;
-    if udp.dst_port() != limits::WITNESS_PORT {
-        return Ok(Packet::Other);
-    }
     Ok(Packet::Datagram(Datagram {
         source,
         destination,
@@ -323,13 +335,13 @@ pub fn announce_reply(mac: Mac, address: Ipv4Addr) -> Frame {
 }
 
 /// An unsolicited neighbour advertisement (RFC 4861, 7.2.6) that replaces earlier ones. It goes to
-/// all nodes, routers included (RFC 9131).
-pub fn advertise(mac: Mac, address: Ipv6Addr) -> Frame {
-    let message = NdiscRepr::NeighborAdvert {
-        flags: NdiscNeighborFlags::OVERRIDE,
-        target_addr: address,
-        lladdr: Some(hardware(mac)),
-    };
+/// all nodes, routers included (RFC 9131). A `router` must say that it is one, or hosts drop their
+/// routes through the address (RFC 4861, 7.2.5).
+pub fn advertise(mac: Mac, address: Ipv6Addr, router: bool) -> Frame {
+    let mut flags = NdiscNeighborFlags::OVERRIDE;
+    flags.set(NdiscNeighborFlags::ROUTER, router);
+    let message =
+        NdiscRepr::NeighborAdvert { flags, target_addr: address, lladdr: Some(hardware(mac)) };
     ndp(mac, address, ALL_NODES, message)
 }
 
@@ -360,7 +372,7 @@ pub fn echo_request(
 }
 
 /// A UDP datagram. `None` when the two addresses are of different families, or the data
-/// is longer than [`limits::DATAGRAM`].
+/// is longer than [`limits::FRAME`].
 pub fn datagram(
     macs: (Mac, Mac),
     addresses: (IpAddr, IpAddr),
@@ -368,7 +380,7 @@ pub fn datagram(
     data: &[u8],
 ) -> Option<Frame> {
     let (source, destination) = addresses;
-    if data.len() > limits::DATAGRAM || source.is_ipv4() != destination.is_ipv4() {
+    if data.len() > limits::FRAME || source.is_ipv4() != destination.is_ipv4() {
         return None;
     }
     let udp = UdpRepr { src_port, dst_port };
@@ -384,6 +396,18 @@ pub fn datagram(
         );
     };
     Some(ip(macs, addresses, (IpProtocol::Udp, HOPS), len, emit))
+}
+
+/// Marks an IP packet of this module as network control, which routers forward first.
+pub(crate) fn mark_network_control(frame: &mut Frame) {
+    let body = &mut frame[HEADER..];
+    if body[0] >> 4 == 4 {
+        let mut ip = Ipv4Packet::new_unchecked(body);
+        ip.set_dscp(NETWORK_CONTROL);
+        ip.fill_checksum();
+    } else {
+        Ipv6Packet::new_unchecked(body).set_traffic_class(NETWORK_CONTROL << 2);
+    }
 }
 
 fn arp(mac: Mac, operation: ArpOperation, own: Ipv4Addr, target: Mac, address: Ipv4Addr) -> Frame {
@@ -456,7 +480,7 @@ fn build(
     emit: impl FnOnce(&mut [u8]),
 ) -> Frame {
     let mut frame = Frame::new();
-    // Only this module calls it, and its longest message has a few hundred bytes.
+    // Only this module calls it, and its longest message is a datagram of limited length.
     frame.resize(HEADER + len, 0).expect("a control message fits in a frame");
     let (head, body) = frame.split_at_mut(HEADER);
     let header = EthernetRepr {

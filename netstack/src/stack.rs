@@ -1,22 +1,26 @@
 //! The netstack as one state machine for all ports and lines of a node.
 //!
-//! Owns the tables (ports, lines, VIPs, targets, members) and gives each input to the entries that
+//! Owns the tables (ports, lines, VIPs, peers, targets, members) and gives each input to the entries that
 //! it concerns. Data to send is kept as flags in these entries, apart from a short queue of
 //! heartbeats. Of the events, each entry keeps at most one of a kind. So no queue can overflow, and
 //! nothing outdated is sent.
 
-use core::net::{IpAddr, Ipv6Addr};
+use core::net::IpAddr;
 
 use heapless::{Deque, Vec};
 
-use crate::announce::{Claimant, Verdict, Vip};
+use crate::announce::{Claimant, Sender, Vip};
 use crate::config::{Config, PortConfig};
 use crate::jitter::Jitter;
-use crate::packet::{self, Packet};
+use crate::packet::{self, Datagram, Packet};
+use crate::parts::{self, Joiner};
 use crate::ping::Target;
+use crate::selection::Selection;
 use crate::serial::{self, Decoder};
 use crate::surface::{Counters, Event, Ingress, Transmit};
 use crate::types::{Line, Mac, Now, Port, VipIndex, Wire};
+use crate::udp::Peer;
+use crate::vips::VipTable;
 use crate::witness::Witness;
 use crate::{ethernet, limits};
 
@@ -31,7 +35,10 @@ use crate::{ethernet, limits};
 pub struct Stack {
     ports: Vec<PortState, { limits::PORTS }>,
     lines: Vec<Decoder, { limits::LINES }>,
-    vips: Vec<(Port, Vip), { limits::VIPS }>,
+    vips: VipTable,
+    peers: Vec<Peer, { limits::PEERS }>,
+    udp_port: u16,
+    joiner: Joiner,
     targets: Vec<Target, { limits::TARGETS }>,
     witness: Option<Witness>,
     /// Hardware addresses of the other nodes, oldest first.
@@ -39,6 +46,8 @@ pub struct Stack {
     heartbeats: Deque<Heartbeat, { limits::HEARTBEATS }>,
     jitter: Jitter,
     counters: Counters,
+    /// The time of the latest input.
+    now: Now,
 }
 
 #[derive(Debug)]
@@ -51,7 +60,9 @@ struct PortState {
 #[derive(Debug)]
 struct Heartbeat {
     wire: Wire,
-    payload: Vec<u8, { limits::FRAME }>,
+    payload: Vec<u8, { limits::HEARTBEAT }>,
+    /// Number of its frames that were built: one for each part and destination.
+    built: usize,
 }
 
 impl Stack {
@@ -62,27 +73,35 @@ impl Stack {
     /// without an interval.
     pub fn new(config: Config, seed: u64) -> Stack {
         let mut jitter = Jitter::new(seed);
-        let Config { ports, lines, vips, targets, members, witness } = config;
+        let Config {
+            ports,
+            lines,
+            vips,
+            announce_rate,
+            peers,
+            udp_port,
+            targets,
+            members,
+            witness,
+        } = config;
         assert!(usize::from(lines) <= limits::LINES, "more serial lines than the limit");
         let timed = targets.iter().all(|target| !target.interval.is_zero());
         assert!(timed, "a ping target without an interval");
         let at = |port: Port| {
             ports
                 .get(usize::from(port.0))
-                .expect("a VIP, target or witness names a port of the node")
+                .expect("a VIP, peer, target or witness names a port of the node")
         };
         let targets = targets
             .iter()
             .map(|target| Target::new(target, at(target.port), &mut jitter))
             .collect();
         let witness = witness.map(|witness| Witness::new(&witness, at(witness.port)));
-        let vips = vips
-            .iter()
-            .map(|vip| {
-                at(vip.port);
-                (vip.port, Vip::new(vip.address, vip.standing))
-            })
-            .collect();
+        for (_, vip) in vips.iter() {
+            at(vip.port);
+        }
+        let peers =
+            peers.iter().map(|(port, address)| Peer::new(*address, *port, at(*port))).collect();
         let ports = ports
             .into_iter()
             .map(|config| PortState { config, mac: None, carrier: false })
@@ -90,43 +109,31 @@ impl Stack {
         let mut stack = Stack {
             ports,
             lines: (0..lines).map(|_| Decoder::default()).collect(),
-            vips,
+            vips: VipTable::new(vips, announce_rate),
+            peers,
+            udp_port,
+            joiner: Joiner::default(),
             targets,
             witness,
             members: Deque::new(),
             heartbeats: Deque::new(),
             jitter,
             counters: Counters::default(),
+            now: Now::ZERO,
         };
         members.into_iter().for_each(|mac| stack.learn_member(mac));
         stack
     }
 
-    /// Changes the VIPs. A VIP that is the same at its position keeps its state, all others start
-    /// anew. Nothing else may differ.
+    /// Changes the VIPs and their rate. An address that stays in its VIP, on the same port, keeps
+    /// its state. Nothing else may differ.
     ///
     /// # Panics
     /// When the configuration has fewer VIPs than before, or one on a port that does not exist.
     pub fn adopt(&mut self, now: Now, config: &Config) {
-        assert!(config.vips.len() >= self.vips.len(), "VIPs keep their index");
-        for (n, vip) in config.vips.iter().enumerate() {
-            if let Some((port, known)) = self.vips.get_mut(n)
-                && (*port, known.address()) == (vip.port, vip.address)
-            {
-                known.stand(now, vip.standing);
-                continue;
-            }
-            let up = self.is_usable(vip.port);
-            let mut fresh = Vip::new(vip.address, vip.standing);
-            fresh.link(now, up, true, &mut self.jitter);
-            match self.vips.get_mut(n) {
-                Some(slot) => *slot = (vip.port, fresh),
-                None => {
-                    let fits = self.vips.push((vip.port, fresh));
-                    assert!(fits.is_ok(), "as many slots as the configuration has");
-                }
-            }
-        }
+        self.now = now;
+        let usable = |port: Port| self.ports[usize::from(port.0)].usable().is_some();
+        self.vips.adopt(now, config, usable, &mut self.jitter);
     }
 
     /// A port's device appeared with this hardware address, or disappeared.
@@ -150,42 +157,66 @@ impl Stack {
     }
 
     /// Handles a received Ethernet frame. Never panics, whatever its bytes.
-    pub fn handle_packet<'a>(&mut self, now: Now, port: Port, frame: &'a [u8]) -> Ingress<'a> {
+    pub fn handle_packet<'a>(&'a mut self, now: Now, port: Port, frame: &'a [u8]) -> Ingress<'a> {
+        self.now = now;
         let Ok(received) = packet::parse(frame) else {
             add(&mut self.counters.malformed);
             return Ingress::Done;
         };
         match received.packet {
-            Packet::Heartbeat(payload) => Ingress::Heartbeat { payload, source: received.source },
+            Packet::Heartbeat(_) | Packet::Part(_) => {
+                return self.heartbeat(port, received.packet, Some(received.source));
+            }
+            Packet::Datagram(datagram) => return self.datagram(port, &datagram, received.source),
             Packet::Claim { address, mac, replaces } if !self.is_own(mac) => {
-                self.rival(now, port, address, mac, Vip::claimed);
+                self.rival(port, address, mac, Vip::claimed);
                 for target in self.targets_on(port) {
                     target.learn(now, address, mac, replaces);
+                }
+                for peer in self.peers_on(port) {
+                    peer.hop.learn(now, address, mac, replaces);
                 }
                 if let Some(witness) = self.witness_on(port) {
                     witness.hop.learn(now, address, mac, replaces);
                 }
-                Ingress::Done
             }
             Packet::Query { address, mac } if !self.is_own(mac) => {
-                self.rival(now, port, address, mac, Vip::wanted);
-                Ingress::Done
+                self.rival(port, address, mac, Vip::wanted);
             }
             Packet::EchoReply(echo) => {
                 self.targets_on(port).for_each(|target| target.answer(now, &echo));
-                Ingress::Done
-            }
-            Packet::Datagram(datagram) => {
-                let witness = self.witness_on(port);
-                if witness.is_some_and(|witness| witness.answer(now, &datagram)) {
-                    let payload = datagram.data;
-                    return Ingress::Answer { payload };
-                }
-                Ingress::Done
             }
             // Some switches and bridges send our own packets back.
-            Packet::Claim { .. } | Packet::Query { .. } | Packet::Other => Ingress::Done,
+            Packet::Claim { .. } | Packet::Query { .. } | Packet::Other => {}
         }
+        Ingress::Done
+    }
+
+    fn datagram<'a>(&'a mut self, port: Port, datagram: &Datagram<'a>, from: Mac) -> Ingress<'a> {
+        let now = self.now;
+        if self.witness_on(port).is_some_and(|witness| witness.answer(now, datagram)) {
+            return Ingress::Answer { payload: datagram.data };
+        }
+        if datagram.ports.1 != self.udp_port || self.peers_on(port).next().is_none() {
+            return Ingress::Done;
+        }
+        // A peer with several addresses may send from another one. The engine authenticates it.
+        let peer = self.peers_on(port).find(|peer| peer.address == datagram.source);
+        let direct = peer.is_some_and(|peer| peer.heard(now, from));
+        let Ok(packet) = packet::parse_heartbeat(datagram.data) else {
+            add(&mut self.counters.malformed);
+            return Ingress::Done;
+        };
+        self.heartbeat(port, packet, direct.then_some(from))
+    }
+
+    fn heartbeat<'a>(&'a mut self, port: Port, it: Packet<'a>, source: Option<Mac>) -> Ingress<'a> {
+        let payload = match it {
+            Packet::Heartbeat(payload) => Some(payload),
+            Packet::Part(part) => self.joiner.join(port, part),
+            _ => None,
+        };
+        payload.map_or(Ingress::Done, |payload| Ingress::Heartbeat { payload, source })
     }
 
     /// Handles bytes from a serial line. Takes them from the front of `bytes` up to the end of the
@@ -197,17 +228,18 @@ impl Stack {
 
     /// Queues a heartbeat. Returns false if it is empty or too long, or if its port has no link. It
     /// is not kept for later then, and counted.
-    pub fn send(&mut self, wire: Wire, payload: &[u8]) -> bool {
-        let linked = match wire {
+    pub fn send(&mut self, now: Now, wire: Wire, payload: &[u8]) -> bool {
+        self.now = now;
+        let sendable = match wire {
             Wire::Port(port) => self.is_usable(port),
             Wire::Line(line) => {
                 let known = usize::from(line.0) < self.lines.len();
                 assert!(known, "the node has no such serial line");
-                true
+                payload.len() <= limits::FRAME
             }
         };
         let payload = Vec::from_slice(payload).ok();
-        let payload = payload.filter(|payload| linked && !payload.is_empty());
+        let payload = payload.filter(|payload| sendable && !payload.is_empty());
         let Some(payload) = payload else {
             add(&mut self.counters.unsent);
             return false;
@@ -217,7 +249,10 @@ impl Stack {
             self.heartbeats.pop_front();
             add(&mut self.counters.unsent);
         }
-        let kept = self.heartbeats.push_back(Heartbeat { wire, payload });
+        if let Wire::Port(port) = wire {
+            self.peers_on(port).for_each(|peer| peer.prepare(now));
+        }
+        let kept = self.heartbeats.push_back(Heartbeat { wire, payload, built: 0 });
         debug_assert!(kept.is_ok(), "there is room after a pop");
         true
     }
@@ -233,30 +268,45 @@ impl Stack {
         replaces.is_some()
     }
 
-    /// Searches for a machine outside the cluster that has a VIP. The result follows as an
-    /// [`Event`], within [`limits::PROBE_TIME`], or [`limits::LAST_QUESTION`] if a search ended
-    /// less than [`limits::VERDICT_VALID`] ago. Has no effect on an announced VIP.
+    /// Searches for a machine outside the cluster that has an address of a VIP. The result follows
+    /// as an [`Event`], within [`limits::PROBE_TIME`], or [`limits::LAST_QUESTION`] if a search
+    /// ended less than [`limits::VERDICT_VALID`] ago. Add the time that the questions need at the
+    /// configured rate. Has no effect on an announced VIP.
     pub fn probe(&mut self, now: Now, vip: VipIndex) {
-        self.vips[usize::from(vip.0)].1.probe(now, &mut self.jitter);
+        self.now = now;
+        self.vips.get_mut(vip).probe(now, &mut self.jitter);
+    }
+
+    /// The addresses of a VIP to bind now: those that were searched for and have no other owner.
+    /// From then on [`Stack::announce`] announces exactly these.
+    pub fn hold(&mut self, vip: VipIndex) -> Selection {
+        self.vips.get_mut(vip).hold()
+    }
+
+    /// Whether [`Stack::hold`] must be called again for a bound VIP: its list has changed, or a
+    /// conflict has begun or ended.
+    pub fn is_stale(&self, vip: VipIndex) -> bool {
+        self.vips.get(vip).is_stale()
     }
 
     /// Announces a VIP that was bound here: in a burst, in another one after
     /// [`limits::SECOND_BURST`], then every [`limits::REFRESH`], until it is withdrawn. The
     /// schedule starts again when this is called again, and whenever the port's link comes up.
     pub fn announce(&mut self, now: Now, vip: VipIndex) {
-        self.vips[usize::from(vip.0)].1.announce(now, &mut self.jitter);
+        self.now = now;
+        self.vips.get_mut(vip).announce(now, &mut self.jitter);
     }
 
     /// Stops all packets about a VIP at once and forgets its state, except for a conflict: that
     /// search goes on until the other machine is gone. [`Stack::defend`] is off again.
     pub fn withdraw(&mut self, now: Now, vip: VipIndex) {
-        self.vips[usize::from(vip.0)].1.withdraw(now);
+        self.vips.get_mut(vip).withdraw(now);
     }
 
     /// Whether to answer a claim on an announced VIP with an announcement, at most once in
     /// [`limits::DEFEND_INTERVAL`]. Allow it only while the lease is valid.
     pub fn defend(&mut self, vip: VipIndex, allowed: bool) {
-        self.vips[usize::from(vip.0)].1.defend(allowed);
+        self.vips.get_mut(vip).defend(allowed);
     }
 
     /// Adds the hardware address of a member, from an authentic heartbeat or from the cluster file.
@@ -277,26 +327,35 @@ impl Stack {
         self.members.iter().any(|member| *member == mac)
     }
 
-    /// The machine outside the cluster that answers for a VIP, as far as known.
-    pub fn stranger(&self, vip: VipIndex) -> Option<Mac> {
-        self.vips[usize::from(vip.0)].1.stranger()
+    /// An address of a VIP for which a machine outside the cluster answers, and that machine.
+    pub fn stranger(&self, vip: VipIndex) -> Option<(IpAddr, Mac)> {
+        self.vips.stranger(vip)
+    }
+
+    /// Whether machines outside the cluster answer for all addresses of a VIP.
+    pub fn is_blocked(&self, vip: VipIndex) -> bool {
+        self.vips.get(vip).is_blocked()
     }
 
     /// Whether a VIP was bound here so recently that a conflicting machine must have had it before.
     pub fn is_young(&self, now: Now, vip: VipIndex) -> bool {
-        self.vips[usize::from(vip.0)].1.young(now)
+        self.vips.get(vip).young(now)
+    }
+
+    /// Whether this address of a VIP is announced here.
+    pub fn announces(&self, vip: VipIndex, address: IpAddr) -> bool {
+        self.vips.position(vip, address).is_some_and(|at| self.vips.get(vip).holds(at))
     }
 
     /// True from [`Stack::announce`] to [`Stack::withdraw`].
     pub fn is_announced(&self, vip: VipIndex) -> bool {
-        self.vips[usize::from(vip.0)].1.bound()
+        self.vips.get(vip).bound()
     }
 
     /// Runs all timers.
     pub fn handle_timer(&mut self, now: Now) {
-        for (_, vip) in &mut self.vips {
-            vip.timer(now, &mut self.jitter);
-        }
+        self.now = now;
+        self.vips.timer(now, &mut self.jitter);
         for target in &mut self.targets {
             target.timer(now);
         }
@@ -304,33 +363,23 @@ impl Stack {
 
     /// When to call [`Stack::handle_timer`] next. `None` if no timer is running.
     pub fn poll_deadline(&self) -> Option<Now> {
-        let vips = self.vips.iter().filter_map(|(_, vip)| vip.due());
-        vips.chain(self.targets.iter().filter_map(Target::due)).min()
+        self.targets.iter().filter_map(Target::due).chain(self.vips.due()).min()
     }
 
     /// The next data to send: heartbeats first, then packets about VIPs, then questions and pings.
     pub fn poll_transmit(&mut self) -> Option<Transmit> {
-        while let Some(Heartbeat { wire, payload }) = self.heartbeats.pop_front() {
-            let framed = match wire {
-                Wire::Port(port) => self.ports[usize::from(port.0)]
-                    .usable()
-                    .and_then(|mac| ethernet::heartbeat(mac, &payload))
-                    .map(|frame| Transmit::Port(port, frame)),
-                Wire::Line(line) => {
-                    serial::encode(&payload).map(|bytes| Transmit::Line(line, bytes))
-                }
-            };
-            match framed {
-                Some(transmit) => return Some(transmit),
-                // The link was lost after the heartbeat was queued.
-                None => add(&mut self.counters.unsent),
-            }
+        if let Some(transmit) = self.next_heartbeat() {
+            return Some(transmit);
         }
-        for (port, vip) in &mut self.vips {
-            let entry = &self.ports[usize::from(port.0)];
-            let frame = entry.usable().and_then(|mac| vip.transmit(mac, entry.own_ipv6()));
-            if let Some(frame) = frame {
-                return Some(Transmit::Port(*port, frame));
+        let sender = |port: Port| self.ports[usize::from(port.0)].sender();
+        if let Some((port, frame)) = self.vips.transmit(self.now, sender) {
+            return Some(Transmit::Port(port, frame));
+        }
+        for peer in &mut self.peers {
+            let port = peer.hop.port;
+            let mac = self.ports[usize::from(port.0)].usable();
+            if let Some(frame) = mac.and_then(|mac| peer.hop.take_question(mac)) {
+                return Some(Transmit::Port(port, frame));
             }
         }
         if let Some(witness) = &mut self.witness {
@@ -350,17 +399,43 @@ impl Stack {
         None
     }
 
+    /// The next frame of the oldest queued heartbeat.
+    fn next_heartbeat(&mut self) -> Option<Transmit> {
+        loop {
+            let Heartbeat { wire, payload, built } = self.heartbeats.front_mut()?;
+            let (frames, transmit) = match *wire {
+                Wire::Line(line) => (1, serial::encode(payload).map(|it| Transmit::Line(line, it))),
+                Wire::Port(port) => {
+                    let mut peers = self.peers.iter().filter(|peer| peer.hop.port == port);
+                    let count = peers.clone().count();
+                    let whole = if count == 0 { limits::FRAME } else { limits::PART };
+                    let each = parts::count(payload, whole);
+                    let body = parts::encode(payload, *built % each, each);
+                    let mac = self.ports[usize::from(port.0)].usable();
+                    let frame =
+                        mac.zip(body).and_then(|(mac, body)| match peers.nth(*built / each) {
+                            Some(peer) => peer.frame(mac, self.udp_port, &body),
+                            None => ethernet::frame(mac, &body),
+                        });
+                    (each * count.max(1), frame.map(|frame| Transmit::Port(port, frame)))
+                }
+            };
+            *built += 1;
+            if *built == frames {
+                self.heartbeats.pop_front();
+            }
+            match transmit {
+                Some(transmit) => return Some(transmit),
+                // The link was lost after the heartbeat was queued, or a next hop is unknown.
+                None => add(&mut self.counters.unsent),
+            }
+        }
+    }
+
     /// The next event.
     pub fn poll_event(&mut self) -> Option<Event> {
-        for (index, (_, vip)) in (0..).map(VipIndex).zip(&mut self.vips) {
-            if let Some(mac) = vip.poll_conflict() {
-                return Some(Event::Conflict(index, mac));
-            }
-            match vip.poll_verdict() {
-                Some(Verdict::Free) => return Some(Event::AddressFree(index)),
-                Some(Verdict::Taken(mac)) => return Some(Event::AddressTaken(index, mac)),
-                None => {}
-            }
+        if let Some(event) = self.vips.poll_event() {
+            return Some(event);
         }
         let mut answered = self.targets.iter_mut().filter_map(Target::poll_answered);
         answered.next().map(|sent| Event::Answered { sent })
@@ -378,9 +453,9 @@ impl Stack {
 
     fn link(&mut self, now: Now, port: Port, anew: bool) {
         let up = self.is_usable(port);
-        for (_, vip) in self.vips.iter_mut().filter(|(at, _)| *at == port) {
-            vip.link(now, up, anew, &mut self.jitter);
-        }
+        self.now = now;
+        self.vips.link(now, port, up, anew, &mut self.jitter);
+        self.peers_on(port).for_each(|peer| peer.link(up, anew));
         for target in self.targets_on(port) {
             target.link(now, up, anew);
         }
@@ -394,6 +469,10 @@ impl Stack {
         targets.filter(move |target| target.hop.port == port)
     }
 
+    fn peers_on(&mut self, port: Port) -> impl Iterator<Item = &mut Peer> {
+        self.peers.iter_mut().filter(move |peer| peer.hop.port == port)
+    }
+
     fn witness_on(&mut self, port: Port) -> Option<&mut Witness> {
         self.witness.as_mut().filter(|it| it.hop.port == port)
     }
@@ -405,25 +484,17 @@ impl Stack {
     /// Passes a claim on an address, or a query for it, to the VIP with that address on this port.
     fn rival(
         &mut self,
-        now: Now,
         port: Port,
         address: IpAddr,
         mac: Mac,
-        tell: impl Fn(&mut Vip, Now, Claimant, &mut Jitter),
+        tell: impl Fn(&mut Vip, Now, usize, Claimant, &mut Jitter),
     ) {
-        let by = match self.is_member(mac) {
+        let by = || match self.members.iter().any(|member| *member == mac) {
             true => Claimant::Member(mac),
             false => Claimant::Stranger(mac),
         };
-        let mut vips = self.vips.iter();
-        let is_it = |(at, vip): &(Port, Vip)| *at == port && vip.address() == address;
-        // If a new cluster file renamed the VIP, the address is in the table twice. One entry is
-        // idle.
-        let active = vips.position(|vip| is_it(vip) && !vip.1.idle());
-        let found = active.or_else(|| self.vips.iter().position(is_it));
-        if let Some((_, vip)) = found.and_then(|n| self.vips.get_mut(n)) {
-            tell(vip, now, by, &mut self.jitter);
-        }
+        let (now, jitter) = (self.now, &mut self.jitter);
+        self.vips.rival((port, address), by, |vip, at, by| tell(vip, now, at, by, jitter));
     }
 }
 
@@ -433,11 +504,12 @@ impl PortState {
         self.mac.filter(|_| self.carrier)
     }
 
-    fn own_ipv6(&self) -> Option<Ipv6Addr> {
-        self.config.addresses.iter().find_map(|prefix| match prefix.address {
+    fn sender(&self) -> Option<Sender> {
+        let own = self.config.addresses.iter().find_map(|prefix| match prefix.address {
             IpAddr::V6(address) => Some(address),
             IpAddr::V4(_) => None,
-        })
+        });
+        Some(Sender { mac: self.usable()?, own, router: self.config.forwards })
     }
 }
 

@@ -1,5 +1,7 @@
 //! Inputs and outputs of a [`Stack`](crate::Stack): types only.
 
+use core::net::IpAddr;
+
 use heapless::Vec;
 
 use crate::limits;
@@ -13,8 +15,8 @@ pub enum Ingress<'a> {
     Heartbeat {
         /// Its bytes, without framing and padding.
         payload: &'a [u8],
-        /// The machine that sent it.
-        source: Mac,
+        /// The machine that sent it, unless it came through a router.
+        source: Option<Mac>,
     },
     /// A datagram from the witness's address, not authenticated yet.
     Answer {
@@ -39,16 +41,16 @@ pub enum Transmit {
 /// An event for the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// No machine outside the cluster answers for this VIP, or none does any more. For each VIP
-    /// only the newer one of this event and [`Event::AddressTaken`] is kept.
+    /// Addresses of this VIP are free: a search that was asked for has ended, or a conflict has.
+    /// For each VIP only the newer one of this event and [`Event::AddressTaken`] is kept.
     AddressFree(VipIndex),
-    /// This machine outside the cluster answers for the VIP, whether it is announced here or not.
-    /// The search is repeated until the machine is gone ([`Event::AddressFree`]), even if the VIP
-    /// is withdrawn meanwhile.
-    AddressTaken(VipIndex, Mac),
-    /// A member ([`crate::Stack::is_member`]) claims a VIP that is announced here. At most one
+    /// This machine outside the cluster answers for an address of the VIP, whether it is announced
+    /// here or not. The search is repeated until the machine is gone ([`Event::AddressFree`]), even
+    /// if the VIP is withdrawn meanwhile.
+    AddressTaken(VipIndex, IpAddr, Mac),
+    /// A member ([`crate::Stack::is_member`]) claims an address that is announced here. At most one
     /// event in [`limits::DEFEND_INTERVAL`] for each VIP.
-    Conflict(VipIndex, Mac),
+    Conflict(VipIndex, IpAddr, Mac),
     /// A ping target answered a request.
     Answered {
         /// When the request was sent.

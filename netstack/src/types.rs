@@ -17,7 +17,7 @@ pub struct Port(pub u8);
 pub struct Line(pub u8);
 
 /// A VIP, by its position in [`crate::Config::vips`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct VipIndex(pub u8);
 
 /// A node's end of a heartbeat path.

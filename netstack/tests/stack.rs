@@ -3,11 +3,21 @@
 #[cfg(test)]
 #[allow(unreachable_pub, reason = "a module of this test only")]
 mod lan;
+#[cfg(test)]
+#[path = "lan/lists.rs"]
+mod lists;
+#[cfg(test)]
+#[path = "lan/udp.rs"]
+mod udp;
 
 use kodo_netstack::{Event, Line, Mac, Transmit, VipIndex, Wire, limits};
 use lan::{ECHO, LAN, Lan, config, mac, ms, with_witness};
 
 const VIP: VipIndex = VipIndex(0);
+
+fn ip(text: &str) -> core::net::IpAddr {
+    text.parse().expect("an address")
+}
 
 /// A node that holds or wants both VIPs and has no targets.
 fn pair_node() -> kodo_netstack::Config {
@@ -182,9 +192,9 @@ fn a_new_device_has_no_carrier_until_it_says_so() {
     let now = lan.now;
     lan.stack(a).handle_port(now, LAN, None);
     lan.stack(a).handle_port(now, LAN, Some(mac(77)));
-    assert!(!lan.stack(a).send(Wire::Port(LAN), b"beat"));
+    assert!(!lan.stack(a).send(ms(0), Wire::Port(LAN), b"beat"));
     lan.stack(a).handle_carrier(now, LAN, true);
-    assert!(lan.stack(a).send(Wire::Port(LAN), b"beat"));
+    assert!(lan.stack(a).send(ms(0), Wire::Port(LAN), b"beat"));
 }
 
 #[test]
@@ -192,11 +202,11 @@ fn heartbeats_cross_the_lan_whatever_their_length() {
     let mut lan = Lan::new();
     let a = lan.node(18, pair_node());
     let b = lan.node(19, pair_node());
-    for len in [1, 41, 42, 43, limits::FRAME] {
+    for len in [1, 41, 42, 43, limits::FRAME, limits::FRAME + 1, limits::HEARTBEAT] {
         let payload = vec![0xab; len];
-        assert!(lan.stack(a).send(Wire::Port(LAN), &payload));
+        assert!(lan.stack(a).send(ms(0), Wire::Port(LAN), &payload));
         lan.settle();
-        assert_eq!(lan.beats.pop(), Some((b, mac(18), payload)));
+        assert_eq!(lan.beats.pop(), Some((b, Some(mac(18)), payload)));
     }
     assert!(lan.frames.iter().all(|(_, _, frame)| frame.len() >= 60), "no runts");
 }
@@ -207,15 +217,15 @@ fn a_heartbeat_that_cannot_leave_is_refused_and_counted() {
     let a = lan.node(18, pair_node());
     let now = lan.now;
     let stack = lan.stack(a);
-    assert!(!stack.send(Wire::Port(LAN), &[]));
-    assert!(!stack.send(Wire::Port(LAN), &[0; limits::FRAME + 1]));
-    assert!(stack.send(Wire::Port(LAN), b"the link goes before it leaves"));
+    assert!(!stack.send(ms(0), Wire::Port(LAN), &[]));
+    assert!(!stack.send(ms(0), Wire::Port(LAN), &[0; limits::HEARTBEAT + 1]));
+    assert!(stack.send(ms(0), Wire::Port(LAN), b"the link goes before it leaves"));
     stack.handle_carrier(now, LAN, false);
     assert_eq!(stack.poll_transmit(), None);
-    assert!(!stack.send(Wire::Port(LAN), b"beat"));
+    assert!(!stack.send(ms(0), Wire::Port(LAN), b"beat"));
     stack.handle_port(now, LAN, None);
     stack.handle_carrier(now, LAN, true);
-    assert!(!stack.send(Wire::Port(LAN), b"beat"));
+    assert!(!stack.send(ms(0), Wire::Port(LAN), b"beat"));
     assert_eq!(stack.counters().unsent, 5);
 }
 
@@ -225,7 +235,7 @@ fn when_nobody_drains_the_newest_heartbeats_stay() {
     let a = lan.node(18, pair_node());
     let many = u8::try_from(limits::HEARTBEATS).unwrap() + 3;
     for beat in 0..many {
-        assert!(lan.stack(a).send(Wire::Line(Line(0)), &[beat]));
+        assert!(lan.stack(a).send(ms(0), Wire::Line(Line(0)), &[beat]));
     }
     assert_eq!(lan.stack(a).counters().unsent, 3);
     for beat in 3..many {
@@ -258,13 +268,14 @@ fn an_ipv6_stranger_of_another_make_is_found() {
     let now = lan.now;
     lan.stack(node).announce(now, VipIndex(1));
     lan.run(ms(100));
-    assert_eq!(lan.told(node), [Event::AddressTaken(VipIndex(1), mac(9))]);
-    assert_eq!(lan.stack(node).stranger(VipIndex(1)), Some(mac(9)));
+    assert_eq!(lan.told(node), [Event::AddressTaken(VipIndex(1), ip("fd00::33"), mac(9))]);
+    assert_eq!(lan.stack(node).stranger(VipIndex(1)), Some((ip("fd00::33"), mac(9))));
 }
 
 #[test]
 fn two_that_announce_hear_of_each_other() {
     for vip in [VIP, VipIndex(1)] {
+        let address = pair_node().vips.addresses(vip)[0];
         let mut lan = Lan::new();
         let a = lan.node(18, pair_node());
         let b = lan.node(19, pair_node());
@@ -275,7 +286,7 @@ fn two_that_announce_hear_of_each_other() {
         let now = lan.now;
         lan.stack(b).announce(now, vip);
         lan.settle();
-        assert_eq!(lan.told(a), [Event::Conflict(vip, mac(19))]);
+        assert_eq!(lan.told(a), [Event::Conflict(vip, address, mac(19))]);
         assert!(lan.stack(a).is_member(mac(19)));
         assert_eq!(lan.told(b), [], "the other one is not allowed to fight back");
         lan.run(ms(1_000));
@@ -284,7 +295,11 @@ fn two_that_announce_hear_of_each_other() {
         let now = lan.now;
         lan.stack(b).announce(now, vip);
         lan.run(ms(1));
-        assert_eq!(lan.told(b), [Event::AddressTaken(vip, mac(18))], "b has not learnt it");
+        assert_eq!(
+            lan.told(b),
+            [Event::AddressTaken(vip, address, mac(18))],
+            "b has not learnt it"
+        );
     }
 }
 
@@ -315,7 +330,7 @@ fn a_strangers_search_is_taken_for_a_claim() {
     lan.settle();
     lan.stack(stranger).probe(now, VIP);
     lan.settle();
-    assert_eq!(lan.told(a), [Event::AddressTaken(VIP, mac(19))]);
+    assert_eq!(lan.told(a), [Event::AddressTaken(VIP, ip("192.168.0.33"), mac(19))]);
 }
 
 #[test]
@@ -358,7 +373,10 @@ fn addresses_of_other_vips_and_ports_do_not_concern_a_search() {
     assert_eq!(lan.told(a), []);
     lan.deliver(a, &claim);
     lan.run(ms(1_000));
-    assert_eq!(lan.told(a), [Event::AddressTaken(VIP, mac(9)), Event::AddressFree(VipIndex(1))]);
+    assert_eq!(
+        lan.told(a),
+        [Event::AddressTaken(VIP, ip("192.168.0.33"), mac(9)), Event::AddressFree(VipIndex(1))]
+    );
 }
 
 #[test]

@@ -66,6 +66,8 @@ pub(crate) fn run(
     let places = nodes::places(&cluster, named).map_err(Error::Refused)?;
     let nodes = nodes::find(&cluster, places, token)?;
     check_missing(asked, &nodes)?;
+    let statuses: Vec<_> = nodes.found.iter().map(|node| &node.status).collect();
+    crate::many_groups::allow(cluster.groups.len(), &statuses, true).map_err(Error::Refused)?;
     let key = Key(random().map_err(|error| Error::Refused(error.to_string()))?);
     let sealed = seal(bundle, &served, &cluster, &nodes, &key).map_err(Error::Refused)?;
     let read = verdicts(&nodes.found, &sealed, Step::Compare)?;

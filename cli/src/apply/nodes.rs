@@ -28,7 +28,8 @@ pub(crate) struct Nodes {
     pub(crate) silent: Vec<String>,
 }
 
-/// The addresses to ask: those that the operator named, or every static LAN address in the file,
+/// The addresses to ask: those that the operator named, or every static management and LAN
+/// address in the file,
 /// grouped by node.
 ///
 /// # Errors
@@ -45,7 +46,7 @@ pub(crate) fn places(
     }
     let at = |address: IpAddr| Authority::at(SocketAddr::new(address, admin.port));
     let of = |node| {
-        Cluster::ports(node, NicRole::Lan)
+        (Cluster::ports(node, NicRole::Management).chain(Cluster::ports(node, NicRole::Lan)))
             .flat_map(|(_, nic)| &nic.addresses)
             .map(|cidr| at(cidr.address))
             .collect()

@@ -16,6 +16,7 @@ use kodo_engine::Key;
 use object::read::pe::PeFile64;
 use object::{Object as _, ObjectSection as _};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use crate::exit::Error;
 
@@ -30,6 +31,8 @@ pub(super) struct Image {
     pub(super) bytes: Vec<u8>,
     /// The cluster key that signed it.
     pub(super) key: Key,
+    /// The number of groups in its file; `None` if its release works only with few.
+    pub(super) groups: Option<usize>,
     /// The addresses of each node's API.
     addresses: BTreeMap<String, Vec<SocketAddr>>,
 }
@@ -40,6 +43,15 @@ struct ClusterFile {
     #[serde(default)]
     admin: AdminTable,
     node: Vec<NodeTable>,
+    #[serde(default)]
+    group: Vec<IgnoredAny>,
+    #[serde(default)]
+    service: Vec<ServiceTable>,
+}
+
+#[derive(Deserialize)]
+struct ServiceTable {
+    mode: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -79,14 +91,19 @@ impl Image {
         let (file, key) = contents(&bytes).map_err(|error| damaged(error.to_string()))?;
         let verified = Incoming::begin(&bytes[..PAGE], u64::MAX, &[signer(&key)])
             .and_then(|mut incoming| incoming.take(&bytes[PAGE..]).and_then(|()| incoming.end()));
-        verified.map_err(|_| damaged("its signature does not match".to_owned()))?;
+        let label = verified.map_err(|_| damaged("its signature does not match".to_owned()))?;
+        // A hot standby is a group of its own.
+        let hot = file.service.iter().filter(|it| it.mode.as_deref() == Some("everywhere"));
+        let groups = label.many_groups.then(|| file.group.len() + hot.count());
         let port = file.admin.port.unwrap_or(crate::client::PORT);
-        let addresses = file.node.iter().map(|node| (node.name.clone(), node.addresses(port)));
-        Ok(Image { name, bytes, key, addresses: addresses.collect() })
+        let fixed = file.node.iter().filter(|node| !node.uses_dhcp());
+        let addresses = fixed.map(|node| (node.name.clone(), node.addresses(port)));
+        Ok(Image { name, bytes, key, groups, addresses: addresses.collect() })
     }
 
     /// The address at which a node answers with this image, if that is not the present one. A
-    /// loopback address is the end of a tunnel, which says nothing about the node's own.
+    /// loopback address is the end of a tunnel, which says nothing about the node's own. Nor does
+    /// the file know an address by DHCP.
     pub(super) fn new_address(&self, node: &str, present: SocketAddr) -> Option<SocketAddr> {
         let all = self.addresses.get(node)?;
         let moved = !present.ip().is_loopback() && !all.contains(&present);
@@ -96,8 +113,13 @@ impl Image {
 }
 
 impl NodeTable {
+    fn uses_dhcp(&self) -> bool {
+        let mut addresses = self.nic.iter().filter_map(|nic| nic.address.as_ref()?.as_str());
+        addresses.any(|address| address.eq_ignore_ascii_case("dhcp"))
+    }
+
     fn addresses(&self, port: u16) -> Vec<SocketAddr> {
-        let lan = self.nic.iter().filter(|nic| nic.role == "lan");
+        let lan = self.nic.iter().filter(|nic| nic.role != "crossover");
         let values = lan.filter_map(|nic| nic.address.as_ref());
         let values =
             values.flat_map(|it| it.as_array().map_or(std::slice::from_ref(it), |all| all));
@@ -178,7 +200,13 @@ mod tests {
                     [[nic]]\nrole = 'lan'\naddress = ['fd00::29/64', '192.0.2.29/24']";
         let node: NodeTable = toml::from_str(text).unwrap();
         let addresses = BTreeMap::from([(node.name.clone(), node.addresses(5580))]);
-        let image = Image { name: String::new(), bytes: Vec::new(), key: Key([0; 32]), addresses };
+        let image = Image {
+            groups: None,
+            name: String::new(),
+            bytes: Vec::new(),
+            key: Key([0; 32]),
+            addresses,
+        };
         let moved = |from: &str| image.new_address("node2", from.parse().unwrap());
         assert_eq!(moved("192.0.2.19:5580"), "192.0.2.29:5580".parse().ok());
         assert_eq!(moved("[fd00::19]:5580"), "[fd00::29]:5580".parse().ok());

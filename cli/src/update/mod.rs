@@ -52,6 +52,12 @@ pub(crate) fn run(asked: &Update, nodes: Vec<Authority>, token: &str) -> Result<
         let all = peers.iter().map(|peer| peer.address.clone()).collect();
         Client::new(all, token.to_owned()).status()?;
     }
+    let statuses: Vec<_> = peers.iter().filter_map(|peer| peer.status.as_ref()).collect();
+    match upgrade.image.groups {
+        Some(groups) => crate::many_groups::allow(groups, &statuses, false),
+        None => crate::many_groups::allow_old_image(&statuses),
+    }
+    .map_err(Error::Refused)?;
     loop {
         match machine.step(begun.elapsed(), &reports) {
             Action::Wait(what) => {

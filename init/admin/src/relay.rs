@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kodo_api::{ArchiveStep, Device, FileRefused, Slots, VolumeOrder};
+use kodo_api::{ArchiveStep, DegradedBond, Device, FileRefused, Slots, VolumeOrder};
 use kodo_node::io::{Reply, Request, Token};
 use kodo_node::status::Name;
 use serde::{Deserialize, Serialize};
@@ -127,6 +127,8 @@ pub enum FromNode {
     Slots(Slots),
     /// New list of this machine's devices.
     Devices(Vec<Device>),
+    /// New list of the bonds that have lost members.
+    Bonds(Vec<DegradedBond>),
     /// New active configuration of this node. The sealed update for other nodes comes with it, once
     /// there is one.
     Active(Active),

@@ -583,10 +583,10 @@ fn largest() -> Status {
     group.stuck_on = Some(name.clone());
     group.promotes = Some(name.clone());
     group.epoch = u64::MAX;
-    let mut member = group.members[0].clone();
+    let mut member = status.members[0].clone();
     member.name = name;
-    group.members.clear();
-    while group.members.push(member.clone()).is_ok() {}
+    status.members.clear();
+    while status.members.push(member.clone()).is_ok() {}
     status.groups.clear();
     while status.groups.push(group.clone()).is_ok() {}
     status.counters.forged = u32::MAX;

@@ -18,7 +18,7 @@ pub(crate) fn ms(time: Duration) -> u64 {
 impl From<&status::Status> for Status {
     fn from(node: &status::Status) -> Status {
         let nodes = |(id, one)| self::node(node, one, id);
-        let groups = |group| self::group(node, group);
+        let groups = |(at, group)| self::group(node, at, group);
         let mut status = Status {
             schema: 1,
             cluster: node.cluster.to_string(),
@@ -47,7 +47,7 @@ impl From<&status::Status> for Status {
             gate: if node.gate { Gate::Kernel } else { Gate::None },
             maintenance: node.maintenance,
             nodes: (0..).map(NodeId).zip(&node.nodes).map(nodes).collect(),
-            groups: node.groups.iter().map(groups).collect(),
+            groups: node.groups.iter().enumerate().map(groups).collect(),
             volumes: node.volumes.iter().map(|volume| Volume::new(volume, node.uptime)).collect(),
             counters: Counters {
                 forged: node.counters.forged,
@@ -137,6 +137,7 @@ fn node(status: &status::Status, node: &status::NodeStatus, id: NodeId) -> Node 
         release: None,
         same_file: node.same_file,
         other_files: Vec::new(),
+        degraded_bonds: Vec::new(),
         placement: Some(NodeFacts {
             leaving: sees.leaving.contains(id),
             foreign: sees.foreign.contains(id),
@@ -180,7 +181,7 @@ fn promotion(node: &status::Status, group: &status::GroupStatus) -> Vec<Fitness>
     fit.filter_map(fitness).collect()
 }
 
-fn group(node: &status::Status, group: &status::GroupStatus) -> Group {
+fn group(node: &status::Status, at: usize, group: &status::GroupStatus) -> Group {
     let member = |member: &status::MemberStatus| Member {
         name: member.name.to_string(),
         state: member.state.into(),
@@ -213,7 +214,7 @@ fn group(node: &status::Status, group: &status::GroupStatus) -> Group {
             damped: sees.damped,
             first: sees.first,
         }),
-        members: group.members.iter().map(member).collect(),
+        members: node.members_of(at).map(member).collect(),
     }
 }
 

@@ -241,6 +241,7 @@ fn check_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
             "{name} has other `files` for {services} than {own}: `kodo apply` gives both the same"
         ));
     }
+    concerns.extend(node.degraded_bonds.iter().map(|bond| bond.concern(name)));
     if !node.same_file {
         concerns.push(format!("{name} runs another cluster file: manual moves are refused"));
     }

@@ -32,6 +32,9 @@ pub struct Slots {
     /// Whether the node takes sealed uploads and [`IMAGE_REBOOT`]; false from an older node.
     #[serde(default)]
     pub guarded: bool,
+    /// The other slot has a release that drops heartbeats with more than eight groups.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub old_fallback: bool,
     /// Name of the uploaded image that the node boots next.
     #[serde(default)]
     pub next: Option<String>,

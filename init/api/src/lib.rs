@@ -8,6 +8,7 @@ mod files;
 mod from_node;
 mod health;
 mod image;
+mod net;
 mod order;
 mod refusal;
 mod volume;
@@ -17,6 +18,9 @@ pub use health::judge;
 pub use image::{
     ACTIVE_ROLLBACK, Defect, IMAGE, IMAGE_CLEAR, IMAGE_REBOOT, IMAGE_START, NETWORK, Rollback,
     Slots, Trial,
+};
+pub use net::{
+    BondMember, DegradedBond, LinkCounters, NET, Net, NetLink, NetNeighbour, NetRoute, Vlan,
 };
 pub use order::{DrillKind, HaltKind, Order};
 pub use refusal::{Error, FileRefused};
@@ -141,6 +145,9 @@ pub struct PeerReport {
     /// Version and build of kodo on it.
     #[serde(default = "first_release")]
     pub release: String,
+    /// Its bonds that have lost members.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub degraded_bonds: Vec<DegradedBond>,
 }
 
 /// The active configuration of a node: its cluster file, and the files that its services serve.
@@ -401,6 +408,9 @@ pub struct Node {
     /// Services for which it has other files than the node that answers.
     #[serde(default)]
     pub other_files: Vec<String>,
+    /// Its bonds that have lost members. Those of another node are known within ten seconds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub degraded_bonds: Vec<DegradedBond>,
     /// Facts that placement uses; `null` from an older node.
     #[serde(default)]
     pub placement: Option<NodeFacts>,

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub use socket::Channel;
 
 /// Bytes of the largest datagram. A status with every table full fits.
-pub const DATAGRAM: usize = 20 * 1024;
+pub const DATAGRAM: usize = 96 * 1024;
 
 /// The message does not fit the buffer, or is longer than [`DATAGRAM`] bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

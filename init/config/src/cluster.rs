@@ -12,7 +12,6 @@ use serde::Serialize;
 
 use crate::boot_range::BootRange;
 use crate::diagnostic::Diagnostic;
-use crate::value::Choice;
 
 pub use crate::identity::IdentityError;
 pub use crate::kind::service::bounds::{Bounds, Signal};
@@ -24,6 +23,7 @@ pub use crate::kind::vip::Vip;
 pub use crate::kind::volume::replication::{Link, Replication};
 pub use crate::kind::volume::{FileSystem, Partition, Store, Volume};
 pub use crate::network::address::{Cidr, Mac, PciAddress};
+pub use crate::network::port::{Bond, BondMode, Nic, NicId, NicRole, Route, Transport};
 pub use crate::password::Password;
 // These types are the engine's own. The order of their variants is part of the hash, too.
 pub use kodo_engine::config::{Affinity, Failback, HealthRule, OnStopFailure, Quarantine};
@@ -48,6 +48,12 @@ pub struct Cluster {
     pub quarantine: Option<Quarantine>,
     /// The ping targets. Their answers prove that a node reaches the public network.
     pub ping: Vec<IpAddr>,
+    /// The UDP port of heartbeats, on the network ports that use UDP.
+    #[serde(skip)]
+    pub udp_port: u16,
+    /// The most ARP and NDP frames about VIPs that a node sends in a second.
+    #[serde(skip)]
+    pub announce_rate: u32,
     /// Whether operators may break nodes on purpose.
     pub drills: bool,
     /// The addresses of machines while nodes start them over the network.
@@ -293,57 +299,6 @@ pub enum FenceKind {
     Redfish,
 }
 
-/// One network port.
-#[derive(Clone, Debug, Serialize)]
-pub struct Nic {
-    /// The network to which it belongs.
-    pub role: NicRole,
-    /// How the node finds it.
-    pub id: NicId,
-    /// Its static addresses.
-    pub addresses: Vec<Cidr>,
-    /// Its default gateways, at most one for each family.
-    pub gateways: Vec<IpAddr>,
-}
-
-/// The purpose of a network port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub enum NicRole {
-    /// The public network: clients, VIPs, operators, and heartbeats too.
-    Lan,
-    /// A cable to the other node, or a switch between the nodes: only heartbeats.
-    Crossover,
-}
-
-impl NicRole {
-    /// The role's name in the cluster file.
-    #[must_use]
-    pub fn word(self) -> &'static str {
-        Choice::word(self)
-    }
-}
-
-/// How a node finds a network port.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub enum NicId {
-    /// By its hardware address.
-    Mac(Mac),
-    /// By its place on the PCI bus.
-    Pci(PciAddress),
-    /// The n-th Ethernet port that appears, from 1. For labs.
-    Order(u8),
-}
-
-impl fmt::Display for NicId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Mac(mac) => write!(f, "{mac}"),
-            Self::Pci(PciAddress(pci)) => write!(f, "PCI {pci}"),
-            Self::Order(n) => write!(f, "NIC number {n}"),
-        }
-    }
-}
-
 /// A serial line for heartbeats.
 #[derive(Clone, Debug, Serialize)]
 pub struct Serial {
@@ -471,8 +426,8 @@ pub struct Path {
     pub name: String,
     /// The kind of path.
     pub kind: PathKind,
-    /// Its number within its kind, from 0. For a serial line, its number among those between its
-    /// two nodes.
+    /// The number of its LAN or crossover, from 0. For a serial line, its number among those
+    /// between its two nodes.
     pub index: usize,
     /// The nodes on the path, in the order of the file.
     pub ends: Vec<End>,
@@ -480,7 +435,7 @@ pub struct Path {
     pub keepalive: Duration,
     /// The largest heartbeat on the path, in bytes.
     pub budget: usize,
-    /// Whether clients reach VIPs on the path.
+    /// Whether clients reach VIPs on the path, or on another VLAN of its NIC or bond.
     pub public: bool,
 }
 

@@ -11,7 +11,7 @@ mod waits;
 
 use kodo_engine::limits::MISSED;
 
-use crate::cluster::{Cluster, PathKind, Profile, SplitBrain, serial_bits};
+use crate::cluster::{Cluster, Path, PathKind, Profile, SplitBrain, Transport, serial_bits};
 use crate::time::Show;
 use bounds::Bounds;
 use page::Page;
@@ -117,6 +117,10 @@ fn settings(page: &mut Page, cluster: &Cluster) {
     );
 }
 
+fn is_udp(cluster: &Cluster, path: &Path) -> bool {
+    path.ends.iter().any(|end| cluster.nodes[end.node].nics[end.port].heartbeat == Transport::Udp)
+}
+
 fn paths(page: &mut Page, cluster: &Cluster) {
     page.heading("Heartbeat paths");
     for path in &cluster.paths {
@@ -138,6 +142,9 @@ fn paths(page: &mut Page, cluster: &Cluster) {
                 "Heartbeat interval on the private switch between {} nodes.",
                 path.ends.len()
             ),
+            (PathKind::Lan, _) if is_udp(cluster, path) => {
+                format!("Heartbeat interval on the public network, UDP port {}.", cluster.udp_port)
+            }
             (PathKind::Lan, _) => "Heartbeat interval on the public network.".to_owned(),
             (PathKind::Disk, _) => "Heartbeat interval on the shared disk.".to_owned(),
             (PathKind::Serial, baud) => {

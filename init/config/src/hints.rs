@@ -9,29 +9,28 @@ use toml::de::DeString;
 
 use crate::diagnostic::Sink;
 use crate::read;
-use crate::value::{NO_DHCP, nearest};
+use crate::value::{DHCP, nearest};
 
-/// Settings of a port that other programs have and kodo does not, and what to do instead.
+/// Settings of a port that kodo lacks or spells differently, and what to do instead.
 const OF_PORTS: [(&[&str], &str); 8] = [
     (
-        &["vlan", "vlans", "vlan_id", "vid"],
-        "VLAN tags are not supported: configure the switch port to carry this VLAN untagged",
+        &["vlans", "vlan_id", "vid"],
+        "write `vlan = 53`; each further VLAN is a `[[node.nic]]` with the same `mac` or `bond`",
     ),
     (
-        &["bond", "bonds", "bonding", "team", "bridge", "slaves"],
-        "bonding is not supported: define the NIC that clients use. Groups fail over when it \
-         fails; heartbeats also use every other `[[node.nic]]`",
+        &["bonds", "bonding", "team", "slaves", "members"],
+        "write `bond`, a list of the members' MAC addresses, in place of `mac`",
     ),
-    (&["dhcp", "dhcp4", "dhcp6"], NO_DHCP),
-    (&["mtu"], "the MTU is the driver's default of 1500 bytes: remove this line"),
     (
-        &["route", "routes"],
-        "a node has routes only to its own networks and to one default `gateway`: let that \
-         router reach the other networks",
+        &["bridge"],
+        "bridges are not supported: a bond joins NICs, and `forward` routes between LANs",
     ),
+    (&["dhcp", "dhcp4", "dhcp6"], DHCP),
+    (&["route"], "write `routes = [\"10.8.0.0/16 via 192.0.2.2\"]`"),
     (
         &["dns", "nameserver", "nameservers", "search"],
-        "nodes do not use DNS, and the cluster file has numeric addresses only: remove this line",
+        "kodo itself uses numeric addresses only: remove this line. Set a service's name \
+         servers in its recipe, as overlay/etc/resolv.conf",
     ),
     (
         &["ip", "ipaddr", "ipv4", "ipv6", "netmask", "prefix"],
@@ -168,7 +167,7 @@ pub(crate) fn wrong_type(
     let text = sink.text(span.clone());
     let unquoted = text.trim_matches(['"', '\'']);
     if unquoted.eq_ignore_ascii_case("dhcp") {
-        sink.error(span, format!("{text} is not an address")).help(NO_DHCP);
+        sink.error(span, format!("{text} is not an address")).help(DHCP);
         return;
     }
     let item = sink.error(span, format!("{what} must be {wanted}"));

@@ -2,10 +2,11 @@
 
 use core::fmt;
 
+use kodo_netstack::limits::{ANNOUNCE_RATE, UDP_PORT};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use crate::cluster::{Cluster, Mac, NicId, Node};
+use crate::cluster::{Cluster, Mac, Nic, NicId, Node};
 use crate::update::bundle::encoded;
 
 /// Why a machine cannot tell which node it is.
@@ -59,7 +60,8 @@ impl Cluster {
     /// If no node has one, or two nodes do.
     pub fn node_by_mac(&self, macs: &[Mac]) -> Result<usize, IdentityError> {
         let owns = |node: &Node| {
-            node.nics.iter().any(|nic| matches!(nic.id, NicId::Mac(mac) if macs.contains(&mac)))
+            let mut ids = node.nics.iter().flat_map(Nic::nics);
+            ids.any(|id| matches!(id, NicId::Mac(mac) if macs.contains(mac)))
         };
         let mut found = self.nodes.iter().enumerate().filter(|(_, node)| owns(node));
         match (found.next(), found.next()) {
@@ -101,6 +103,12 @@ impl Cluster {
                 digest.update(b"serial number");
                 digest.update(encoded(&(&node.name, number)));
             }
+            for (at, nic) in node.nics.iter().enumerate() {
+                if let Some(settings) = nic.newer_settings() {
+                    digest.update(b"port");
+                    digest.update(encoded(&(&node.name, at, settings)));
+                }
+            }
             if let Some(partition) = &node.heartbeat_partition {
                 digest.update(b"heartbeat partition");
                 digest.update(encoded(&(&node.name, partition)));
@@ -111,6 +119,14 @@ impl Cluster {
             let passwords: Vec<&str> = node.fences.iter().map(|it| &*it.password.0).collect();
             digest.update(b"fences");
             digest.update(encoded(&(&node.name, &node.fences, passwords)));
+        }
+        for vip in self.vips.iter().filter(|vip| vip.addresses.len() > 1) {
+            digest.update(b"addresses");
+            digest.update(encoded(&(&vip.name, &vip.addresses)));
+        }
+        if (self.udp_port, self.announce_rate) != (UDP_PORT, ANNOUNCE_RATE) {
+            digest.update(b"network");
+            digest.update(encoded(&(self.udp_port, self.announce_rate)));
         }
         for group in self.groups.iter().filter(|group| !group.retry_when_down) {
             digest.update(b"no retry");

@@ -6,22 +6,22 @@
 //! the order of the groups. The limits of all parts were checked with the file, so nothing here can
 //! overflow.
 
+mod network;
+
 use core::fmt;
-use core::net::IpAddr;
 use core::time::Duration;
 
 use heapless::Vec;
 use kodo_engine::config as engine;
 use kodo_engine::timing::wait_bound;
 use kodo_engine::{GroupId, NodeId, NodeSet, ResourceId, limits};
-use kodo_netstack::config as netstack;
+use kodo_netstack::VipIndex;
 use kodo_node::ServiceSlots;
 use kodo_node::config::{Target, Wire};
 use kodo_node::io::{Line, Port, ServiceId};
 
 use crate::cluster::{
-    Cidr, Cluster, EvenSplit, Group, Member, Nic, NicId, NicRole, Node, Path, PathKind, Service,
-    SplitBrain, Worth, guard,
+    Cluster, EvenSplit, Group, Member, Path, PathKind, Service, SplitBrain, Worth, guard,
 };
 use crate::fixed::{id, word};
 use crate::kind::{role, volume};
@@ -68,11 +68,9 @@ impl Cluster {
             name: name.into(),
             known: self.nodes.iter().map(|node| node.name.clone()).collect(),
         })?;
-        let node = &self.nodes[position];
-        let public = self.public_lan();
         let service = |at| ServiceId(id(at));
         let services = (0..self.services.len()).map(|at| Target::Service(service(at)));
-        let vips = self.vips.iter().enumerate().map(|(at, vip)| vip.target(at, node));
+        let vips = (0..self.vips.len()).map(|at| Target::Vip(VipIndex(id(at))));
         let volumes = (0..self.volumes.len()).map(volume::target);
         let roles = self.roles().map(|(_, of)| Target::Role(service(of)));
         Ok(kodo_node::Config {
@@ -82,7 +80,8 @@ impl Cluster {
             netstack: self.netstack(position),
             paths: all(self.paths.iter().map(|path| wire(position, path))),
             resources: all(services.chain(vips).chain(volumes).chain(roles)),
-            public: port(node, public),
+            heard_on: all(self.heard_on(position)),
+            bind_timeout: self.bind_timeout(),
             act_timeout: self.act_timeout(),
             drills: self.drills,
         })
@@ -103,11 +102,6 @@ impl Cluster {
         let mut config = self.node(name).map_err(|error| error.to_string())?;
         let slots = config.assign_slots(running).map_err(|unfit| unfit.to_string())?;
         Ok((config, slots))
-    }
-
-    fn public_lan(&self) -> usize {
-        let public = self.paths.iter().find(|path| path.public);
-        public.map_or(0, |path| path.index)
     }
 
     /// The longest release of a guarded group.
@@ -139,7 +133,7 @@ impl Cluster {
         wait_bound(self.timing.lease, release)
     }
 
-    fn act_timeout(&self) -> Duration {
+    pub(crate) fn act_timeout(&self) -> Duration {
         ACT_TIMEOUT.max(self.timing.deadtime)
     }
 
@@ -166,7 +160,7 @@ impl Cluster {
         let timing = &self.timing;
         let act = self.act_timeout();
         let services = self.services.iter().map(|service| service.resource(act));
-        let vips = self.vips.iter().map(|vip| vip.resource(act));
+        let vips = self.vips.iter().map(|vip| vip.resource(self));
         let volumes = self.volumes.iter().enumerate().map(|(at, volume)| volume.resource(at));
         let roles = self.roles().map(|(_, of)| role::resource(&self.services[of], of, act));
         kodo_engine::Config {
@@ -254,67 +248,6 @@ impl Cluster {
     fn supervisor(&self) -> kodo_resource::service::Config {
         kodo_resource::service::Config { services: all(self.services.iter().map(Service::config)) }
     }
-
-    fn netstack(&self, me: usize) -> kodo_netstack::Config {
-        let node = &self.nodes[me];
-        let others = || self.nodes.iter().enumerate().filter(|(at, _)| *at != me);
-        let lans = || others().flat_map(|(_, node)| Self::ports(node, NicRole::Lan));
-        let mac = |nic: &Nic| match nic.id {
-            NicId::Mac(mac) => Some(mac),
-            NicId::Pci(_) | NicId::Order(_) => None,
-        };
-        // The netstack takes a member that it does not know for a machine outside the cluster.
-        let room = kodo_netstack::limits::MEMBERS;
-        let known = lans().count() <= room && lans().all(|(_, nic)| mac(nic).is_some());
-        let comes_here = |vip: usize| {
-            let mut groups = self.groups.iter();
-            let group = groups.find(|group| group.members.contains(&Member::Vip(vip)));
-            group.is_some_and(|group| self.location(group)[me].is_some())
-        };
-        netstack::Config {
-            members: all(lans().filter_map(|(_, nic)| mac(nic)).take(room)),
-            ports: all(node.nics.iter().map(|nic| netstack::PortConfig {
-                addresses: all(nic.addresses.iter().map(Cidr::network)),
-                gateways: all(nic.gateways.iter().copied()),
-            })),
-            lines: id(node.serial.len() + usize::from(node.heartbeat_partition.is_some())),
-            vips: all(self
-                .vips
-                .iter()
-                .enumerate()
-                .map(|(at, vip)| vip.config(node, known && comes_here(at)))),
-            targets: all(self.ping.iter().map(|address| netstack::TargetConfig {
-                address: *address,
-                port: Port(self.towards(node, *address).0),
-                // An answer renews the lease as a heartbeat does. It has to pass a lossy LAN both
-                // ways, so twice as many are lost.
-                interval: self.timing.keepalive / 2,
-            })),
-            witness: self.witness.as_ref().map(|witness| netstack::WitnessConfig {
-                address: witness.address,
-                udp: witness.port,
-                port: Port(self.towards(node, witness.address).0),
-            }),
-        }
-    }
-
-    /// The lan port that reaches a ping target, in its network or by a gateway. The clients' LAN is
-    /// preferred.
-    fn towards(&self, node: &Node, target: IpAddr) -> Port {
-        let public = port(node, self.public_lan());
-        let lans = || {
-            let public =
-                node.nics.get(usize::from(public.0)).map(|nic| (usize::from(public.0), nic));
-            public.into_iter().chain(Self::ports(node, NicRole::Lan))
-        };
-        let direct = lans().find(|(_, nic)| nic.addresses.iter().any(|own| own.contains(target)));
-        let routed = || {
-            lans().find(|(_, nic)| {
-                nic.gateways.iter().any(|gateway| gateway.is_ipv4() == target.is_ipv4())
-            })
-        };
-        direct.or_else(routed).map_or(public, |(position, _)| Port(id(position)))
-    }
 }
 
 /// A node's end of a path, if it has one.
@@ -328,12 +261,6 @@ fn wire(node: usize, path: &Path) -> Option<Wire> {
 
 fn ends(path: &Path) -> NodeSet {
     path.ends.iter().map(|end| NodeId(id(end.node))).collect()
-}
-
-/// The node's port on the n-th LAN.
-pub(crate) fn port(node: &Node, lan: usize) -> Port {
-    let found = Cluster::ports(node, NicRole::Lan).nth(lan);
-    Port(found.map_or(0, |(position, _)| id(position)))
 }
 
 /// Collects items into a list of fixed capacity.

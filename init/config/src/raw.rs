@@ -12,10 +12,11 @@ use toml::Spanned;
 
 use crate::boot_range::BootRange;
 use crate::cluster::{
-    Affinity, Cidr, EvenSplit, FenceKind, Firmware, HealthRule, Mac, NicRole, OnStopFailure,
-    PciAddress, Profile, SplitBrain, Worth,
+    Affinity, BondMode, Cidr, EvenSplit, FenceKind, Firmware, HealthRule, Mac, NicId, NicRole,
+    OnStopFailure, PciAddress, Profile, Route, SplitBrain, Transport, Worth,
 };
 use crate::image::{Console, Microcode, Module, Suite};
+use crate::network::spelling::{Dhcp, OneOrList};
 use crate::partition::PartitionName;
 use crate::password::Password;
 use crate::serial_number::SerialNumber;
@@ -31,6 +32,8 @@ pub(crate) struct General {
     pub(crate) drills: Option<Spanned<bool>>,
     pub(crate) split_brain: Option<Text<SplitBrain>>,
     pub(crate) ping: Option<Spanned<Vec<Text<IpAddr>>>>,
+    pub(crate) udp_port: Option<Spanned<u16>>,
+    pub(crate) announce_rate: Option<Spanned<u32>>,
     pub(crate) even_split: Option<Text<EvenSplit>>,
     pub(crate) last_man_standing: Option<Spanned<bool>>,
     pub(crate) quarantine_exits: Option<Spanned<u8>>,
@@ -105,8 +108,15 @@ pub(crate) struct Nic {
     pub(crate) mac: Option<Text<Mac>>,
     pub(crate) pci: Option<Text<PciAddress>>,
     pub(crate) order: Option<Spanned<u8>>,
-    pub(crate) address: Option<Vec<Text<Cidr>>>,
+    pub(crate) bond: Option<Spanned<Vec<Text<NicId>>>>,
+    pub(crate) bond_mode: Option<Text<BondMode>>,
+    pub(crate) vlan: Option<Spanned<u16>>,
+    pub(crate) mtu: Option<Spanned<u16>>,
+    pub(crate) address: Option<Spanned<OneOrList<Dhcp, Cidr>>>,
     pub(crate) gateway: Option<Vec<Text<IpAddr>>>,
+    pub(crate) routes: Option<Vec<Text<Route>>>,
+    pub(crate) heartbeat: Option<Text<Transport>>,
+    pub(crate) forward: Option<Spanned<bool>>,
 }
 
 /// `[[node.serial]]`
@@ -223,12 +233,6 @@ impl Choice for EvenSplit {
 impl Choice for Firmware {
     const WHAT: &'static str = "a firmware selection";
     const WORDS: &'static [(&'static str, Self)] = &[("found", Self::Found), ("all", Self::All)];
-}
-
-impl Choice for NicRole {
-    const WHAT: &'static str = "a NIC's role";
-    const WORDS: &'static [(&'static str, Self)] =
-        &[("lan", Self::Lan), ("crossover", Self::Crossover)];
 }
 
 impl Choice for Failback {

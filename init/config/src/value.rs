@@ -345,13 +345,13 @@ fn netmask(text: &str) -> Option<u32> {
     (bits.count_ones() == bits.leading_ones() && bits != 0).then(|| bits.leading_ones())
 }
 
-/// The advice for "dhcp".
-pub(crate) const NO_DHCP: &str = "a node has no DHCP client: write a static address with its prefix length, such as \
-     \"192.168.0.18/24\", outside the DHCP server's pool";
+/// The advice for "dhcp" in the wrong place.
+pub(crate) const DHCP: &str = "write a static address, such as \"192.168.0.18/24\". Only a port with `role = \
+     \"management\"` can use DHCP: `address = \"dhcp\"`, without brackets";
 
 fn not_an_address(text: &str) -> ParseError {
     let help = if text.eq_ignore_ascii_case("dhcp") {
-        NO_DHCP
+        DHCP
     } else if text.starts_with(|c: char| c.is_ascii_alphabetic()) && !text.contains(':') {
         "write the numeric address: a host name would make failover depend on DNS"
     } else {

@@ -11,6 +11,7 @@ mod limits;
 mod many;
 mod meaning;
 mod messages;
+mod networks;
 mod origins;
 mod policy;
 mod ports;

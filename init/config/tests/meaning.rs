@@ -162,8 +162,8 @@ fn a_node_gets_its_own_ends() {
     };
     assert_eq!(one.paths[..], wires([0, 1]), "node1 names its crossover first");
     assert_eq!(two.paths[..], wires([1, 0]));
-    assert_eq!((one.public, two.public), (Port(1), Port(0)));
-    assert_eq!(one.netstack.vips[0].port.0, 1);
+    let port = |node: &kodo_node::Config| node.netstack.vips.iter().next().unwrap().1.port;
+    assert_eq!((port(&one), port(&two)), (Port(1), Port(0)));
     assert_eq!(one.netstack.targets[0].port.0, 1);
     assert_eq!(one.netstack.ports[1].addresses[0].address, IpAddr::from([192, 168, 0, 18]));
     assert_eq!((one.engine.me.0, two.engine.me.0), (0, 1));
@@ -179,7 +179,7 @@ fn a_node_gets_its_own_ends() {
 fn vips_are_searched_for_beforehand_where_all_members_are_known() {
     let stands = |text: &str| {
         let node = parse(text).unwrap().node("node1").unwrap();
-        (node.netstack.members.len(), node.netstack.vips[0].standing)
+        (node.netstack.members.len(), node.netstack.vips.iter().next().unwrap().1.standing)
     };
     assert_eq!(stands(&example()), (1, true));
     let by_place = with("mac = \"52:54:00:00:02:01\"", "pci = \"0000:03:00.0\"");

@@ -6,6 +6,7 @@ use std::path::Path;
 use kodo_config::Cluster;
 use kodo_node::config::Target;
 use kodo_node::io::ServiceId;
+use kodo_node::io::VipIndex;
 use kodo_node::{Config, ServiceSlots, Unfit};
 
 fn example() -> String {
@@ -54,7 +55,7 @@ fn what_is_new_comes_last_and_what_was_there_stays() {
     assert_eq!(members(&next, 0), ["more1", "vip1"]);
     assert_eq!(members(&next, 1), ["web", "vip"]);
     assert_eq!(next.supervisor.services[1].name, "more1");
-    assert_eq!(next.netstack.vips[1].address.to_string(), "192.168.0.101");
+    assert_eq!(next.netstack.vips.addresses(VipIndex(1))[0].to_string(), "192.168.0.101");
     assert_eq!(next.resources[2], Target::Service(ServiceId(1)));
 }
 
@@ -85,7 +86,7 @@ fn a_vip_by_another_name_keeps_its_place_by_its_address() {
 fn tables_that_came_and_went_too_often_are_full() {
     let mut running = lowered(&example());
     let mut full = None;
-    for n in 1..20 {
+    for n in 1..80 {
         let mut next = lowered(&grown(n));
         match next.assign_slots(&running) {
             Ok(_) => running = next,
@@ -95,5 +96,5 @@ fn tables_that_came_and_went_too_often_are_full() {
             }
         }
     }
-    assert_eq!(full, Some((8, Unfit::Full)), "eight services, one of them web");
+    assert_eq!(full, Some((64, Unfit::Full)), "64 services, one of them web");
 }

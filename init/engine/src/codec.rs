@@ -47,10 +47,13 @@ pub const fn floor(groups: usize, echoes: usize) -> usize {
     HEADER + CORE + groups * GROUP + 1 + echoes * HEARS + MAC
 }
 
-const _: () = assert!(
-    floor(limits::GROUPS, limits::NODES - 1) + REGISTER <= limits::FRAME,
-    "the widest path echoes everybody and gossips"
-);
+/// The budget of a network path: room to echo every other node, and for an operator's register.
+pub const fn budget(groups: usize, nodes: usize) -> usize {
+    let needed = floor(groups, if nodes > 3 { nodes - 1 } else { 2 }) + REGISTER;
+    if needed > limits::FRAME { needed } else { limits::FRAME }
+}
+
+const _: () = assert!(budget(limits::GROUPS, limits::NODES) <= limits::HEARTBEAT, "it fits");
 
 /// A heartbeat's content, without the parts that depend on the path's budget.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -264,8 +267,8 @@ impl Codec {
         registers: impl Iterator<Item = Register>,
         budget: usize,
     ) -> Frame {
-        let mut bytes = [0u8; limits::FRAME];
-        let room = budget.min(limits::FRAME).saturating_sub(MAC);
+        let mut bytes = [0u8; limits::HEARTBEAT];
+        let room = budget.min(limits::HEARTBEAT).saturating_sub(MAC);
         bytes[0] = VERSION;
         bytes[1..HEADER].copy_from_slice(&self.cluster_id.to_le_bytes());
         let mut end = HEADER;
@@ -294,7 +297,7 @@ impl Codec {
     /// # Errors
     /// [`Reject::Malformed`], [`Reject::OtherCluster`] or [`Reject::Forged`].
     pub fn open(&self, bytes: &[u8]) -> Result<Beat, Reject> {
-        if bytes.len() < HEADER + MAC || bytes.len() > limits::FRAME || bytes[0] != VERSION {
+        if bytes.len() < HEADER + MAC || bytes.len() > limits::HEARTBEAT || bytes[0] != VERSION {
             return Err(Reject::Malformed);
         }
         if bytes[1..HEADER] != self.cluster_id.to_le_bytes() {

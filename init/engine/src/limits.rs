@@ -8,11 +8,11 @@ pub const NODES: usize = 32;
 /// Heartbeat paths of a cluster: two LANs, two crossovers, a few serial lines.
 pub const PATHS: usize = 8;
 /// Groups of a cluster.
-pub const GROUPS: usize = 8;
-/// Colocations of a cluster: each group with each other one.
-pub const COLOCATIONS: usize = GROUPS * (GROUPS - 1);
-/// Orders of a cluster: each group after each earlier one.
-pub const ORDERS: usize = GROUPS * (GROUPS - 1) / 2;
+pub const GROUPS: usize = 64;
+/// Colocations of a cluster: four for each group.
+pub const COLOCATIONS: usize = 256;
+/// Orders of a cluster: four for each group.
+pub const ORDERS: usize = 256;
 /// Groups that placement can handle; one bit each.
 pub const PLACED: usize = 64;
 /// Arrangements that placement tries before it takes the best one found. That is exact for clusters
@@ -20,13 +20,15 @@ pub const PLACED: usize = 64;
 pub const TRIES: usize = 2_000;
 /// Different reasons in the log line of one decision; there is no room for more.
 pub const REASONS: usize = 6;
-/// Members of one group.
-pub const MEMBERS: usize = 8;
-/// Resources of a cluster.
-pub const RESOURCES: usize = 32;
-/// Bytes of one heartbeat on the widest path. Leaves room for the Ethernet and UDP headers of a
-/// 1500-byte MTU.
+/// Members of one group: a gateway has a VIP on each of its LANs.
+pub const MEMBERS: usize = 32;
+/// Resources of a cluster: 64 each of VIPs, services and roles, and four volumes.
+pub const RESOURCES: usize = 196;
+/// The budget of a network path in bytes, unless the cluster needs more ([`crate::codec::budget`]).
+/// A path with less is narrow. It is part of every cluster file's hash.
 pub const FRAME: usize = 1280;
+/// Bytes of the longest heartbeat: that of the largest cluster.
+pub const HEARTBEAT: usize = 2944;
 /// Bytes of a node, group, path or resource name.
 pub const NAME: usize = 32;
 /// Heartbeats that one deadtime may span.
@@ -71,8 +73,8 @@ pub const WELL_AFTER: Now = Now::from_secs(120);
 pub const READING: Now = Now::from_secs(30);
 /// Longest back-off, in deadtimes, of a node that does not answer proposals.
 pub const BACKOFF: u32 = 16;
-/// Effects waiting to be polled.
-pub const EFFECTS: usize = 320;
+/// Effects waiting to be polled: the actions, and log lines.
+pub const EFFECTS: usize = ACTIONS + 110 + 3 * GROUPS;
 /// Room in that queue that only actions use; log lines are dropped (and counted) first. A resource
 /// starts, stops, is announced, and its gate opens and closes. A tick sends on every path, and
 /// changes do so once more. One question goes to the witness, and one table to the disk.
@@ -81,8 +83,8 @@ pub const ACTIONS: usize = 6 * RESOURCES + 2 * PATHS + 2;
 /// group; maintenance; the cluster file.
 pub const REGISTERS: usize = 2 * NODES + 3 * GROUPS + 2;
 /// Bytes of the table of all registers on disk. [`crate::table`] asserts that a full table fits,
-/// and `kodo-node` that it fits a slot, which is written as one.
-pub const STATE: usize = 2304;
+/// and `kodo-node` that it fits a slot.
+pub const STATE: usize = 6000;
 /// An unread state partition is an alert this long after the kernel's boot. Slow firmware on a
 /// storage controller takes ten seconds.
 pub const STATE_UNREAD: Now = Now::from_secs(20);

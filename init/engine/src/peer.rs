@@ -49,7 +49,7 @@ pub(crate) struct Reported {
     pub(crate) plan: u32,
     pub(crate) disk: Disk,
     /// By this node's group ids. `None` for a group that the peer's file lacks.
-    pub(crate) groups: [Option<Word>; limits::GROUPS],
+    pub(crate) groups: Vec<Option<Word>, { limits::GROUPS }>,
     /// It holds a group that this node's file lacks.
     pub(crate) strange: bool,
     /// Its judgement of this node's incarnation.
@@ -71,14 +71,16 @@ pub(crate) struct Word {
 }
 
 impl Reported {
-    /// From a fresh heartbeat. `acceptance` and `paths` come from its echo of this node.
+    /// From a fresh heartbeat. `acceptance` and `paths` come from its echo of this node. `count` is
+    /// the number of groups in this node's file.
     pub(crate) fn new(
         beat: &Beat,
         me: NodeId,
         boot: BootId,
+        count: usize,
         group_of: impl Fn(u32) -> Option<GroupId>,
     ) -> Reported {
-        let mut groups = [None; limits::GROUPS];
+        let mut groups: Vec<_, _> = core::iter::repeat_n(None, count).collect();
         let mut strange = false;
         // Such a sender reports bans only for older releases.
         let hands_over = beat.core.outstanding.contains(beat.core.sender);
@@ -141,9 +143,9 @@ impl Reported {
 
     /// Renumbers the groups after a change of this node's cluster file. `from` gives the old id of
     /// each group. Nothing is known yet about new groups.
-    pub(crate) fn regroup(&mut self, from: &[Option<GroupId>; limits::GROUPS]) {
-        let old = self.groups;
-        self.groups = from.map(|group| group.and_then(|group| old[group.index()]));
+    pub(crate) fn regroup(&mut self, from: &[Option<GroupId>]) {
+        let old = core::mem::take(&mut self.groups);
+        self.groups = from.iter().map(|group| group.and_then(|group| old[group.index()])).collect();
         let kept = |n: usize| from.iter().flatten().any(|group| group.index() == n);
         let holds = |word: &Option<Word>| word.is_some_and(|word| word.claim.may_act());
         self.strange |= old.iter().enumerate().any(|(n, word)| holds(word) && !kept(n));

@@ -103,7 +103,7 @@ impl GroupSet {
 }
 
 /// For each group of the new file: its id in the old file.
-pub(crate) type From = [Option<GroupId>; limits::GROUPS];
+pub(crate) type From = Vec<Option<GroupId>, { limits::GROUPS }>;
 
 /// The groups of `old` that stop when a cluster changes to `new`. Resources must have the same
 /// slots in both.
@@ -118,11 +118,7 @@ pub fn parting(old: &Config, new: &Config) -> Result<impl Iterator<Item = GroupI
 
 /// Matches the groups of two files by their names' tags.
 pub(crate) fn matched(old: &Config, new: &Config) -> From {
-    let mut from = [None; limits::GROUPS];
-    for (slot, group) in from.iter_mut().zip(&new.groups) {
-        *slot = twin(old, group).map(|(id, _)| id);
-    }
-    from
+    new.groups.iter().map(|group| twin(old, group).map(|(id, _)| id)).collect()
 }
 
 /// Whether a cluster that runs `old` may change to `new`, and which groups of `old` must be down
@@ -177,20 +173,27 @@ fn twin<'a>(config: &'a Config, group: &Group) -> Option<(GroupId, &'a Group)> {
     Some((GroupId::from_index(n), found))
 }
 
-/// Whether a group may go on running across the change: only settings about its place differ.
+/// Whether a group may go on running across the change. Settings about its place may differ. It may
+/// also get new VIPs, and lose VIPs whose addresses no group has afterwards.
 fn is_same(old: &Config, was: &Group, new: &Config, is: &Group) -> bool {
     let nature = |group: &Group| (group.guarded, group.clones.is_some());
     let resource = |id: &ResourceId| {
         let (was, is) = (&old.resources[id.index()], &new.resources[id.index()]);
         (&was.name, was.spec_hash) == (&is.name, is.spec_hash)
     };
-    nature(was) == nature(is) && was.members == is.members && was.members.iter().all(resource)
+    let lacks = |file: &Config, id: &ResourceId| {
+        let gated = new.exclusivity(*id).is_gated();
+        gated && !file.groups.iter().any(|group| group.members.contains(id))
+    };
+    let before = was.members.iter().filter(|id| !lacks(new, id));
+    let after = is.members.iter().filter(|id| !lacks(old, id));
+    nature(was) == nature(is) && before.eq(after) && was.members.iter().all(resource)
 }
 
 fn fixed(old: &Config, new: &Config) -> Option<Fixed> {
     // The interval and budget of a serial line depend on the number of groups.
     let wires = |config: &Config| -> Vec<_, { limits::PATHS }> {
-        let wire = |path: &Path| (path.name.clone(), path.public, path.ends);
+        let wire = |path: &Path| (path.name.clone(), path.ends);
         config.paths.iter().map(wire).collect()
     };
     let same = [

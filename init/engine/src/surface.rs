@@ -12,7 +12,7 @@ use heapless::Vec;
 use serde::{Deserialize, Serialize};
 
 /// One heartbeat, encoded and authenticated.
-pub type Frame = Vec<u8, { limits::FRAME }>;
+pub type Frame = Vec<u8, { limits::HEARTBEAT }>;
 
 /// An effect for the caller to perform, in the order of `poll_effect`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -98,7 +98,7 @@ pub(crate) fn reported() -> Reported {
         ballot: None,
         plan: 0,
         disk: Disk::None,
-        groups: [None; limits::GROUPS],
+        groups: [None; limits::GROUPS].into(),
         strange: false,
         acceptance: Acceptance::Candidate,
         paths: 0,

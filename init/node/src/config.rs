@@ -2,15 +2,13 @@
 //!
 //! `kodo-config` makes it from a validated cluster file. It is not validated again here.
 
-use core::net::IpAddr;
-
 use heapless::Vec;
 use kodo_engine::Now;
 use kodo_engine::limits as engine;
 pub use kodo_netstack::Wire;
 use serde::{Deserialize, Serialize};
 
-use crate::io::{Port, ServiceId, VolumeId};
+use crate::io::{Port, ServiceId, VipIndex, VolumeId};
 use crate::limits;
 use crate::status::Name;
 
@@ -29,10 +27,13 @@ pub struct Config {
     pub paths: Vec<Option<Wire>, { engine::PATHS }>,
     /// The VIP, service, role or volume of each resource, by `ResourceId`.
     pub resources: Vec<Target, { engine::RESOURCES }>,
-    /// The port on which clients reach the VIPs.
-    pub public: Port,
+    /// For each port, the port whose heartbeats tell the other nodes' hardware addresses on it:
+    /// itself, or another VLAN on its NIC or bond.
+    pub heard_on: Vec<Port, { limits::PORTS }>,
     /// Time within which a privileged helper must answer. Later counts as a failure.
     pub act_timeout: Now,
+    /// The same for binding or removing a VIP. It grows with the number of addresses.
+    pub bind_timeout: Now,
     /// Whether [`crate::io::Drill`] is allowed.
     pub drills: bool,
 }
@@ -41,20 +42,24 @@ pub struct Config {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Target {
     /// A VIP.
-    Vip {
-        /// Position in the VIPs of `kodo_netstack::Config`, below [`limits::VIPS`].
-        index: u8,
-        /// The port that carries it on this node.
-        port: Port,
-        /// The address.
-        address: IpAddr,
-    },
+    Vip(VipIndex),
     /// A service.
     Service(ServiceId),
     /// The promoted role of this service's instance here.
     Role(ServiceId),
     /// A volume or synced directory.
     Volume(VolumeId),
+}
+
+impl Target {
+    /// The VIP, if it is one.
+    #[must_use]
+    pub fn vip(self) -> Option<VipIndex> {
+        match self {
+            Target::Vip(vip) => Some(vip),
+            _ => None,
+        }
+    }
 }
 
 const _: () = assert!(

@@ -8,7 +8,7 @@ use kodo_engine::surface::{Command, Fatal, Health, Level, Reason, Refusal};
 pub use kodo_engine::surface::{CopyState, CopyStatus};
 use kodo_engine::table::Block;
 use kodo_engine::{GroupId, NodeId, NodeSet, Now};
-pub use kodo_netstack::{Line, Port};
+pub use kodo_netstack::{Line, Port, Selection, VipIndex};
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
@@ -222,7 +222,7 @@ pub enum Output {
     /// services and VIPs.
     Adopted(u64),
     /// Set the kernel's gate for this VIP to pass exactly this.
-    Gate(core::net::IpAddr, Passage),
+    Gate(VipIndex, Passage),
     /// Switch this node off. Answer with [`Input::Fenced`].
     Fence(NodeId),
     /// The copy of this volume here may mark the other one as outdated and accept writes alone. The
@@ -259,10 +259,13 @@ pub struct Passage {
 /// An action that needs a privileged helper. Each is idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
-    /// Bind a VIP to a port (prefix /32 or /128, no DAD).
-    AddAddress(Port, core::net::IpAddr),
-    /// Remove a VIP from a port. Succeeds if the VIP is not there.
-    DelAddress(Port, core::net::IpAddr),
+    /// Bind these addresses of a VIP to its port, without DAD, and remove all its others, also
+    /// those that an earlier cluster file gave it.
+    Bind(VipIndex, Selection),
+    /// The same for a VIP that is up.
+    Rebind(VipIndex, Selection),
+    /// Remove all addresses of a VIP. Succeeds if they are not there.
+    Unbind(VipIndex),
     /// Run a service in its cgroup. Done when the exec succeeded.
     Spawn(ServiceId, Reason),
     /// Send TERM to the main process of a service.

@@ -1,8 +1,12 @@
 //! Bounds of the node's own buffers, checked against those of its parts.
 
-pub use kodo_netstack::limits::{LINES, PACKET, PORTS, SERIAL, VIPS};
+pub use kodo_netstack::limits::{LINES, LIST, PACKET, PORTS, SERIAL, VIP_ADDRESSES, VIPS};
 pub use kodo_resource::service::limits::SERVICES;
 
+/// NICs that the ports of one node use.
+pub const NICS: usize = 16;
+/// IPv6 addresses of all VIPs. The kernel's time to bind them grows with the square.
+pub const VIP_ADDRESSES_IPV6: usize = 256;
 /// Volumes and synced directories of a cluster: one for each service that keeps data of its own.
 pub const VOLUMES: usize = 4;
 /// Bytes of the reason why an order stays open: five of the longest names and some text.
@@ -15,9 +19,8 @@ pub const NAME: usize = kodo_engine::limits::NAME;
 pub const ADDRESS: usize = 45;
 /// Bytes of a hardware address as text.
 pub const MAC: usize = 17;
-/// Bytes of one of the two slots of the state partition: one page, which every disk writes as a
-/// unit.
-pub const SLOT: usize = 4096;
+/// Bytes of one of the two slots of the state partition: two pages.
+pub const SLOT: usize = 8192;
 /// Bytes of one log line: as much as a wide terminal shows.
 pub const LOG_TEXT: usize = 200;
 /// Delay between the answer to a drill and the fault, so that the operator gets the answer.
@@ -30,7 +33,7 @@ pub const LAST_REQUESTS: kodo_engine::Now = kodo_engine::Now::from_secs(2);
 /// The old node's services wait at most this long for the new node's.
 pub const LINGER: kodo_engine::Now = kodo_engine::Now::from_secs(10);
 /// Log lines kept in the ring.
-pub const LOG_RING: usize = 256;
+pub const LOG_RING: usize = 1024;
 /// Log lines in one reply to the admin child.
 pub const LOG_PAGE: usize = 16;
 
@@ -46,6 +49,8 @@ const _: () = assert!(
             + kodo_netstack::limits::GONE_TIME.as_millis(),
     "who waits for an address sees that it is free before another node takes the group"
 );
+const _: () =
+    assert!(kodo_netstack::limits::HEARTBEAT >= kodo_engine::limits::HEARTBEAT, "it fits");
 const _: () = assert!(SLOT >= kodo_engine::limits::STATE, "a slot holds a table");
 const _: () = assert!(LOG_PAGE <= LOG_RING, "a page comes from the ring");
 const _: () = assert!(ILLNESS + 40 <= LOG_TEXT, "a log line says it whole");

@@ -50,6 +50,8 @@ pub struct Node {
     /// Reason for the health that this node reports, or for a worse one that is about to follow.
     pub(crate) illness: String<{ limits::ILLNESS }>,
     pub(crate) vips: [Vip; limits::VIPS],
+    /// Whether the net helper is changing the addresses of a VIP that is up.
+    pub(crate) rebinding: [bool; limits::VIPS],
     pub(crate) volumes: [Volume; limits::VOLUMES],
     /// The copies of the volumes here.
     pub(crate) copies: [(CopyStatus, VolumeFacts); limits::VOLUMES],
@@ -88,6 +90,7 @@ impl Node {
             gate: false,
             illness: String::new(),
             vips: [Vip::default(); limits::VIPS],
+            rebinding: [false; limits::VIPS],
             volumes: [Volume::default(); limits::VOLUMES],
             copies: Default::default(),
             holds: Default::default(),
@@ -199,6 +202,8 @@ impl Node {
             }
             if let Some(event) = self.netstack.poll_event() {
                 self.heard(event);
+            } else if self.rebind() {
+                continue;
             } else if let Some(event) = self.supervisor.poll_event() {
                 self.child(event);
             } else if let Some(action) = self.supervisor.poll_action() {
@@ -254,6 +259,7 @@ impl Node {
     }
 
     fn packet(&mut self, port: Port, frame: &[u8]) {
+        let path = self.path_of(Wire::Port(port));
         let (payload, source) = match self.netstack.handle_packet(self.now, port, frame) {
             Ingress::Heartbeat { payload, source } => (payload, source),
             Ingress::Answer { payload } => {
@@ -263,12 +269,12 @@ impl Node {
             }
             Ingress::Done => return,
         };
-        // Looked up first, because the payload borrows only the frame.
-        let path = self.path_of(Wire::Port(port));
         let sender = path.and_then(|path| self.engine.handle_frame(self.now, path, payload).ok());
         if let Some(node) = sender {
-            self.netstack.learn_member(source);
-            self.meet(node, port, source.0);
+            if let Some(source) = source {
+                self.netstack.learn_member(source);
+                self.meet(node, port, source.0);
+            }
             self.keep_returning_services();
         }
     }
@@ -304,7 +310,7 @@ impl Node {
             Effect::Send(path, frame) => {
                 if let Some(wire) = self.config.paths[path.index()] {
                     // The netstack counts what it cannot send. The next heartbeat tries again.
-                    self.netstack.send(wire, &frame);
+                    self.netstack.send(self.now, wire, &frame);
                 }
             }
             Effect::Ask(question) => {
@@ -342,10 +348,10 @@ impl Node {
         use kodo_netstack::Event;
         match event {
             Event::AddressFree(vip) => self.vip_free(vip),
-            Event::AddressTaken(vip, mac) => self.vip_taken(vip, mac),
-            Event::Conflict(vip, mac) => {
+            Event::AddressTaken(vip, address, mac) => self.vip_taken(vip, address, mac),
+            Event::Conflict(_, address, mac) => {
                 let more = ", a node of this cluster";
-                self.log_rival(vip, mac, "has two owners on the LAN", more);
+                self.log_rival(address, mac, "has two owners on the LAN", more);
             }
             Event::Answered { sent, .. } => self.engine.handle_ping(self.now, sent),
         }
@@ -359,12 +365,9 @@ impl Node {
             self.log.write(self.now, Level::Warn, text);
         }
         match action {
-            Action::AddAddress(port, address) => {
-                self.vip_cue(*port, *address, Cue::Added(result.is_ok()));
-            }
-            Action::DelAddress(port, address) => {
-                self.vip_cue(*port, *address, Cue::Removed(result.is_ok()));
-            }
+            Action::Bind(vip, _) => self.cue(*vip, Cue::Added(result.is_ok())),
+            Action::Rebind(vip, _) => self.rebound(*vip, result.is_ok()),
+            Action::Unbind(vip) => self.cue(*vip, Cue::Removed(result.is_ok())),
             Action::Mount(id, reason) => {
                 self.volume_cue(*id, volume::Cue::Mounted(result.is_ok()), *reason);
             }

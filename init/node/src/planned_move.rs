@@ -21,7 +21,7 @@ use kodo_resource::service::{ServiceIndex, State};
 use kodo_resource::vip::{Cue, Vip};
 
 use crate::config::Target;
-use crate::io::{Output, Passage, Port, ServiceId};
+use crate::io::{Output, Passage, Port, ServiceId, VipIndex};
 use crate::limits;
 use crate::node::Node;
 
@@ -49,6 +49,13 @@ pub(crate) struct DelayedStop {
     moved_at: Option<Now>,
 }
 
+impl VipGate {
+    /// Closes the gate and forgets the other nodes: the VIP is another one now.
+    pub(crate) fn reset(&mut self) {
+        *self = VipGate { passage: self.passage, ..VipGate::default() };
+    }
+}
+
 impl DelayedStop {
     fn due_at(self) -> Now {
         self.moved_at.map_or(self.until, |at| self.until.min(at + limits::LAST_REQUESTS))
@@ -61,10 +68,10 @@ pub(crate) type Neighbours = [[Option<[u8; 6]>; limits::PORTS]; kodo_engine::lim
 impl Node {
     /// Moves the deadline of a VIP's gate, as the engine orders.
     pub(crate) fn move_gate(&mut self, resource: ResourceId, until: Now) {
-        let Target::Vip { index, .. } = self.target(resource) else {
+        let Target::Vip(index) = self.target(resource) else {
             return;
         };
-        let n = usize::from(index);
+        let n = usize::from(index.0);
         let (was_open, opens) = (self.gates[n].until > self.now, until > self.now);
         self.gates[n].until = until;
         if was_open == opens {
@@ -82,8 +89,8 @@ impl Node {
     }
 
     /// Stops a VIP: at once, or after the time for its connections.
-    pub(crate) fn leave_vip(&mut self, index: u8) {
-        let shared = self.gates[usize::from(index)].shared.is_some();
+    pub(crate) fn leave_vip(&mut self, index: VipIndex) {
+        let shared = self.gates[usize::from(index.0)].shared.is_some();
         self.cue(index, if shared { Cue::HandOver } else { Cue::Stop });
     }
 
@@ -104,7 +111,7 @@ impl Node {
         let own = [Target::Service(service), Target::Role(service)].map(|it| self.resource_of(it));
         let serves = |member: &ResourceId| own.contains(&Some(*member));
         let aside = |member: &ResourceId| match self.target(*member) {
-            Target::Vip { index, .. } => self.vips[usize::from(index)] == Vip::Aside,
+            Target::Vip(index) => self.vips[usize::from(index.0)] == Vip::Aside,
             _ => false,
         };
         let mut groups = self.config.engine.groups.iter();
@@ -117,7 +124,8 @@ impl Node {
     pub(crate) fn end_planned_moves(&mut self) {
         self.keep_returning_services();
         let mut unserved = [None; limits::SERVICES];
-        for (service, unserved) in (0..).zip(&mut unserved) {
+        for (service, unserved) in (0..).zip(&mut unserved[..self.config.supervisor.services.len()])
+        {
             let Some(mut stop) = self.delayed_stops[usize::from(service)].take() else {
                 continue;
             };
@@ -134,17 +142,18 @@ impl Node {
             }
         }
         for n in 0..self.config.resources.len() {
-            let Target::Vip { index, .. } = self.config.resources[n] else {
+            let Target::Vip(index) = self.config.resources[n] else {
                 continue;
             };
             let group = self.group_of(ResourceId::from_index(n));
             let holder = group.and_then(|group| self.engine.holder(group));
             let holder = holder.and_then(|(node, _)| self.address_of(node, index));
             let is_due_here = group.is_some_and(|group| self.engine.is_planned_here(group));
-            let gate = &mut self.gates[usize::from(index)];
+            let gate = &mut self.gates[usize::from(index.0)];
             // The previous holder stays the neighbour until there is a new one.
             gate.holder = holder.or(gate.holder);
-            let over = |until: Now| until <= self.now || unserved.contains(&group);
+            let over =
+                |until: Now| until <= self.now || group.is_none() || unserved.contains(&group);
             if gate.shared.take_if(|(_, until)| over(*until)).is_some() {
                 // A node that hands the group back still needs its frames returned.
                 gate.holder = gate.holder.filter(|_| holder.is_some() || is_due_here);
@@ -156,7 +165,7 @@ impl Node {
     /// Cancels the delayed stops of services whose group starts here again. A service that has
     /// failed meanwhile is stopped at once, so that the group need not wait for it.
     pub(crate) fn keep_returning_services(&mut self) {
-        for (service, n) in (0..).zip(0..limits::SERVICES) {
+        for (service, n) in (0..).zip(0..self.config.supervisor.services.len()) {
             if self.delayed_stops[n].is_none() {
                 continue;
             }
@@ -175,14 +184,19 @@ impl Node {
 
     /// When the next service or VIP that stays here must stop.
     pub(crate) fn planned_moves_deadline(&self) -> Option<Now> {
-        let shared = self.gates.iter().filter_map(|gate| gate.shared);
-        let stops = self.delayed_stops.iter().flatten().map(|stop| stop.due_at());
+        let gates = &self.gates[..self.config.netstack.vips.count()];
+        let shared = gates.iter().filter_map(|gate| gate.shared);
+        let stops = self.delayed_stops[..self.config.supervisor.services.len()]
+            .iter()
+            .flatten()
+            .map(|stop| stop.due_at());
         shared.map(|(_, until)| until).chain(stops).min()
     }
 
     /// The next change to a gate.
     pub(crate) fn poll_gate(&mut self) -> Option<Output> {
-        for (n, vip) in self.config.netstack.vips.iter().enumerate() {
+        for (vip, _) in self.config.netstack.vips.iter() {
+            let n = usize::from(vip.0);
             let gate = &mut self.gates[n];
             let open = self.vips[n] == Vip::Up;
             // Until the VIP is bound, frames from the other node would be lost here.
@@ -197,7 +211,7 @@ impl Node {
             };
             if passage != gate.passage {
                 gate.passage = passage;
-                return Some(Output::Gate(vip.address, passage));
+                return Some(Output::Gate(vip, passage));
             }
         }
         None
@@ -209,8 +223,8 @@ impl Node {
     }
 
     /// The hardware address of a node on the port of a VIP.
-    fn address_of(&self, node: NodeId, vip: u8) -> Option<[u8; 6]> {
-        let port = self.config.netstack.vips[usize::from(vip)].port;
+    fn address_of(&self, node: NodeId, vip: VipIndex) -> Option<[u8; 6]> {
+        let port = self.config.heard_on[usize::from(self.config.netstack.vips.get(vip)?.port.0)];
         self.neighbours[node.index()][usize::from(port.0)]
     }
 
@@ -220,7 +234,7 @@ impl Node {
         let single = |member: &ResourceId| match self.target(*member) {
             Target::Role(service) => self.supervisor.is_told(ServiceIndex(service.0)),
             Target::Volume(_) => true,
-            Target::Vip { .. } | Target::Service(_) => false,
+            Target::Vip(_) | Target::Service(_) => false,
         };
         !group.guarded && !group.members.iter().any(single)
     }

@@ -7,9 +7,7 @@ use kodo_engine::config::Group;
 use kodo_engine::surface::{self, Health, MemberState, RunState};
 use kodo_engine::witness::{Reach, Word};
 use kodo_engine::{GroupId, NodeId, Now, PathId, ResourceId};
-use kodo_netstack::VipIndex;
 
-use crate::config::Target;
 use crate::limits;
 use crate::node::Node;
 use crate::status::{
@@ -44,6 +42,7 @@ impl Node {
             sees: self.engine.sees_nodes(self.now),
             nodes: nodes.map(|node| self.node_status(node)).collect(),
             groups: groups.map(|group| self.group_status(group)).collect(),
+            members: config.group_ids().flat_map(|group| self.member_status(group)).collect(),
             volumes: self.volume_status(),
             watchdog: self.watchdog.clone(),
             gate: self.gate,
@@ -65,12 +64,9 @@ impl Node {
         let groups = &self.config.engine.groups;
         let targets = (0..).map(ResourceId).zip(&self.config.resources);
         let strangers = targets.filter_map(|(resource, target)| {
-            let Target::Vip { index, address, .. } = target else {
-                return None;
-            };
-            let mac = self.netstack.stranger(VipIndex(*index))?;
+            let (address, mac) = self.netstack.stranger(target.vip()?)?;
             let group = groups.iter().find(|it| it.members.contains(&resource))?;
-            Some(Stranger { address: text(address), mac: text(&mac), group: group.name.clone() })
+            Some(Stranger { address: text(&address), mac: text(&mac), group: group.name.clone() })
         });
         strangers.take(limits::VIPS).collect()
     }
@@ -200,18 +196,19 @@ impl Node {
             }),
             sees: self.engine.sees_group(self.now, id),
             once: self.engine.wished_once(id),
-            members: group
-                .members
-                .iter()
-                .map(|member| MemberStatus {
-                    name: config.resources[member.index()].name.clone(),
-                    state: match state(self.engine.resource(*member)) {
-                        GroupState::Started if self.is_restarting(*member) => GroupState::Starting,
-                        state => state,
-                    },
-                })
-                .collect(),
         }
+    }
+
+    fn member_status(&self, group: GroupId) -> impl Iterator<Item = MemberStatus> {
+        let config = &self.config.engine;
+        config.groups[group.index()].members.iter().map(move |member| MemberStatus {
+            group: group.0,
+            name: config.resources[member.index()].name.clone(),
+            state: match state(self.engine.resource(*member)) {
+                GroupState::Started if self.is_restarting(*member) => GroupState::Starting,
+                state => state,
+            },
+        })
     }
 
     fn counters(&self) -> Counters {

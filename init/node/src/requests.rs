@@ -10,8 +10,8 @@ use crate::io::{Action, Token};
 use crate::limits;
 
 /// Pending requests: at most two for each VIP, volume and service (an attempt and its undoing), and
-/// one more for a service's hook.
-const OUTSTANDING: usize = 2 * (limits::VIPS + limits::VOLUMES) + 3 * limits::SERVICES;
+/// one more for a change of a VIP or a service's hook.
+const OUTSTANDING: usize = 3 * (limits::VIPS + limits::SERVICES) + 2 * limits::VOLUMES;
 
 #[derive(Debug, Default)]
 pub(crate) struct Requests {

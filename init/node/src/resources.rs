@@ -5,7 +5,6 @@
 
 use kodo_engine::ResourceId;
 use kodo_engine::surface::Reason;
-use kodo_netstack::VipIndex;
 use kodo_resource::service::ServiceIndex;
 use kodo_resource::vip::{Cue, Vip};
 use kodo_resource::volume;
@@ -17,7 +16,7 @@ use crate::services::code;
 impl Node {
     pub(crate) fn start(&mut self, resource: ResourceId, reason: Reason) {
         match self.target(resource) {
-            Target::Vip { index, .. } => self.cue(index, Cue::Start),
+            Target::Vip(index) => self.cue(index, Cue::Start),
             Target::Service(service) => {
                 let service = ServiceIndex(service.0);
                 self.supervisor.start(self.now, service, code(reason));
@@ -32,7 +31,7 @@ impl Node {
 
     pub(crate) fn stop(&mut self, resource: ResourceId, reason: Reason) {
         match self.target(resource) {
-            Target::Vip { index, .. } => self.leave_vip(index),
+            Target::Vip(index) => self.leave_vip(index),
             Target::Service(service) => self.leave_service(service, reason),
             Target::Role(service) => {
                 // Other nodes may rely on the end of the role. The release time of a group that is
@@ -47,17 +46,17 @@ impl Node {
 
     /// Looks for an address conflict early, because the resource may start here soon.
     pub(crate) fn prepare(&mut self, resource: ResourceId) {
-        if let Target::Vip { index, .. } = self.target(resource) {
-            self.netstack.probe(self.now, VipIndex(index));
+        if let Target::Vip(index) = self.target(resource) {
+            self.netstack.probe(self.now, index);
         }
     }
 
     /// Announces on the LAN again that the resource is here.
     pub(crate) fn announce(&mut self, resource: ResourceId) {
-        if let Target::Vip { index, .. } = self.target(resource)
-            && self.vips[usize::from(index)] == Vip::Up
+        if let Target::Vip(index) = self.target(resource)
+            && self.vips[usize::from(index.0)] == Vip::Up
         {
-            self.netstack.announce(self.now, VipIndex(index));
+            self.netstack.announce(self.now, index);
         }
     }
 

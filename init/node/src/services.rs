@@ -49,8 +49,9 @@ impl Node {
             Action::Kill(service) => (service, ActionKind::Kill),
             Action::Promote(service, _) => (service, ActionKind::Promote),
             Action::Demote(service) => (service, ActionKind::Demote),
-            Action::AddAddress(..)
-            | Action::DelAddress(..)
+            Action::Bind(..)
+            | Action::Rebind(..)
+            | Action::Unbind(_)
             | Action::Mount(..)
             | Action::Unmount(..) => return,
         };

@@ -51,6 +51,8 @@ pub struct Status {
     pub nodes: Vec<NodeStatus, { engine::NODES }>,
     /// All groups of the cluster file.
     pub groups: Vec<GroupStatus, { engine::GROUPS }>,
+    /// The members of all groups, in their order.
+    pub members: Vec<MemberStatus, { engine::RESOURCES }>,
     /// The volumes, as they are on this node.
     pub volumes: Vec<VolumeStatus, { limits::VOLUMES }>,
     /// The watchdog's name and the timeout that its driver granted.
@@ -73,6 +75,13 @@ pub struct Status {
     pub alerts: u32,
     /// The newest alert, and its age.
     pub last_alert: Option<(Now, String<{ limits::LOG_TEXT }>)>,
+}
+
+impl Status {
+    /// The members of the group at this position.
+    pub fn members_of(&self, group: usize) -> impl Iterator<Item = &MemberStatus> {
+        self.members.iter().filter(move |member| usize::from(member.group) == group)
+    }
 }
 
 /// A volume on this node.
@@ -254,8 +263,6 @@ pub struct GroupStatus {
     pub sees: State,
     /// Whether the operator's move order is forgotten when the group moves again.
     pub once: bool,
-    /// Its members and their states on this node.
-    pub members: Vec<MemberStatus, { engine::MEMBERS }>,
 }
 
 /// Why a group may not run on this node at present.
@@ -290,6 +297,8 @@ pub enum GroupState {
 /// One member of a group on this node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MemberStatus {
+    /// Its group, by position in [`Status::groups`].
+    pub group: u8,
     /// From the cluster file.
     pub name: Name,
     /// Its state on this node.

@@ -12,13 +12,14 @@ use kodo_engine::limits as engine;
 use kodo_engine::reload;
 use kodo_engine::surface::Level;
 use kodo_engine::{Now, ResourceId};
+use kodo_netstack::config::{VipConfig, Vips};
+use kodo_resource::vip::Cue;
 use serde::{Deserialize, Serialize};
 
 use crate::config::{Config, Target};
-use crate::io::{Output, ServiceId, Token};
+use crate::io::{Output, ServiceId, Token, VipIndex};
 use crate::limits;
 use crate::node::Node;
-use crate::planned_move::VipGate;
 
 /// The ids that a new file's services get, in the order of that file.
 pub type ServiceSlots = Vec<ServiceId, { limits::SERVICES }>;
@@ -34,7 +35,7 @@ pub enum Unfit {
     Tables,
     /// It has a volume that this machine was not booted with.
     Volumes,
-    /// No room: services and VIPs removed since boot keep their entries.
+    /// No room: services removed since boot keep their entries.
     Full,
 }
 
@@ -59,8 +60,9 @@ impl fmt::Display for Unfit {
 
 impl Config {
     /// Arranges the tables of a new file, which are in the order of that file, so that each service
-    /// and VIP keeps its id from `running`. A renamed VIP is recognised by its address. A removed
-    /// resource keeps its entry, but belongs to no group. New ones come last.
+    /// and VIP keeps its id from `running`. A renamed VIP is recognised by its addresses. A removed
+    /// resource keeps its entry, but belongs to no group; a VIP has no addresses then, and the next
+    /// file may use its entry. New ones come last.
     ///
     /// # Errors
     /// [`Unfit::Full`], or [`Unfit::Tables`] when the tables contradict each other.
@@ -69,10 +71,6 @@ impl Config {
             return Err(Unfit::Tables);
         }
         let mut arranged = running.clone();
-        for vip in &mut arranged.netstack.vips {
-            // Another machine may own this address until the new file claims it.
-            vip.standing = false;
-        }
         let mut slots: Vec<usize, { engine::RESOURCES }> = Vec::new();
         let mut services = ServiceSlots::new();
         for (n, resource) in self.engine.resources.iter().enumerate() {
@@ -81,7 +79,7 @@ impl Config {
                 let service = slots.get(of.index()).ok_or(Unfit::Tables)?;
                 *of = ResourceId::from_index(*service);
             }
-            let slot = running.slot_of(&resource, self.resources[n], &slots);
+            let slot = running.slot_of(&resource, self, n, &slots);
             let slot = arranged.put(slot, resource, self, n)?;
             if let Target::Service(service) = arranged.resources[slot] {
                 services.push(service).map_err(|_| Unfit::Full)?;
@@ -93,11 +91,42 @@ impl Config {
                 *member = ResourceId::from_index(slots[member.index()]);
             }
         }
+        self.netstack.vips =
+            self.arrange_vips(running, &mut arranged, &slots).ok_or(Unfit::Full)?;
         self.engine.resources = arranged.engine.resources;
         self.resources = arranged.resources;
         self.supervisor.services = arranged.supervisor.services;
-        self.netstack.vips = arranged.netstack.vips;
         Ok(services)
+    }
+
+    /// The table of this file's VIPs in their `arranged` slots. Decides which of the running ones
+    /// are redefined, and so must stop first: those that change their port, or lose an address to
+    /// another VIP, which may be on another node. All other addresses come and go while they run.
+    fn arrange_vips(
+        &self,
+        running: &Config,
+        arranged: &mut Config,
+        slots: &[usize],
+    ) -> Option<Vips> {
+        let (old, new) = (&running.netstack.vips, &self.netstack.vips);
+        let mut vips = Vips::default();
+        for (slot, target) in arranged.resources.iter().enumerate() {
+            let Target::Vip(index) = *target else { continue };
+            let from =
+                slots.iter().position(|it| *it == slot).and_then(|n| self.resources[n].vip());
+            match from {
+                Some(from) => vips.push(new.get(from)?, new.addresses(from).iter().copied())?,
+                None => vips.push(VipConfig { standing: false, ..old.get(index)? }, [])?,
+            }
+            if let Some(was) = old.get(index) {
+                let mut others = new.iter().map(|(other, _)| other).filter(|it| Some(*it) != from);
+                let redefined = was.port != vips.get(index)?.port
+                    || others.any(|other| overlap(old.addresses(index), new.addresses(other)));
+                let hash = running.engine.resources[slot].spec_hash;
+                arranged.engine.resources[slot].spec_hash = hash.wrapping_add(redefined.into());
+            }
+        }
+        Some(vips)
     }
 
     /// Puts the n-th resource of a file into this slot, or into a new one, and returns the slot.
@@ -133,14 +162,13 @@ impl Config {
                 Some(target @ Target::Volume(_)) => target,
                 _ => return Err(Unfit::Volumes),
             },
-            Target::Vip { index: from, port, address } => {
-                let at = match known {
-                    Some(Target::Vip { index, .. }) => Some(index),
-                    _ => None,
-                };
-                let vip = file.netstack.vips[usize::from(from)];
-                Target::Vip { index: place(&mut self.netstack.vips, at, vip)?, port, address }
-            }
+            Target::Vip(_) => match known {
+                Some(target @ Target::Vip(_)) => target,
+                _ => {
+                    let count = self.resources.iter().filter_map(|it| it.vip()).count();
+                    Target::Vip(VipIndex(count.try_into().map_err(|_| Unfit::Full)?))
+                }
+            },
         };
         let slot = slot.unwrap_or(self.resources.len());
         put_at(&mut self.engine.resources, slot, resource)?;
@@ -148,31 +176,45 @@ impl Config {
         Ok(slot)
     }
 
-    /// The position here of a resource of another file, if it exists and is not in `taken`.
-    fn slot_of(&self, wanted: &Resource, target: Target, taken: &[usize]) -> Option<usize> {
+    /// The position here of the n-th resource of a file, if it exists and is not in `taken`.
+    fn slot_of(
+        &self,
+        wanted: &Resource,
+        file: &Config,
+        n: usize,
+        taken: &[usize],
+    ) -> Option<usize> {
         let free = |n: &usize| !taken.contains(n);
         let all = || (0..self.engine.resources.len()).filter(free);
         let same = |n: &usize| {
             let known = &self.engine.resources[*n];
             (&known.name, known.exclusivity) == (&wanted.name, wanted.exclusivity)
         };
-        let Target::Vip { address, .. } = target else {
+        let Some(vip) = file.resources[n].vip() else {
             return all().find(same);
         };
-        let there = |n: &usize| matches!(self.resources[*n], Target::Vip { address: it, .. } if it == address);
-        all().find(same).or_else(|| all().find(there))
+        let addresses = |n: &usize| Some(self.netstack.vips.addresses(self.resources[*n].vip()?));
+        let is_named = |n: &usize| {
+            let name = &self.engine.resources[*n].name;
+            file.engine.resources.iter().any(|it| it.name == *name)
+        };
+        let unnamed = || all().filter(|n| !is_named(n));
+        let renamed = |n: &usize| {
+            addresses(n).is_some_and(|it| overlap(it, file.netstack.vips.addresses(vip)))
+        };
+        let retired = |n: &usize| addresses(n).is_some_and(<[_]>::is_empty);
+        all().find(same).or_else(|| unnamed().find(renamed)).or_else(|| unnamed().find(retired))
     }
 
     /// Whether every resource has its VIP, service, role or volume, and every group member exists.
     fn is_whole(&self) -> bool {
         let (engine, targets) = (&self.engine, &self.resources);
         let fits = |(resource, target): (&Resource, &Target)| match *target {
-            Target::Vip { index, address, .. } => {
-                let vip = self.netstack.vips.get(usize::from(index));
-                let known = vip.is_some_and(|vip| vip.address == address);
+            Target::Vip(index) => {
+                let vip = self.netstack.vips.get(index);
                 let port =
                     vip.is_some_and(|vip| usize::from(vip.port.0) < self.netstack.ports.len());
-                resource.exclusivity == Exclusivity::Gated && known && port
+                resource.exclusivity == Exclusivity::Gated && port
             }
             Target::Service(id) => {
                 let known = usize::from(id.0) < self.supervisor.services.len();
@@ -186,12 +228,15 @@ impl Config {
                 resource.exclusivity.is_data() && usize::from(id.0) < limits::VOLUMES
             }
         };
-        let twice = |n: usize| targets.iter().skip(n + 1).any(|other| is_one(targets[n], *other));
+        let twice = |n: usize| targets.iter().skip(n + 1).any(|other| targets[n] == *other);
         let mut members = engine.groups.iter().flat_map(|group| &group.members);
         engine.resources.len() == targets.len()
             && engine.resources.iter().zip(targets).all(fits)
             && !(0..targets.len()).any(twice)
             && members.all(|member| member.index() < targets.len())
+            && targets.iter().filter_map(|it| it.vip()).count() == self.netstack.vips.count()
+            && self.netstack.vips.is_valid()
+            && self.netstack.announce_rate > 0
             && self.supervisor.fault().is_none()
     }
 
@@ -200,31 +245,26 @@ impl Config {
         let (new, old) = (&self.netstack, &running.netstack);
         let wires = (&new.ports, new.lines, &new.targets, &new.witness);
         let same = wires == (&old.ports, old.lines, &old.targets, &old.witness)
-            && (&self.paths, self.public, self.act_timeout)
-                == (&running.paths, running.public, running.act_timeout);
+            && (&new.peers, new.udp_port) == (&old.peers, old.udp_port)
+            && (&self.paths, &self.heard_on, self.act_timeout)
+                == (&running.paths, &running.heard_on, running.act_timeout);
         if !same {
             return Err(Unfit::Ports);
         }
         let kept = running.resources.len() <= self.resources.len()
             && running.supervisor.services.len() <= self.supervisor.services.len()
-            && old.vips.len() <= new.vips.len();
+            && old.vips.count() <= new.vips.count();
         let mut slots = running.resources.iter().zip(&self.resources);
-        match kept && self.is_whole() && slots.all(|(was, is)| is_one(*was, *is)) {
+        match kept && self.is_whole() && slots.all(|(was, is)| was == is) {
             true => Ok(()),
             false => Err(Unfit::Tables),
         }
     }
 }
 
-/// Whether two targets have the same id: one service, one role, or one position of a VIP.
-fn is_one(one: Target, other: Target) -> bool {
-    match (one, other) {
-        (Target::Service(one), Target::Service(other))
-        | (Target::Role(one), Target::Role(other)) => one == other,
-        (Target::Vip { index: one, .. }, Target::Vip { index: other, .. }) => one == other,
-        (Target::Volume(one), Target::Volume(other)) => one == other,
-        _ => false,
-    }
+/// Whether two sorted lists have an address in common.
+fn overlap(one: &[core::net::IpAddr], other: &[core::net::IpAddr]) -> bool {
+    one.iter().any(|address| other.binary_search(address).is_ok())
 }
 
 /// Puts an item at its old position, or at the end, and returns the position.
@@ -246,8 +286,9 @@ fn put_at<T, const N: usize>(table: &mut Vec<T, N>, at: usize, item: T) -> Resul
 impl Node {
     /// Stages a cluster file that [`Config::assign_slots`] has arranged.
     pub(crate) fn stage(&mut self, token: Token, next: &Config) {
-        let staged = next
-            .suits(&self.config)
+        let busy = self.has_lost_addresses().then_some(Unfit::Engine(reload::Unfit::Busy));
+        let staged = busy
+            .map_or_else(|| next.suits(&self.config), Err)
             .and_then(|()| self.engine.stage(self.now, &next.engine).map_err(Unfit::Engine));
         let hash = next.engine.file_hash;
         match staged {
@@ -302,13 +343,20 @@ impl Node {
         assert!(next.engine.file_hash == hash, "the engine adopts what was staged with it");
         self.supervisor.adopt(self.now, &next.supervisor, hash);
         self.netstack.adopt(self.now, &next.netstack);
-        let vips = next.netstack.vips.iter().zip(&self.config.netstack.vips);
-        for (gate, (new, old)) in self.gates.iter_mut().zip(vips) {
-            if new.address != old.address {
-                *gate = VipGate::default();
+        let old = core::mem::replace(&mut self.config, next);
+        for (n, was) in old.engine.resources.iter().enumerate() {
+            let Some(vip) = old.resources[n].vip() else { continue };
+            let is = &self.config.engine.resources[n];
+            if (&was.name, was.spec_hash) != (&is.name, is.spec_hash) {
+                self.gates[usize::from(vip.0)].reset();
+            }
+            if old.netstack.vips.addresses(vip) != self.config.netstack.vips.addresses(vip)
+                || was.spec_hash != is.spec_hash
+            {
+                // What stays bound here after a planned move is outdated.
+                self.cue(vip, Cue::Over);
             }
         }
-        self.config = next;
         self.repeat_copies();
         Some(Output::Adopted(hash))
     }

@@ -1,8 +1,10 @@
 //! Connects the state machine of a VIP to the netstack, the net helper and the engine.
 //!
-//! The netstack detects address conflicts and announces the address, the net helper binds and
-//! removes it, and the engine gets the result.
+//! The netstack detects address conflicts and announces the addresses, the net helper binds and
+//! removes them, and the engine gets the result. While a VIP is up, single addresses come and go
+//! without the engine: by a new cluster file, or by a conflict.
 
+use core::fmt::Write as _;
 use core::net::IpAddr;
 
 use kodo_engine::ResourceId;
@@ -28,111 +30,130 @@ pub(crate) fn report(outcome: Outcome) -> Report {
 }
 
 impl Node {
+    /// The port of a VIP.
+    #[must_use]
+    pub fn port_of(&self, vip: VipIndex) -> Option<Port> {
+        Some(self.config.netstack.vips.get(vip)?.port)
+    }
+
     /// While this node has a lease, it defends its VIPs against machines outside the cluster.
     pub(crate) fn defend_vips(&mut self) {
         let leased = self.engine.holds_lease(self.now);
-        for target in &self.config.resources {
-            if let Target::Vip { index, .. } = target {
-                self.netstack.defend(VipIndex(*index), leased);
-            }
+        for (vip, _) in self.config.netstack.vips.iter() {
+            self.netstack.defend(vip, leased);
         }
     }
 
     /// Reports that the VIPs of a port, which could not be bound without it, can be bound now.
     pub(crate) fn port_came(&mut self, port: Port) {
-        for resource in self.config.engine.resource_ids() {
-            if let Target::Vip { index, port: at, .. } = self.target(resource)
-                && at == port
-                && self.netstack.stranger(VipIndex(index)).is_none()
-            {
-                self.engine.handle_report(self.now, resource, Report::Cleared);
+        for (vip, config) in self.config.netstack.vips.iter() {
+            if config.port == port && !self.netstack.is_blocked(vip) {
+                self.engine.handle_report(self.now, self.vip_resource(vip), Report::Cleared);
             }
         }
     }
 
-    /// No machine outside the cluster answers for the VIP, or none does any more.
+    /// No machine outside the cluster answers for addresses of the VIP, or none does any more.
     pub(crate) fn vip_free(&mut self, vip: VipIndex) {
-        if self.vips[usize::from(vip.0)] == Vip::Up {
-            let address = self.vip_target(vip.0).1;
-            let text = format_args!("VIP {address} has one owner again: the other host has gone");
-            self.log.write(self.now, Level::Info, text);
+        if self.vips[usize::from(vip.0)] == Vip::Up && self.netstack.stranger(vip).is_none() {
+            let name = &self.config.engine.resources[self.vip_resource(vip).index()].name;
+            let addresses = self.config.netstack.vips.addresses(vip);
+            self.log.write_with(self.now, Level::Info, |out| {
+                match addresses {
+                    [only] => write!(out, "VIP {only}"),
+                    _ => write!(out, "VIP {name}"),
+                }?;
+                out.write_str(" has one owner again: the other host has gone")
+            });
         }
-        self.cue(vip.0, Cue::Free);
+        self.cue(vip, Cue::Free);
     }
 
-    /// A machine outside the cluster answers for the VIP.
-    pub(crate) fn vip_taken(&mut self, vip: VipIndex, mac: Mac) {
+    /// A machine outside the cluster answers for an address of the VIP.
+    pub(crate) fn vip_taken(&mut self, vip: VipIndex, address: IpAddr, mac: Mac) {
         let young = self.netstack.is_young(self.now, vip);
-        let what = match self.vips[usize::from(vip.0)] {
-            Vip::Up if !young => "has two owners on the LAN",
-            _ => "is not bound here until that machine is gone",
+        let what = match self.netstack.announces(vip, address) && !young {
+            true => "has two owners on the LAN",
+            false => "is not bound here until that machine is gone",
         };
         let remedy = "; power that host off or give it another address";
-        self.log_rival(vip, mac, what, remedy);
-        self.cue(vip.0, if young { Cue::Contested } else { Cue::Taken });
+        self.log_rival(address, mac, what, remedy);
+        if self.netstack.is_blocked(vip) {
+            self.cue(vip, if young { Cue::Contested } else { Cue::Taken });
+        }
     }
 
-    pub(crate) fn log_rival(&mut self, vip: VipIndex, mac: Mac, what: &str, more: &str) {
-        let address = self.vip_target(vip.0).1;
+    pub(crate) fn log_rival(&mut self, address: IpAddr, mac: Mac, what: &str, more: &str) {
         let text = format_args!("VIP {address} {what}: {mac} answers for it{more}");
         self.log.write(self.now, Level::Alert, text);
     }
 
     /// Gives an event to the state machine of a VIP, and carries out the resulting step.
-    pub(crate) fn cue(&mut self, index: u8, cue: Cue) {
-        let Some(step) = self.vips[usize::from(index)].step(cue) else {
+    pub(crate) fn cue(&mut self, vip: VipIndex, cue: Cue) {
+        let Some(step) = self.vips[usize::from(vip.0)].step(cue) else {
             return;
         };
-        let (resource, address, port) = self.vip_target(index);
-        let until = self.now + self.config.act_timeout;
+        let until = self.now + self.config.bind_timeout;
         let outcome = match step {
-            Step::Probe => return self.netstack.probe(self.now, VipIndex(index)),
+            Step::Probe => return self.netstack.probe(self.now, vip),
             Step::Add => {
-                self.requests.ask(Action::AddAddress(port, address), until);
+                self.requests.ask(Action::Bind(vip, self.netstack.hold(vip)), until);
                 return;
             }
             Step::Remove => {
-                self.netstack.withdraw(self.now, VipIndex(index));
-                self.requests.ask(Action::DelAddress(port, address), until);
+                self.netstack.withdraw(self.now, vip);
+                self.requests.ask(Action::Unbind(vip), until);
                 return;
             }
             Step::Announce => {
-                self.netstack.announce(self.now, VipIndex(index));
+                self.netstack.announce(self.now, vip);
                 Outcome::Started
             }
             Step::Yield => {
-                self.netstack.withdraw(self.now, VipIndex(index));
+                self.netstack.withdraw(self.now, vip);
                 Outcome::Stopped
             }
             Step::Report(outcome) => outcome,
         };
-        self.engine.handle_report(self.now, resource, report(outcome));
+        self.engine.handle_report(self.now, self.vip_resource(vip), report(outcome));
     }
 
-    /// Handles the answer of the net helper about an address.
-    pub(crate) fn vip_cue(&mut self, port: Port, address: IpAddr, cue: Cue) {
-        let here = |target: &Target| match target {
-            Target::Vip { index, port: p, address: a } if *p == port && *a == address => {
-                Some(*index)
-            }
-            _ => None,
+    /// Asks for the change of one VIP that is up and should have other addresses. False if there is
+    /// none.
+    pub(crate) fn rebind(&mut self) -> bool {
+        let is_due = |vip: &VipIndex| {
+            let n = usize::from(vip.0);
+            self.vips[n] == Vip::Up && !self.rebinding[n] && self.netstack.is_stale(*vip)
         };
-        // If a new cluster file renamed the VIP, the address is in the table twice. One entry is
-        // down.
-        let mut all = self.config.resources.iter().filter_map(here);
-        if let Some(index) = all.find(|index| self.vips[usize::from(*index)] != Vip::Down) {
-            self.cue(index, cue);
-        }
+        let Some(vip) = self.config.netstack.vips.iter().map(|(vip, _)| vip).find(is_due) else {
+            return false;
+        };
+        self.rebinding[usize::from(vip.0)] = true;
+        let action = Action::Rebind(vip, self.netstack.hold(vip));
+        self.requests.ask(action, self.now + self.config.bind_timeout);
+        true
     }
 
-    fn vip_target(&self, wanted: u8) -> (ResourceId, IpAddr, Port) {
-        self.targets()
-            .find_map(|(resource, target)| match target {
-                Target::Vip { index, port, address } if index == wanted => {
-                    Some((resource, address, port))
-                }
-                _ => None,
-            })
-            .expect("every VIP index comes from the resource table")
+    /// Handles the net helper's answer to that change.
+    pub(crate) fn rebound(&mut self, vip: VipIndex, done: bool) {
+        self.rebinding[usize::from(vip.0)] = false;
+        self.cue(vip, Cue::Changed(done));
+    }
+
+    /// Whether an address that the cluster file has lost may still be bound here. Until it is gone,
+    /// no further file may give it to another group.
+    pub(crate) fn has_lost_addresses(&self) -> bool {
+        self.config.netstack.vips.iter().any(|(vip, _)| {
+            let n = usize::from(vip.0);
+            let is_retired = self.config.netstack.vips.addresses(vip).is_empty();
+            let is_bound = matches!(self.vips[n], Vip::Adding | Vip::Up);
+            self.rebinding[n]
+                || (is_retired && self.vips[n] != Vip::Down)
+                || (is_bound && self.netstack.is_stale(vip))
+        })
+    }
+
+    fn vip_resource(&self, vip: VipIndex) -> ResourceId {
+        self.resource_of(Target::Vip(vip)).expect("every VIP is in the resource table")
     }
 }

@@ -6,22 +6,30 @@ use kodo_engine::surface::Refusal;
 
 use crate::config::{Config, Target};
 use crate::io::{
-    ActError, Action, AgentCode, Drill, Exit, Halt, ProbeError, Refused, ServiceId, VolumeId,
+    ActError, Action, AgentCode, Drill, Exit, Halt, ProbeError, Refused, ServiceId, VipIndex,
+    VolumeId,
 };
 
 impl Action {
     /// Describes the action with the names of the cluster file.
     pub fn describe<'a>(&'a self, config: &'a Config) -> impl fmt::Display + 'a {
-        let name = |wanted: Target| {
+        let name = move |wanted: Target| {
             let mut all = config.resources.iter().zip(&config.engine.resources);
             let found = all.find(|(target, _)| **target == wanted);
             found.map_or("unknown", |(_, resource)| resource.name.as_str())
         };
         let service = move |id: &ServiceId| name(Target::Service(*id));
         let volume = move |id: &VolumeId| name(Target::Volume(*id));
+        let addresses = move |vip: &'a VipIndex| {
+            fmt::from_fn(move |f| match config.netstack.vips.addresses(*vip) {
+                [only] => write!(f, "{only}"),
+                _ => f.write_str(name(Target::Vip(*vip))),
+            })
+        };
         fmt::from_fn(move |f| match self {
-            Action::AddAddress(_, address) => write!(f, "binding VIP {address}"),
-            Action::DelAddress(_, address) => write!(f, "removing VIP {address}"),
+            Action::Bind(vip, _) => write!(f, "binding VIP {}", addresses(vip)),
+            Action::Rebind(vip, _) => write!(f, "changing VIP {}", addresses(vip)),
+            Action::Unbind(vip) => write!(f, "removing VIP {}", addresses(vip)),
             Action::Spawn(id, _) => write!(f, "starting service {}", service(id)),
             Action::Terminate(id) => write!(f, "terminating service {}", service(id)),
             Action::Kill(id) => write!(f, "killing service {}", service(id)),

@@ -47,6 +47,8 @@ pub enum Cue {
     Contested,
     /// The net helper bound it, or failed to.
     Added(bool),
+    /// The net helper changed its addresses while it was up, or failed to.
+    Changed(bool),
     /// The net helper removed it, or failed to.
     Removed(bool),
 }
@@ -80,7 +82,9 @@ impl Vip {
             (Vip::Up, Cue::Start) => (Vip::Up, Step::Report(Outcome::Started)),
             (Vip::Up, Cue::HandOver) => (Vip::Aside, Step::Yield),
             // A start would announce it without a search, beside the other machine.
-            (Vip::Aside, Cue::Over | Cue::Taken) => (Vip::Leaving, Step::Remove),
+            (Vip::Aside, Cue::Over | Cue::Taken | Cue::Changed(false)) => {
+                (Vip::Leaving, Step::Remove)
+            }
             (Vip::Leaving, Cue::Start) => {
                 *self = Vip::Removing(Outcome::Obstructed);
                 return None;
@@ -97,9 +101,13 @@ impl Vip {
                 (Vip::Removing(Outcome::Obstructed), Step::Remove)
             }
             (Vip::Probing, Cue::Taken) => (Vip::Probing, Step::Report(Outcome::Obstructed)),
-            (Vip::Adding, Cue::Added(true)) | (Vip::Aside, Cue::Start) => (Vip::Up, Step::Announce),
+            (Vip::Adding, Cue::Added(true))
+            | (Vip::Up, Cue::Changed(true))
+            | (Vip::Aside, Cue::Start) => (Vip::Up, Step::Announce),
             // An overdue or failed bind may still take effect, so it is undone first.
-            (Vip::Adding, Cue::Added(false)) => (Vip::Removing(Outcome::StartFailed), Step::Remove),
+            (Vip::Adding, Cue::Added(false)) | (Vip::Up, Cue::Changed(false)) => {
+                (Vip::Removing(Outcome::StartFailed), Step::Remove)
+            }
             // Removed even if it was never bound: this is cheap, and leaves no doubt.
             (
                 Vip::Down | Vip::Probing | Vip::Adding | Vip::Up | Vip::Kept | Vip::Aside,

@@ -19,11 +19,20 @@ pub(crate) enum Child {
     Boot,
     /// Switches other nodes off through their management controllers.
     Fence,
+    /// Leases the address of a management port.
+    Dhcp,
 }
 
 impl Child {
-    pub(crate) const ALL: [Child; 6] =
-        [Child::Admin, Child::Probe, Child::Console, Child::Reader, Child::Boot, Child::Fence];
+    pub(crate) const ALL: [Child; 7] = [
+        Child::Admin,
+        Child::Probe,
+        Child::Console,
+        Child::Reader,
+        Child::Boot,
+        Child::Fence,
+        Child::Dhcp,
+    ];
 
     /// Its name: the argument of this binary, its cgroup, and its name in the log.
     pub(crate) fn name(self) -> &'static str {
@@ -34,6 +43,7 @@ impl Child {
             Child::Reader => "reader",
             Child::Boot => "boot",
             Child::Fence => "fence",
+            Child::Dhcp => "dhcp",
         }
     }
 
@@ -51,7 +61,7 @@ impl Child {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AdminSetup {
     pub(crate) port: u16,
-    /// The node's static LAN addresses.
+    /// The node's own addresses on its LAN and management ports.
     pub(crate) addresses: Vec<IpAddr>,
     /// Names and SHA-256 of the operators' tokens.
     pub(crate) tokens: Vec<(String, [u8; 32])>,

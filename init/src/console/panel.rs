@@ -134,7 +134,7 @@ fn summary(status: &Status, machine: &Machine) -> Vec<String> {
             lines.push(format!("this node{held}"));
         }
     }
-    for group in &status.groups {
+    for (at, group) in status.groups.iter().enumerate() {
         let (colour, state) = state(group.state);
         let mut line = format!(
             "group {BOLD}{}{RESET}  on {BOLD}{}{RESET}  here {colour}{state}{RESET}",
@@ -155,7 +155,7 @@ fn summary(status: &Status, machine: &Machine) -> Vec<String> {
         if !group.managed {
             let _ = write!(line, "  {YELLOW}not managed{RESET}");
         }
-        for member in &group.members {
+        for member in status.members_of(at) {
             let (colour, word) = self::state(member.state);
             let _ = write!(line, "  {} {colour}{word}{RESET}", member.name);
         }

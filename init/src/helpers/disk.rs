@@ -5,7 +5,8 @@
 //! a hang is only an alert. It starts to look for its disk when all other drivers are loaded, so a
 //! hanging disk does not delay a NIC.
 //!
-//! The partition starts with two slots of one page each. The lowest bit of a table's serial number
+//! The partition starts with two slots: pages 0 and 2, and pages 1 and 3. Only a table for many
+//! groups reaches into the second page. The lowest bit of a table's serial number
 //! selects its slot, so the newest table that is certainly on the disk is never overwritten.
 //! Further on is the latest applied update ([`record`]). This helper reads it at boot; the files
 //! helper writes it.
@@ -26,7 +27,7 @@ use super::storage::{Change, Next, Partition, Storage, find};
 use crate::helpers::disk::messages::{FromDisk, ToDisk};
 use crate::reader::share;
 
-const _: () = assert!(SLOT == PAGE, "a slot is a page");
+const _: () = assert!(SLOT == 2 * PAGE, "a slot has two pages");
 
 const ENODEV: i32 = 19;
 
@@ -80,10 +81,7 @@ impl Helper {
         }
         match read(&Path::new("/dev").join(device)) {
             Ok((disk, slots)) => {
-                let found = FromDisk::Found {
-                    device: device.clone(),
-                    slots: slots.map(|slot| slot.0.to_vec()),
-                };
+                let found = FromDisk::Found { device: device.clone(), slots };
                 let kept = match stored_update(&disk) {
                     Ok(kept) => kept,
                     Err(error) => {
@@ -106,14 +104,9 @@ impl Helper {
     }
 
     fn write(&mut self, serial: u64, table: &[u8]) -> Result<()> {
-        let mut page = Page::new();
-        let result = match (&self.open, page.0.get_mut(..table.len())) {
-            (Some((_, disk)), Some(place)) => {
-                place.copy_from_slice(table);
-                let slot = u32::from(serial % 2 == 1);
-                disk.write(slot, &page).map_err(|error| kodo_sys::errno(&error))
-            }
-            _ => Err(ENODEV),
+        let result = match &self.open {
+            Some((_, disk)) => write(disk, serial, table).map_err(|error| kodo_sys::errno(&error)),
+            None => Err(ENODEV),
         };
         self.pid1.send(&FromDisk::Written { serial, result })
     }
@@ -124,10 +117,19 @@ impl Helper {
 }
 
 /// Opens a partition and reads its slots.
-fn read(path: &Path) -> Result<(Disk, [Page; 2])> {
+fn read(path: &Path) -> Result<(Disk, [Vec<u8>; 2])> {
     let disk = Disk::open(path)?;
-    let slots = [disk.read(0)?, disk.read(1)?];
+    let slot =
+        |first: u32| -> Result<_> { Ok([disk.read(first)?.0, disk.read(first + 2)?.0].concat()) };
+    let slots = [slot(0)?, slot(1)?];
     Ok((disk, slots))
+}
+
+/// Writes a table into its slot. If only one of two pages is written, its MAC does not match.
+fn write(disk: &Disk, serial: u64, table: &[u8]) -> Result<()> {
+    let first = u32::from(serial % 2 == 1);
+    let mut pages = [first, first + 2].into_iter().zip(table.chunks(PAGE));
+    pages.try_for_each(|(number, bytes)| disk.write(number, &Page::of(bytes)))
 }
 
 /// The stored update, in memory for another process.

@@ -169,6 +169,8 @@ fn parameters(module: &str) -> &'static str {
         "watchdog" => "stop_on_reboot=0",
         // The kernel asks this program before a copy of a volume goes on alone.
         "drbd" => "usermode_helper=/proc/1/exe",
+        // By default the module makes a bond of its own.
+        "bonding" => "max_bonds=0",
         _ => "",
     }
 }

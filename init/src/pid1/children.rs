@@ -119,6 +119,12 @@ impl Children {
         }
     }
 
+    /// Whether a child runs, is ending, or is about to start again.
+    pub(super) fn is_started(&self, child: Child) -> bool {
+        let io = &self.children[child as usize];
+        io.channel.is_some() || io.renew || io.kill.is_some() || io.start.is_some()
+    }
+
     /// Whether a child has its channel.
     pub(super) fn runs(&self, child: Child) -> bool {
         self.children[child as usize].channel.is_some()
@@ -207,6 +213,7 @@ impl Pid1 {
             // The files that this node was started with are kept only if they contain no keys.
             Child::Boot => self.plan.duties.boot.is_some() && Path::new(BOOTED).exists(),
             Child::Fence => self.plan.duties.can_fence(),
+            Child::Dhcp => self.ports.dhcp().is_some(),
             Child::Probe | Child::Console | Child::Reader => true,
         };
         if !wanted {
@@ -221,6 +228,7 @@ impl Pid1 {
                     self.tell_active();
                     self.tell_slots();
                     self.tell_devices();
+                    self.tell_bonds();
                 }
             }
             Err(error) => self.child_ended(child, &format!("not started: {error}")),
@@ -231,8 +239,9 @@ impl Pid1 {
         let (ours, theirs) = seqpacket::pair()?;
         match child {
             Child::Admin => {
-                if let Some(setup) = &self.plan.duties.admin {
-                    helper::send(&ours, setup)?;
+                if let Some(mut setup) = self.plan.duties.admin.clone() {
+                    setup.addresses.extend(self.ports.leased);
+                    helper::send(&ours, &setup)?;
                 }
             }
             Child::Probe => {
@@ -245,6 +254,11 @@ impl Pid1 {
             }
             Child::Fence => {
                 helper::send(&ours, &ToFence::Setup(self.plan.duties.fences.clone()))?;
+            }
+            Child::Dhcp => {
+                if let Some((socket, mac)) = self.ports.dhcp() {
+                    helper::send_with(&ours, &(&self.plan.node, mac), Some(socket.as_fd()))?;
+                }
             }
             Child::Console | Child::Reader => {}
         }
@@ -332,6 +346,7 @@ impl Pid1 {
                 }
             }
             Child::Fence => self.fence_event(),
+            Child::Dhcp => self.lease_event(),
             // It sends no messages. The svc helper reports its end.
             Child::Console => {
                 self.hear::<()>(child);

@@ -8,7 +8,6 @@ use kodo_api::{Device, DeviceKind};
 use kodo_node::io::{Input, Token};
 use kodo_sys::clock;
 use kodo_sys::link::LinkChange;
-use kodo_sys::packet::PacketSocket;
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::watchdog::Watchdog;
 
@@ -71,12 +70,13 @@ impl Pid1 {
                     self.first_address();
                 }
             }
+            FromNet::Socket(port, kind) => match descriptor {
+                Some(socket) => self.port_socket(port, kind, socket),
+                None => self.note(Level::Alert, "the net helper sent an invalid message"),
+            },
             FromNet::Ready { port, index, mac, carrier, detail } => {
-                let Some(socket) = descriptor else {
-                    return self.note(Level::Alert, "the net helper sent an invalid message");
-                };
-                let plan = self.plan.ports.get(usize::from(port.0));
-                let role = plan.map_or("", |plan| plan.role);
+                let plan = self.plan.ports().find(|plan| plan.port == port);
+                let role = plan.map_or(String::new(), |plan| plan.name.clone());
                 let text = format!(
                     "boot: {role} port ready {} ms after PID 1 began, carrier {}",
                     self.since_start(),
@@ -86,13 +86,15 @@ impl Pid1 {
                 if let Some(detail) = detail {
                     self.note(Level::Alert, &format!("{role} port: {detail}"));
                 }
-                self.port_ready(port, index, PacketSocket::from_fd(socket), mac, carrier);
+                self.port_ready(port, index, mac, carrier);
             }
             FromNet::Unusable(why) => {
-                self.note(Level::Alert, &format!("NIC {why}: it cannot be used"));
+                self.note(Level::Alert, &format!("{why}: it cannot be used"));
             }
             FromNet::Pong => self.helper_works(|pid1| &mut pid1.net),
-            FromNet::Carrier(index, carrier) => self.link_change(LinkChange { index, carrier }),
+            FromNet::Carrier(index, carrier, backup) => {
+                self.link_change(LinkChange { index, carrier, backup });
+            }
         }
     }
 
@@ -241,7 +243,7 @@ impl Pid1 {
                     self.since_start()
                 );
                 self.note(Level::Info, &text);
-                self.missing_ports();
+                self.missing_nics();
                 self.find_state();
                 self.find_slots();
                 self.find_volumes();

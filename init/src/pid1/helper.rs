@@ -5,6 +5,7 @@
 //! that as a failed action. A helper without requests is checked regularly, so that a hang is found
 //! before a takeover needs the helper.
 
+use std::cell::RefCell;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
@@ -111,6 +112,11 @@ impl Helper {
         core::mem::replace(&mut self.standing, works) == Standing::Hangs
     }
 
+    /// Whether the helper has taken all requests. Optional ones must not pile up before it.
+    pub(super) fn is_idle(&self) -> bool {
+        self.channel.is_drained()
+    }
+
     /// Sends a request.
     ///
     /// # Errors
@@ -165,9 +171,11 @@ pub(super) fn send_with<T: Serialize>(
     message: &T,
     descriptor: Option<BorrowedFd<'_>>,
 ) -> Result<()> {
-    let mut buffer = [0; MESSAGE];
-    let bytes = wire::encode(message, &mut buffer)?;
-    channel.send(bytes, descriptor)
+    thread_local! {
+        /// Clearing a buffer of this size for each message would take longer than sending it.
+        static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; MESSAGE]);
+    }
+    BUFFER.with_borrow_mut(|buffer| channel.send(wire::encode(message, buffer)?, descriptor))
 }
 
 /// Receives a message without blocking.

@@ -3,6 +3,7 @@
 use kodo_node::io::{Line, Port};
 
 use crate::child::messages::Child;
+use crate::helpers::net::messages::Socket;
 
 /// A source of the loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,13 +19,14 @@ pub(super) enum Key {
     Volume,
     Files,
     Child(Child),
-    Port(Port),
+    Port(Port, Socket),
     Line(Line),
 }
 
 const CHILD: u64 = 0x100;
-const PORT: u64 = 0x200;
-const LINE: u64 = 0x300;
+const LINE: u64 = 0x200;
+/// The first of the ranges for sockets, one for each kind.
+const PORT: u64 = 0x300;
 
 impl Key {
     pub(super) fn number(self) -> u64 {
@@ -40,7 +42,7 @@ impl Key {
             Key::Volume => 8,
             Key::Files => 9,
             Key::Child(child) => CHILD + child as u64,
-            Key::Port(port) => PORT + u64::from(port.0),
+            Key::Port(port, kind) => PORT + 0x100 * kind as u64 + u64::from(port.0),
             Key::Line(line) => LINE + u64::from(line.0),
         }
     }
@@ -62,9 +64,11 @@ impl Key {
                 _ => return None,
             },
             CHILD => Key::Child(*Child::ALL.get(usize::from(low))?),
-            PORT => Key::Port(Port(low)),
             LINE => Key::Line(Line(low)),
-            _ => return None,
+            range => Key::Port(
+                Port(low),
+                *Socket::ALL.get(usize::try_from((range - PORT) / 0x100).ok()?)?,
+            ),
         })
     }
 }
@@ -88,7 +92,7 @@ mod tests {
             Key::Files,
         ];
         let children = Child::ALL.map(Key::Child);
-        let ports = (0..=255).map(|n| Key::Port(Port(n)));
+        let ports = (0..=255).flat_map(|n| Socket::ALL.map(|kind| Key::Port(Port(n), kind)));
         let lines = (0..=255).map(|n| Key::Line(Line(n)));
         for key in singles.into_iter().chain(children).chain(ports).chain(lines) {
             assert_eq!(Key::from_number(key.number()), Some(key));

@@ -16,7 +16,9 @@ mod files;
 mod gate;
 mod helper;
 mod key;
+mod lease;
 mod lines;
+mod nics;
 mod perform;
 mod ports;
 mod reload;
@@ -118,7 +120,7 @@ pub(crate) struct Pid1 {
     booting: bool,
     /// The newest request to bind a VIP. The net helper answers removals in the same way.
     binding: Option<Token>,
-    buffer: Box<[u8; MESSAGE]>,
+    buffer: Vec<u8>,
 }
 
 impl Pid1 {
@@ -151,7 +153,7 @@ impl Pid1 {
             start: parts.start,
             ports: Ports::new(&parts.plan),
             lines: Lines::new(&parts.plan),
-            gate: Gate::new(&parts.plan),
+            gate: Gate::new(),
             plan: parts.plan,
             node: parts.node,
             poller,
@@ -174,7 +176,7 @@ impl Pid1 {
             panel_due: Duration::ZERO,
             booting: true,
             binding: None,
-            buffer: Box::new([0; MESSAGE]),
+            buffer: vec![0; MESSAGE],
         };
         pid1.reload.partition.optional = pid1.plan.state_is_optional;
         pid1.start_children();
@@ -201,6 +203,7 @@ impl Pid1 {
             .poll_deadline()
             .min(self.children.deadline())
             .min(self.lines.deadline())
+            .min(self.ports.deadline())
             .min(self.panel_due);
         self.timer.arm(due)?;
         self.poller.wait(ready, None)?;
@@ -217,7 +220,7 @@ impl Pid1 {
                 Some(Key::Volume) => self.volume_event(),
                 Some(Key::Files) => self.files_event(),
                 Some(Key::Child(child)) => self.child_event(child),
-                Some(Key::Port(port)) => self.packet(port),
+                Some(Key::Port(port, socket)) => self.packet(port, socket),
                 Some(Key::Line(line)) => self.serial(line, wake.read || wake.gone, wake.write),
                 None => {}
             }
@@ -228,9 +231,11 @@ impl Pid1 {
             self.give(Input::Timer);
         }
         self.start_due_children(now);
+        self.hurry_links(now);
         if now >= self.panel_due {
             self.panel_due = now + PANEL;
             self.watch_helpers(now);
+            self.watch_bonds(now);
             self.children.watch(now);
             self.watch_partition(now);
             self.watch_files(now);

@@ -132,16 +132,16 @@ impl Pid1 {
     /// Sends an action to its helper.
     fn act(&mut self, token: Token, action: Action) -> Result<(), ActError> {
         let sent = match action {
-            Action::AddAddress(port, address) => {
-                let nic = self.ports.nic(port).ok_or(ActError::Absent)?;
+            Action::Bind(vip, selection) | Action::Rebind(vip, selection) => {
+                let port = self.node.port_of(vip).ok_or(ActError::Absent)?;
+                let link = self.ports.link(port).ok_or(ActError::Absent)?;
+                let addresses = self.plan.duties.vips.get(usize::from(vip.0));
+                let addresses = selection.of(addresses.ok_or(ActError::Absent)?).collect();
                 self.binding = Some(token);
-                self.net.send(&ToNet::AddAddress(token, nic, address))
+                self.net.send(&ToNet::Bind(token, vip, link, addresses))
             }
-            Action::DelAddress(port, address) => {
-                // Without a NIC there is no address to remove.
-                let nic = self.ports.nic(port).unwrap_or(0);
-                self.net.send(&ToNet::DelAddress(token, nic, address))
-            }
+            // The helper knows where the addresses are.
+            Action::Unbind(vip) => self.net.send(&ToNet::Bind(token, vip, 0, Vec::new())),
             action @ (Action::Mount(..) | Action::Unmount(_)) => {
                 let volumes = self.volumes.as_ref().ok_or(ActError::Absent)?;
                 volumes.helper.send(&ToVolume::Act(token, action))

@@ -123,6 +123,7 @@ impl Pid1 {
             slot: state.slot,
             trial: state.trial,
             guarded: true,
+            old_fallback: state.old_fallback,
             next: state.next,
             leaving: self.node.is_departing(),
             cancelled: self.node.cancelled_reboot().map(|why| self.node.explain(why).to_string()),

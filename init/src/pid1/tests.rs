@@ -10,10 +10,11 @@ use kodo_config::{Bundle, Cluster};
 use kodo_engine::NodeId;
 use kodo_engine::surface::{Fatal, Health, Level};
 use kodo_node::Node;
-use kodo_node::io::{Input, Output, Passage, Port, Reply, Request, Token};
+use kodo_node::io::{Input, Output, Passage, Port, Reply, Request, Token, VipIndex};
 use kodo_node::limits::SLOT;
-use kodo_node::{ETHERTYPE, GROUP_MAC, WITNESS_PORT};
+use kodo_node::{ETHERTYPE, GROUP_MAC};
 use kodo_sys::clock;
+use kodo_sys::filter::Traffic;
 use kodo_sys::gate::Gate;
 use kodo_sys::packet::PacketSocket;
 use kodo_sys::poll::Ready;
@@ -29,7 +30,7 @@ use crate::console::messages::ToConsole;
 use crate::fence::messages::{FromFence, ToFence};
 use crate::helpers::dev::messages::{FromDev, Nic, ToDev};
 use crate::helpers::disk::messages::{FromDisk, ToDisk};
-use crate::helpers::net::messages::{FromNet, PortSetup, ToNet};
+use crate::helpers::net::messages::{BondSetup, FromNet, PortSetup, Socket, ToNet};
 use crate::helpers::svc::messages::{FromSvc, ToSvc};
 use crate::reader::messages::Running;
 use crate::wire::MESSAGE;
@@ -258,29 +259,26 @@ fn a_nic_of_the_file_becomes_a_port_that_beats_and_follows_its_carrier() {
         kodo_sys::process::new_network().unwrap();
         let mut route = netlink::Route::open(Duration::from_secs(5)).unwrap();
         route.request(link::SET, 0, &link::up(1)).unwrap();
-        let wire = PacketSocket::open(1, ETHERTYPE, WITNESS_PORT, GROUP_MAC.0).unwrap();
+        let heartbeats =
+            Traffic::Heartbeats { ethertype: ETHERTYPE, group: GROUP_MAC.0, udp: None };
+        let wire = PacketSocket::open(1, heartbeats).unwrap();
 
         let mut bench = Bench::new();
         bench.nic(9, 7);
         assert!(next::<ToNet>(&bench.net).is_none(), "a stranger's NIC is left alone");
         bench.nic(1, 1);
-        let expected = PortSetup {
-            port: Port(0),
-            index: 1,
-            name: "eth1".into(),
-            public: true,
-            addresses: vec![("192.168.0.18".parse().unwrap(), 24)],
-            gateways: vec![],
+        let Some((ToNet::Nic(1, setup), None)) = next::<ToNet>(&bench.net) else { panic!() };
+        let [PortSetup { port: Port(0), public: true, addresses, .. }] = &setup.ports[..] else {
+            panic!("{setup:?}");
         };
-        match next::<ToNet>(&bench.net) {
-            Some((ToNet::Port(setup), None)) => assert_eq!(setup, expected),
-            other => panic!("{other:?}"),
-        }
+        assert_eq!(*addresses, [("192.168.0.18".parse().unwrap(), 24)]);
 
-        let socket = PacketSocket::open(1, ETHERTYPE, WITNESS_PORT, GROUP_MAC.0).unwrap();
+        let socket = PacketSocket::open(1, heartbeats).unwrap();
         let mac = [0x52, 0x54, 0, 0, 1, 1];
         let ready = FromNet::Ready { port: Port(0), index: 1, mac, carrier: true, detail: None };
-        helper::send_with(&bench.net, &ready, Some(socket.as_fd())).unwrap();
+        let opened = FromNet::Socket(Port(0), Socket::Heartbeats);
+        helper::send_with(&bench.net, &opened, Some(socket.as_fd())).unwrap();
+        helper::send(&bench.net, &ready).unwrap();
         let mut frame = [0; 2048];
         let len = bench.turn_until("a heartbeat", |_| wire.receive(&mut frame).ok());
         assert_eq!((&frame[..6], &frame[6..12], len > 60), (&GROUP_MAC.0[..], &mac[..], true));
@@ -293,8 +291,43 @@ fn a_nic_of_the_file_becomes_a_port_that_beats_and_follows_its_carrier() {
         let lines = bench.lines();
         let carrier: Vec<_> = lines.iter().filter(|line| line.contains("carrier")).collect();
         assert!(carrier.last().unwrap().starts_with("lan: no carrier"), "{carrier:?}");
+
+        // For a second, the kernel would hold the next loss back.
+        route.request(link::SET, 0, &link::up(1)).unwrap();
+        let hurried = |bench: &Bench| match next::<ToNet>(&bench.net)? {
+            (ToNet::Hurry(links), _) => Some(links),
+            _ => None,
+        };
+        assert_eq!(bench.turn_until("a question about the carrier", hurried), [1]);
     });
     test.join().unwrap();
+}
+
+#[test]
+fn a_bond_reports_each_member_that_it_loses_and_gets_back() {
+    let mut bench = Bench::new();
+    let wire = &mut bench.pid1.plan.wires[0];
+    wire.nics.push(kodo_config::cluster::NicId::Mac([0x52, 0x54, 0, 0, 1, 9].into()));
+    wire.setup.bond = Some(BondSetup { name: "bond0".into(), mac: None, lacp: true });
+    bench.pid1.ports = super::Ports::new(&bench.pid1.plan);
+    bench.nic(1, 1);
+    bench.nic(2, 9);
+    let states =
+        [(1, true, false), (2, true, false), (2, false, true), (2, true, false), (1, true, true)];
+    for (index, carrier, backup) in states {
+        bench.pid1.link_change(link::LinkChange { index, carrier: Some(carrier), backup });
+        bench.pid1.watch_bonds(bench.pid1.start);
+    }
+    bench.turn();
+    let lines = bench.lines();
+    let told: Vec<_> =
+        lines.iter().filter_map(|it| it.strip_prefix("bond of lan: member ")).collect();
+    let expected = [
+        "52:54:00:00:01:09 lost its link",
+        "52:54:00:00:01:09 is back",
+        "52:54:00:00:01:01 is not in the LACP aggregation",
+    ];
+    assert_eq!(told, expected);
 }
 
 #[test]
@@ -585,10 +618,8 @@ fn the_gate_follows_the_node_and_closes_with_it() {
             "this kernel has no BPF hooks on NICs (tcx): {error}"
         ));
     }
-    let kernel = Gate::load(&vips).unwrap();
+    let kernel = Gate::load(vips.into_iter().zip(0..).collect()).unwrap();
     let mut bench = Bench::new();
-    bench.pid1.plan.duties.vips = vips.to_vec();
-    bench.pid1.gate = super::Gate::new(&bench.pid1.plan);
     // An ARP request for 192.168.0.33 (RFC 826).
     let mut question = [0; 42];
     question[12..22].copy_from_slice(&[0x08, 0x06, 0, 1, 8, 0, 6, 4, 0, 1]);
@@ -596,16 +627,15 @@ fn the_gate_follows_the_node_and_closes_with_it() {
     let open = || kernel.try_frame(true, &question, 1).unwrap().0;
     let until = clock::boottime() + Duration::from_secs(60);
 
-    // Values from before the kernel's page are kept. An address that is no VIP has no entry.
-    bench.pid1.gate.set(vips[0], passes(until));
-    bench.pid1.gate.set("10.0.0.1".parse().unwrap(), passes(until));
+    // Values from before the kernel's page are kept.
+    bench.pid1.gate.set(VipIndex(0), passes(until));
     assert!(!open());
     helper::send_with(&bench.net, &FromNet::Gate, Some(kernel.slots())).unwrap();
     bench.turn();
     assert!(open());
-    bench.pid1.gate.set(vips[0], passes(clock::boottime()));
+    bench.pid1.gate.set(VipIndex(0), passes(clock::boottime()));
     assert!(!open());
-    bench.pid1.gate.set(vips[0], passes(until));
+    bench.pid1.gate.set(VipIndex(0), passes(until));
     bench.pid1.gate.close();
     assert!(!open());
 }
@@ -619,5 +649,5 @@ fn a_kernel_without_a_gate_is_said_loudly_and_the_node_goes_on() {
     let lines = bench.lines();
     let said = lines.iter().filter(|line| line.contains("no kernel gate: ENOSYS"));
     assert_eq!(said.count(), 1, "{lines:?}");
-    bench.pid1.gate.set("192.168.0.33".parse().unwrap(), passes(Duration::MAX));
+    bench.pid1.gate.set(VipIndex(0), passes(Duration::MAX));
 }

@@ -97,10 +97,9 @@ fn a_file_that_the_node_can_run() {
         ("docs", Some("/srv/docs"), 201)
     );
     assert_eq!(made.duties.probe.services[1].as_ref().unwrap().port, 8080);
-    assert_eq!(
-        made.duties.vips,
-        made.config.netstack.vips.iter().map(|vip| vip.address).collect::<Vec<_>>()
-    );
+    let vips = &made.config.netstack.vips;
+    let bound = vips.iter().map(|(vip, _)| vec![(vips.addresses(vip)[0], 32)]);
+    assert_eq!(made.duties.vips, bound.collect::<Vec<_>>());
     assert_eq!(keeps.config, made.config);
     assert_eq!(keeps.bundle.cluster("again").unwrap().file_hash(), made.config.engine.file_hash);
 

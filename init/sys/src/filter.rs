@@ -1,8 +1,31 @@
-//! The packet filter of a heartbeat socket, in classic BPF.
+//! The filters of packet sockets, in classic BPF.
 //!
-//! Owns the program that selects in the kernel which frames PID 1 receives: heartbeats, ARP,
-//! replies to its pings and to its questions to a witness, and IPv6 neighbour discovery. Other
-//! traffic, such as that of the service, never wakes PID 1.
+//! Owns the programs that select in the kernel which frames a socket receives. Each kind of traffic
+//! has a socket of its own, so a flood of one kind displaces no other. The traffic of services
+//! never wakes PID 1.
+
+/// The frames that a packet socket receives. None has a VLAN tag or is a later IP fragment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Traffic {
+    /// Frames of an EtherType, also to a multicast address, and UDP to a port.
+    Heartbeats {
+        /// The EtherType.
+        ethertype: u16,
+        /// The multicast address.
+        group: [u8; 6],
+        /// The UDP port, where heartbeats use one.
+        udp: Option<u16>,
+    },
+    /// Echo replies of both families, and UDP to this port.
+    Replies(u16),
+    /// ARP, and IPv6 neighbour solicitations and advertisements.
+    Neighbours,
+    /// UDP to the port of DHCP clients, and ARP.
+    Dhcp,
+}
+
+/// The UDP port of DHCP clients (RFC 2131, 4.1).
+pub const DHCP_CLIENT: u16 = 68;
 
 /// One instruction, `struct sock_filter`.
 pub(crate) type Instruction = libc::sock_filter;
@@ -28,12 +51,21 @@ const fn jump(code: u16, k: u32, jt: u8, jf: u8) -> Instruction {
     Instruction { code, jt, jf, k }
 }
 
-/// Accepts frames without a VLAN tag: `ethertype`, ARP, unfragmented ICMPv4 echo replies, ICMPv6
-/// echo replies, neighbour solicitations and advertisements, and unfragmented UDP to port
-/// `answers`.
-pub(crate) const fn heartbeat(ethertype: u16, answers: u16) -> [Instruction; 28] {
-    const ACCEPT: u8 = 26;
-    const DROP: u8 = 27;
+/// The program that accepts this traffic.
+pub(crate) fn program(traffic: Traffic) -> [Instruction; 26] {
+    const ARP: u32 = 0x0806;
+    // No field of a header has this value.
+    const NONE: u32 = u32::MAX;
+    let (ethertype, icmp, icmp6, udp) = match traffic {
+        Traffic::Heartbeats { ethertype, udp, .. } => {
+            (ethertype.into(), NONE, [NONE; 2], udp.map_or(NONE, u32::from))
+        }
+        Traffic::Replies(udp) => (NONE, 0, [129, NONE], udp.into()),
+        Traffic::Neighbours => (ARP, NONE, [135, 136], NONE),
+        Traffic::Dhcp => (ARP, NONE, [NONE; 2], DHCP_CLIENT.into()),
+    };
+    const ACCEPT: u8 = 24;
+    const DROP: u8 = 25;
     // A jump is relative to the next instruction.
     const fn to(here: u8, there: u8) -> u8 {
         there - here - 1
@@ -42,34 +74,31 @@ pub(crate) const fn heartbeat(ethertype: u16, answers: u16) -> [Instruction; 28]
         op(LD_B_ABS, VLAN_TAG_PRESENT),
         jump(JEQ, 0, 0, to(1, DROP)),
         op(LD_H_ABS, 12),
-        jump(JEQ, ethertype as u32, to(3, ACCEPT), 0),
-        jump(JEQ, 0x0806, to(4, ACCEPT), 0),
-        jump(JEQ, 0x86dd, to(5, 17), 0),
-        jump(JEQ, 0x0800, 0, to(6, DROP)),
+        jump(JEQ, ethertype, to(3, ACCEPT), 0),
+        jump(JEQ, 0x86dd, to(4, 16), 0),
+        jump(JEQ, 0x0800, 0, to(5, DROP)),
         // IPv4: drop later fragments.
         op(LD_H_ABS, 14 + 6),
-        jump(JSET, 0x1fff, to(8, DROP), 0),
+        jump(JSET, 0x1fff, to(7, DROP), 0),
         op(LDX_MSH, 14),
         op(LD_B_ABS, 14 + 9),
-        jump(JEQ, 1, 0, to(11, 14)),
-        // ICMP: echo reply.
+        jump(JEQ, 1, 0, to(10, 13)),
+        // ICMP: its type.
         op(LD_B_IND, 14),
-        jump(JEQ, 0, to(13, ACCEPT), to(13, DROP)),
-        // UDP: to that port.
-        jump(JEQ, 17, 0, to(14, DROP)),
+        jump(JEQ, icmp, to(12, ACCEPT), to(12, DROP)),
+        // UDP: its destination port.
+        jump(JEQ, 17, 0, to(13, DROP)),
         op(LD_H_IND, 14 + 2),
-        jump(JEQ, answers as u32, to(16, ACCEPT), to(16, DROP)),
-        // IPv6: ICMPv6 directly after the header; echo reply, solicitation, advertisement.
+        jump(JEQ, udp, to(15, ACCEPT), to(15, DROP)),
+        // IPv6: the same, directly after the header.
         op(LD_B_ABS, 14 + 6),
-        jump(JEQ, 58, 0, to(18, 23)),
+        jump(JEQ, 58, 0, to(17, 21)),
         op(LD_B_ABS, 14 + 40),
-        jump(JEQ, 129, to(20, ACCEPT), 0),
-        jump(JEQ, 135, to(21, ACCEPT), 0),
-        jump(JEQ, 136, to(22, ACCEPT), to(22, DROP)),
-        // The same with UDP.
-        jump(JEQ, 17, 0, to(23, DROP)),
+        jump(JEQ, icmp6[0], to(19, ACCEPT), 0),
+        jump(JEQ, icmp6[1], to(20, ACCEPT), to(20, DROP)),
+        jump(JEQ, 17, 0, to(21, DROP)),
         op(LD_H_ABS, 14 + 40 + 2),
-        jump(JEQ, answers as u32, to(25, ACCEPT), to(25, DROP)),
+        jump(JEQ, udp, to(23, ACCEPT), to(23, DROP)),
         op(RET, 0xffff),
         op(RET, 0),
     ]

@@ -2,7 +2,7 @@
 //! whatever happens to the process that set the deadline.
 //!
 //! Owns two small programs that the kernel runs on every frame of a NIC (`program`), a table of the
-//! VIPs, and one slot for each VIP with its deadline on CLOCK_BOOTTIME. The programs read the
+//! addresses, and one slot for each VIP with its deadline on CLOCK_BOOTTIME. The programs read the
 //! slots, and PID 1 has them mapped. So moving a deadline is a store of eight bytes: it cannot wait
 //! for a lock, allocate or fail. All gates start closed, with a deadline of zero.
 //!
@@ -12,6 +12,7 @@
 
 mod program;
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::ptr::NonNull;
@@ -23,8 +24,13 @@ use rustix::mm::{MapFlags, ProtFlags};
 use crate::bpf::{self, Hook};
 use crate::{Error, Result};
 
-/// Most VIPs of one gate. Their slots fill three pages.
-pub const VIPS: usize = 512;
+/// Slots of a gate: one for each VIP.
+pub const VIPS: usize = 256;
+/// Most addresses of one gate: those of two cluster files, while one replaces the other.
+pub const ADDRESSES: usize = 2048;
+
+/// The slot of each address.
+pub type Addresses = BTreeMap<IpAddr, u8>;
 
 /// The state of one VIP's gate, which the programs read.
 #[repr(C)]
@@ -50,7 +56,7 @@ const fn offset(bytes: usize) -> i16 {
 /// Programs and tables, loaded but not attached.
 #[derive(Debug)]
 pub struct Gate {
-    vips: Vec<IpAddr>,
+    vips: Addresses,
     addresses: OwnedFd,
     slots: OwnedFd,
     ingress: OwnedFd,
@@ -91,17 +97,14 @@ pub fn kernel_support() -> Result<()> {
 }
 
 impl Gate {
-    /// Loads a gate for these VIPs, all closed. The slot of a VIP is its position in the list.
-    /// Fails without [`kernel_support`], and with `E2BIG` for more than [`VIPS`].
-    pub fn load(vips: &[IpAddr]) -> Result<Gate> {
-        if vips.len() > VIPS {
-            return Err(Error::from_raw_os_error(libc::E2BIG));
-        }
+    /// Loads a gate for these addresses, all closed. Fails without [`kernel_support`], and with
+    /// `E2BIG` for more than [`ADDRESSES`].
+    pub fn load(vips: Addresses) -> Result<Gate> {
         let addresses = bpf::map(bpf::Map {
             kind: bpf::HASH,
             key: entries(size_of::<Ipv6Addr>()),
             value: entries(size_of::<u32>()),
-            entries: entries(VIPS),
+            entries: entries(ADDRESSES),
             flags: 0,
         })?;
         let slots = bpf::map(bpf::Map {
@@ -116,7 +119,7 @@ impl Gate {
         let mut gate = Gate {
             ingress: load(Hook::Ingress)?,
             egress: load(Hook::Egress)?,
-            vips: Vec::new(),
+            vips: Addresses::new(),
             addresses,
             slots,
         };
@@ -124,19 +127,16 @@ impl Gate {
         Ok(gate)
     }
 
-    /// Changes the list of VIPs while the gate stays attached. A VIP that keeps its slot also keeps
-    /// its deadline, and its gate never opens in between.
-    pub fn renew(&mut self, vips: &[IpAddr]) -> Result<()> {
-        if vips.len() > VIPS {
-            return Err(Error::from_raw_os_error(libc::E2BIG));
-        }
-        for (slot, vip) in (0u32..).zip(vips) {
-            bpf::update(self.addresses.as_fd(), &key(*vip), &slot.to_ne_bytes())?;
-        }
-        for gone in self.vips.iter().filter(|vip| !vips.contains(vip)) {
+    /// Changes the addresses while the gate stays attached. An address that keeps its slot also
+    /// keeps its deadline, and its gate never opens in between.
+    pub fn renew(&mut self, vips: Addresses) -> Result<()> {
+        for gone in self.vips.keys().filter(|vip| !vips.contains_key(vip)) {
             bpf::remove(self.addresses.as_fd(), &key(*gone))?;
         }
-        self.vips = vips.to_vec();
+        for (vip, slot) in vips.iter().filter(|(vip, slot)| self.vips.get(vip) != Some(slot)) {
+            bpf::update(self.addresses.as_fd(), &key(*vip), &u32::from(*slot).to_ne_bytes())?;
+        }
+        self.vips = vips;
         Ok(())
     }
 

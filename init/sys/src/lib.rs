@@ -17,6 +17,7 @@ pub mod disk;
 pub mod efi;
 pub mod filter;
 pub mod gate;
+pub mod inventory;
 pub mod kmsg;
 pub mod link;
 pub mod machine;

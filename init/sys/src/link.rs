@@ -1,14 +1,32 @@
-//! Link messages of rtnetlink, read without allocating.
-//!
-//! Owns the decoding of `RTM_NEWLINK` and `RTM_DELLINK` as far as PID 1 needs it: the link and its
-//! carrier. Also owns the request that brings a link up, which has the same structure. The net
-//! helper does the rest of rtnetlink.
+//! Link messages of rtnetlink (`linux/if_link.h`): the requests that make and change links, and the
+//! decoding of a link's state. Decoding does not allocate, because PID 1 does it.
 
-use crate::netlink::Message;
+use std::time::Duration;
+
+use crate::netlink::{Message, attribute, find};
 
 const RTM_NEWLINK: u16 = 16;
 const RTM_DELLINK: u16 = 17;
-const IFF_UP: u32 = 0x1;
+pub(crate) const IFLA_ADDRESS: u16 = 1;
+pub(crate) const IFLA_IFNAME: u16 = 3;
+pub(crate) const IFLA_MTU: u16 = 4;
+pub(crate) const IFLA_LINK: u16 = 5;
+pub(crate) const IFLA_MASTER: u16 = 10;
+pub(crate) const IFLA_LINKINFO: u16 = 18;
+pub(crate) const IFLA_IFALIAS: u16 = 20;
+pub(crate) const IFLA_INFO_KIND: u16 = 1;
+pub(crate) const IFLA_INFO_DATA: u16 = 2;
+const IFLA_INFO_SLAVE_DATA: u16 = 5;
+pub(crate) const IFLA_VLAN_ID: u16 = 1;
+pub(crate) const IFLA_BOND_MODE: u16 = 1;
+const IFLA_BOND_MIIMON: u16 = 3;
+const IFLA_BOND_XMIT_HASH_POLICY: u16 = 14;
+const IFLA_BOND_MIN_LINKS: u16 = 18;
+const IFLA_BOND_AD_LACP_RATE: u16 = 21;
+const IFLA_BOND_SLAVE_STATE: u16 = 1;
+const ACTIVE_BACKUP: u8 = 1;
+pub(crate) const LACP: u8 = 4;
+pub(crate) const IFF_UP: u32 = 0x1;
 const IFF_LOWER_UP: u32 = 0x1_0000;
 
 /// The message type that changes a link: `RTM_NEWLINK`.
@@ -34,6 +52,59 @@ pub fn up(index: u32) -> [u8; 16] {
     info
 }
 
+/// The payload of a [`GET`] request for the link with this name.
+#[must_use]
+pub fn named(name: &str) -> Vec<u8> {
+    [&of(0)[..], &attribute(IFLA_IFNAME, format!("{name}\0").as_bytes())].concat()
+}
+
+/// The payload of a [`SET`] request that sets a link's MTU.
+#[must_use]
+pub fn mtu(index: u32, mtu: u16) -> Vec<u8> {
+    [&of(index)[..], &attribute(IFLA_MTU, &u32::from(mtu).to_ne_bytes())].concat()
+}
+
+/// The payload of a [`SET`] request that gives a link a description.
+#[must_use]
+pub fn alias(index: u32, alias: &str) -> Vec<u8> {
+    [&of(index)[..], &attribute(IFLA_IFALIAS, alias.as_bytes())].concat()
+}
+
+/// The payload of a [`SET`] request that adds a link, which is down, to a bond.
+#[must_use]
+pub fn join(index: u32, bond: u32) -> Vec<u8> {
+    [&of(index)[..], &attribute(IFLA_MASTER, &bond.to_ne_bytes())].concat()
+}
+
+/// The payload of a [`SET`] request that makes a VLAN on link `lower`.
+#[must_use]
+pub fn vlan(name: &str, lower: u32, id: u16) -> Vec<u8> {
+    let data = attribute(IFLA_VLAN_ID, &id.to_ne_bytes());
+    [named(name), attribute(IFLA_LINK, &lower.to_ne_bytes()), info("vlan", &data)].concat()
+}
+
+/// The payload of a [`SET`] request that makes an active-backup or 802.3ad bond. It checks its
+/// members' carriers every `monitor`.
+#[must_use]
+pub fn bond(name: &str, mac: [u8; 6], lacp: bool, monitor: Duration) -> Vec<u8> {
+    let monitor = u32::try_from(monitor.as_millis()).unwrap_or(u32::MAX);
+    let mut data = attribute(IFLA_BOND_MODE, &[if lacp { LACP } else { ACTIVE_BACKUP }]);
+    data.extend(attribute(IFLA_BOND_MIIMON, &monitor.to_ne_bytes()));
+    if lacp {
+        // Fast LACP; no carrier without a member; clients behind one router spread by their IP
+        // addresses (layer2+3).
+        data.extend(attribute(IFLA_BOND_AD_LACP_RATE, &[1]));
+        data.extend(attribute(IFLA_BOND_MIN_LINKS, &1u32.to_ne_bytes()));
+        data.extend(attribute(IFLA_BOND_XMIT_HASH_POLICY, &[2]));
+    }
+    [named(name), attribute(IFLA_ADDRESS, &mac), info("bond", &data)].concat()
+}
+
+fn info(kind: &str, data: &[u8]) -> Vec<u8> {
+    let info = [attribute(IFLA_INFO_KIND, kind.as_bytes()), attribute(IFLA_INFO_DATA, data)];
+    attribute(IFLA_LINKINFO, &info.concat())
+}
+
 /// A link changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkChange {
@@ -41,6 +112,8 @@ pub struct LinkChange {
     pub index: u32,
     /// Whether it has carrier; `None` if the link is gone.
     pub carrier: Option<bool>,
+    /// It is a member that its bond does not use at present.
+    pub backup: bool,
 }
 
 impl LinkChange {
@@ -60,7 +133,10 @@ impl LinkChange {
             RTM_DELLINK => None,
             _ => return None,
         };
-        Some(LinkChange { index, carrier })
+        let member = find(&message.payload[16..], IFLA_LINKINFO);
+        let state =
+            member.and_then(|it| find(find(it, IFLA_INFO_SLAVE_DATA)?, IFLA_BOND_SLAVE_STATE));
+        Some(LinkChange { index, carrier, backup: state == Some(&[1]) })
     }
 }
 
@@ -84,7 +160,7 @@ mod tests {
             let message = Message { kind: RTM_NEWLINK, sequence: 0, payload: &payload };
             assert_eq!(
                 LinkChange::parse(&message),
-                Some(LinkChange { index: 3, carrier: Some(carrier) })
+                Some(LinkChange { index: 3, carrier: Some(carrier), backup: false })
             );
         }
     }
@@ -93,7 +169,10 @@ mod tests {
     fn a_deleted_link_is_gone_and_other_messages_are_nothing() {
         let payload = info(4, IFF_UP);
         let deleted = Message { kind: RTM_DELLINK, sequence: 0, payload: &payload };
-        assert_eq!(LinkChange::parse(&deleted), Some(LinkChange { index: 4, carrier: None }));
+        assert_eq!(
+            LinkChange::parse(&deleted),
+            Some(LinkChange { index: 4, carrier: None, backup: false })
+        );
         assert_eq!(LinkChange::parse(&Message { kind: 20, ..deleted }), None);
         assert_eq!(LinkChange::parse(&Message { payload: &payload[..9], ..deleted }), None);
     }

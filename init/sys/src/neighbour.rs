@@ -3,6 +3,8 @@
 //!
 //! Owns the layout of `struct ndmsg` (`linux/neighbour.h`, rtnetlink(7)).
 
+use crate::netlink::{attribute, find};
+
 /// Type of a request for all neighbours (`RTM_GETNEIGH`), with [`ALL`] as its payload.
 pub const GET: u16 = 30;
 /// Type of a request to delete a neighbour (`RTM_DELNEIGH`), with the payload from [`forget`].
@@ -26,16 +28,8 @@ pub fn forget(told: &[u8], index: u32) -> Option<Vec<u8>> {
     if link != index || state & FIXED != 0 {
         return None;
     }
-    let mut attributes = &told[MESSAGE..];
-    while let Some(&[a, b, c, d]) = attributes.first_chunk::<4>() {
-        let len = usize::from(u16::from_ne_bytes([a, b]));
-        let attribute = attributes.get(..len).filter(|_| len >= 4)?;
-        if u16::from_ne_bytes([c, d]) == NDA_DST {
-            return Some([message.as_slice(), attribute].concat());
-        }
-        attributes = attributes.get(len.next_multiple_of(4)..)?;
-    }
-    None
+    let address = find(&told[MESSAGE..], NDA_DST)?;
+    Some([message.as_slice(), &attribute(NDA_DST, address)].concat())
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Netlink sockets: requests to rtnetlink, and events about links and devices.
 //!
-//! Owns the sockets and the framing of `struct nlmsghdr`. Callers interpret the payload of
-//! messages.
+//! Owns the sockets and the framing of messages and attributes. Callers interpret them.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
@@ -23,6 +22,54 @@ const NLM_F_ACK: u16 = 0x04;
 const NLM_F_DUMP: u16 = 0x300;
 /// Size of the buffer for one datagram. The kernel sends no larger ones for a dump.
 const DATAGRAM: usize = 32 * 1024;
+/// Requests in one datagram. The errors of all of them fit in the socket's buffer.
+const BATCH: usize = 64;
+/// Flag of a request that makes an object.
+pub const CREATE: u16 = 0x400;
+/// Flag of a request that replaces an existing object.
+pub const REPLACE: u16 = 0x100;
+
+/// Encodes an attribute.
+#[must_use]
+pub fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
+    let len = u16::try_from(4 + value.len()).unwrap_or(u16::MAX);
+    let mut bytes = [&len.to_ne_bytes(), &kind.to_ne_bytes(), value].concat();
+    bytes.resize(bytes.len().next_multiple_of(4), 0);
+    bytes
+}
+
+/// The value of the first attribute of a kind in a sequence of them.
+#[must_use]
+pub fn find(mut attributes: &[u8], kind: u16) -> Option<&[u8]> {
+    // The two highest bits are flags.
+    const KIND: u16 = 0x3fff;
+    loop {
+        let &[a, b, c, d] = attributes.first_chunk()?;
+        let len = usize::from(u16::from_ne_bytes([a, b]));
+        let value = attributes.get(4..len)?;
+        if u16::from_ne_bytes([c, d]) & KIND == kind {
+            return Some(value);
+        }
+        attributes = attributes.get(len.next_multiple_of(4)..)?;
+    }
+}
+
+/// The value of an attribute that is a 32-bit number.
+#[must_use]
+pub fn number(attributes: &[u8], kind: u16) -> Option<u32> {
+    find(attributes, kind)?.first_chunk().copied().map(u32::from_ne_bytes)
+}
+
+/// A request, for [`Route::request_all`].
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// `nlmsg_type`.
+    pub kind: u16,
+    /// `nlmsg_flags`.
+    pub flags: u16,
+    /// The bytes after the header.
+    pub payload: Vec<u8>,
+}
 
 fn open(
     protocol: Option<rustix::net::Protocol>,
@@ -81,6 +128,7 @@ impl<'a> Iterator for Messages<'a> {
 pub struct Route {
     fd: OwnedFd,
     sequence: u32,
+    datagram: Vec<u8>,
 }
 
 impl Route {
@@ -88,12 +136,45 @@ impl Route {
     pub fn open(patience: Duration) -> Result<Route> {
         let fd = open(ROUTE, 0, SocketFlags::empty())?;
         set_socket_timeout(&fd, Timeout::Recv, Some(patience))?;
-        Ok(Route { fd, sequence: 0 })
+        Ok(Route { fd, sequence: 0, datagram: vec![0; DATAGRAM] })
     }
 
     /// Sends one request of type `kind` and waits for the kernel's acknowledgement.
     pub fn request(&mut self, kind: u16, flags: u16, payload: &[u8]) -> Result<()> {
         self.exchange(kind, flags | NLM_F_ACK, payload)?;
+        Ok(())
+    }
+
+    /// Sends many requests with few system calls. Returns the first error that is not `tolerated`;
+    /// some later requests may have been carried out.
+    pub fn request_all(&mut self, requests: &[Request], tolerated: &[i32]) -> Result<()> {
+        for batch in requests.chunks(BATCH) {
+            let before = self.sequence;
+            let mut datagram = Vec::new();
+            for (at, request) in batch.iter().enumerate() {
+                // The kernel reports errors anyway.
+                let last = if at + 1 == batch.len() { NLM_F_ACK } else { 0 };
+                datagram.extend(self.frame(
+                    request.kind,
+                    request.flags | last,
+                    &request.payload,
+                )?);
+            }
+            self.transmit(&datagram)?;
+            let (last, count) = (self.sequence, self.sequence.wrapping_sub(before));
+            let mut done = false;
+            while !done {
+                for answer in self.receive(count)? {
+                    done = answer.sequence == last;
+                    match verdict(&answer) {
+                        Err(error) if !tolerated.contains(&crate::errno(&error)) => {
+                            return Err(error);
+                        }
+                        _ => {}
+                    }
+                }
+            }
+        }
         Ok(())
     }
 
@@ -105,9 +186,8 @@ impl Route {
     /// Requests all objects of a kind. Calls `each` with the payload of each.
     pub fn dump(&mut self, kind: u16, payload: &[u8], mut each: impl FnMut(&[u8])) -> Result<()> {
         self.send(kind, NLM_F_DUMP, payload)?;
-        let mut datagram = vec![0; DATAGRAM];
         loop {
-            for message in self.receive(&mut datagram)? {
+            for message in self.receive(1)? {
                 match message.kind {
                     NLMSG_DONE => return Ok(()),
                     NLMSG_ERROR => return verdict(&message),
@@ -119,9 +199,8 @@ impl Route {
 
     fn exchange(&mut self, kind: u16, flags: u16, payload: &[u8]) -> Result<Option<Answer>> {
         self.send(kind, flags, payload)?;
-        let mut datagram = vec![0; DATAGRAM];
         loop {
-            match self.receive(&mut datagram)?.next() {
+            match self.receive(1)?.next() {
                 None => {}
                 Some(answer) if answer.kind == NLMSG_ERROR => {
                     return verdict(&answer).map(|()| None);
@@ -135,6 +214,12 @@ impl Route {
     }
 
     fn send(&mut self, kind: u16, flags: u16, payload: &[u8]) -> Result<()> {
+        let message = self.frame(kind, flags, payload)?;
+        self.transmit(&message)
+    }
+
+    /// Makes a message with the next sequence number.
+    fn frame(&mut self, kind: u16, flags: u16, payload: &[u8]) -> Result<Vec<u8>> {
         self.sequence = self.sequence.wrapping_add(1);
         let len = u32::try_from(HEADER + payload.len())
             .map_err(|_| Error::from_raw_os_error(libc::EMSGSIZE))?;
@@ -146,18 +231,23 @@ impl Route {
             &0u32.to_ne_bytes(),
             payload,
         ];
+        Ok(message.concat())
+    }
+
+    fn transmit(&self, datagram: &[u8]) -> Result<()> {
         let kernel = SocketAddrNetlink::new(0, 0);
-        rustix::net::sendto(&self.fd, &message.concat(), SendFlags::empty(), &kernel)?;
+        rustix::net::sendto(&self.fd, datagram, SendFlags::empty(), &kernel)?;
         Ok(())
     }
 
-    /// The next messages that answer the newest request. Late answers to earlier requests are
-    /// skipped.
-    fn receive<'a>(&self, datagram: &'a mut [u8]) -> Result<impl Iterator<Item = Message<'a>>> {
-        let receive = || rustix::net::recv(&self.fd, &mut *datagram, RecvFlags::empty());
+    /// The next messages that answer the newest `count` requests. Late answers to earlier requests
+    /// are skipped.
+    fn receive(&mut self, count: u32) -> Result<impl Iterator<Item = Message<'_>>> {
+        let receive = || rustix::net::recv(&self.fd, &mut self.datagram[..], RecvFlags::empty());
         let (len, _) = retry_on_intr(receive)?;
-        let sequence = self.sequence;
-        Ok(Messages::new(&datagram[..len]).filter(move |message| message.sequence == sequence))
+        let newest = self.sequence;
+        let messages = Messages::new(&self.datagram[..len]);
+        Ok(messages.filter(move |message| newest.wrapping_sub(message.sequence) < count))
     }
 }
 

@@ -7,7 +7,11 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType};
 
-use crate::{Result, check, filter};
+use crate::filter::{self, Traffic};
+use crate::{Result, check};
+
+/// Bytes that may wait in a heartbeat socket: several rounds of the largest cluster.
+const HEARTBEAT_BUFFER: usize = 512 * 1024;
 
 /// A packet socket bound to one NIC.
 #[derive(Debug)]
@@ -56,17 +60,19 @@ pub(crate) fn bind(fd: &OwnedFd, nic: u32) -> Result<()> {
 }
 
 impl PacketSocket {
-    /// Opens a socket on NIC `index` for the frames that PID 1 needs (see [`crate::filter`]):
-    /// heartbeats of `ethertype`, also to the multicast address `group`, answers to UDP port
-    /// `answers`, and others. It does not receive frames that this machine sends. Needs
-    /// CAP_NET_RAW.
-    pub fn open(index: u32, ethertype: u16, answers: u16, group: [u8; 6]) -> Result<PacketSocket> {
+    /// Opens a socket for some traffic on NIC `index`. It does not receive frames that this machine
+    /// sends, and its filter cannot be removed. Needs CAP_NET_RAW and CAP_NET_ADMIN.
+    pub fn open(index: u32, traffic: Traffic) -> Result<PacketSocket> {
         let fd = raw_socket(SocketFlags::NONBLOCK)?;
-        attach(&fd, &mut filter::heartbeat(ethertype, answers))?;
+        attach(&fd, &mut filter::program(traffic))?;
+        option(&fd, libc::SOL_SOCKET, libc::SO_LOCK_FILTER, &1i32)?;
         // Heartbeats are sent before the service's bulk traffic.
         option(&fd, libc::SOL_SOCKET, libc::SO_PRIORITY, &7i32)?;
         bind(&fd, index)?;
-
+        let Traffic::Heartbeats { group, .. } = traffic else {
+            return Ok(PacketSocket { fd });
+        };
+        rustix::net::sockopt::set_socket_recv_buffer_size_force(&fd, HEARTBEAT_BUFFER)?;
         let mut bytes = [0; 8];
         bytes[..6].copy_from_slice(&group);
         let membership = libc::packet_mreq {
@@ -84,19 +90,6 @@ impl PacketSocket {
     #[must_use]
     pub fn from_fd(fd: OwnedFd) -> PacketSocket {
         PacketSocket { fd }
-    }
-
-    /// The hardware address of the socket's NIC.
-    pub fn hardware_address(&self) -> Result<[u8; 6]> {
-        // SAFETY: sockaddr_ll is plain data; all zero is a valid value.
-        let mut address: libc::sockaddr_ll = unsafe { std::mem::zeroed() };
-        let mut len = libc::socklen_t::try_from(size_of_val(&address)).unwrap_or(0);
-        // SAFETY: `address` has room for `len` bytes.
-        check(unsafe {
-            libc::getsockname(self.fd.as_raw_fd(), (&raw mut address).cast(), &raw mut len)
-        })?;
-        let [a, b, c, d, e, f, ..] = address.sll_addr;
-        Ok([a, b, c, d, e, f])
     }
 
     /// The next frame, truncated to `buffer`. Fails once with `ENETDOWN` after the NIC went down.
@@ -133,6 +126,10 @@ mod tests {
     const ANSWERS: u16 = 5581;
     const GROUP: [u8; 6] = [0x03, 0x6b, 0x6f, 0x64, 0x6f, 0x00];
 
+    const BEATS: u16 = ANSWERS + 2;
+    const HEARTBEATS: Traffic =
+        Traffic::Heartbeats { ethertype: TYPE, group: GROUP, udp: Some(BEATS) };
+
     fn frame(ethertype: u16, payload: &[u8]) -> Vec<u8> {
         let mut frame = vec![0; 12];
         frame.extend(ethertype.to_be_bytes());
@@ -143,15 +140,15 @@ mod tests {
 
     /// Sends `frames` on the loopback of a new network namespace, where each frame is also
     /// received. Returns those that pass the filter.
-    fn admitted(frames: &[Vec<u8>]) -> Vec<Vec<u8>> {
+    fn admitted(traffic: Traffic, frames: &[Vec<u8>]) -> Vec<Vec<u8>> {
         let frames = frames.to_vec();
         // In a thread, because the test's other threads need their network.
         std::thread::spawn(move || {
             crate::process::new_network().unwrap();
             let mut route = crate::netlink::Route::open(std::time::Duration::from_secs(5)).unwrap();
             route.request(crate::link::SET, 0, &crate::link::up(1)).unwrap();
-            let ours = PacketSocket::open(1, TYPE, ANSWERS, GROUP).unwrap();
-            let sender = PacketSocket::open(1, TYPE, ANSWERS, GROUP).unwrap();
+            let ours = PacketSocket::open(1, traffic).unwrap();
+            let sender = PacketSocket::open(1, Traffic::Neighbours).unwrap();
             for frame in frames {
                 sender.send(&frame).unwrap();
             }
@@ -202,14 +199,12 @@ mod tests {
             frame(0x86dd, &packet)
         };
         let wanted = [
-            frame(TYPE, b"heartbeat"),
-            frame(0x0806, &[0; 28]),
-            ipv4(1, 0, 0),
-            ipv6(58, 129),
-            ipv6(58, 135),
-            ipv6(58, 136),
-            udp4(ANSWERS, 0),
-            udp6(ANSWERS),
+            (HEARTBEATS, vec![frame(TYPE, b"heartbeat"), udp4(BEATS, 0), udp6(BEATS)]),
+            (Traffic::Neighbours, vec![frame(0x0806, &[0; 28]), ipv6(58, 135), ipv6(58, 136)]),
+            (
+                Traffic::Replies(ANSWERS),
+                vec![ipv4(1, 0, 0), ipv6(58, 129), udp4(ANSWERS, 0), udp6(ANSWERS)],
+            ),
         ];
         let unwanted = [
             frame(0x88b6, b"somebody else"),
@@ -223,8 +218,21 @@ mod tests {
             udp4(ANSWERS, 4),
             udp6(ANSWERS + 1),
         ];
-        let all: Vec<_> = unwanted.iter().chain(&wanted).chain(&unwanted).cloned().collect();
-        assert_eq!(admitted(&all), wanted);
+        let each = wanted.iter().flat_map(|(_, frames)| frames);
+        let all: Vec<_> = unwanted.iter().chain(each).chain(&unwanted).cloned().collect();
+        for (traffic, frames) in wanted {
+            assert_eq!(admitted(traffic, &all), frames);
+        }
+    }
+
+    #[test]
+    fn an_arp_flood_displaces_no_heartbeat() {
+        if !kodo_tests_skip::require_root() {
+            return;
+        }
+        let heartbeats = vec![frame(TYPE, b"heartbeat"); 5];
+        let all = [vec![frame(0x0806, &[0; 28]); 5_000], heartbeats.clone()].concat();
+        assert_eq!(admitted(HEARTBEATS, &all), heartbeats);
     }
 
     #[test]
@@ -233,7 +241,7 @@ mod tests {
             return;
         }
         assert_eq!(
-            PacketSocket::open(u32::MAX >> 1, TYPE, ANSWERS, GROUP).unwrap_err().raw_os_error(),
+            PacketSocket::open(u32::MAX >> 1, Traffic::Neighbours).unwrap_err().raw_os_error(),
             Some(libc::ENODEV)
         );
         // On a socket of another kind, the option must fail.

@@ -5,7 +5,7 @@
 
 use std::io::{ErrorKind, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
 use rustix::io::retry_on_intr;
 use rustix::net::{
@@ -54,6 +54,15 @@ impl Channel {
     /// Sends one message without waiting. Fails with `WouldBlock` if the queue is full.
     pub fn send(&self, message: &[u8], descriptor: Option<BorrowedFd<'_>>) -> Result<()> {
         send_on(self.as_fd(), message, descriptor, SendFlags::DONTWAIT)
+    }
+
+    /// Whether the other end has received every message that was sent.
+    #[must_use]
+    pub fn is_drained(&self) -> bool {
+        let mut waiting: libc::c_int = 0;
+        // SAFETY: SIOCOUTQ, which has the number of TIOCOUTQ, writes one int.
+        let result = unsafe { libc::ioctl(self.fd.as_raw_fd(), libc::TIOCOUTQ, &raw mut waiting) };
+        result == 0 && waiting == 0
     }
 
     /// Sends one message, and waits while the queue is full. For helper processes only.

@@ -11,13 +11,12 @@ use std::time::{Duration, Instant};
 
 use rustix::net::{RecvFlags, SendFlags, SocketFlags};
 
-use crate::netlink::Route;
+use crate::netlink::{CREATE, Route, attribute};
 use crate::packet::{bind, raw_socket};
 use crate::{Error, Result, link};
 
 const RTM_DELLINK: u16 = 17;
 const RTM_NEWADDR: u16 = 20;
-const CREATE: u16 = 0x400;
 const PORT: &CStr = c"port";
 const PLUG: &CStr = c"plug";
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -29,16 +28,6 @@ const PAUSE: Duration = Duration::from_micros(200);
 pub struct VethPair {
     plug: OwnedFd,
     nic: u32,
-}
-
-/// A netlink attribute.
-fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
-    let len = u16::try_from(4 + value.len()).unwrap_or(u16::MAX);
-    let mut bytes = len.to_ne_bytes().to_vec();
-    bytes.extend(kind.to_ne_bytes());
-    bytes.extend(value);
-    bytes.resize(bytes.len().next_multiple_of(4), 0);
-    bytes
 }
 
 /// `ip link add port type veth peer name plug`

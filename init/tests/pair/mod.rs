@@ -91,6 +91,8 @@ pub(crate) struct World {
     pub(crate) claims: Vec<(usize, bool)>,
     /// The nodes whose service was sent its reload signal.
     pub(crate) reloads: Vec<usize>,
+    /// The requests of each node to its helpers.
+    pub(crate) acts: Vec<(usize, Action)>,
 }
 
 /// Runs `f`, which must not allocate.
@@ -129,6 +131,7 @@ impl World {
             ends: Vec::new(),
             claims: Vec::new(),
             reloads: Vec::new(),
+            acts: Vec::new(),
         }
     }
 
@@ -182,6 +185,7 @@ impl World {
             Output::Serial(_, bytes) => send(1 - n, Message::Serial(bytes.to_vec())),
             Output::Act(token, action) => {
                 send(n, Message::Done(token));
+                self.acts.push((n, action.clone()));
                 if let Action::Terminate(service) | Action::Kill(service) = action {
                     send(n, Message::Exited(service));
                     self.ends.push((self.now, n));

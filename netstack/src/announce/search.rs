@@ -1,57 +1,65 @@
-//! The search for an address conflict: does a machine outside the cluster answer for an address?
+//! The search for address conflicts: does a machine outside the cluster answer for an address of a
+//! VIP?
 //!
-//! ```text
-//!           begin            no answer
-//! Unknown ---------> Asking ------------> Free
-//!                     |  ^                 |
-//!            conflict |  | every 3 s       | conflict
-//!                     v  |                 v
-//!                    Taken <---------------+
-//! ```
+//! A search asks for every address of the VIP three times. If the VIP may come to this node, the
+//! search is repeated as long as the link is up, so that a failover finds a valid result. These
+//! results are reported only if there is a conflict. The failover asks one last question, for a
+//! machine that came since.
 //!
-//! If the address may come to this node, the search is repeated as long as the link is up, so that
-//! a takeover finds a valid result. These results are reported only if there is a conflict. The
-//! takeover asks one last question, for a machine that came since.
+//! After a conflict the search is repeated every 3 s until the other machine is gone, even if the
+//! address is no longer needed here. Both results are reported, so the node can undo what it did
+//! after the first one. The machine counts as gone only after a search whose questions were really
+//! sent. A conflict blocks the VIP only if it concerns all of its addresses.
 //!
-//! After a conflict the search is repeated until the other machine is gone, even if the address is
-//! no longer needed here. Both results are reported, so the node can undo what it did after the
-//! first one. The machine counts as gone only after a search whose questions were really sent.
+//! Questions leave at a limited rate. The search's clock stands still while some of them wait.
 //!
-//! Owns the result only. [`super`] announces and defends the address.
+//! Owns the result only. [`super`] announces and defends the addresses.
 
 use crate::jitter::Jitter;
 use crate::limits;
+use crate::selection::Selection;
 use crate::types::{Mac, Now};
 
 /// The result of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// No machine outside the cluster answered.
+    /// There are addresses for which no machine outside the cluster answered.
     Free,
-    /// This machine answered.
-    Taken(Mac),
+    /// This machine answered for the address at this position.
+    Taken(usize, Mac),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Unknown,
-    /// `sent` questions were sent. The search ends at `ends`. `stranger` had the address before
-    /// this search.
+    /// `sent` rounds of questions were sent. The search ends at `ends`. It is `slow` after a
+    /// conflict.
     Asking {
         sent: u8,
         ends: Now,
-        stranger: Option<Mac>,
+        slow: bool,
     },
-    Free,
-    Taken(Mac),
+    /// A result is known.
+    Done,
 }
 
-/// The search for one address.
+/// The search for the addresses of one VIP.
 #[derive(Debug)]
 pub(super) struct Search {
+    all: Selection,
+    link: bool,
     state: State,
     due: Option<Now>,
-    question: bool,
+    /// Addresses whose question has not left yet, and since when.
+    questions: Selection,
+    queued_at: Now,
+    /// Addresses that other machines have, and those of them without an answer in this search.
+    taken: Selection,
+    silent: Selection,
+    /// The latest answer.
+    stranger: Option<(usize, Mac)>,
+    /// Addresses that were added to the VIP and not searched for yet.
+    added: Selection,
     verdict: Option<Verdict>,
     /// Whether to search regularly, without a request.
     standing: bool,
@@ -64,11 +72,18 @@ pub(super) struct Search {
 }
 
 impl Search {
-    pub(super) fn new(standing: bool) -> Search {
+    pub(super) fn new(all: Selection, standing: bool) -> Search {
         Search {
+            all,
+            link: false,
             state: State::Unknown,
             due: None,
-            question: false,
+            questions: Selection::NONE,
+            queued_at: Now::ZERO,
+            taken: Selection::NONE,
+            silent: Selection::NONE,
+            stranger: None,
+            added: Selection::NONE,
             verdict: None,
             standing,
             awaited: false,
@@ -86,8 +101,28 @@ impl Search {
         }
     }
 
+    /// The VIP has another list of `count` addresses. `moved` gives the new position of each old
+    /// one. If the VIP is `in_use`, the added ones are searched for at once.
+    pub(super) fn relist(
+        &mut self,
+        now: Now,
+        (count, moved): (usize, &impl Fn(usize) -> Option<usize>),
+        in_use: bool,
+        jitter: &mut Jitter,
+    ) {
+        self.awaited |= self.is_blocked();
+        let known = self.all.minus(self.added).moved(moved);
+        self.all = Selection::first(count);
+        self.added = self.all.minus(known);
+        self.taken = self.taken.moved(moved);
+        self.stranger = self.stranger.and_then(|(at, mac)| Some((moved(at)?, mac)));
+        (self.questions, self.silent) = (Selection::NONE, Selection::NONE);
+        self.awaited |= self.verdict.take() == Some(Verdict::Free);
+        self.restart(now, in_use, jitter);
+    }
+
     pub(super) fn due(&self) -> Option<Now> {
-        self.due.into_iter().chain(self.repeat).min()
+        self.due.into_iter().chain(self.repeat).min().filter(|_| !self.has_questions())
     }
 
     /// Whether nothing is searched for or known.
@@ -95,100 +130,129 @@ impl Search {
         self.state == State::Unknown && !self.standing && self.repeat.is_none()
     }
 
-    /// Whether a search is under way, and no conflict is known.
-    pub(super) fn is_probing(&self) -> bool {
-        matches!(self.state, State::Asking { stranger: None, .. })
+    /// Whether a search is under way, and no conflict is known for this address.
+    pub(super) fn is_probing(&self, at: usize) -> bool {
+        self.is_asking() && !self.taken.contains(at)
     }
 
-    /// The machine outside the cluster that has the address, as far as known.
-    pub(super) fn stranger(&self) -> Option<Mac> {
-        match self.state {
-            State::Taken(mac) => Some(mac),
-            State::Asking { stranger, .. } => stranger,
-            State::Unknown | State::Free => None,
-        }
+    /// A machine outside the cluster that has an address, as far as known.
+    pub(super) fn stranger(&self) -> Option<(usize, Mac)> {
+        self.stranger
+    }
+
+    /// Whether other machines have all addresses.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.stranger.is_some() && self.taken == self.all
+    }
+
+    /// The addresses that may be bound. Those that are `held` here stay, even after a conflict.
+    pub(super) fn usable(&self, held: Selection) -> Selection {
+        self.all.minus(self.added).minus(self.taken.minus(held))
     }
 
     /// Starts a search, or asks one last question if the result of an earlier one is still valid.
     pub(super) fn begin(&mut self, now: Now, jitter: &mut Jitter) {
-        match (self.stranger(), self.state) {
-            (Some(mac), _) => self.verdict = Some(Verdict::Taken(mac)),
-            (None, _) if now < self.free_until => {
-                self.repeat = Some(now.saturating_add(limits::LAST_QUESTION));
-                self.question = true;
+        let clock = if self.has_questions() { self.queued_at } else { now };
+        if let Some((at, mac)) = self.stranger.filter(|_| self.is_blocked()) {
+            self.verdict = Some(Verdict::Taken(at, mac));
+        } else if clock >= self.free_until {
+            self.awaited = true;
+            if !self.is_asking() {
+                self.ask_all(now, jitter);
             }
-            (None, State::Asking { .. }) => self.awaited = true,
-            (None, _) => {
-                self.awaited = true;
-                self.ask_all(now, None, jitter);
-            }
+        } else if self.all.len() > limits::LAST_QUESTIONS {
+            self.verdict = Some(Verdict::Free);
+        } else {
+            self.repeat = Some(clock.saturating_add(limits::LAST_QUESTION));
+            self.ask(now);
         }
     }
 
-    /// Queues one question. Only an answer to it has a meaning.
-    pub(super) fn ask(&mut self) {
-        self.question = true;
+    /// Queues one question for each address. Only an answer to it has a meaning.
+    pub(super) fn ask(&mut self, now: Now) {
+        if self.link {
+            if !self.has_questions() {
+                self.queued_at = now;
+            }
+            self.questions = self.all;
+        }
     }
 
-    /// A machine outside the cluster has the address, or wants it.
-    pub(super) fn heard(&mut self, now: Now, mac: Mac, jitter: &mut Jitter) {
-        (self.free_until, self.repeat) = (Now::ZERO, None);
-        if let State::Taken(_) = self.state {
-            self.state = State::Taken(mac);
+    /// A machine outside the cluster has the address at this position, or wants it.
+    pub(super) fn heard(&mut self, now: Now, at: usize, mac: Mac, jitter: &mut Jitter) {
+        let fresh = !self.taken.contains(at);
+        let another = self.stranger.is_some_and(|known| known.0 == at && known.1 != mac);
+        if fresh || (another && self.is_asking()) {
+            self.verdict = Some(Verdict::Taken(at, mac));
+        }
+        self.taken.insert(at);
+        self.silent.remove(at);
+        self.stranger = Some((at, mac));
+        if self.is_blocked() {
+            (self.free_until, self.repeat) = (Now::ZERO, None);
+        }
+        let ends = match self.is_asking() {
+            true => self.is_blocked() && self.silent.is_empty(),
+            false => fresh,
+        };
+        if !ends {
             return;
         }
-        if self.stranger() != Some(mac) {
-            self.verdict = Some(Verdict::Taken(mac));
+        if self.is_blocked() {
+            (self.questions, self.added, self.awaited) = (Selection::NONE, Selection::NONE, false);
         }
-        self.state = State::Taken(mac);
-        (self.question, self.awaited) = (false, false);
+        self.state = State::Done;
         let wait = limits::REPROBE + jitter.up_to(limits::PROBE_TIME);
         self.due = Some(now.saturating_add(wait));
     }
 
-    /// The address is bound here: ends the search, except after a conflict.
+    /// The VIP is bound here: ends the search, unless some addresses depend on it.
     pub(super) fn rest(&mut self) {
-        if self.stranger().is_none() {
-            *self = Search::new(self.standing);
+        if self.taken.is_empty() && self.added.is_empty() {
+            *self = Search { link: self.link, ..Search::new(self.all, self.standing) };
         }
     }
 
-    /// The address is not needed here any more. If it was `bound` here, it had no other owner.
-    pub(super) fn go_on(&mut self, now: Now, bound: bool) {
-        if !self.standing {
-            return self.rest();
+    /// Searches for addresses that were added while the VIP was not in use.
+    pub(super) fn catch_up(&mut self, now: Now, jitter: &mut Jitter) {
+        if !self.added.is_empty() && !self.is_asking() {
+            self.restart(now, true, jitter);
         }
+    }
+
+    /// The VIP is not needed here any more. If it was `bound` here, it had no other owner.
+    pub(super) fn go_on(&mut self, now: Now, bound: bool) {
         (self.awaited, self.repeat) = (false, None);
-        if bound && self.stranger().is_none() {
-            self.free(now);
+        if !self.standing {
+            self.rest();
+        } else if bound && self.taken.is_empty() && self.added.is_empty() {
+            self.questions = Selection::NONE;
+            self.finish(now);
         }
     }
 
     /// The link went down. Nothing can be asked, and no machine counts as gone.
     pub(super) fn link_down(&mut self) {
-        self.question = false;
+        self.link = false;
+        (self.questions, self.silent) = (Selection::NONE, Selection::NONE);
         self.free_until = Now::ZERO;
-        if let Some(mac) = self.stranger() {
-            (self.state, self.due) = (State::Taken(mac), None);
-        } else if !self.awaited {
-            (self.state, self.due) = (State::Unknown, None);
+        if !self.awaited {
+            self.state = if self.taken.is_empty() { State::Unknown } else { State::Done };
+            self.due = None;
         }
     }
 
-    /// The link came up, or is another one. Earlier results are dropped.
-    pub(super) fn link_up(&mut self, now: Now, jitter: &mut Jitter) {
-        self.free_until = Now::ZERO;
-        self.awaited |= self.repeat.take().is_some();
-        match self.state {
-            State::Unknown | State::Free if !self.standing && !self.awaited => {
-                (self.state, self.due) = (State::Unknown, None);
-            }
-            _ => self.ask_all(now, self.stranger(), jitter),
-        }
+    /// The link came up, or is another one.
+    pub(super) fn link_up(&mut self, now: Now, in_use: bool, jitter: &mut Jitter) {
+        self.link = true;
+        self.restart(now, in_use, jitter);
     }
 
-    /// Sends the next question, or ends or repeats the search.
+    /// Sends the next questions, or ends or repeats the search.
     pub(super) fn timer(&mut self, now: Now, jitter: &mut Jitter) {
+        if self.has_questions() {
+            return;
+        }
         if self.repeat.take_if(|at| *at <= now).is_some() {
             self.verdict = Some(Verdict::Free);
         }
@@ -196,39 +260,45 @@ impl Search {
             return;
         }
         match self.state {
-            State::Unknown | State::Free if !self.standing => {
-                (self.state, self.due) = (State::Unknown, None);
-            }
-            State::Unknown | State::Free => self.ask_all(now, None, jitter),
-            State::Asking { ends, stranger, .. } if ends <= now => {
-                if self.awaited || stranger.is_some() {
+            State::Asking { ends, .. } if ends <= now => {
+                let gone = core::mem::take(&mut self.silent);
+                self.taken = self.taken.minus(gone);
+                self.stranger = self.stranger.filter(|(at, _)| self.taken.contains(*at));
+                if (self.awaited || !gone.is_empty()) && !self.is_blocked() {
                     self.verdict = Some(Verdict::Free);
                 }
-                (self.question, self.awaited) = (false, false);
-                self.free(now);
+                (self.added, self.awaited) = (Selection::NONE, false);
+                self.finish(now);
             }
-            State::Asking { sent, ends, stranger } => {
-                self.question = true;
-                let sent = sent + 1;
-                self.state = State::Asking { sent, ends, stranger };
-                self.due = Some(if sent < limits::PROBES {
-                    let spacing = match stranger {
-                        Some(_) => limits::GONE_SPACING,
-                        None => limits::PROBE_SPACING,
-                    };
-                    let spacing = spacing + jitter.up_to(limits::PROBE_JITTER);
-                    now.saturating_add(spacing).min(ends)
-                } else {
-                    ends
-                });
-            }
-            State::Taken(mac) => self.ask_all(now, Some(mac), jitter),
+            State::Asking { sent, ends, slow } => self.round(now, (sent, ends, slow), jitter),
+            _ if self.standing || !self.taken.is_empty() => self.ask_all(now, jitter),
+            _ => (self.state, self.due) = (State::Unknown, None),
         }
     }
 
-    /// Whether to send a question. True once for each.
-    pub(super) fn take_question(&mut self) -> bool {
-        core::mem::take(&mut self.question)
+    pub(super) fn has_questions(&self) -> bool {
+        !self.questions.is_empty()
+    }
+
+    /// Whether the start of the VIP waits for the questions.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.has_questions() && (self.awaited || self.repeat.is_some())
+    }
+
+    /// The position of the next address to ask for. After the last one the clock runs again.
+    pub(super) fn take_question(&mut self, now: Now) -> Option<usize> {
+        let at = self.questions.pop()?;
+        if !self.has_questions() {
+            let waited = now.saturating_sub(self.queued_at);
+            let ends = match &mut self.state {
+                State::Asking { ends, .. } => Some(ends),
+                _ => None,
+            };
+            let valid = (self.free_until > self.queued_at).then_some(&mut self.free_until);
+            let times = [self.due.as_mut(), self.repeat.as_mut(), ends, valid];
+            times.into_iter().flatten().for_each(|time| *time = time.saturating_add(waited));
+        }
+        Some(at)
     }
 
     /// The newest result. Returned once.
@@ -236,22 +306,51 @@ impl Search {
         self.verdict.take()
     }
 
-    fn free(&mut self, now: Now) {
-        self.state = State::Free;
-        self.free_until = now.saturating_add(limits::VERDICT_VALID);
-        self.due = Some(match self.standing {
-            true => now.saturating_add(limits::SEARCH),
-            false => self.free_until,
+    fn is_asking(&self) -> bool {
+        matches!(self.state, State::Asking { .. })
+    }
+
+    /// Drops earlier results, and searches again if anything depends on it.
+    fn restart(&mut self, now: Now, in_use: bool, jitter: &mut Jitter) {
+        self.free_until = Now::ZERO;
+        self.awaited |= self.repeat.take().is_some();
+        let wanted = self.standing || !self.taken.is_empty() || (in_use && !self.added.is_empty());
+        match self.awaited || (wanted && self.link) {
+            true => self.ask_all(now, jitter),
+            false => (self.state, self.due) = (State::Unknown, None),
+        }
+    }
+
+    fn finish(&mut self, now: Now) {
+        self.state = State::Done;
+        if !self.is_blocked() {
+            self.free_until = now.saturating_add(limits::VERDICT_VALID);
+        }
+        self.due = Some(match (self.taken.is_empty(), self.standing) {
+            (false, _) => now.saturating_add(limits::REPROBE),
+            (true, true) => now.saturating_add(limits::SEARCH),
+            (true, false) => self.free_until,
         });
     }
 
-    fn ask_all(&mut self, now: Now, stranger: Option<Mac>, jitter: &mut Jitter) {
-        let time = match stranger {
-            Some(_) => limits::GONE_TIME,
-            None => limits::PROBE_TIME,
-        };
-        self.state = State::Asking { sent: 0, ends: now.saturating_add(time), stranger };
-        self.due = Some(now);
-        self.timer(now, jitter);
+    fn ask_all(&mut self, now: Now, jitter: &mut Jitter) {
+        self.silent = if self.link { self.taken } else { Selection::NONE };
+        let slow = !self.silent.is_empty();
+        let time = if slow { limits::GONE_TIME } else { limits::PROBE_TIME };
+        self.questions = Selection::NONE;
+        self.round(now, (0, now.saturating_add(time), slow), jitter);
+    }
+
+    /// Queues the next round of questions of a search.
+    fn round(&mut self, now: Now, (sent, ends, slow): (u8, Now, bool), jitter: &mut Jitter) {
+        self.ask(now);
+        let sent = sent + 1;
+        self.state = State::Asking { sent, ends, slow };
+        self.due = Some(if sent < limits::PROBES {
+            let spacing = if slow { limits::GONE_SPACING } else { limits::PROBE_SPACING };
+            now.saturating_add(spacing + jitter.up_to(limits::PROBE_JITTER)).min(ends)
+        } else {
+            ends
+        });
     }
 }

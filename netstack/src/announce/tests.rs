@@ -22,6 +22,7 @@ enum Said {
 
 /// One VIP with a usable link, and all its packets and results, with times in milliseconds.
 struct Story {
+    address: IpAddr,
     vip: Vip,
     jitter: Jitter,
     now: u64,
@@ -37,7 +38,8 @@ impl Story {
 
     fn with(address: &str, seed: u64, standing: bool) -> Story {
         let mut story = Story {
-            vip: Vip::new(address.parse().unwrap(), standing),
+            address: address.parse().unwrap(),
+            vip: Vip::new(1, standing),
             jitter: Jitter::new(seed),
             now: 0,
             said: Vec::new(),
@@ -53,14 +55,15 @@ impl Story {
     }
 
     fn drain(&mut self) {
-        while let Some(frame) = self.vip.transmit(OWN, "fd00::18".parse().ok()) {
+        let by = Sender { mac: OWN, own: "fd00::18".parse().ok(), router: false };
+        while let Some(frame) = self.vip.transmit(self.at(), &[self.address], by) {
             let said = match parse(&frame).expect("we send nothing malformed").packet {
                 Packet::Claim { address, mac: OWN, replaces: true } => {
-                    assert_eq!(address, self.vip.address());
+                    assert_eq!(address, self.address);
                     Said::Here
                 }
                 Packet::Query { address, mac: OWN } => {
-                    assert_eq!(address, self.vip.address());
+                    assert_eq!(address, self.address);
                     Said::Free
                 }
                 Packet::Other => Said::Where,
@@ -100,12 +103,12 @@ impl Story {
     }
 
     fn claimed(&mut self, by: Claimant) {
-        self.vip.claimed(Now::from_millis(self.now), by, &mut self.jitter);
+        self.vip.claimed(Now::from_millis(self.now), 0, by, &mut self.jitter);
         self.drain();
     }
 
     fn wanted(&mut self, by: Claimant) {
-        self.vip.wanted(Now::from_millis(self.now), by, &mut self.jitter);
+        self.vip.wanted(Now::from_millis(self.now), 0, by, &mut self.jitter);
         self.drain();
     }
 
@@ -190,7 +193,7 @@ fn a_stranger_that_answers_the_last_question_prevents_the_takeover() {
         story.probe();
         story.claimed(Claimant::Stranger(STRANGER));
         story.run(3_000);
-        assert_eq!(story.told, [(2_000, Verdict::Taken(STRANGER))]);
+        assert_eq!(story.told, [(2_000, Verdict::Taken(0, STRANGER))]);
     }
 }
 
@@ -213,7 +216,7 @@ fn a_stranger_is_told_unasked_and_spoils_the_verdict() {
     let mut story = Story::with(FAMILIES[0], 1, true);
     story.run(2_000);
     story.claimed(Claimant::Stranger(STRANGER));
-    assert_eq!(story.told, [(2_000, Verdict::Taken(STRANGER))]);
+    assert_eq!(story.told, [(2_000, Verdict::Taken(0, STRANGER))]);
     story.probe();
     assert_eq!(story.told.len(), 2, "told again to who asks");
     story.run(8_000);
@@ -263,7 +266,7 @@ fn a_stranger_blocks_until_it_has_gone() {
     story.probe();
     story.run(1);
     story.claimed(Claimant::Stranger(STRANGER));
-    assert_eq!(story.told, [(1, Verdict::Taken(STRANGER))]);
+    assert_eq!(story.told, [(1, Verdict::Taken(0, STRANGER))]);
     // The machine answers the next search too, which is not reported again.
     story.run(3000);
     assert_eq!(story.said.len(), 1, "quiet between searches");
@@ -286,7 +289,7 @@ fn the_standing_verdict_is_repeated_when_asked_for() {
     story.claimed(Claimant::Stranger(STRANGER));
     story.run(500);
     story.probe();
-    assert_eq!(story.told, [(0, Verdict::Taken(STRANGER)), (500, Verdict::Taken(STRANGER))]);
+    assert_eq!(story.told, [(0, Verdict::Taken(0, STRANGER)), (500, Verdict::Taken(0, STRANGER))]);
     assert_eq!(story.said.len(), 1, "without asking the LAN");
 }
 
@@ -297,7 +300,7 @@ fn another_stranger_is_news() {
     story.claimed(Claimant::Stranger(STRANGER));
     story.run(3101);
     story.claimed(Claimant::Stranger(OTHER));
-    assert_eq!(story.told.last(), Some(&(3101, Verdict::Taken(OTHER))));
+    assert_eq!(story.told.last(), Some(&(3101, Verdict::Taken(0, OTHER))));
 }
 
 #[test]
@@ -305,7 +308,7 @@ fn a_stranger_that_wants_it_counts_as_one_that_has_it() {
     let mut story = Story::new(FAMILIES[1], 1);
     story.probe();
     story.wanted(Claimant::Stranger(STRANGER));
-    assert_eq!(story.told, [(0, Verdict::Taken(STRANGER))]);
+    assert_eq!(story.told, [(0, Verdict::Taken(0, STRANGER))]);
 }
 
 #[test]
@@ -314,10 +317,10 @@ fn a_stranger_that_comes_after_the_search_revokes_it() {
     story.probe();
     story.run(1000);
     story.claimed(Claimant::Stranger(STRANGER));
-    assert_eq!(story.told.last(), Some(&(1000, Verdict::Taken(STRANGER))));
+    assert_eq!(story.told.last(), Some(&(1000, Verdict::Taken(0, STRANGER))));
     story.run(2000);
     story.probe();
-    assert_eq!(story.told.last(), Some(&(2000, Verdict::Taken(STRANGER))));
+    assert_eq!(story.told.last(), Some(&(2000, Verdict::Taken(0, STRANGER))));
 }
 
 #[test]
@@ -381,7 +384,7 @@ fn withdrawal_is_silence_at_once() {
         let mut story = Story::new(address, 3);
         story.vip.defend(true);
         story.vip.announce(story.at(), &mut story.jitter);
-        story.vip.claimed(Now::ZERO, PEER, &mut story.jitter);
+        story.vip.claimed(Now::ZERO, 0, PEER, &mut story.jitter);
         story.vip.withdraw(story.at());
         story.drain();
         story.claimed(PEER);
@@ -439,9 +442,9 @@ fn a_stranger_beside_a_bound_address_is_told_until_it_has_gone() {
                 story.claimed(Claimant::Stranger(STRANGER));
                 asked = questions(&story);
             }
-            assert_eq!(story.vip.stranger(), Some(STRANGER));
+            assert_eq!(story.vip.stranger(), Some((0, STRANGER)));
         }
-        assert_eq!(story.told, [(6_000, Verdict::Taken(STRANGER))], "once");
+        assert_eq!(story.told, [(6_000, Verdict::Taken(0, STRANGER))], "once");
         assert_eq!(story.announced().len() - announced, 2, "each answer is countered");
         story.run(17_000);
         let (at, verdict) = story.told[1];
@@ -462,7 +465,7 @@ fn a_stranger_outlasts_the_withdrawal_and_its_end_is_told() {
         story.claimed(Claimant::Stranger(STRANGER));
         story.vip.withdraw(story.at());
         story.said.clear();
-        assert_eq!(story.vip.stranger(), Some(STRANGER));
+        assert_eq!(story.vip.stranger(), Some((0, STRANGER)));
         story.run(7_000);
         assert_eq!(story.told.len(), 2);
         assert_eq!(story.told[1].1, Verdict::Free);
@@ -470,7 +473,7 @@ fn a_stranger_outlasts_the_withdrawal_and_its_end_is_told() {
         // The node that serves it would answer a question without a source address to all nodes.
         assert_eq!(story.count(Said::Where), 3);
         story.run(20_000);
-        assert!(story.vip.idle() && story.vip.due().is_none());
+        assert!(story.vip.search.idle() && story.vip.due().is_none());
     }
 }
 

@@ -47,7 +47,7 @@ fn an_unsolicited_advertisement_is_what_others_expect() {
          fd000000000000000000000000000033 ff020000000000000000000000000001
          88 00 08e3 20000000 fd000000000000000000000000000033 0201 525400000101",
     );
-    assert_eq!(advertise(MAC, "fd00::33".parse().unwrap())[..], expected);
+    assert_eq!(advertise(MAC, "fd00::33".parse().unwrap(), false)[..], expected);
 }
 
 #[test]
@@ -73,10 +73,16 @@ fn changed(frame: &Frame, change: impl FnOnce(&mut [u8])) -> Result<Packet<'stat
     }
 }
 
+#[test]
+fn a_router_advertises_with_the_router_flag() {
+    let flags = |router| advertise(MAC, "fd00::33".parse().unwrap(), router)[58];
+    assert_eq!([flags(false), flags(true)], [0x20, 0xa0]);
+}
+
 /// An advertisement with one byte changed and a correct checksum.
 fn advertised(at: usize, value: u8) -> Result<Packet<'static>, Malformed> {
     let address = "fd00::33".parse().unwrap();
-    changed(&advertise(MAC, address), |frame| {
+    changed(&advertise(MAC, address, false), |frame| {
         frame[at] = value;
         let (src, dst): ([u8; 16], [u8; 16]) =
             (frame[22..38].try_into().unwrap(), frame[38..54].try_into().unwrap());
@@ -95,7 +101,7 @@ fn advertisements_that_rfc_4861_says_to_discard() {
     assert_eq!(advertised(80, 0x01), Err(Malformed::Ndp), "at a group address");
     assert_eq!(advertised(79, 0), Err(Malformed::Icmp), "an option of no length");
     assert_eq!(advertised(55, 1), Err(Malformed::Icmp), "a code");
-    let frame = advertise(MAC, "fd00::33".parse().unwrap());
+    let frame = advertise(MAC, "fd00::33".parse().unwrap(), false);
     assert_eq!(changed(&frame, |frame| frame[57] ^= 1), Err(Malformed::Icmp), "checksum");
 }
 
@@ -214,12 +220,12 @@ fn a_datagram_is_what_others_expect() {
     let frame = datagram((MAC, FAR), (near6, far6), ports, b"kodo").unwrap();
     assert_eq!(frame[..], expected);
     assert_eq!(datagram((MAC, FAR), (near, far6), ports, b"kodo"), None);
-    let long = [0; limits::DATAGRAM + 1];
+    let long = [0; limits::FRAME + 1];
     assert_eq!(datagram((MAC, FAR), (near, far), ports, &long), None);
 }
 
 #[test]
-fn datagrams_to_the_port_of_questions_are_read() {
+fn datagrams_are_parsed_whatever_their_checksum() {
     let here = limits::WITNESS_PORT;
     for (near, far) in ENDS {
         let send = |to: u16| datagram((FAR, MAC), (ip(far), ip(near)), (7, to), b"kodo").unwrap();
@@ -238,7 +244,6 @@ fn datagrams_to_the_port_of_questions_are_read() {
             };
             assert_eq!(packet, Packet::Datagram(expect));
         }
-        assert_eq!(parse(&send(here + 1)).unwrap().packet, Packet::Other);
         let length = |len: u8| changed(&answer, |frame| frame[udp + 5] = len);
         assert_eq!(length(13), Err(Malformed::Udp), "beyond the packet");
         assert_eq!(length(7), Err(Malformed::Udp), "shorter than its header");
@@ -290,7 +295,7 @@ proptest! {
                 IpAddr::V4(address) => {
                     std::vec![announce_request(MAC, address), announce_reply(MAC, address)]
                 }
-                IpAddr::V6(address) => std::vec![advertise(MAC, address)],
+                IpAddr::V6(address) => std::vec![advertise(MAC, address, false)],
             };
             for frame in frames {
                 let claim = Packet::Claim { address, mac: MAC, replaces: true };

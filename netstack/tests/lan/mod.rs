@@ -22,7 +22,8 @@ pub fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// A node with one LAN port at these addresses, these VIPs and these targets.
+/// A node with one LAN port at these addresses, these VIPs and these targets. Spaces separate the
+/// addresses of one VIP.
 pub fn config(addresses: &[&str], gateways: &[&str], vips: &[&str], targets: &[&str]) -> Config {
     let prefix = |text: &&str| {
         let (address, len) = text.split_once('/').unwrap();
@@ -32,11 +33,13 @@ pub fn config(addresses: &[&str], gateways: &[&str], vips: &[&str], targets: &[&
     let port = PortConfig {
         addresses: addresses.iter().map(prefix).collect(),
         gateways: gateways.iter().map(|text| text.parse().unwrap()).collect(),
+        ..PortConfig::default()
     };
     config.ports = Bounded::from_iter([port]);
-    let vip =
-        |text: &&str| VipConfig { address: text.parse().unwrap(), port: LAN, standing: false };
-    config.vips = vips.iter().map(vip).collect();
+    for list in vips {
+        let addresses = list.split(' ').map(|text| text.parse().unwrap());
+        config.vips.push(VipConfig { port: LAN, standing: false }, addresses).unwrap();
+    }
     let target =
         |text: &&str| TargetConfig { address: text.parse().unwrap(), port: LAN, interval: ms(100) };
     config.targets = targets.iter().map(target).collect();
@@ -83,7 +86,7 @@ pub struct Lan {
     /// Every event, with its time and its station.
     pub events: Vec<(Duration, usize, Event)>,
     /// Every heartbeat that a node heard.
-    pub beats: Vec<(usize, Mac, Vec<u8>)>,
+    pub beats: Vec<(usize, Option<Mac>, Vec<u8>)>,
     /// Every answer of a witness that a node heard.
     pub said_back: Vec<(usize, Vec<u8>)>,
     /// Stations that are unplugged.

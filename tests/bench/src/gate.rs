@@ -68,7 +68,7 @@ pub fn run(rounds: usize, mut tell: impl FnMut(&str) + Send) -> Result<impl Repo
 
 fn measure(rounds: usize, tell: &mut impl FnMut(&str)) -> kodo_sys::Result<GateReport> {
     process::new_network()?;
-    let gate = Gate::load(&[VIP.into()])?;
+    let gate = Gate::load([(VIP.into(), 0)].into())?;
     let deadlines = Slots::map(gate.slots())?;
     let addresses: [(IpAddr, u8); 2] = [(STATIC.into(), 24), (VIP.into(), 32)];
     let wire = VethPair::new(&addresses)?;

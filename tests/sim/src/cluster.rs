@@ -11,7 +11,7 @@ use kodo_config::Cluster;
 use crate::plan::{ClusterPlan, File, Plan, Policy, Rule};
 
 /// The largest number of groups in a scenario.
-pub const GROUPS: usize = 8;
+pub const GROUPS: usize = 64;
 /// The gateway, which is also the ping group.
 pub const GATEWAY: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 1);
 /// The witness.
@@ -35,13 +35,17 @@ const WRONG_KEY: &str = "73696d756c6174656420666f7267657273206861766520616e6f746
 /// The VIP of a group.
 #[must_use]
 pub fn vip(group: usize) -> Ipv4Addr {
-    Ipv4Addr::new(192, 168, 0, 33 + u8::try_from(group).unwrap_or(0))
+    // Beyond the first few, they are above the nodes and the client.
+    let first = if group < 8 { 33 } else { 101 };
+    Ipv4Addr::new(192, 168, 0, first + u8::try_from(group).unwrap_or(0))
 }
 
 /// The group whose VIP this address is.
 #[must_use]
 pub fn group_of(address: Ipv4Addr) -> Option<usize> {
-    (0..GROUPS).find(|group| vip(*group) == address)
+    let last = usize::from(address.octets()[3]);
+    let groups = [33, 101].into_iter().filter_map(|first| last.checked_sub(first));
+    groups.filter(|group| *group < GROUPS).find(|group| vip(*group) == address)
 }
 
 /// The static address of a node.
@@ -171,6 +175,11 @@ fn text(plan: &ClusterPlan, file: File, key: &str) -> String {
     for group in 0..plan.group_count() {
         write(format_args!("{}", Group { plan, group, file }));
     }
+    // After the other VIPs, so that these have the numbers of their groups.
+    for group in (0..plan.group_count()).filter(|_| plan.inside) {
+        let addresses = format!("10.0.{0}.1-10.0.{0}.20/16", group + 1);
+        write(format_args!("[[vip]]\nname = \"inside{group}\"\naddress = \"{addresses}\"\n"));
+    }
     if plan.volume {
         write(format_args!(
             "[[volume]]\nname = \"data\"\npartition = \"data\"\nmount = \"/data\"\n"
@@ -228,7 +237,16 @@ impl std::fmt::Display for Entry<'_> {
             hex(LAN_PORT),
             address(node),
         )?;
-        if plan.private {
+        if plan.udp {
+            writeln!(f, "heartbeat = \"udp\"")?;
+        }
+        if plan.inside {
+            let (mac, last) = (hex(CROSSOVER_PORT), node + 1);
+            writeln!(
+                f,
+                "[[node.nic]]\nrole = \"lan\"\nmac = \"{mac}\"\naddress = [\"10.0.0.{last}/16\"]"
+            )?;
+        } else if plan.private {
             let mac = hex(CROSSOVER_PORT);
             writeln!(f, "[[node.nic]]\nrole = \"crossover\"\nmac = \"{mac}\"")?;
         }
@@ -278,6 +296,7 @@ impl std::fmt::Display for Group<'_> {
         let members = match promotable {
             true => format!("\"vip{number}\"]\npromotes = \"web{number}\""),
             false if plan.volume && group == 0 => "\"data\", \"web\", \"vip\"]".to_owned(),
+            false if plan.inside => format!("\"web{number}\", \"vip{number}\", \"inside{group}\"]"),
             false => format!("\"web{number}\", \"vip{number}\"]"),
         };
         write!(

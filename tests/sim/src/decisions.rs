@@ -3,8 +3,6 @@
 //! Owns the numbers below. They are written by hand and never change, so that two commits can be
 //! compared: run `cargo xtask sim --digest` on both.
 
-use core::net::IpAddr;
-
 use kodo_node::Now;
 use kodo_node::io::{Action, Drill, Halt, Output};
 
@@ -17,7 +15,7 @@ pub(crate) fn of(output: &Output) -> Option<Vec<u8>> {
         Output::Probe(_, service) => (4, vec![service.0]),
         Output::Reply(..) | Output::Staged(..) => return None,
         Output::Adopted(hash) => (5, hash.to_le_bytes().into()),
-        Output::Gate(vip, passage) => (6, join(&[&octets(*vip), &nanos(passage.until)])),
+        Output::Gate(vip, passage) => (6, join(&[&[vip.0], &nanos(passage.until)])),
         Output::Persist(serial, table) => (7, join(&[&serial.to_le_bytes(), table])),
         Output::FeedWatchdog => (8, Vec::new()),
         Output::Reset(fatal) => (9, vec![*fatal as u8]),
@@ -41,8 +39,8 @@ pub(crate) fn of(output: &Output) -> Option<Vec<u8>> {
 
 fn act(action: &Action) -> Vec<u8> {
     match action {
-        Action::AddAddress(port, vip) => join(&[&[1, port.0], &octets(*vip)]),
-        Action::DelAddress(port, vip) => join(&[&[2, port.0], &octets(*vip)]),
+        Action::Bind(vip, _) | Action::Rebind(vip, _) => vec![1, vip.0],
+        Action::Unbind(vip) => vec![2, vip.0],
         Action::Spawn(service, reason) => vec![3, service.0, *reason as u8],
         Action::Terminate(service) => vec![4, service.0],
         Action::Kill(service) => vec![5, service.0],
@@ -50,13 +48,6 @@ fn act(action: &Action) -> Vec<u8> {
         Action::Demote(service) => vec![7, service.0],
         Action::Mount(volume, reason) => vec![8, volume.0, *reason as u8],
         Action::Unmount(volume) => vec![9, volume.0],
-    }
-}
-
-fn octets(address: IpAddr) -> Vec<u8> {
-    match address {
-        IpAddr::V4(address) => address.octets().into(),
-        IpAddr::V6(address) => address.octets().into(),
     }
 }
 

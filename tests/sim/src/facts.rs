@@ -17,6 +17,8 @@ pub const NOTICED: Duration = Duration::from_millis(350);
 /// The results of a run.
 #[derive(Debug, Default)]
 pub struct Facts {
+    /// When a machine bound the VIP of a group on the second LAN.
+    pub(crate) inside: Vec<(At, usize, usize)>,
     /// In the order of their beginnings.
     pub tenures: Vec<Tenure>,
     /// Incarnations that ended, with the reason.

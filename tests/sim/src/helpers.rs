@@ -3,13 +3,11 @@
 //! Owns the steps between a request and its answer: one queue for addresses and one for processes,
 //! each in order, each with its own faults.
 
-use core::net::IpAddr;
 use core::time::Duration;
 
 use kodo_engine::surface::Reason;
-use kodo_node::io::{ActError, Action, Exit, ServiceId, Token};
+use kodo_node::io::{ActError, Action, Exit, ServiceId, Token, VipIndex};
 
-use crate::cluster;
 use crate::kernel::Process;
 use crate::queue::Happening;
 use crate::story::{Number, Vip};
@@ -44,7 +42,7 @@ impl World {
         }
         let machine = &mut self.machines[id];
         match action {
-            Action::AddAddress(..) | Action::DelAddress(..) => {
+            Action::Bind(..) | Action::Rebind(..) | Action::Unbind(_) => {
                 machine.kernel.net.push_back((token, action));
                 if machine.kernel.net.len() == 1 {
                     self.net_soon(id);
@@ -80,18 +78,21 @@ impl World {
         let Some((token, action)) = machine.kernel.net.pop_front() else {
             return;
         };
-        let (bind, address) = match action {
-            Action::AddAddress(_, address) => (true, address),
-            Action::DelAddress(_, address) => (false, address),
+        let (bind, vip) = match action {
+            Action::Bind(vip, _) | Action::Rebind(vip, _) => (true, vip),
+            Action::Unbind(vip) => (false, vip),
             _ => unreachable!("the service helper's"),
         };
-        let IpAddr::V4(address) = address else {
-            unreachable!("the file names no IPv6 address");
-        };
-        let group = cluster::group_of(address).expect("the file names no other address");
+        let group = usize::from(vip.0);
         let refused = bind && machine.ills.refused_net;
         let result = if refused { Err(ActError::Errno(99)) } else { Ok(()) };
-        if !refused && machine.kernel.bound[group] != bind {
+        if let Some(group) = group.checked_sub(self.plan.cluster.group_count()) {
+            machine.kernel.inside[group] = bind && !refused;
+            if machine.kernel.inside[group] {
+                self.facts.inside.push((now, id, group));
+            }
+            self.check_inside(vip);
+        } else if !refused && machine.kernel.bound[group] != bind {
             machine.kernel.bound[group] = bind;
             let word = if bind { "bound" } else { "removed" };
             let vip = Vip(group);
@@ -110,6 +111,19 @@ impl World {
         self.later(id, wait, Happening::Done(token, result));
         if more {
             self.net_soon(id);
+        }
+    }
+
+    /// Checks that at most one machine answers for a VIP on the second LAN. The scenarios with such
+    /// a LAN decide by quorum.
+    pub(crate) fn check_inside(&mut self, vip: VipIndex) {
+        let Some(group) = usize::from(vip.0).checked_sub(self.plan.cluster.group_count()) else {
+            return;
+        };
+        let now = self.now();
+        let running = self.machines.iter().filter(|it| it.node.is_some() && !it.ills.still());
+        if running.filter(|it| it.kernel.answers_inside(group, it.clock.local(now))).count() > 1 {
+            self.checks.broken("1", now, "two machines answer for a VIP on the second LAN");
         }
     }
 

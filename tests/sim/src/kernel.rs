@@ -4,11 +4,11 @@
 //! Owns their state in one incarnation of a machine. It never uses the node's state: a stuck PID 1
 //! is silenced by the last deadlines of its gates.
 
-use core::net::{IpAddr, Ipv4Addr};
+use core::net::Ipv4Addr;
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use kodo_node::io::{Action, Token};
+use kodo_node::io::{Action, Token, VipIndex};
 
 use crate::clock::At;
 use crate::cluster;
@@ -23,7 +23,10 @@ pub(crate) struct Kernel {
     own: Ipv4Addr,
     /// By group: whether its VIP is in the address table.
     pub(crate) bound: Vec<bool>,
-    /// By group: until when its gate is open, on the machine's own clock.
+    /// The same for its VIP on the second LAN.
+    pub(crate) inside: Vec<bool>,
+    /// By VIP: until when its gate is open, on the machine's own clock. The VIPs on the second LAN
+    /// come last.
     gates: Vec<Duration>,
     /// Requests to the net helper, oldest first.
     pub(crate) net: VecDeque<(Token, Action)>,
@@ -60,7 +63,8 @@ impl Kernel {
             mac,
             own,
             bound: vec![false; groups],
-            gates: vec![Duration::ZERO; groups],
+            inside: vec![false; groups],
+            gates: vec![Duration::ZERO; 2 * groups],
             net: VecDeque::new(),
             services: vec![Service::default(); plan.services()],
         }
@@ -69,19 +73,20 @@ impl Kernel {
     /// Resets the state for a new incarnation.
     pub(crate) fn forget(&mut self) {
         self.bound.fill(false);
+        self.inside.fill(false);
         self.gates.fill(Duration::ZERO);
         self.net.clear();
         self.services.fill(Service::default());
     }
 
     /// Sets the deadline of a VIP's gate.
-    pub(crate) fn gate(&mut self, address: IpAddr, until: Duration) {
-        if let IpAddr::V4(address) = address
-            && let Some(gate) =
-                cluster::group_of(address).and_then(|group| self.gates.get_mut(group))
-        {
-            *gate = until;
-        }
+    pub(crate) fn gate(&mut self, vip: VipIndex, until: Duration) {
+        self.gates[usize::from(vip.0)] = until;
+    }
+
+    /// Whether a group's VIP on the second LAN answers at this time of the machine's own clock.
+    pub(crate) fn answers_inside(&self, group: usize, local: Duration) -> bool {
+        self.inside[group] && local < self.gates[self.inside.len() + group]
     }
 
     /// Whether the gate of a group's VIP is open at this time of the machine's own clock.
@@ -164,7 +169,7 @@ mod tests {
         let (early, late) = (Duration::from_millis(9), Duration::from_millis(10));
         let vip = cluster::vip(0);
         let mut kernel = Kernel::new(MAC, OWN, &crate::scenario::calm(1).cluster);
-        kernel.gate(vip.into(), late);
+        kernel.gate(VipIndex(0), late);
         let request = packet::client((MAC, OTHER), CLIENT, vip, false, 1);
         let answers = |kernel: &Kernel, at, frame: &[u8], serves: bool| {
             kernel.answer(at, frame, |_| serves).is_some()
@@ -186,7 +191,7 @@ mod tests {
     fn a_closed_gate_stops_claims_and_lets_questions_pass() {
         let vip = cluster::vip(0);
         let mut kernel = Kernel::new(MAC, OWN, &crate::scenario::calm(1).cluster);
-        kernel.gate(vip.into(), Duration::from_millis(10));
+        kernel.gate(VipIndex(0), Duration::from_millis(10));
         let (early, late) = (Duration::ZERO, Duration::from_millis(10));
         let says = |sender| {
             let arp = Arp { request: true, mac: MAC, sender, target: vip };

@@ -127,7 +127,8 @@ impl World {
                 continue;
             };
             self.switch.learn(packet::source(&frame.bytes), from);
-            if beat && self.faults().any(|fault| *fault == Fault::EatHeartbeats) {
+            let is_ip = frame.bytes[12..14] == [0x08, 0x00];
+            if beat && !is_ip && self.faults().any(|fault| *fault == Fault::EatHeartbeats) {
                 continue;
             }
             let to = packet::destination(&frame.bytes);

@@ -19,7 +19,7 @@ const ECHO_REPLY: u8 = 0;
 /// The content of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Packet<'a> {
-    /// A frame of kodo's EtherType.
+    /// A frame of kodo's EtherType, or a datagram to its UDP port.
     Heartbeat,
     Arp(Arp),
     /// An ICMP echo request. The body begins with its header.
@@ -118,7 +118,10 @@ fn try_parse(frame: &[u8]) -> Option<Packet<'_>> {
                         return None;
                     }
                     let body = ip.body.get(8..len)?;
-                    Some(Packet::Udp(ip, Udp { from, to, body }))
+                    Some(match to {
+                        kodo_netstack::limits::UDP_PORT => Packet::Heartbeat,
+                        _ => Packet::Udp(ip, Udp { from, to, body }),
+                    })
                 }
                 (EXPERIMENT, kind) => {
                     let number = u64::from_be_bytes(*ip.body.get(1..)?.first_chunk()?);

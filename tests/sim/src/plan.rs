@@ -100,6 +100,12 @@ pub struct ClusterPlan {
     /// How many millionths the witness's clock runs too fast.
     #[serde(default)]
     pub witness_ppm: i64,
+    /// The heartbeats on the LAN use UDP.
+    #[serde(default)]
+    pub udp: bool,
+    /// The nodes' own network is a second LAN, on which each group has a VIP of several addresses.
+    #[serde(default)]
+    pub inside: bool,
 }
 
 /// Which part decides when the nodes do not hear each other.

@@ -245,8 +245,9 @@ impl World {
             Output::Reply(token, answer) => self.replied(id, token, &node.reply(answer)),
             Output::Staged(token, verdict) => self.staged(id, token, verdict),
             Output::Adopted(hash) => self.adopted(id, hash),
-            Output::Gate(address, passage) => {
-                self.machines[id].kernel.gate(address, passage.until);
+            Output::Gate(vip, passage) => {
+                self.machines[id].kernel.gate(vip, passage.until);
+                self.check_inside(vip);
             }
             Output::Fence(node) => self.fence(id, node),
             Output::GoAlone(_) => self.copy_goes_alone(id),

@@ -146,6 +146,9 @@ scenarios! {
     volume_deaf_holder "volume-deaf-holder" 20,
     volume_witness_stalls "volume-witness-stalls" 20,
     volume_late_witness_loss "volume-late-witness-loss" 20,
+    udp_path "udp-path" 15,
+    two_lans "two-lans" 15,
+    many_groups "many-groups" 1,
     random "random" 75,
 }
 

@@ -5,6 +5,7 @@
 //! | `GET /` | | a status page for browsers; asks for a token |
 //! | `GET /v1/status` | | [`api::Status`](kodo_api::Status) |
 //! | `GET /v1/log?from=N` | | [`api::Log`](kodo_api::Log) |
+//! | `GET /v1/net` | | [`api::Net`](kodo_api::Net) |
 //! | `POST /v1/standby` | `{"node": "node1", "on": true}` | [`api::Done`](kodo_api::Done) |
 //! | `POST /v1/move` | `{"group": "www", "node": "node2", "once": true}`; `once` may be left out | `Done` |
 //! | `POST /v1/maintenance` | `{"on": true}` | `Done` |
@@ -44,6 +45,7 @@ mod files;
 mod gate;
 mod image;
 pub mod limits;
+mod net;
 mod node;
 mod others;
 mod page;

@@ -38,6 +38,8 @@ pub(super) struct Told {
     pub(super) slots: Option<Slots>,
     /// Network cards and disk controllers of this machine.
     pub(super) devices: Vec<Device>,
+    /// The bonds that have lost members.
+    pub(super) bonds: Vec<api::DegradedBond>,
 }
 
 #[derive(Debug, Default)]
@@ -170,6 +172,10 @@ impl Node {
                 }
                 FromNode::Devices(devices) => {
                     self.told().devices.clone_from(devices);
+                    continue;
+                }
+                FromNode::Bonds(bonds) => {
+                    self.told().bonds.clone_from(bonds);
                     continue;
                 }
                 FromNode::Active(active) => {

@@ -50,6 +50,16 @@ impl Heard {
         }
     }
 
+    /// Adds to a status this node's degraded bonds, and those of the nodes that answer.
+    pub(super) fn add_bonds(&self, status: &mut api::Status, own: &[api::DegradedBond]) {
+        let heard = self.all();
+        for node in &mut status.nodes {
+            let theirs = heard.iter().find(|(name, _)| **name == *node.name);
+            let theirs = theirs.map_or(&[][..], |(_, (_, report))| &report.degraded_bonds);
+            node.degraded_bonds = if node.name == status.node { own } else { theirs }.to_vec();
+        }
+    }
+
     /// Adds to a status this node's active configuration, and the nodes that have other files.
     pub(super) fn complete(&self, status: &mut api::Status, active: Active) {
         let heard = self.all();

@@ -179,6 +179,7 @@ pub(super) fn router(app: Arc<App>) -> Router {
         .route(api::FILE, post(file).layer(large(limits::FILE)))
         .route(api::FILE_DIFF, post(file).layer(large(limits::FILE)))
         .merge(image::routes())
+        .route(api::NET, get(super::net::show))
         .merge(super::files::routes())
         .merge(super::archive::routes())
         .fallback(not_found)
@@ -220,6 +221,7 @@ async fn status(State(app): Shared, _: Operator) -> Answer<api::Status> {
             if let Some(active) = told.active {
                 app.heard.complete(&mut status, active);
             }
+            app.heard.add_bonds(&mut status, &told.bonds);
             (status.image, status.devices) = (told.slots, told.devices);
             app.rollbacks.complete(&mut status);
             api::judge(&mut status);
@@ -231,7 +233,8 @@ async fn status(State(app): Shared, _: Operator) -> Answer<api::Status> {
 
 async fn active(State(app): Shared, _: Member) -> Answer<api::PeerReport> {
     let active = app.node.told().active.clone().ok_or(NoAnswer::Silent)?;
-    Ok(Json(api::PeerReport { active, release: app.config.release.clone() }))
+    let degraded_bonds = app.node.told().bonds.clone();
+    Ok(Json(api::PeerReport { active, release: app.config.release.clone(), degraded_bonds }))
 }
 
 async fn update(State(app): Shared, _: Member) -> Result<Bytes, Failure> {

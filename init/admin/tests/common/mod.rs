@@ -50,6 +50,7 @@ pub(crate) fn healthy() -> Status {
         node: name("node1"),
         uptime: Now::from_millis(754_321),
         file: 0x0123_4567_89ab_cdef,
+        members: Default::default(),
         role: NodeRole::Active,
         view: Some(View {
             epoch: 3,
@@ -102,7 +103,8 @@ pub(crate) fn healthy() -> Status {
         };
         status.nodes.push(node).unwrap();
     }
-    let member = |text: &str| MemberStatus { name: name(text), state: GroupState::Started };
+    let member =
+        |text: &str| MemberStatus { group: 0, name: name(text), state: GroupState::Started };
     let group = GroupStatus {
         name: name("www"),
         managed: true,
@@ -124,8 +126,8 @@ pub(crate) fn healthy() -> Status {
             ..State::default()
         },
         once: true,
-        members: ["web", "vip"].map(member).into_iter().collect(),
     };
+    status.members.extend(["web", "vip"].map(member));
     status.groups.push(group).unwrap();
     status
 }

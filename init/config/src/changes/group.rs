@@ -1,7 +1,7 @@
 //! Differences between groups, and between the rules for them.
 
 use super::{List, Named, Row, Takes, each, or_none, time, word};
-use crate::cluster::{Affinity, Cluster, Failback, Group, Order, Path, Worth};
+use crate::cluster::{Affinity, Cluster, Failback, Group, Member, Order, Path, Worth};
 use crate::time::Show;
 use crate::words::and;
 
@@ -16,6 +16,20 @@ impl<'c> InFile<'c> {
         let groups = file.groups.iter();
         groups.map(|group| Self { file, group }).collect()
     }
+
+    /// The names of its members, without the VIPs that the other file lacks altogether. Those come
+    /// and go while the group runs.
+    fn shared_members(&self, other: &Self) -> impl Iterator<Item = &'c str> {
+        let (file, other) = (self.file, other.file);
+        let shared = move |member: &&Member| match member {
+            Member::Vip(at) => other
+                .vips
+                .iter()
+                .any(|vip| vip.name == file.vips[*at].name || vip.overlaps(&file.vips[*at])),
+            Member::Service(_) | Member::Volume(_) => true,
+        };
+        self.group.members.iter().filter(shared).map(|member| file.member_name(*member))
+    }
 }
 
 impl Named for InFile<'_> {
@@ -28,7 +42,7 @@ impl Named for InFile<'_> {
         each(members.map(|member| self.file.member_name(*member)))
     }
 
-    fn rows(&self, _: Option<&Self>) -> Vec<Row> {
+    fn rows(&self, old: Option<&Self>) -> Vec<Row> {
         let Group {
             name: _,
             guarded,
@@ -60,8 +74,9 @@ impl Named for InFile<'_> {
         };
         let promotes = promotes.map(|at| &self.file.groups[at].name);
         let (live, restart) = (Takes::Nothing, Takes::Restart);
+        let goes_on = old.is_some_and(|old| self.shared_members(old).eq(old.shared_members(self)));
         vec![
-            ("members", restart, self.summary()),
+            ("members", if goes_on { live } else { restart }, self.summary()),
             ("guarded", restart, guarded.to_string()),
             ("clones", restart, or_none(clones)),
             ("promotes", restart, or_none(&promotes)),
@@ -125,7 +140,7 @@ pub(super) fn paths(list: &mut List, old: &[Path], new: &[Path]) {
         let Path { name: _, kind: _, index: _, ends: _, keepalive, budget: _, public } = path;
         vec![
             ("keepalive", Takes::Nothing, time(*keepalive)),
-            ("carries VIPs", Takes::Images, public.to_string()),
+            ("carries VIPs", Takes::Nothing, public.to_string()),
         ]
     };
     for path in new {

@@ -7,9 +7,10 @@ use kodo_engine::Key;
 use super::group::{InFile, paths, rules};
 use super::{List, Named, Row, Takes, each, or_none, secret, time, word};
 use crate::cluster::{
-    Admin, Cluster, Fence, Nic, Node, Quarantine, Serial, Timing, Token, Watchdog, Witness,
+    Admin, Cluster, Fence, Nic, Node, Quarantine, Serial, Timing, Token, Transport, Watchdog,
+    Witness,
 };
-use crate::kind::volume;
+use crate::kind::{vip, volume};
 use crate::time::Show;
 use crate::value::Choice as _;
 
@@ -24,6 +25,8 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
         witness: _,
         quarantine: _,
         ping: _,
+        udp_port: _,
+        announce_rate: _,
         drills: _,
         boot_range: _,
         enrolled: _,
@@ -65,6 +68,8 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
     let rest = |it: &Cluster| {
         vec![
             ("ping", images, each(&it.ping)),
+            ("udp_port", images, it.udp_port.to_string()),
+            ("announce_rate", live, it.announce_rate.to_string()),
             ("drills", live, it.drills.to_string()),
             ("boot_range", images, or_none(&it.boot_range)),
             ("enrolled", images, it.enrolled.to_string()),
@@ -84,7 +89,7 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
     list.rows("watchdog", both.map(watchdog));
     machines(list, &old.nodes, &new.nodes);
     list.named("service", &old.services, &new.services);
-    list.named("vip", &old.vips, &new.vips);
+    list.named("vip", &vip::InFile::all(old), &vip::InFile::all(new));
     list.named("volume", &volume::InFile::all(old), &volume::InFile::all(new));
     list.named("group", &InFile::all(old), &InFile::all(new));
     let order = both.map(|it| it.groups.iter().map(|group| &group.name).collect::<Vec<_>>());
@@ -245,9 +250,20 @@ fn machine(node: &Node) -> Vec<Row> {
 }
 
 fn port(nic: &Nic) -> String {
-    let Nic { role, id, addresses, gateways } = nic;
-    let (addresses, gateways) = (each(addresses), each(gateways));
-    format!("{} {id}, addresses {addresses}, gateways {gateways}", role.word())
+    let Nic { role, id: _, addresses, gateways, bond, vlan, mtu, routes, heartbeat, forward, dhcp } =
+        nic;
+    let addresses = if *dhcp { "by DHCP".to_owned() } else { each(addresses) };
+    let nics = each(nic.nics());
+    let parts = [
+        Some(format!("{} {nics}, addresses {addresses}, gateways {}", role.word(), each(gateways))),
+        bond.as_ref().map(|bond| format!("{} bond", bond.mode.word())),
+        vlan.map(|vlan| format!("VLAN {vlan}")),
+        mtu.map(|mtu| format!("MTU {mtu}")),
+        (!routes.is_empty()).then(|| format!("routes {}", each(routes))),
+        (*heartbeat != Transport::Ethernet).then(|| format!("heartbeat {}", heartbeat.word())),
+        forward.then(|| "forwards".to_owned()),
+    ];
+    each(parts.into_iter().flatten())
 }
 
 fn line(serial: &Serial) -> String {

@@ -112,15 +112,7 @@ fn outside(
     if !nodes.complete {
         return;
     }
-    let reaches = |node: &&Node| {
-        node.ports(NicRole::Lan).any(|nic| {
-            nic.toward(address).is_some()
-                || nic
-                    .gateways
-                    .iter()
-                    .any(|gateway| gateway.get_ref().is_ipv4() == address.is_ipv4())
-        })
-    };
+    let reaches = |node: &&Node| node.ports(NicRole::Lan).any(|nic| nic.reaches(address));
     let lost: Vec<_> = nodes.list.iter().filter(|node| !reaches(node)).collect();
     if !lost.is_empty() {
         let titles: Vec<_> = lost.iter().map(|node| node.title()).collect();

@@ -51,7 +51,9 @@ impl Cluster {
     /// one of their LAN NICs is not known.
     pub fn nodes_without_lan_mac(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| {
-            Cluster::ports(node, NicRole::Lan).any(|(_, nic)| !matches!(nic.id, NicId::Mac(_)))
+            Cluster::ports(node, NicRole::Lan)
+                .flat_map(|(_, nic)| nic.nics())
+                .any(|id| !matches!(id, NicId::Mac(_)))
         })
     }
 }
@@ -78,7 +80,7 @@ pub(crate) fn validate(sink: &mut Sink<'_>, range: &Spanned<BootRange>, cluster:
     }
     let nics = cluster.nodes.iter().flat_map(|node| &node.nics);
     let own = nics.flat_map(|nic| &nic.addresses).map(|cidr| cidr.address);
-    let vips = cluster.vips.iter().map(|vip| vip.address.address);
+    let vips = cluster.vips.iter().flat_map(|vip| &vip.addresses).map(|cidr| cidr.address);
     let taken = own.chain(vips).find(|address| match address {
         IpAddr::V4(address) => range.contains(*address),
         IpAddr::V6(_) => false,

@@ -11,7 +11,6 @@ use super::{at_least, port, take};
 use crate::cluster::{Fence, FenceKind, SplitBrain};
 use crate::diagnostic::Sink;
 use crate::entry::Entry;
-use crate::network::address::Cidr;
 use crate::password::{self, Password};
 use crate::raw;
 use crate::secrets::{Loader, Secret};
@@ -242,10 +241,7 @@ fn unreachable_from(
         return;
     }
     let leads = |node: &super::nodes::Node| {
-        let mut nics = node.nics.iter();
-        let network = |own: &Spanned<Cidr>| own.get_ref().contains(address);
-        let router = |own: &Spanned<IpAddr>| own.get_ref().is_ipv4() == address.is_ipv4();
-        nics.any(|nic| nic.addresses.iter().any(network) || nic.gateways.iter().any(router))
+        node.nics.iter().any(|nic| nic.reaches(address) || nic.dhcp.is_some())
     };
     let mut others = nodes.list.iter().filter(|node| node.span != of.span);
     if let Some(lost) = others.find(|node| !leads(node)) {

@@ -29,10 +29,10 @@ use core::time::Duration;
 
 use toml::Spanned;
 
-use crate::cluster::{Cluster, EvenSplit, Firmware};
+use crate::cluster::{Cluster, EvenSplit, Firmware, Member};
 use crate::diagnostic::{Diagnostic, Sink};
 use crate::kind::{self, role, volume};
-use crate::network::paths;
+use crate::network::{paths, routes};
 use crate::read::File;
 use crate::secrets::Loader;
 use crate::time::Show;
@@ -53,6 +53,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
     let nodes = nodes::read(sink, file.nodes, load, readable);
     let written = (file.services, file.vips, file.volumes, file.synced);
     let resources = kind::read(sink, written, &nodes, admin.as_ref(), load, readable);
+    routes::validate(sink, &nodes, &resources.vips);
     let (mut groups, promotes) = groups::read(sink, file.groups, &nodes, &resources, readable);
     let mut promotes = role::read(sink, promotes, &nodes, &resources, &mut groups);
     locations::read(sink, file.locations, &nodes, &mut groups);
@@ -77,10 +78,11 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
     }
     let rules = rules::all(&nodes, &groups, &constraints);
     let names: Vec<_> = groups.places.into_iter().map(|of| of.name).collect();
-    let public = resources.vips.first().map_or(0, |vip| vip.lan);
+    let vips = (0..resources.vips.len()).map(|at| resources.name(Member::Vip(at)).span());
+    let vips: Vec<_> = vips.collect();
     let (witness, witness_key) =
         witness.map_or((None, None), |witness| (witness.value, witness.key));
-    let cluster = Cluster {
+    let mut cluster = Cluster {
         name: general.name?.into_inner(),
         keys: general.keys,
         timing: timing?.value,
@@ -89,6 +91,8 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
         witness,
         quarantine: general.quarantine,
         ping: plain(general.ping),
+        udp_port: general.udp_port,
+        announce_rate: general.announce_rate,
         drills: general.drills.is_some_and(Spanned::into_inner),
         boot_range: general.boot_range.as_ref().map(|range| *range.get_ref()),
         enrolled: general.enrolled.as_ref().is_some_and(|word| *word.get_ref()),
@@ -103,9 +107,10 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
         groups: groups.list,
         colocations: plain(constraints.colocations),
         orders: plain(constraints.orders),
-        paths: paths::publish(paths?, public),
+        paths: paths?,
         notes: Vec::new(),
     };
+    paths::publish(sink, &mut cluster, &vips);
     clash::validate(sink, &cluster, rules, &names);
     if let Some(word) = general.enrolled.filter(|word| *word.get_ref()) {
         let written = general.key.into_iter().chain(witness_key);

@@ -14,6 +14,7 @@ use crate::lists::too_many;
 use crate::network::consistency::{distinct, own_networks, same_networks};
 use crate::network::nic::{Nic, port};
 use crate::network::serial::{Serial, line};
+use crate::network::wires;
 use crate::partition::PartitionName;
 use crate::read::NodeEntry;
 use crate::secrets::Loader;
@@ -66,14 +67,6 @@ impl Node {
 
     /// The node without the places of its values.
     pub(crate) fn finish(self) -> Option<cluster::Node> {
-        let plain = |nic: Nic| {
-            Some(cluster::Nic {
-                role: nic.role.into_inner(),
-                id: nic.id?.into_inner(),
-                addresses: nic.addresses.into_iter().map(Spanned::into_inner).collect(),
-                gateways: nic.gateways.into_iter().map(Spanned::into_inner).collect(),
-            })
-        };
         Some(cluster::Node {
             name: self.name?.into_inner(),
             votes: self.votes.into_inner(),
@@ -82,7 +75,7 @@ impl Node {
             state_partition: self.state_partition.map(|name| name.into_inner().0),
             heartbeat_partition: self.heartbeat_partition.map(|name| name.into_inner().0),
             serial_number: self.serial_number.map(|number| number.into_inner().0),
-            nics: self.nics.into_iter().map(plain).collect::<Option<_>>()?,
+            nics: self.nics.iter().map(Nic::plain).collect::<Option<_>>()?,
             serial: self
                 .serial
                 .into_iter()
@@ -222,9 +215,13 @@ fn one(sink: &mut Sink<'_>, table: NodeEntry, load: Loader<'_>, complete: &mut b
             .see(voter, "a voter runs no groups")
             .help("remove `capacity` here, or `voter` if the node runs groups");
     }
-    too_many(sink, "NICs on one node", &table.nics, node::PORTS);
+    too_many(sink, "network ports on one node", &table.nics, node::PORTS);
     let lines = node::LINES - usize::from(heartbeat_partition.is_some());
     too_many(sink, "serial links on one node", &table.serial, lines);
+    *complete &= table.nics.len() <= node::PORTS;
+    let nics = table.nics.into_iter().take(node::PORTS);
+    let mut nics: Vec<Nic> = nics.filter_map(|nic| port(sink, nic, complete)).collect();
+    wires::settle(sink, &mut nics);
     let read = Node {
         span: table.span,
         name: name.map(string),
@@ -234,7 +231,7 @@ fn one(sink: &mut Sink<'_>, table: NodeEntry, load: Loader<'_>, complete: &mut b
         state_partition,
         heartbeat_partition,
         serial_number,
-        nics: table.nics.into_iter().filter_map(|nic| port(sink, nic, complete)).collect(),
+        nics,
         serial: table.serial.into_iter().filter_map(|entry| line(sink, entry, complete)).collect(),
         fences: fences::read(sink, table.fences, load),
     };

@@ -16,6 +16,7 @@ use crate::diagnostic::Sink;
 use crate::entry::Entry;
 use crate::image::{self, Image};
 use crate::lists::Unique;
+use crate::network::settings;
 use crate::raw;
 use crate::secrets::{self, Loader, Secret};
 use crate::time::Show;
@@ -41,6 +42,8 @@ pub(crate) struct General {
     pub(crate) ping: Vec<Spanned<IpAddr>>,
     /// The place of `ping`, if it has any targets.
     pub(crate) ping_span: Option<Range<usize>>,
+    pub(crate) udp_port: u16,
+    pub(crate) announce_rate: u32,
     pub(crate) even_split: Option<Spanned<EvenSplit>>,
     pub(crate) quarantine: Option<Quarantine>,
     pub(crate) boot_range: Option<Spanned<BootRange>>,
@@ -121,6 +124,8 @@ pub(crate) fn general(
         split_brain,
         ping,
         ping_span,
+        udp_port: settings::udp_port(sink, raw.udp_port),
+        announce_rate: settings::announce_rate(sink, raw.announce_rate),
         even_split: raw.even_split.and_then(|text| take(sink, text)),
         quarantine: quarantine::read(sink, raw.quarantine_exits, raw.quarantine_window),
         boot_range: raw.boot_range.and_then(|text| take(sink, text)),

@@ -104,6 +104,30 @@ fn moved(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
     let patience = kodo_engine::limits::CUT_OFF.min(cluster.timing.warntime);
     let wait = format!("{} + stop + S", ms(patience));
     page.case("The active node's LAN cable is pulled, another path is up", &wait, &lan);
+    networks(page, cluster, patience);
+}
+
+/// The waits that bonds and many addresses add.
+fn networks(page: &mut Page, cluster: &Cluster, patience: core::time::Duration) {
+    let monitor = crate::cluster::Bond::MONITOR;
+    if cluster.nodes.iter().flat_map(|node| &node.nics).any(|nic| nic.bond.is_some()) {
+        let text = "The bond uses its other members, and nothing fails over. An 802.3ad member \
+             that is silent with its carrier up is dropped only after 3s.";
+        page.case("A member of a bond loses its carrier", &ms(monitor).to_string(), text);
+        let wait = format!("{} + stop + S", ms(monitor + patience));
+        let text = "The bond notices it first, and then counts as a pulled cable.";
+        page.case("All members of the active node's LAN bond lose their carrier", &wait, text);
+    }
+    let announcing = cluster.sending_time(1);
+    if !announcing.is_zero() {
+        let text = format!(
+            "Added to S for the last address: a node sends {} announcements a second \
+             (`announce_rate`).",
+            cluster.announce_rate
+        );
+        let case = format!("All {} addresses move at once", cluster.vip_addresses().count());
+        page.case(&case, &ms(announcing).to_string(), &text);
+    }
 }
 
 /// The node that takes over, as text.

@@ -36,7 +36,7 @@ use crate::value::Name;
 pub(crate) struct Resources {
     pub(crate) services: Vec<Service>,
     pub(crate) vips: Vec<Vip>,
-    /// The address of each VIP, with its place.
+    /// The addresses of all VIPs, with their places.
     pub(crate) vip_addresses: Vec<Spanned<Cidr>>,
     pub(crate) volumes: Vec<Volume>,
     /// The place of `mount` in each volume.

@@ -1,45 +1,61 @@
-//! `[[vip]]`: an address that moves with its group.
+//! `[[vip]]`: addresses on one LAN that move with their group.
+
+mod lan;
 
 use core::net::IpAddr;
+use core::ops::Range;
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use kodo_engine::config as engine;
-use kodo_netstack::Port;
-use kodo_netstack::config::VipConfig;
-use kodo_node::config::Target;
-use serde::{Deserialize, Serialize};
+use kodo_netstack::limits::{GONE_TIME, PROBE_TIME, PROBES};
+use kodo_node::limits;
+use serde::{Deserialize, Serialize, Serializer};
 use toml::Spanned;
 
 use super::Resources;
-use crate::changes::{Named, Row, Takes};
-use crate::check::nodes::{self, Nodes};
-use crate::check::take;
-use crate::cluster::{Cidr, Member, NicRole, Node};
+use crate::changes::{Named, Row, Takes, each};
+use crate::check::nodes::Nodes;
+use crate::check::{take, take_all};
+use crate::cluster::{Cidr, Cluster, Member};
 use crate::diagnostic::Sink;
 use crate::entry::Entry;
-use crate::fixed::{id, word};
+use crate::fixed::word;
 use crate::identity::spec_hash;
-use crate::lists::{Unique, too_many};
-use crate::lower::port;
+use crate::lists::too_many;
 use crate::network::nic::usable;
-use crate::value::{Name, Text};
+use crate::network::spelling::{AddressRange, OneOrList, items, ranges};
+use crate::value::{Name, Parsed, Text};
+
+/// Time for the kernel to bind one of many IPv4 or IPv6 addresses, on an emulated machine.
+const BIND_IPV4: Duration = Duration::from_millis(4);
+const BIND_IPV6: Duration = Duration::from_millis(20);
+/// So many addresses need no more time than one.
+const FEW: usize = 8;
 
 /// `[[vip]]` as it is in the file.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Table {
     name: Text<Name>,
-    address: Text<Cidr>,
+    address: Spanned<OneOrList<Parsed<AddressRange>, AddressRange>>,
+    lan: Option<Spanned<u8>>,
 }
 
-/// A virtual address.
+/// A virtual IP: one address, or several that move together.
 #[derive(Clone, Debug, Serialize)]
 pub struct Vip {
     /// Its name.
     pub name: String,
-    /// The address, with the prefix length of its LAN.
-    pub address: Cidr,
-    /// The LAN of the address: the n-th `lan` port of every node, from 0.
+    /// Its addresses, each with the prefix length of its network. At least one.
+    #[serde(serialize_with = "first")]
+    pub addresses: Vec<Cidr>,
+    /// The LAN of the addresses: the n-th `lan` port of every node, from 0.
     pub lan: usize,
+}
+
+/// The other addresses enter the file's hash only where there are any.
+fn first<S: Serializer>(addresses: &[Cidr], serializer: S) -> Result<S::Ok, S::Error> {
+    addresses[0].serialize(serializer)
 }
 
 pub(crate) fn read(
@@ -48,146 +64,168 @@ pub(crate) fn read(
     nodes: &Nodes,
     all: &mut Resources,
 ) {
-    too_many(sink, "VIPs", &tables, kodo_node::limits::VIPS);
+    too_many(sink, "VIPs", &tables, limits::VIPS);
     for Entry { value: table, .. } in tables {
         let name = take(sink, table.name);
-        let address = take(sink, table.address);
-        let (Some(name), Some(address)) = (name, address) else {
+        let place = table.address.span();
+        let (Some(name), Some(list)) = (name, list(sink, &place, items(table.address))) else {
             all.complete = false;
             continue;
         };
         all.enter(sink, &name, Member::Vip(all.vips.len()));
         let name = name.into_inner().0;
-        let usable = usable(sink, &address);
-        let lan = usable.then(|| home(sink, &name, &address, nodes)).flatten().unwrap_or(0);
-        if let (Some(first), Some(place)) = (all.vips.first(), all.vip_addresses.first())
-            && first.lan != lan
-        {
-            sink.error(&address, "the VIPs are on different LANs")
-                .see(place, "the first VIP")
-                .because("kodo uses one public network to decide whether a node can serve")
-                .help("put all VIPs on one of the LANs");
-        }
-        all.vips.push(Vip { name, address: *address.get_ref(), lan });
-        all.vip_addresses.push(address);
+        let each = |range: &Spanned<AddressRange>| {
+            let place = range.span();
+            range.get_ref().iter().map(move |address| Spanned::new(place.clone(), address))
+        };
+        let addresses: Vec<_> = list.iter().flat_map(each).collect();
+        let usable = addresses.iter().all(|address| usable(sink, address));
+        let lan = usable.then(|| lan::find(sink, &name, &list, table.lan.as_ref(), nodes));
+        all.vips.push(Vip {
+            name,
+            addresses: addresses.iter().map(|address| *address.get_ref()).collect(),
+            lan: lan.flatten().unwrap_or(0),
+        });
+        all.vip_addresses.extend(addresses);
     }
+    too_many(sink, "addresses in all VIPs", &all.vip_addresses, limits::VIP_ADDRESSES);
+    let ipv6 = all.vip_addresses.iter().filter(|vip| vip.get_ref().address.is_ipv6());
+    let ipv6: Vec<_> = ipv6.map(Spanned::span).collect();
+    too_many(sink, "IPv6 addresses in all VIPs", &ipv6, limits::VIP_ADDRESSES_IPV6);
     collisions(sink, &all.vip_addresses, nodes);
 }
 
-/// Finds the LAN whose network contains the VIP on every node that may have it.
-fn home(sink: &mut Sink<'_>, name: &str, vip: &Spanned<Cidr>, nodes: &Nodes) -> Option<usize> {
-    if !nodes.complete || nodes.list.is_empty() {
-        return None;
+/// The addresses and ranges of one VIP; `None` if they are refused.
+fn list(
+    sink: &mut Sink<'_>,
+    place: &Range<usize>,
+    written: Vec<Text<AddressRange>>,
+) -> Option<Vec<Spanned<AddressRange>>> {
+    let wanted = written.len();
+    let list = take_all(sink, Some(written));
+    let count: usize = list.iter().map(|range| range.get_ref().count).sum();
+    if wanted == 0 {
+        sink.error(place, "this VIP has no address").help("write one, or remove the VIP");
+    } else if count > limits::LIST {
+        sink.error(place, format!("this VIP has {count} addresses"))
+            .because(format!("one VIP has at most {}", limits::LIST))
+            .help("divide them among several VIPs in the same group");
     }
-    let Cidr { address, prefix } = *vip.get_ref();
-    let lans = |node: &nodes::Node| {
-        let ports = node.ports(NicRole::Lan).enumerate();
-        let reach = ports.filter(|(_, nic)| nic.toward(address).is_some());
-        reach.map(|(index, _)| index).collect::<Vec<_>>()
-    };
-    let runners = || nodes.list.iter().filter(|node| node.runs());
-    let common =
-        runners().map(lans).reduce(|a, b| a.into_iter().filter(|lan| b.contains(lan)).collect());
-    let Some(lan) = common.unwrap_or_default().first().copied() else {
-        let wrong = match runners().find(|node| lans(node).is_empty()) {
-            Some(node) => format!("is not in any LAN network of {}", node.title()),
-            None => "is in different LANs on the nodes".to_owned(),
-        };
-        let item = sink
-            .error(vip, format!("the VIP `{name}` {address} {wrong}"))
-            .because("clients can reach a VIP only in the network of the LAN NICs");
-        for nic in runners().flat_map(|node| node.ports(NicRole::Lan)) {
-            for own in &nic.addresses {
-                item.see(own, "a LAN address");
-            }
-        }
-        item.help("write an unused address of that network");
-        return None;
-    };
-    let mut ports = runners().flat_map(|node| node.ports(NicRole::Lan));
-    let own = ports.find_map(|nic| nic.toward(address));
-    if let Some(own) = own.filter(|own| own.get_ref().prefix != prefix) {
-        let right = own.get_ref().prefix;
-        sink.error(
-            vip,
-            format!("the VIP `{name}` has the prefix length /{prefix}, but its LAN is a /{right}"),
-        )
-        .see(own, "the LAN's prefix length")
-        .help("write the LAN's prefix length")
-        .fix(format!("\"{address}/{right}\""));
-    }
-    Some(lan)
+    (list.len() == wanted && (1..=limits::LIST).contains(&count)).then_some(list)
 }
 
-/// Refuses a VIP that is given twice, or is the address of a node or a gateway.
+/// Refuses an address that is given twice, or is that of a node or a gateway. A range gets one
+/// message.
 fn collisions(sink: &mut Sink<'_>, vips: &[Spanned<Cidr>], nodes: &Nodes) {
-    let mut seen: Unique<IpAddr> = Unique::new();
-    for vip in vips {
+    let mut seen: BTreeMap<IpAddr, Range<usize>> = BTreeMap::new();
+    let nics = || nodes.list.iter().flat_map(|node| &node.nics);
+    let gateways = nics().flat_map(|nic| &nic.gateways).map(|it| (*it.get_ref(), it.span()));
+    let routers = nics().flat_map(|nic| &nic.routes).map(|it| (it.get_ref().via, it.span()));
+    let mut routers: Vec<_> = gateways.chain(routers).collect();
+    routers.dedup_by_key(|(address, _)| *address);
+    let mut reported = None;
+    for vip in vips.iter().take(limits::VIP_ADDRESSES) {
         let address = vip.get_ref().address;
-        if let Some(first) = seen.insert(address, vip.span()) {
+        let first = seen.entry(address).or_insert_with(|| vip.span()).clone();
+        if reported == Some(vip.span()) {
+            continue;
+        }
+        if first != vip.span() {
             sink.error(vip, format!("the VIP {address} is given twice"))
                 .see(first, "the first time")
                 .help("give every VIP its own address");
-        }
-        if let Some((node, place)) = nodes.owner(address) {
+        } else if let Some((node, place)) = nodes.owner(address) {
             sink.error(vip, format!("the VIP {address} is {}'s own address", node.title()))
                 .see(place, "given here")
                 .because("a VIP moves between the nodes; a node's own address stays")
                 .help("choose an unused address");
-        }
-        let nics = nodes.list.iter().flat_map(|node| &node.nics);
-        let mut gateways = nics.flat_map(|nic| &nic.gateways);
-        if let Some(gateway) = gateways.find(|gateway| *gateway.get_ref() == address) {
+        } else if let Some((_, place)) = routers.iter().find(|(router, _)| *router == address) {
             sink.error(vip, format!("the VIP {address} is the gateway"))
-                .see(gateway, "named here")
+                .see(place, "named here")
                 .help("choose an unused address");
+        } else {
+            continue;
         }
+        reported = Some(vip.span());
     }
 }
 
-impl Named for Vip {
+/// A VIP with its file: the cost of a change depends on the other VIPs.
+pub(crate) struct InFile<'c> {
+    file: &'c Cluster,
+    vip: &'c Vip,
+}
+
+impl<'c> InFile<'c> {
+    pub(crate) fn all(file: &'c Cluster) -> Vec<Self> {
+        file.vips.iter().map(|vip| Self { file, vip }).collect()
+    }
+}
+
+impl Named for InFile<'_> {
     fn name(&self) -> &str {
-        &self.name
+        &self.vip.name
     }
 
     fn summary(&self) -> String {
-        self.address.to_string()
+        each(self.vip.ranges())
     }
 
-    fn rows(&self, _: Option<&Self>) -> Vec<Row> {
-        let Vip { name: _, address, lan } = self;
-        let restart = Takes::Restart;
-        vec![("address", restart, address.to_string()), ("lan", restart, (lan + 1).to_string())]
+    fn rows(&self, old: Option<&Self>) -> Vec<Row> {
+        let Vip { name, addresses: _, lan } = self.vip;
+        let mut others = self.file.vips.iter().filter(|other| other.name != *name);
+        let moves = old.is_some_and(|old| others.any(|other| other.overlaps(old.vip)));
+        let takes = if moves { Takes::Restart } else { Takes::Nothing };
+        vec![("address", takes, self.summary()), ("lan", Takes::Restart, (lan + 1).to_string())]
     }
 }
 
 impl Vip {
-    /// The resource for the engine. If the hash changes, the address was redefined and must be
-    /// bound anew.
-    pub(crate) fn resource(&self, act: Duration) -> engine::Resource {
+    /// Its addresses as a file would list them, with ranges.
+    #[must_use]
+    pub fn ranges(&self) -> Vec<String> {
+        ranges(&self.addresses)
+    }
+
+    /// Whether two VIPs, of different files, have an address in common.
+    pub(crate) fn overlaps(&self, other: &Vip) -> bool {
+        self.addresses.iter().any(|own| other.addresses.iter().any(|it| it.address == own.address))
+    }
+
+    /// The resource for the engine. `kodo_node::Config::assign_slots` decides whether other
+    /// addresses are another definition.
+    pub(crate) fn resource(&self, cluster: &Cluster) -> engine::Resource {
+        let bind = cluster.bind_timeout();
+        // The search may wait for the frames of all other VIPs, and for a conflict to end.
+        let conflict = if self.addresses.len() > 1 { GONE_TIME } else { Duration::ZERO };
+        let search = cluster.sending_time(2 * usize::from(PROBES)) + conflict;
         engine::Resource {
             name: word(&self.name),
             exclusivity: engine::Exclusivity::Gated,
-            spec_hash: spec_hash(&(&self.address, self.lan)),
-            // Time to search for another machine with the address, to bind it, and to undo an
-            // overdue binding.
-            start_timeout: kodo_netstack::limits::PROBE_TIME + act * 3,
-            stop_timeout: act * 2,
+            spec_hash: spec_hash(&(&self.addresses, self.lan)),
+            // Time to search for another machine with an address, to bind the addresses, and to
+            // undo an overdue binding.
+            start_timeout: PROBE_TIME + search + bind * 3,
+            stop_timeout: bind * 2,
         }
     }
+}
 
-    /// The target for a node, in which the VIP has this position.
-    pub(crate) fn target(&self, position: usize, node: &Node) -> Target {
-        Target::Vip {
-            index: id(position),
-            port: port(node, self.lan),
-            address: self.address.address,
-        }
+impl Cluster {
+    /// The addresses of all VIPs.
+    pub fn vip_addresses(&self) -> impl Iterator<Item = &Cidr> {
+        self.vips.iter().flat_map(|vip| &vip.addresses)
     }
 
-    /// The configuration for a node's netstack. `standing` makes it watch all the time for machines
-    /// outside the cluster with this address.
-    pub(crate) fn config(&self, node: &Node, standing: bool) -> VipConfig {
-        VipConfig { address: self.address.address, port: Port(port(node, self.lan).0), standing }
+    /// The time in which a node sends this many frames for each address, in whole batches.
+    pub(crate) fn sending_time(&self, each: usize) -> Duration {
+        let frames = u64::try_from(each * self.vip_addresses().count()).unwrap_or(u64::MAX);
+        Duration::from_millis(frames * 100 / u64::from(self.announce_rate) * 10)
+    }
+
+    /// The time within which the net helper binds or removes a VIP, behind all the others.
+    pub(crate) fn bind_timeout(&self) -> Duration {
+        let time = |cidr: &Cidr| if cidr.address.is_ipv4() { BIND_IPV4 } else { BIND_IPV6 };
+        self.act_timeout() + self.vip_addresses().skip(FEW).map(time).sum::<Duration>()
     }
 }

@@ -1,6 +1,7 @@
 //! Checks across the ports and lines of all nodes: unique names and addresses, and matching
 //! networks.
 
+use super::wires::repeats;
 use crate::check::nodes::Node;
 use crate::cluster::{NicId, NicRole};
 use crate::diagnostic::Sink;
@@ -33,8 +34,9 @@ pub(crate) fn distinct(sink: &mut Sink<'_>, nodes: &[Node]) {
         }
         let mut here = Unique::new();
         let mut devices = Unique::new();
-        for nic in &node.nics {
-            if let Some(id) = &nic.id {
+        for (at, nic) in node.nics.iter().enumerate() {
+            let repeated = repeats(&node.nics[..at], nic);
+            for id in nic.ids.iter().filter(|_| !repeated) {
                 let first = match id.get_ref() {
                     NicId::Mac(mac) => macs.insert(*mac, id.span()),
                     other => here.insert(other.clone(), id.span()),
@@ -48,7 +50,7 @@ pub(crate) fn distinct(sink: &mut Sink<'_>, nodes: &[Node]) {
                         )
                         .help(
                             "read the correct value from the NIC's label or the firmware's \
-                             boot screen",
+                             boot screen; ports that share a NIC or `bond` differ in `vlan`",
                         );
                 }
             }

@@ -27,6 +27,24 @@ fn serial_budget(groups: usize) -> usize {
     (codec::floor(groups.min(limits::GROUPS), ECHOES) + GOSSIP).min(limits::FRAME)
 }
 
+/// The most groups whose heartbeat fits on a line.
+const MOST_GROUPS: usize = 32;
+
+const _: () = assert!(codec::floor(MOST_GROUPS, ECHOES) + GOSSIP <= limits::FRAME, "they fit");
+
+/// Refuses serial links and heartbeat disks in a file with too many groups for them.
+pub(super) fn have_room(sink: &mut Sink<'_>, nodes: &[Node], groups: usize) -> bool {
+    let mut places = nodes.iter().flat_map(|node| {
+        let links = node.serial.iter().map(|line| line.span.clone());
+        links.chain(node.heartbeat_partition.iter().map(Spanned::span))
+    });
+    let Some(place) = places.next().filter(|_| groups > MOST_GROUPS) else { return true };
+    sink.error(place, format!("this path cannot carry the heartbeats of {groups} groups"))
+        .because(format!("a serial link or heartbeat disk has room for {MOST_GROUPS}"))
+        .help("use a second network instead, or join VIPs into fewer groups");
+    false
+}
+
 /// The shortest keepalive of a line, rounded up to a millisecond.
 fn shortest(budget: usize, baud: u32) -> Duration {
     let bits = serial_bits(budget) * SHARE;

@@ -1,8 +1,15 @@
-//! The network in the cluster file: addresses, NICs, serial ports, and the heartbeat paths between them.
+//! The network in the cluster file: addresses, ports, serial links, and the heartbeat paths between
+//! them.
 
 pub(crate) mod address;
 pub(crate) mod consistency;
 pub(crate) mod lines;
 pub(crate) mod nic;
 pub(crate) mod paths;
+pub(crate) mod port;
+pub(crate) mod routes;
 pub(crate) mod serial;
+pub(crate) mod settings;
+pub(crate) mod spelling;
+pub(crate) mod transport;
+pub(crate) mod wires;

@@ -1,25 +1,42 @@
-//! `[[node.nic]]`: one NIC with its addresses and gateways.
+//! `[[node.nic]]`: one port by itself.
 
 use core::net::IpAddr;
-use core::ops::Range;
+use core::ops::{Range, RangeInclusive};
 
 use kodo_node::limits as node;
 use toml::Spanned;
 
-use crate::check::{take, take_all};
-use crate::cluster::{Cidr, NicId, NicRole};
+use super::spelling::{Dhcp, OneOrList};
+use crate::check::{plain, take, take_all};
+use crate::cluster::{self, Bond, BondMode, Cidr, NicId, NicRole, Route, Transport};
 use crate::diagnostic::Sink;
 use crate::entry::Entry;
-use crate::lists::{Unique, too_many};
+use crate::lists::too_many;
 use crate::raw;
+
+/// 0 and 4095 are reserved (IEEE 802.1Q).
+const VLANS: RangeInclusive<u16> = 1..=4094;
+/// From what heartbeats need to the usual largest jumbo frame.
+const MTUS: RangeInclusive<u16> = kodo_netstack::limits::MTU..=9216;
 
 #[derive(Debug)]
 pub(crate) struct Nic {
     pub(crate) span: Range<usize>,
     pub(crate) role: Spanned<NicRole>,
-    pub(crate) id: Option<Spanned<NicId>>,
+    /// Its NIC, or the members of its bond.
+    pub(crate) ids: Vec<Spanned<NicId>>,
+    pub(crate) bond: Option<BondMode>,
+    pub(crate) vlan: Option<Spanned<u16>>,
+    pub(crate) mtu: Option<Spanned<u16>>,
     pub(crate) addresses: Vec<Spanned<Cidr>>,
+    pub(crate) dhcp: Option<Range<usize>>,
     pub(crate) gateways: Vec<Spanned<IpAddr>>,
+    pub(crate) routes: Vec<Spanned<Route>>,
+    /// As written, until [`super::wires`] fills in the default.
+    pub(crate) heartbeat: Option<Spanned<Transport>>,
+    pub(crate) forward: Option<Range<usize>>,
+    /// Whether it has addresses, and a host may have all of them.
+    pub(crate) sound: bool,
 }
 
 impl Nic {
@@ -28,6 +45,38 @@ impl Nic {
         let mut own = self.addresses.iter();
         own.find(|own| own.get_ref().contains(address))
     }
+
+    pub(crate) fn transport(&self) -> Transport {
+        self.heartbeat.as_ref().map_or(Transport::Ethernet, |it| *it.get_ref())
+    }
+
+    /// Whether two ports of a node are on the same NIC or bond.
+    pub(crate) fn shares_wire(&self, other: &Nic) -> bool {
+        !self.ids.is_empty() && self.ids == other.ids
+    }
+
+    /// Whether the netstack reaches an address through this port.
+    pub(crate) fn reaches(&self, address: IpAddr) -> bool {
+        self.plain().is_some_and(|nic| nic.config().next_hop(address).is_some())
+    }
+
+    /// The port without the places of its values.
+    pub(crate) fn plain(&self) -> Option<cluster::Nic> {
+        let value = |it: &Spanned<u16>| *it.get_ref();
+        Some(cluster::Nic {
+            role: *self.role.get_ref(),
+            id: self.ids.first()?.get_ref().clone(),
+            addresses: plain(self.addresses.clone()),
+            gateways: plain(self.gateways.clone()),
+            bond: self.bond.map(|mode| Bond { members: plain(self.ids.clone()), mode }),
+            vlan: self.vlan.as_ref().map(value),
+            mtu: self.mtu.as_ref().map(value),
+            routes: plain(self.routes.clone()),
+            heartbeat: self.transport(),
+            forward: self.forward.is_some(),
+            dhcp: self.dhcp.is_some(),
+        })
+    }
 }
 
 pub(crate) fn port(
@@ -35,24 +84,68 @@ pub(crate) fn port(
     entry: Entry<raw::Nic>,
     complete: &mut bool,
 ) -> Option<Nic> {
-    let (span, raw) = (entry.span, entry.value);
+    let (span, mut raw) = (entry.span, entry.value);
     let addressed = raw.address.is_some();
-    let wanted =
-        raw.address.as_ref().map_or(0, Vec::len) + raw.gateway.as_ref().map_or(0, Vec::len);
-    let addresses = take_all(sink, raw.address);
-    let gateways = take_all(sink, raw.gateway);
-    *complete &= addresses.len() + gateways.len() == wanted;
+    let (addresses, dhcp) = match raw.address.take().map(|it| (it.span(), it.into_inner())) {
+        Some((_, OneOrList::List(list))) => (Some(list), None),
+        Some((place, OneOrList::One(Dhcp))) => (None, Some(place)),
+        None => (None, None),
+    };
+    let wanted = addresses.as_ref().map_or(0, Vec::len)
+        + raw.gateway.as_ref().map_or(0, Vec::len)
+        + raw.routes.as_ref().map_or(0, Vec::len);
+    let addresses = take_all(sink, addresses);
+    let gateways = take_all(sink, raw.gateway.take());
+    let routes = take_all(sink, raw.routes.take());
+    *complete &= addresses.len() + gateways.len() + routes.len() == wanted;
 
-    let ways = [raw.mac.is_some(), raw.pci.is_some(), raw.order.is_some()];
-    let mac = raw.mac.and_then(|mac| take(sink, mac));
+    let (ids, bond) = identify(sink, &span, &mut raw);
+    in_range(sink, raw.vlan.as_ref(), "a VLAN id", VLANS);
+    in_range(sink, raw.mtu.as_ref(), "a supported MTU", MTUS);
+    let written = raw.heartbeat.is_some();
+    let heartbeat = raw.heartbeat.and_then(|text| take(sink, text));
+    let role = take(sink, raw.role);
+    let is_lan = role.as_ref().is_some_and(|role| *role.get_ref() == NicRole::Lan);
+    let lost = is_lan && (!addressed || dhcp.is_some());
+    *complete &= role.is_some() && !ids.is_empty() && !lost && written == heartbeat.is_some();
+    let role = role?;
+    too_many(sink, "addresses on one NIC", &addresses, kodo_netstack::limits::ADDRESSES);
+    let odd = addresses.iter().filter(|address| !usable(sink, address)).count();
+    let nic = Nic {
+        span,
+        role,
+        ids,
+        bond,
+        vlan: raw.vlan,
+        mtu: raw.mtu,
+        sound: odd == 0 && !addresses.is_empty(),
+        addresses,
+        dhcp,
+        gateways,
+        routes,
+        heartbeat,
+        forward: raw.forward.filter(|it| *it.get_ref()).map(|it| it.span()),
+    };
+    suits_role(sink, &nic, addressed);
+    Some(nic)
+}
+
+/// Reads the one way in which the port's NICs are identified.
+fn identify(
+    sink: &mut Sink<'_>,
+    span: &Range<usize>,
+    raw: &mut raw::Nic,
+) -> (Vec<Spanned<NicId>>, Option<BondMode>) {
+    let ways = [raw.mac.is_some(), raw.pci.is_some(), raw.order.is_some(), raw.bond.is_some()];
+    let mac = raw.mac.take().and_then(|mac| take(sink, mac));
     let mac = mac.map(|mac| Spanned::new(mac.span(), NicId::Mac(mac.into_inner())));
-    let pci = raw.pci.and_then(|pci| take(sink, pci));
+    let pci = raw.pci.take().and_then(|pci| take(sink, pci));
     let pci = pci.map(|pci| Spanned::new(pci.span(), NicId::Pci(pci.into_inner())));
     let mut ids: Vec<_> = mac.into_iter().chain(pci).collect();
-    if let Some(order) = raw.order {
-        let limit = u8::try_from(node::PORTS).unwrap_or(u8::MAX);
+    if let Some(order) = &raw.order {
+        let limit = u8::try_from(node::NICS).unwrap_or(u8::MAX);
         if (1..=limit).contains(order.get_ref()) {
-            sink.warning(&order, "identifying a NIC by `order` is only for labs")
+            sink.warning(order, "identifying a NIC by `order` is only for labs")
                 .because(
                     "the kernel numbers NICs in the order in which their drivers load: a new \
                      NIC or kernel may change it",
@@ -60,9 +153,22 @@ pub(crate) fn port(
                 .help("write `mac` or `pci` instead");
             ids.push(Spanned::new(order.span(), NicId::Order(*order.get_ref())));
         } else {
-            sink.error(&order, format!("`order` numbers the NICs of a node from 1 to {limit}"))
+            sink.error(order, format!("`order` numbers the NICs of a node from 1 to {limit}"))
                 .help("write 1 for the first NIC");
         }
+    }
+    let mode = raw.bond_mode.take().and_then(|mode| take(sink, mode));
+    let bond = raw.bond.take().map(|members| {
+        if members.get_ref().len() < 2 {
+            sink.error(&members, "a bond needs at least two NICs")
+                .help("list the MAC addresses of all members, or write `mac` instead");
+        }
+        ids.extend(take_all(sink, Some(members.into_inner())));
+        mode.as_ref().map_or(BondMode::ActiveBackup, |mode| *mode.get_ref())
+    });
+    if let Some(mode) = mode.filter(|_| bond.is_none()) {
+        sink.error(&mode, "this port has a `bond_mode`, but no `bond`")
+            .help("list the MAC addresses of the members as `bond`, in place of `mac`");
     }
     let ways = ways.into_iter().filter(|way| *way).count();
     if ways != 1 {
@@ -71,74 +177,70 @@ pub(crate) fn port(
             0 => "this NIC has neither `mac` nor `pci`",
             _ => "this NIC is identified in more than one way",
         };
-        sink.error(place, wrong)
-            .because("every NIC is identified in exactly one way")
-            .help("write either `mac = \"52:54:00:00:01:01\"` or `pci = \"0000:03:00.0\"`");
+        let help = match bond {
+            Some(_) => "`bond` lists all NICs of the port: remove `mac`, `pci` and `order`",
+            None => "write either `mac = \"52:54:00:00:01:01\"` or `pci = \"0000:03:00.0\"`",
+        };
+        sink.error(place, wrong).because("every NIC is identified in exactly one way").help(help);
+        ids.truncate(1);
     }
-    let role = take(sink, raw.role);
-    let lost = !addressed && role.as_ref().is_some_and(|role| *role.get_ref() == NicRole::Lan);
-    *complete &= role.is_some() && !ids.is_empty() && !lost;
-    let nic = Nic { span, role: role?, id: ids.into_iter().next(), addresses, gateways };
-    addresses_of(sink, &nic, addressed);
-    Some(nic)
+    (ids, bond)
 }
 
-/// Checks a port's addresses and gateways by themselves.
-fn addresses_of(sink: &mut Sink<'_>, nic: &Nic, addressed: bool) {
-    let limit = kodo_netstack::limits::ADDRESSES;
-    too_many(sink, "addresses on one NIC", &nic.addresses, limit);
-    let odd = nic.addresses.iter().filter(|address| !usable(sink, address));
-    let sound = odd.count() == 0;
-    match nic.role.get_ref() {
+fn in_range(
+    sink: &mut Sink<'_>,
+    value: Option<&Spanned<u16>>,
+    what: &str,
+    range: RangeInclusive<u16>,
+) {
+    if let Some(value) = value.filter(|value| !range.contains(value.get_ref())) {
+        sink.error(value, format!("{} is not {what}", value.get_ref())).help(format!(
+            "write {} to {}, or remove this line",
+            range.start(),
+            range.end()
+        ));
+    }
+}
+
+/// Checks that a port has the keys that its role needs, and none that contradict it.
+fn suits_role(sink: &mut Sink<'_>, nic: &Nic, addressed: bool) {
+    let role = *nic.role.get_ref();
+    match role {
         NicRole::Lan if !addressed => {
             sink.error(&nic.span, "this LAN NIC has no `address`")
                 .because("pings and the admin API use the node's own address, not the VIP")
                 .help("write `address = [\"192.168.0.18/24\"]` with an address that no other machine has");
         }
-        NicRole::Crossover => {
-            if let Some(gateway) = nic.gateways.first() {
-                sink.error(gateway, "a crossover NIC cannot have a gateway")
-                    .because("it connects only the nodes; nothing is routed through it")
-                    .help("move `gateway` to the LAN NIC");
-                return;
-            }
+        NicRole::Management if !addressed => {
+            sink.error(&nic.span, "this management NIC has no `address`")
+                .help("write `address = \"dhcp\"`, or `address = [\"10.0.0.18/24\"]`");
         }
-        NicRole::Lan => {}
+        NicRole::Crossover if !nic.gateways.is_empty() => {
+            sink.error(&nic.gateways[0], "a crossover NIC cannot have a gateway")
+                .because("it connects only the nodes; nothing is routed through it")
+                .help("move `gateway` to the LAN NIC");
+        }
+        _ => {}
     }
-    let mut families = Unique::new();
-    for gateway in &nic.gateways {
-        let address = *gateway.get_ref();
-        if let Some(first) = families.insert(address.is_ipv4(), gateway.span()) {
-            sink.error(gateway, "a second default gateway of the same address family")
-                .see(first, "the first one")
-                .because("the kernel would use only one of the two")
-                .help("keep one");
-        }
-        if nic.addresses.iter().any(|own| own.get_ref().address == address) {
-            sink.error(gateway, format!("the gateway {address} is this NIC's own address"))
-                .help("write the router's address");
-        } else if sound
-            && !nic.addresses.is_empty()
-            && !nic
-                .addresses
-                .iter()
-                .any(|own| own.get_ref().contains(address) || on_link(own.get_ref(), address))
-        {
-            let networks = nic.addresses.iter().map(|own| own.get_ref().to_string());
-            let networks: Vec<_> = networks.collect();
-            sink.error(gateway, format!("the gateway {address} is not in any network of this NIC"))
-                .because(format!(
-                    "a gateway must be directly reachable; the NIC has {}",
-                    networks.join(", ")
-                ))
-                .help("correct the gateway, or the prefix length of the address");
-        }
+    if let Some(dhcp) = nic.dhcp.as_ref().filter(|_| role != NicRole::Management) {
+        sink.error(dhcp, format!("a `{}` port needs a static address", role.word()))
+            .because(
+                "the nodes find each other by the addresses in this file, and a failover must \
+                 not depend on a DHCP server",
+            )
+            .help(
+                "write an address outside the DHCP server's pool, such as \
+                 `[\"192.168.0.18/24\"]`; a further port with `role = \"management\"` may use DHCP",
+            );
     }
-}
-
-/// Whether a gateway is a router's link-local address. Every port with IPv6 reaches that.
-fn on_link(own: &Cidr, gateway: IpAddr) -> bool {
-    matches!((own.address, gateway), (IpAddr::V6(_), IpAddr::V6(gateway)) if gateway.is_unicast_link_local())
+    if let Some(forward) = nic.forward.as_ref().filter(|_| role != NicRole::Lan) {
+        sink.error(forward, "only LAN ports forward packets").help("remove this line");
+    }
+    let beats = nic.heartbeat.as_ref().filter(|it| *it.get_ref() != Transport::None);
+    if let Some(beats) = beats.filter(|_| role == NicRole::Management) {
+        sink.error(beats, "a management port carries no heartbeats")
+            .help("remove this line, or give the port static addresses and `role = \"lan\"`");
+    }
 }
 
 /// Refuses an address that no host may have. Returns whether a host may have it.

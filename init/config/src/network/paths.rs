@@ -2,12 +2,12 @@
 
 use core::ops::Range;
 
-use kodo_engine::{limits, operator};
+use kodo_engine::{codec, limits, operator};
 
-use super::lines;
+use super::{lines, transport};
 use crate::check::nodes::{Node, Nodes};
 use crate::check::{disks, timing};
-use crate::cluster::{End, NicRole, Path, PathKind};
+use crate::cluster::{Cluster, End, NicRole, Path, PathKind, Transport};
 use crate::diagnostic::Sink;
 use crate::words::and;
 
@@ -28,6 +28,9 @@ pub(crate) fn derive(
     for (role, kind) in [(NicRole::Crossover, PathKind::Crossover), (NicRole::Lan, PathKind::Lan)] {
         let networks = networks(sink, list, role, &mut whole);
         for (index, ends) in networks.into_iter().enumerate() {
+            if transport::of(sink, list, &ends) == Transport::None {
+                continue;
+            }
             let name = numbered(role.word(), index);
             paths.push(Path {
                 name,
@@ -35,11 +38,12 @@ pub(crate) fn derive(
                 index,
                 ends,
                 keepalive: timing.value.keepalive,
-                budget: limits::FRAME,
+                budget: codec::budget(groups.min(limits::GROUPS), list.len()),
                 public: false,
             });
         }
     }
+    whole &= lines::have_room(sink, list, groups);
     paths.extend(lines::derive(sink, list, timing, groups, &mut whole));
     paths.extend(disks::path(sink, list, timing.value.keepalive));
     if !whole {
@@ -47,15 +51,52 @@ pub(crate) fn derive(
     }
     distinguishable(sink, &paths, list);
     enough(sink, &paths, list);
+    transport::arrives(sink, list, &paths);
     Some(paths)
 }
 
-/// Marks the paths on which clients reach the VIPs.
-pub(crate) fn publish(mut paths: Vec<Path>, lan: usize) -> Vec<Path> {
-    for path in &mut paths {
-        path.public = path.kind == PathKind::Lan && path.index == lan;
+/// Marks the paths whose carrier tells whether clients reach the VIPs. Refuses a VIP on a LAN that
+/// has none. `places` are those of the VIPs.
+pub(crate) fn publish(sink: &mut Sink<'_>, cluster: &mut Cluster, places: &[Range<usize>]) {
+    let lans: Vec<usize> = cluster.vips.iter().map(|vip| vip.lan).collect();
+    for (at, lan) in lans.iter().chain(lans.is_empty().then_some(&0)).enumerate() {
+        match (cluster.path_of_lan(*lan), places.get(at)) {
+            (Some(path), _) => cluster.paths[path].public = true,
+            (None, Some(place)) => {
+                sink.error(place, "no heartbeats pass the NIC or bond of this VIP's LAN")
+                    .because("a node could not notice that it has lost the clients of that LAN")
+                    .help("let this port, or one VLAN on the same NIC or bond of every node, carry heartbeats");
+                return;
+            }
+            (None, None) => {}
+        }
     }
-    paths
+}
+
+impl Cluster {
+    /// The position of the path that stands for the n-th LAN: its own, or else one that is on the
+    /// same NIC or bond on every node.
+    pub(crate) fn path_of_lan(&self, lan: usize) -> Option<usize> {
+        let own = |path: &Path| path.kind == PathKind::Lan && path.index == lan;
+        let shares = |path: &Path, at: usize| {
+            let node = &self.nodes[at];
+            let end = path.ends.iter().find(|end| end.node == at);
+            let both = end.zip(Cluster::ports(node, NicRole::Lan).nth(lan));
+            node.voter || both.is_some_and(|(end, (_, nic))| node.nics[end.port].id == nic.id)
+        };
+        let beside = |path: &Path| {
+            matches!(path.kind, PathKind::Lan | PathKind::Crossover)
+                && (0..self.nodes.len()).all(|at| shares(path, at))
+        };
+        self.paths.iter().position(own).or_else(|| self.paths.iter().position(beside))
+    }
+
+    /// The name of a node's port for operators: `lan`, `lan2`, `crossover`, `management`.
+    #[must_use]
+    pub fn port_name(node: &crate::cluster::Node, port: usize) -> String {
+        let role = node.nics[port].role;
+        numbered(role.word(), node.nics[..port].iter().filter(|nic| nic.role == role).count())
+    }
 }
 
 /// `lan`, `lan2`, `lan3`, ….
@@ -84,19 +125,13 @@ fn networks(sink: &mut Sink<'_>, nodes: &[Node], role: NicRole, whole: &mut bool
         let Some((end, place)) = ends.first() else {
             break;
         };
-        let short = match role {
-            NicRole::Lan => ends.len() < nodes.len(),
-            NicRole::Crossover => ends.len() < 2,
-        };
+        let short = ends.len() < if role == NicRole::Lan { nodes.len() } else { 2 };
         if short {
             // With more than two nodes, any of them could be the other end of a crossover.
             let named = role == NicRole::Lan || nodes.len() == 2;
             let lacking = |at: &usize| named && ends.iter().all(|(end, _)| end.node != *at);
             let without: Vec<_> = (0..nodes.len()).filter(lacking).map(|at| &nodes[at]).collect();
-            let noun = match role {
-                NicRole::Lan => "LAN NIC",
-                NicRole::Crossover => "crossover NIC",
-            };
+            let noun = if role == NicRole::Lan { "LAN NIC" } else { "crossover NIC" };
             let why = format!(
                 "the first {noun}s of all nodes form one path, the second ones another, and so \
                  on"
@@ -186,18 +221,42 @@ fn enough(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node]) {
                 "a node has room for {}; every table in it has a fixed size",
                 limits::PATHS
             ))
-            .help("remove NICs or serial links from the nodes");
+            .help("write `heartbeat = \"none\"` on some ports, or remove serial links");
         return;
     }
     let of =
         |node: usize| paths.iter().filter(move |path| path.ends.iter().any(|end| end.node == node));
+    if let Some(mute) = (0..nodes.len()).find(|node| of(*node).next().is_none()) {
+        if nodes.len() > 1 {
+            sink.error(&nodes[mute].span, format!("{} has no heartbeat path", nodes[mute].title()))
+                .help("remove `heartbeat = \"none\"` from one port of every node");
+        }
+        return;
+    }
+    // The VLANs of one NIC or bond fail together.
+    let has_one_wire = |node: usize| {
+        let port = |path: &Path| {
+            let end = path.ends.iter().find(|end| end.node == node)?;
+            let is_network = matches!(path.kind, PathKind::Lan | PathKind::Crossover);
+            is_network.then(|| &nodes[node].nics[end.port])
+        };
+        let first = of(node).next().and_then(port);
+        of(node).skip(1).all(|path| port(path).zip(first).is_some_and(|(a, b)| a.shares_wire(b)))
+    };
     // A voter may have a single path: its loss is no worse than that of any voter.
     let thin: Vec<usize> =
-        (0..nodes.len()).filter(|node| nodes[*node].runs() && of(*node).count() == 1).collect();
+        (0..nodes.len()).filter(|node| nodes[*node].runs() && has_one_wire(*node)).collect();
     let [at, ..] = thin[..] else { return };
     let Some(only) = of(at).next() else { return };
     match nodes.len() {
         1 => return,
+        _ if of(at).count() > 1 => sink
+            .warning(
+                &nodes[at].span,
+                format!("all heartbeat paths of {} use one NIC or bond", nodes[at].title()),
+            )
+            .because("its VLANs fail together")
+            .help("add a crossover cable or a serial link"),
         2 => sink
             .warning(first.span.clone(), format!("`{}` is the only heartbeat path", only.name))
             .because("if it fails, both nodes are up and each considers the other dead")

@@ -37,6 +37,11 @@ const MAC: usize = 32;
 /// The end of the label: magic, length, name, MAC.
 const END: usize = AT + MAGIC.len() + 8 + NAME + MAC;
 
+/// Follows the label of an image whose release reads heartbeats with more than [`FEW_GROUPS`].
+const MANY_GROUPS: &[u8; 8] = b"kodo64gr";
+/// Release 0.1.0 drops heartbeats with more groups, and so takes their senders for dead.
+pub const FEW_GROUPS: usize = 8;
+
 /// The key that signs images for a cluster. It is derived from the cluster key.
 pub type Signer = [u8; 32];
 
@@ -97,6 +102,8 @@ pub struct Label {
     pub image: String,
     /// The length of the image in bytes, from the start of the slot.
     pub length: u64,
+    /// Whether its release works in a cluster with more than [`FEW_GROUPS`].
+    pub many_groups: bool,
     mac: [u8; MAC],
 }
 
@@ -112,6 +119,7 @@ impl Label {
         named.then_some(Label {
             image: image.to_owned(),
             length: u64::from_le_bytes(*length),
+            many_groups: page[END..].starts_with(MANY_GROUPS),
             mac: mac.try_into().ok()?,
         })
     }
@@ -125,6 +133,7 @@ impl Label {
         let length = (bytes.len() as u64).to_le_bytes();
         let label = [MAGIC, &length[..], image.as_bytes(), &[0; MAC]].concat();
         bytes[AT..END].copy_from_slice(&label);
+        bytes[END..][..MANY_GROUPS.len()].copy_from_slice(MANY_GROUPS);
         let mac = keyed(signer).chain_update(&*bytes).finalize();
         bytes[END - MAC..END].copy_from_slice(&mac.into_bytes());
     }

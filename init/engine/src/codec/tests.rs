@@ -205,7 +205,7 @@ fn the_floor_holds_for_the_largest_values() {
         value: u32::MAX,
         stamp: Stamp { epoch: most, counter: u32::MAX, node: NodeId(31) },
     };
-    let mut bytes = [0; limits::FRAME];
+    let mut bytes = [0; limits::HEARTBEAT];
     let mut size = |value: &dyn Fn(&mut [u8]) -> usize| value(&mut bytes);
     assert_eq!(size(&|b| postcard::to_slice(&echo, b).expect("fits").len()), HEARS);
     assert_eq!(size(&|b| postcard::to_slice(&group, b).expect("fits").len()), GROUP);

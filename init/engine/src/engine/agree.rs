@@ -7,6 +7,7 @@
 use super::Engine;
 use super::eligibility::{confirmed, has_left};
 use super::grants::Absent;
+use super::place::Plan;
 use crate::limits;
 use crate::membership::{self, Authority};
 use crate::schedule::Timer;
@@ -308,11 +309,11 @@ impl Engine {
             }
         }
         self.views.install(now, view);
-        let lines = core::mem::take(&mut self.plan).lines;
+        let lines = core::mem::replace(&mut self.plan, Plan::empty(self.config.groups.len())).lines;
         self.outbox.log(Event::View { epoch: view.epoch, members: view.members });
         self.changed();
         if self.may_adopt() {
-            self.adopt(now, lines);
+            self.adopt(now, &lines);
         }
     }
 

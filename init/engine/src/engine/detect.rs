@@ -222,27 +222,25 @@ impl Engine {
         self.lease.ping.map(|sent| now - sent)
     }
 
-    /// Whether clients reach this node: a public path has carrier, and the ping group answered not
-    /// long ago.
+    /// Whether clients reach this node: every public path has carrier, and the ping group answered
+    /// not long ago.
     pub(super) fn reaches_clients(&self, now: Now) -> bool {
-        let mut public = self.public();
-        let carrier = public.clone().next().is_none()
-            || public.any(|path| self.detection.carriers[path.index()].up);
+        let carrier = self.public().all(|path| self.detection.carriers[path.index()].up);
         let answered = self
             .ping_age(now)
             .is_some_and(|age| age < limits::PING_SILENCE * self.config.timing.deadtime);
         carrier && (answered || !self.config.pings)
     }
 
-    /// Whether no public path of a node works. That is certain at once; lost pings need not be.
+    /// Whether a public path of a node has failed. That is certain at once; lost pings need not be.
     pub(super) fn is_cut_off(&self, node: NodeId) -> bool {
         if node == self.config.me {
-            return !self.public().any(|path| self.detection.carriers[path.index()].up);
+            return !self.public().all(|path| self.detection.carriers[path.index()].up);
         }
         let hears = |path: PathId, paths: u8| paths & (1 << path.0) != 0;
         let incarnation = self.alive(node);
         incarnation.is_some_and(|incarnation| {
-            !self.public().any(|path| hears(path, incarnation.reported.paths))
+            !self.public().all(|path| hears(path, incarnation.reported.paths))
         })
     }
 

@@ -114,13 +114,11 @@ impl Engine {
             let carrier = self.detection.carriers[path.index()];
             carrier.up.then_some(carrier.since + self.config.timing.deadtime)
         };
+        let latest = |latest: Now, path| Some(latest.max(settled(path)?));
         let all = self.own_paths();
         Links {
-            every: all.clone().map(settled).try_fold(Now::ZERO, |latest, at| Some(latest.max(at?))),
-            served: match self.public().next() {
-                None => Some(Now::ZERO),
-                Some(_) => self.public().filter_map(settled).min(),
-            },
+            every: all.clone().try_fold(Now::ZERO, latest),
+            served: self.public().try_fold(Now::ZERO, latest),
             // A carrier that has just come may bring the others at any moment.
             steady: all.filter_map(settled).max().unwrap_or(Now::ZERO),
         }

@@ -163,7 +163,8 @@ impl Engine {
     fn believe(&mut self, arrival: &Arrival, beat: &Beat, standpoint: Standpoint) {
         let (now, sender) = (arrival.now, beat.core.sender);
         let registers = &self.registers;
-        let reported = Reported::new(beat, self.config.me, self.boot, |tag| registers.group(tag));
+        let (me, groups) = (self.config.me, self.config.groups.len());
+        let reported = Reported::new(beat, me, self.boot, groups, |tag| registers.group(tag));
         let old = self.incarnation(sender);
         let left =
             old.is_some_and(|incarnation| incarnation.reported.standing == Standing::Leaving);

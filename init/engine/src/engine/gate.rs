@@ -12,6 +12,8 @@
 //! gates stay closed until every other node is heard again, or for deadtime, after which silent
 //! nodes count as dead.
 
+use heapless::Vec;
+
 use super::Engine;
 use super::outbox::Queued;
 use crate::config::Config;
@@ -23,7 +25,7 @@ use crate::types::{GroupId, Now, ResourceId};
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Gates {
     /// By resource. `None` before the first deadline.
-    told: [Option<Now>; limits::RESOURCES],
+    told: Vec<Option<Now>, { limits::RESOURCES }>,
     /// Until when ticks have extended the gates of a lease that never ends.
     pub(super) earned: Now,
     ticked: Now,
@@ -34,9 +36,9 @@ pub(super) struct Gates {
 }
 
 impl Gates {
-    pub(super) fn new(now: Now) -> Gates {
+    pub(super) fn new(config: &Config, now: Now) -> Gates {
         Gates {
-            told: [None; limits::RESOURCES],
+            told: config.resources.iter().map(|_| None).collect(),
             earned: now,
             ticked: now,
             doubted: None,
@@ -46,6 +48,7 @@ impl Gates {
 
     /// Forgets the deadline of a resource that was redefined under its old name.
     pub(super) fn adopt(&mut self, old: &Config, new: &Config) {
+        self.told.resize(new.resources.len(), None).expect("both have the same capacity");
         let both = old.resources.iter().zip(&new.resources);
         for (told, (was, is)) in self.told.iter_mut().zip(both) {
             if (&was.name, was.spec_hash) != (&is.name, is.spec_hash) {

@@ -37,6 +37,8 @@ mod update;
 mod views;
 mod watchdog;
 
+use heapless::Vec;
+
 use crate::claims::Hold;
 use crate::codec::Codec;
 use crate::config::Config;
@@ -107,8 +109,8 @@ pub struct Engine {
     watchdog: Watchdog,
     registers: Registers,
     plan: Plan,
-    groups: [Group; limits::GROUPS],
-    resources: [Member; limits::RESOURCES],
+    groups: Vec<Group, { limits::GROUPS }>,
+    resources: Vec<Member, { limits::RESOURCES }>,
     update: Update,
     partition: StatePartition,
     /// This node hands its groups over before it leaves.
@@ -136,12 +138,12 @@ impl Engine {
             witness: Witness::new(&config, boot, grants.longest),
             grants,
             lease: Lease::default(),
-            gates: Gates::new(now),
+            gates: Gates::new(&config, now),
             watchdog: Watchdog::default(),
             registers: Registers::new(&config),
-            plan: Plan::default(),
-            groups: core::array::from_fn(|_| Group::new()),
-            resources: [Member::Idle; limits::RESOURCES],
+            plan: Plan::empty(config.groups.len()),
+            groups: config.groups.iter().map(|_| Group::new()).collect(),
+            resources: config.resources.iter().map(|_| Member::Idle).collect(),
             update: Update::default(),
             partition: StatePartition::new(config.keeps_state),
             handing_over: false,

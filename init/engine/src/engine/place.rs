@@ -19,18 +19,26 @@ use heapless::Vec;
 /// The state of each group of the file.
 type States = Vec<State, { limits::GROUPS }>;
 
+/// The plan's line for each group of the file.
+pub(super) type Lines = Vec<Option<Assigned>, { limits::GROUPS }>;
+
 /// Where the coordinator wants each group, under the present view.
-#[derive(Clone, Debug, Default, Hash)]
+#[derive(Clone, Debug, Hash)]
 pub(super) struct Plan {
     pub(super) version: u32,
-    pub(super) lines: [Option<Assigned>; limits::GROUPS],
+    pub(super) lines: Lines,
     /// The input for which placement last confirmed these lines. Most heartbeats do not change it.
     confirmed: Unhashed<Option<(Nodes, States)>>,
 }
 
 impl Plan {
-    pub(super) fn new(version: u32, lines: [Option<Assigned>; limits::GROUPS]) -> Plan {
+    pub(super) fn new(version: u32, lines: Lines) -> Plan {
         Plan { version, lines, confirmed: Unhashed(None) }
+    }
+
+    /// A plan that has no line for any of so many groups.
+    pub(super) fn empty(groups: usize) -> Plan {
+        Plan::new(0, core::iter::repeat_n(None, groups).collect())
     }
 
     /// The nodes that should run a group.
@@ -79,7 +87,7 @@ impl Engine {
         }
         let scene = self.scene(nodes, &states);
         let placed = placement::place(&scene);
-        let mut lines = self.plan.lines;
+        let mut lines = self.plan.lines.clone();
         let mut news = [None; limits::GROUPS];
         for (n, (slot, placed_now)) in lines.iter_mut().zip(&placed).enumerate() {
             let line = assigned(*placed_now, *slot);
@@ -143,11 +151,12 @@ impl Engine {
             return;
         }
         let version = reported.plan;
-        let lines = reported.groups.map(|word| word.and_then(|word| word.assigned));
+        let lines =
+            reported.groups.iter().map(|word| word.and_then(|word| word.assigned)).collect();
         self.follow_plan(now, version, lines);
     }
 
-    fn follow_plan(&mut self, now: Now, version: u32, lines: [Option<Assigned>; limits::GROUPS]) {
+    fn follow_plan(&mut self, now: Now, version: u32, lines: Lines) {
         for (n, line) in lines.iter().enumerate() {
             let health = line.is_some_and(|line| line.cause == Cause::Health);
             if health && self.plan.lines[n] != *line {

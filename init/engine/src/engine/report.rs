@@ -26,10 +26,15 @@ impl Engine {
             (Member::Stuck, Report::Stopped) => self.stuck_no_more(now, resource),
             (Member::Stopping { .. }, Report::Stopped) => self.resources[n] = Member::Idle,
             (Member::Starting { .. } | Member::Running, Report::Obstructed) => {
+                let starting = self.resources[n] != Member::Running;
                 self.resources[n] = Member::Blocked;
                 self.outbox.log(Event::Obstructed { resource });
                 if let Some(group) = self.group_of(resource) {
                     let own = &mut self.groups[group.index()];
+                    // A VIP that is added to a running group waits alone.
+                    if own.phase == Phase::Running && starting {
+                        return;
+                    }
                     if own.phase == Phase::Running {
                         (own.phase, own.since) = (Phase::Starting, now);
                     }

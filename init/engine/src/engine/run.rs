@@ -313,8 +313,32 @@ impl Engine {
             Phase::Starting => self.advance_start(now, id),
             Phase::Stopping => self.advance_stop(now, id),
             Phase::Blocked => self.let_go(id),
-            Phase::Idle | Phase::Running => {}
+            Phase::Running => self.start_added(now, id),
+            Phase::Idle => {}
         }
+    }
+
+    /// Starts the VIPs that a new cluster file added to a running group. The group stays running
+    /// meanwhile, so the groups that depend on it are not disturbed.
+    fn start_added(&mut self, now: Now, id: GroupId) {
+        for n in 0..self.config.groups[id.index()].members.len() {
+            let resource = self.config.groups[id.index()].members[n];
+            if self.resources[resource.index()] == Member::Idle
+                && self.config.exclusivity(resource).is_gated()
+                && self.holds_lease(now)
+                && !self.is_pinned(id)
+            {
+                self.start(now, resource, Reason::Start);
+            }
+        }
+    }
+
+    fn start(&mut self, now: Now, resource: ResourceId, reason: Reason) {
+        let by = now + self.config.resources[resource.index()].start_timeout;
+        self.resources[resource.index()] = Member::Starting { by };
+        // The resource may send as soon as it is told to start.
+        self.open_gate(now, resource);
+        self.outbox.push(Queued::Start(resource, reason));
     }
 
     fn advance_start(&mut self, now: Now, id: GroupId) {
@@ -324,14 +348,7 @@ impl Engine {
         for resource in self.config.groups[id.index()].members.clone() {
             match self.resources[resource.index()] {
                 Member::Running => {}
-                Member::Idle => {
-                    let by = now + self.config.resources[resource.index()].start_timeout;
-                    self.resources[resource.index()] = Member::Starting { by };
-                    // The resource may send as soon as it is told to start.
-                    self.open_gate(now, resource);
-                    self.outbox.push(Queued::Start(resource, self.groups[id.index()].reason));
-                    return;
-                }
+                Member::Idle => return self.start(now, resource, self.groups[id.index()].reason),
                 Member::Starting { .. }
                 | Member::Failed
                 | Member::Blocked

@@ -129,7 +129,7 @@ fn switched(mut engine: Engine) -> Engine {
     let view = engine.view().expect("a view");
     engine.views.install(Now::ZERO, View { file, ..view });
     assert!(engine.may_adopt());
-    engine.adopt(Now::ZERO, [None; limits::GROUPS]);
+    engine.adopt(Now::ZERO, &[]);
     engine
 }
 

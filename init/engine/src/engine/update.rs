@@ -20,13 +20,13 @@ use super::outbox::Queued;
 use super::place::Plan;
 use crate::codec::Assigned;
 use crate::config::Config;
-use crate::group::Group;
+use crate::group::{Group, Member};
 use crate::limits;
 use crate::operator::{Key, Stamp, mark};
 use crate::peer::{Incarnation, Reported};
 use crate::reload::{self, GroupSet, Unfit};
 use crate::schedule::Timer;
-use crate::surface::{Event, MemberState, Phase, Refusal, View};
+use crate::surface::{Event, MemberState, Phase, Reason, Refusal, View};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 use crate::unhashed::Unhashed;
 
@@ -104,7 +104,7 @@ impl Engine {
         let parts = reload::compare_alone(&self.config, next)?;
         if next.file_hash != self.config.file_hash {
             self.update.staged = Some(Staged { config: next.clone(), parts });
-            self.adopt(now, [None; limits::GROUPS]);
+            self.adopt(now, &[]);
         }
         Ok(())
     }
@@ -256,8 +256,7 @@ impl Engine {
 
     /// Whether all groups that the staged file changes are down, and stay so.
     pub(super) fn is_clear_of_file(&self) -> bool {
-        let groups = self.groups.iter().take(self.config.groups.len());
-        let mut ids = groups.zip((0..).map(GroupId));
+        let mut ids = self.groups.iter().zip((0..).map(GroupId));
         let down = |staged: &Staged| {
             ids.all(|(group, id)| {
                 let idle = group.phase == Phase::Idle && !group.claim.may_act();
@@ -300,8 +299,8 @@ impl Engine {
     pub(super) fn switch(&mut self, now: Now) {
         self.watch_files(now);
         if self.may_adopt() {
-            let lines = self.plan.lines;
-            self.adopt(now, lines);
+            let lines = self.plan.lines.clone();
+            self.adopt(now, &lines);
         }
         self.note_wish(now);
         let Some(Wanted { file, since, .. }) = self.update.wanted.filter(|wanted| wanted.file != 0)
@@ -360,7 +359,7 @@ impl Engine {
     }
 
     /// Activates the staged file. `lines` is the plan so far.
-    pub(super) fn adopt(&mut self, now: Now, lines: [Option<Assigned>; limits::GROUPS]) {
+    pub(super) fn adopt(&mut self, now: Now, lines: &[Option<Assigned>]) {
         let Some(Staged { config, parts }) = self.update.staged.take() else {
             return;
         };
@@ -369,7 +368,8 @@ impl Engine {
         let old = core::mem::replace(&mut self.config, config);
         self.codec.adopt(&self.config);
         self.registers.adopt(&self.config);
-        self.carry_groups(now, &from, parts);
+        self.resources.resize(self.config.resources.len(), Member::Idle).expect("same capacity");
+        self.carry_groups(now, &old, &from, parts);
         self.carry_plan(&from, lines);
         self.grants.adopt(&self.config);
         if let Some(witness) = &mut self.witness {
@@ -386,21 +386,36 @@ impl Engine {
         let (hash, before) = (self.config.file_hash, old.file_hash);
         self.outbox.push(Queued::Adopted(hash));
         self.outbox.log(Event::Adopted { hash, before });
+        self.stop_dropped(now);
         self.forget_failures();
         self.changed();
     }
 
+    /// Stops the addresses that were removed from groups which go on running. No other group has
+    /// them ([`crate::reload`]), so nothing waits for that.
+    fn stop_dropped(&mut self, now: Now) {
+        for resource in self.config.resource_ids() {
+            if self.group_of(resource).is_none() {
+                self.stop(now, resource, Reason::Move);
+            }
+        }
+    }
+
     /// Carries the state of each group over to the group with the same tag. A group that was
     /// redefined has no failures yet, but its tenures still count.
-    fn carry_groups(&mut self, now: Now, from: &reload::From, parts: GroupSet) {
-        let old = core::mem::replace(&mut self.groups, core::array::from_fn(|_| Group::new()));
-        for (group, from) in self.groups.iter_mut().zip(from) {
+    fn carry_groups(&mut self, now: Now, file: &Config, from: &reload::From, parts: GroupSet) {
+        let old = core::mem::replace(&mut self.groups, from.iter().map(|_| Group::new()).collect());
+        for ((group, from), is) in self.groups.iter_mut().zip(from).zip(&self.config.groups) {
             let Some(from) = from else {
                 group.copies = Copies::new(now);
                 continue;
             };
             *group = old[from.index()].clone();
             group.awaits = None;
+            // The members may have other positions now.
+            let later = |at: usize| file.groups[from.index()].members.iter().skip(at);
+            let position = |at| is.members.iter().position(|it| later(at).any(|old| old == it));
+            group.redo = group.redo.and_then(position);
             if parts.contains(*from) {
                 (group.failures, group.banned_until) = (0, None);
                 (group.unguarded, group.unplaced) = (false, false);
@@ -410,15 +425,15 @@ impl Engine {
 
     /// Starts the coordinator's new plan from where groups were, as far as they may still run
     /// there. It is newer than any plan of this view. The other members wait for it.
-    fn carry_plan(&mut self, from: &reload::From, lines: [Option<Assigned>; limits::GROUPS]) {
+    fn carry_plan(&mut self, from: &reload::From, lines: &[Option<Assigned>]) {
         let leads = self.views.view().is_some_and(|view| view.coordinator == self.config.me);
+        let before = core::mem::replace(&mut self.plan, Plan::empty(self.config.groups.len()));
         if !leads {
-            self.plan = Plan::default();
             return;
         }
-        self.plan = Plan::new(self.plan.version + 1, [None; limits::GROUPS]);
+        self.plan.version = before.version + 1;
         for (n, group) in self.config.groups.iter().enumerate() {
-            let line = from[n].and_then(|from| lines[from.index()]);
+            let line = from[n].and_then(|from| *lines.get(from.index())?);
             let may = |line: &Assigned| line.nodes.iter().all(|node| group.may_run(node));
             self.plan.lines[n] = line.filter(may);
         }

@@ -3,7 +3,7 @@
 use crate::Now;
 
 /// Services of one node.
-pub const SERVICES: usize = 8;
+pub const SERVICES: usize = 64;
 /// Bytes of a service's name.
 pub const NAME: usize = 32;
 /// Events waiting to be polled. Each call adds at most two, [`super::Supervisor::handle_timer`] at

@@ -22,7 +22,7 @@ fn status() -> Status {
         same_file: true,
         paths: paths.into_iter().collect(),
     };
-    let vip = MemberStatus { name: name("vip"), state: GroupState::Started };
+    let vip = MemberStatus { group: 0, name: name("vip"), state: GroupState::Started };
     let group = GroupStatus {
         name: name("www"),
         managed: true,
@@ -38,7 +38,6 @@ fn status() -> Status {
         bar: None,
         sees: State::default(),
         once: false,
-        members: [vip].into_iter().collect(),
     };
     Status {
         cluster: name("web"),
@@ -52,6 +51,7 @@ fn status() -> Status {
         sees: Nodes::default(),
         nodes: [peer].into_iter().collect(),
         groups: [group].into_iter().collect(),
+        members: [vip].into_iter().collect(),
         watchdog: None,
         gate: true,
         illness: heapless::String::new(),

@@ -4,21 +4,21 @@
 //! gate. If it comes back, it gets a new one before it has an address. If the kernel does not
 //! support the gate, that is reported once, and the ports work without it.
 
-use std::net::IpAddr;
-
 use kodo_node::io::Port;
-use kodo_sys::gate::{Attached, Gate};
+use kodo_sys::gate::{Addresses, Attached, Gate};
 use kodo_sys::{Result, errno};
 
 use super::super::Link;
+use super::ENODEV;
 use crate::helpers::net::messages::{FromNet, PortSetup};
 
-const ENODEV: i32 = 19;
 const EEXIST: i32 = 17;
 
 /// The gate, and the ports to which it is attached.
 #[derive(Debug, Default)]
 pub(super) struct Gates {
+    /// Whether loading was tried. After a failure PID 1 counts on no gate any more.
+    tried: bool,
     gate: Option<Gate>,
     attached: Vec<(Port, Attached)>,
 }
@@ -26,26 +26,28 @@ pub(super) struct Gates {
 impl Gates {
     /// Loads the programs and sends the map with their deadlines to PID 1. If they are loaded
     /// already, changes their VIPs.
-    pub(super) fn load(&mut self, vips: &[IpAddr], pid1: &mut Link) -> Result<()> {
-        let result = match &mut self.gate {
-            Some(gate) => gate.renew(vips),
-            None => match Gate::load(vips) {
-                Ok(gate) => {
-                    let gate = self.gate.insert(gate);
-                    return pid1.send_with(&FromNet::Gate, Some(gate.slots()));
-                }
-                Err(error) => Err(error),
-            },
-        };
+    pub(super) fn load(&mut self, vips: Addresses, pid1: &mut Link) -> Result<()> {
+        if std::mem::replace(&mut self.tried, true) {
+            return self.renew(vips, pid1);
+        }
+        match Gate::load(vips) {
+            Ok(gate) => pid1.send_with(&FromNet::Gate, Some(self.gate.insert(gate).slots())),
+            Err(error) => self.report(Err(error), pid1),
+        }
+    }
+
+    /// Changes the addresses, if there is a gate.
+    pub(super) fn renew(&mut self, vips: Addresses, pid1: &mut Link) -> Result<()> {
+        let result = self.gate.as_mut().map_or(Ok(()), |gate| gate.renew(vips));
         self.report(result, pid1)
     }
 
     /// Attaches the gate to a port, if there is a gate and the port is public.
-    pub(super) fn guard(&mut self, setup: &PortSetup, pid1: &mut Link) -> Result<()> {
+    pub(super) fn guard(&mut self, setup: &PortSetup, index: u32, pid1: &mut Link) -> Result<()> {
         let Some(gate) = self.gate.as_ref().filter(|_| setup.public) else {
             return Ok(());
         };
-        let result = match gate.attach(setup.index) {
+        let result = match gate.attach(index) {
             Ok(attached) => {
                 self.attached.retain(|(port, _)| *port != setup.port);
                 self.attached.push((setup.port, attached));
@@ -69,6 +71,6 @@ impl Gates {
 
     /// Detaches the gate from all ports.
     pub(super) fn take_off(&mut self) {
-        *self = Gates::default();
+        (self.gate, self.attached) = (None, Vec::new());
     }
 }

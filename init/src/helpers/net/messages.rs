@@ -1,60 +1,115 @@
 //! Messages between PID 1 and the net helper.
 
-use kodo_node::io::{ActError, Port, Token};
-use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
-/// To the net helper, which answers all of them except `Ungate` and `Detour`.
+use kodo_node::io::{ActError, Port, Token, VipIndex};
+use serde::{Deserialize, Serialize};
+
+/// An address with the length of its prefix.
+pub(crate) type Prefixed = (IpAddr, u8);
+
+/// To the net helper, which answers only where that is said.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum ToNet {
     /// Put a gate for these VIPs, by their ids, on every public port from now on. The first
-    /// message. A later one changes the VIPs, and is answered only if that fails.
-    Gate(Vec<IpAddr>),
+    /// message, answered by `Gate` or `NoGate`. A later one changes the VIPs, and is answered only
+    /// if that fails.
+    Gate(Vec<Vec<Prefixed>>),
     /// Remove the gates: PID 1 cannot open them.
     Ungate,
-    /// Set up a NIC: kernel settings, link up, addresses, routes, packet socket.
-    Port(PortSetup),
-    /// Bind a VIP to the NIC with this index.
-    AddAddress(Token, u32, IpAddr),
-    /// Remove a VIP from the NIC with this index.
-    DelAddress(Token, u32, IpAddr),
+    /// A NIC of this wire has appeared. Add it to its bond, and set up the ports that do not exist
+    /// yet. Answered for each of those by its `Socket`s and `Ready`, or by `Unusable`.
+    Nic(u32, WireSetup),
+    /// Bind exactly these addresses of a VIP to the link with this index, and remove its others.
+    /// Answered by `Done`.
+    Bind(Token, VipIndex, u32, Vec<Prefixed>),
+    /// Replace the address and the default gateway that a port has by DHCP.
+    Lease(Port, Option<Lease>),
     /// Reach this address through that host. Without a host, reach it directly again.
     Detour(IpAddr, Option<IpAddr>),
-    /// Report whether the NIC with this index has carrier, because notifications were lost.
+    /// Answer with the `Carrier` of the link with this index, because notifications were lost.
     Carrier(u32),
+    /// Make the kernel send the notifications that it holds back for these links.
+    Hurry(Vec<u32>),
     /// Answer with `Pong`, as a sign that the helper still works.
     Ping,
 }
 
-/// How to set up a NIC.
+/// A NIC or a bond, and the ports on it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WireSetup {
+    pub(crate) bond: Option<BondSetup>,
+    pub(crate) ports: Vec<PortSetup>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BondSetup {
+    pub(crate) name: String,
+    /// Its hardware address. Without one it takes that of the first NIC that appears.
+    pub(crate) mac: Option<[u8; 6]>,
+    pub(crate) lacp: bool,
+}
+
+/// How to set up a port.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PortSetup {
-    /// The port that the NIC belongs to.
     pub(crate) port: Port,
-    pub(crate) index: u32,
+    /// Its name for operators: `lan`, `lan2`.
     pub(crate) name: String,
+    pub(crate) vlan: Option<u16>,
+    pub(crate) mtu: u16,
     /// Whether clients are behind it. VIPs are bound there, and it gets a gate.
     pub(crate) public: bool,
-    /// Addresses with the lengths of their prefixes.
-    pub(crate) addresses: Vec<(IpAddr, u8)>,
+    pub(crate) forward: bool,
+    pub(crate) addresses: Vec<Prefixed>,
     pub(crate) gateways: Vec<IpAddr>,
+    /// Networks and their routers.
+    pub(crate) routes: Vec<(Prefixed, IpAddr)>,
+    pub(crate) sockets: Vec<Socket>,
+    /// The UDP port of its heartbeats, if they use UDP.
+    pub(crate) udp: Option<u16>,
+}
+
+/// One of the packet sockets of a port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Socket {
+    Heartbeats,
+    /// Replies of ping targets and of the witness.
+    Replies,
+    /// ARP and NDP.
+    Neighbours,
+    /// For the DHCP client.
+    Dhcp,
+}
+
+impl Socket {
+    pub(crate) const ALL: [Socket; 4] =
+        [Socket::Heartbeats, Socket::Replies, Socket::Neighbours, Socket::Dhcp];
+}
+
+/// What a DHCP server has granted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Lease {
+    pub(crate) address: Prefixed,
+    pub(crate) router: Option<IpAddr>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum FromNet {
-    /// To `Gate`: all VIPs are closed. The map with their deadlines is attached.
+    /// All VIPs are closed. The map with their deadlines is attached.
     Gate,
-    /// To `Gate`, or to the first `Port` that cannot have one: there is no gate, and why.
+    /// There is no gate, and why.
     NoGate(String),
-    /// To `Port`. The packet socket is attached. `detail` tells what failed although the port is
-    /// usable.
+    /// A packet socket of a port is attached.
+    Socket(Port, Socket),
+    /// A port works. `index` is that of its topmost link. `detail` tells what failed all the same.
     Ready { port: Port, index: u32, mac: [u8; 6], carrier: bool, detail: Option<String> },
-    /// To `Port`: the NIC cannot be used. Its name, and why.
+    /// What cannot be used, and why.
     Unusable(String),
-    /// To `AddAddress` and `DelAddress`.
+    /// The result of `Bind`.
     Done(Token, Result<(), ActError>),
-    /// To `Carrier`: the NIC's index, and `None` when it is gone.
-    Carrier(u32, Option<bool>),
+    /// A link's index, and `None` when it is gone; whether its bond leaves it unused.
+    Carrier(u32, Option<bool>, bool),
     /// To `Ping`.
     Pong,
 }

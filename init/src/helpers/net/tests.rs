@@ -1,105 +1,181 @@
-//! Tests of the net helper in networks of their own: its answers, and the frames on a cable.
+//! Tests of the net helper in networks of their own: its answers, and the frames on a cable. The lab
+//! tests bonds and VLANs, on the kernel that ships.
 
-use super::*;
-use kodo_node::io::{Port, Token};
+use std::net::{IpAddr, UdpSocket};
+use std::os::fd::OwnedFd;
+
+use kodo_node::io::{Token, VipIndex};
 use kodo_sys::gate::Slots;
+use kodo_sys::inventory;
 use kodo_sys::veth::VethPair;
-use std::net::UdpSocket;
+
+use super::messages::{Prefixed, Socket};
+use super::*;
 
 mod redirects;
 
+/// The helper, and PID 1's end of its channel.
+struct Bench {
+    helper: Helper,
+    pid1: Link,
+}
+
 /// Runs `test` in a new network namespace, so that the machine's own network is not changed.
-fn in_new_network(test: fn(&mut Route)) {
+fn in_new_network(test: fn(&mut Bench)) {
     if !kodo_tests_skip::require_root() {
         return;
     }
     kodo_tests_skip::in_thread(move || {
         kodo_sys::process::new_network().unwrap();
-        test(&mut Route::open(PATIENCE).unwrap());
+        let (ours, theirs) = kodo_sys::seqpacket::pair().unwrap();
+        test(&mut Bench { helper: Helper::new(Link::new(theirs)).unwrap(), pid1: Link::new(ours) });
     });
 }
 
-fn lo(addresses: &[(&str, u8)], gateways: &[&str]) -> PortSetup {
-    nic(LOOPBACK, "lo", addresses, gateways)
+fn prefixed(text: &str) -> Prefixed {
+    let (address, prefix) = text.split_once('/').unwrap();
+    (address.parse().unwrap(), prefix.parse().unwrap())
 }
 
-fn nic(index: u32, name: &str, addresses: &[(&str, u8)], gateways: &[&str]) -> PortSetup {
-    let address = |(address, prefix): &(&str, u8)| (address.parse().unwrap(), *prefix);
+fn port(addresses: &[&str], gateways: &[&str]) -> PortSetup {
     PortSetup {
         port: Port(0),
-        index,
-        name: name.into(),
+        name: "lan".into(),
+        vlan: None,
+        mtu: 1400,
         public: true,
-        addresses: addresses.iter().map(address).collect(),
+        forward: false,
+        addresses: addresses.iter().map(|text| prefixed(text)).collect(),
         gateways: gateways.iter().map(|gateway| gateway.parse().unwrap()).collect(),
+        routes: Vec::new(),
+        sockets: vec![Socket::Heartbeats, Socket::Neighbours],
+        udp: None,
     }
 }
 
-fn bound(address: &str) -> bool {
-    UdpSocket::bind((address.parse::<IpAddr>().unwrap(), 0)).is_ok()
+impl Bench {
+    fn ask(&mut self, request: ToNet) -> (FromNet, Option<OwnedFd>) {
+        self.helper.serve(request).unwrap();
+        self.pid1.receive().unwrap().unwrap()
+    }
+
+    /// Sets a port up. Returns its hardware address, and what failed.
+    fn set_up(&mut self, nic: u32, port: PortSetup) -> ([u8; 6], Option<String>) {
+        let mut answer = self.ask(ToNet::Nic(nic, WireSetup { bond: None, ports: vec![port] }));
+        while let (FromNet::Socket(..), Some(_)) = answer {
+            answer = self.pid1.receive().unwrap().unwrap();
+        }
+        let (FromNet::Ready { mac, detail, .. }, None) = answer else { panic!("{answer:?}") };
+        (mac, detail)
+    }
+
+    fn bind(
+        &mut self,
+        vip: u8,
+        nic: u32,
+        addresses: &[Prefixed],
+    ) -> core::result::Result<(), ActError> {
+        match self.ask(ToNet::Bind(Token(1), VipIndex(vip), nic, addresses.to_vec())) {
+            (FromNet::Done(Token(1), result), None) => result,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// The routes that have a router: network, router, metric.
+    fn routes(&mut self) -> Vec<String> {
+        let routes = inventory::routes(&mut self.helper.route).unwrap().into_iter();
+        routes
+            .filter_map(|it| Some(format!("{}/{} {} {}", it.to.0, it.to.1, it.via?, it.metric)))
+            .collect()
+    }
+}
+
+fn bound(address: IpAddr) -> bool {
+    UdpSocket::bind((address, 0)).is_ok()
+}
+
+fn setting(path: &str) -> String {
+    std::fs::read_to_string(format!("/proc/sys/net/{path}")).unwrap().trim().to_owned()
 }
 
 #[test]
 fn a_port_gets_its_settings_addresses_and_routes() {
-    in_new_network(|route| {
-        // The loopback accepts no IPv6 gateway, a real NIC does.
-        let setup = lo(&[("192.168.0.18", 24), ("fd00::18", 64)], &["192.168.0.1"]);
-        let (_socket, _mac, detail) = set_up(route, &setup).unwrap();
-        assert_eq!(detail, None);
-        assert!(bound("192.168.0.18") && bound("fd00::18"));
-        assert!(carrier(route, LOOPBACK).unwrap());
-        let setting =
-            |path: &str| std::fs::read_to_string(format!("/proc/sys/net/{path}")).unwrap();
-        assert_eq!(setting("ipv4/conf/lo/arp_ignore").trim(), "1");
-        assert_eq!(setting("ipv4/conf/lo/arp_announce").trim(), "2");
-        // Once more, as after a driver's reset.
-        assert_eq!(set_up(route, &setup).unwrap().2, None);
+    in_new_network(|bench| {
+        let wire = VethPair::new(&[]).unwrap();
+        let mut setup = port(&["192.168.0.18/24", "fd00::18/64"], &["192.168.0.1", "fd00::1"]);
+        setup.routes.push((prefixed("10.8.0.0/16"), "192.168.0.2".parse().unwrap()));
+        setup.forward = true;
+        // The second time is as after a driver's reset.
+        for _ in 0..2 {
+            assert_eq!(bench.set_up(wire.nic(), setup.clone()).1, None);
+        }
+        assert!(setup.addresses.iter().all(|(address, _)| bound(*address)));
+        let routes = ["0.0.0.0/0 192.168.0.1 1", "10.8.0.0/16 192.168.0.2 0", "::/0 fd00::1 1"];
+        assert_eq!(bench.routes(), routes);
+        let link = wire::link(&mut bench.helper.route, &link::of(wire.nic())).unwrap();
+        assert_eq!((link.mtu, link.alias.as_deref()), (1400, Some("lan")));
+        let settings =
+            ["port/arp_ignore", "port/arp_announce", "port/forwarding", "plug/forwarding"];
+        assert_eq!(settings.map(|it| setting(&format!("ipv4/conf/{it}"))), ["1", "2", "1", "0"]);
+    });
+}
+
+#[test]
+fn the_gateway_of_a_later_port_does_not_replace_the_first() {
+    in_new_network(|bench| {
+        let wire = VethPair::new(&[]).unwrap();
+        bench.set_up(wire.nic(), port(&["192.168.0.18/24"], &["192.168.0.1"]));
+        let plug = wire::link(&mut bench.helper.route, &link::named("plug")).unwrap().state.index;
+        bench.set_up(plug, PortSetup { port: Port(1), ..port(&["10.0.0.18/24"], &["10.0.0.1"]) });
+        assert_eq!(bench.routes(), ["0.0.0.0/0 192.168.0.1 1", "0.0.0.0/0 10.0.0.1 2"]);
     });
 }
 
 #[test]
 fn what_does_not_work_is_told_and_the_rest_is_done() {
-    in_new_network(|route| {
-        let setup = lo(&[("192.168.0.18", 24)], &["10.9.9.9"]);
-        let (_, _, detail) = set_up(route, &setup).unwrap();
-        assert!(detail.unwrap().starts_with("default route through 10.9.9.9: "));
-        assert!(bound("192.168.0.18"));
+    in_new_network(|bench| {
+        // The loopback accepts no IPv6 gateway.
+        let (_, detail) = bench.set_up(LOOPBACK, port(&["fd00::18/64"], &["fd00::1"]));
+        assert!(detail.unwrap().starts_with("default route through fd00::1: "));
+        assert!(bound("fd00::18".parse().unwrap()));
     });
 }
 
 #[test]
-fn vips_come_and_go_as_often_as_asked() {
-    in_new_network(|route| {
-        link_up(route, LOOPBACK).unwrap();
-        for vip in ["192.168.0.33", "fd00::33"] {
-            let address: IpAddr = vip.parse().unwrap();
-            for _ in 0..2 {
-                add_address(route, LOOPBACK, (address, host_prefix(address)), true).unwrap();
-                assert!(bound(vip), "{vip}");
-            }
-            for _ in 0..2 {
-                del_address(route, LOOPBACK, address).unwrap();
-                assert!(!bound(vip), "{vip}");
-            }
-        }
-    });
-}
-
-#[test]
-fn the_nodes_own_connections_do_not_come_from_a_vip() {
-    in_new_network(|route| {
+fn a_vip_has_exactly_the_addresses_that_were_last_asked_for() {
+    in_new_network(|bench| {
         let wire = VethPair::new(&[]).unwrap();
-        let own = [("192.168.0.18", 24), ("fd00::18", 64)];
-        set_up(route, &nic(wire.nic(), "port", &own, &[])).unwrap();
+        bench.set_up(wire.nic(), port(&["10.0.0.18/16", "fd00::18/64"], &[]));
+        let each = |n| [format!("10.0.1.{n}/32"), format!("fd00::1:{n}/128")];
+        let all: Vec<_> = (0..128).flat_map(each).map(|text| prefixed(&text)).collect();
+        let other = prefixed("10.0.2.1/32");
+        bench.bind(1, wire.nic(), &[other]).unwrap();
+        for wanted in [0..256, 0..256, 100..201, 0..0, 0..0] {
+            bench.bind(0, wire.nic(), &all[wanted.clone()]).unwrap();
+            assert!(all.iter().enumerate().all(|(at, it)| bound(it.0) == wanted.contains(&at)));
+        }
+        assert!(bound(other.0));
+    });
+}
+
+#[test]
+fn the_nodes_own_connections_come_from_a_vip_only_in_its_own_network() {
+    in_new_network(|bench| {
+        let wire = VethPair::new(&[]).unwrap();
+        let setup = port(&["192.168.0.18/24", "fd00::18/64"], &["203.0.113.9"]);
+        assert_eq!(bench.set_up(wire.nic(), setup).1, None);
+        let vips = ["192.168.0.33/32", "fd00::33/128", "203.0.113.10/29"].map(prefixed);
+        bench.bind(0, wire.nic(), &vips).unwrap();
         // Of two preferred addresses, IPv6 uses the one that shares more bits with the destination.
-        for ((own, _), vip, to) in
-            [(own[0], "192.168.0.33", "192.168.0.32"), (own[1], "fd00::33", "fd00::32")]
-        {
-            let vip: IpAddr = vip.parse().unwrap();
+        let own = [
+            ("192.168.0.32", "192.168.0.18"),
+            ("fd00::32", "fd00::18"),
+            ("203.0.113.9", "203.0.113.10"),
+        ];
+        for (to, own) in own {
             let to: IpAddr = to.parse().unwrap();
-            add_address(route, wire.nic(), (vip, host_prefix(vip)), true).unwrap();
-            let any = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-            let socket = UdpSocket::bind(any).unwrap();
+            let socket =
+                UdpSocket::bind(if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).unwrap();
             socket.connect((to, 9)).unwrap();
             assert_eq!(socket.local_addr().unwrap().ip().to_string(), own);
         }
@@ -107,59 +183,41 @@ fn the_nodes_own_connections_do_not_come_from_a_vip() {
 }
 
 #[test]
-fn a_nic_that_is_gone_takes_no_address_and_carries_none() {
-    in_new_network(|route| {
-        let vip: IpAddr = "192.168.0.33".parse().unwrap();
-        let error = add_address(route, 99, (vip, 32), true).unwrap_err();
-        assert_eq!(act_error(&error), ActError::Absent);
-        del_address(route, 99, vip).unwrap();
-        let setup = PortSetup { index: 99, ..lo(&[], &[]) };
-        assert!(set_up(route, &setup).is_err());
-    });
-}
-
-#[test]
-fn every_request_is_answered() {
-    in_new_network(|route| {
-        let (ours, theirs) = kodo_sys::seqpacket::pair().unwrap();
-        let (mut helper, mut pid1) = (Link::new(theirs), Link::new(ours));
-        let mut gates = Gates::default();
-        let vip = "192.168.0.33".parse().unwrap();
-        for request in [
-            ToNet::Port(lo(&[], &[])),
-            ToNet::AddAddress(Token(1), LOOPBACK, vip),
-            ToNet::DelAddress(Token(2), LOOPBACK, vip),
-            ToNet::Carrier(99),
-            ToNet::Ungate,
-            ToNet::Gate(vec![vip]),
-        ] {
-            serve(route, &mut gates, &mut helper, request).unwrap();
+fn a_new_lease_replaces_the_address_and_the_routes_of_the_old_one() {
+    in_new_network(|bench| {
+        let wire = VethPair::new(&[]).unwrap();
+        bench.set_up(wire.nic(), port(&[], &[]));
+        for net in ["10.1.0", "10.2.0"] {
+            let (address, router) = (prefixed(&format!("{net}.7/24")), format!("{net}.1"));
+            let lease = Lease { address, router: router.parse().ok() };
+            bench.helper.serve(ToNet::Lease(Port(0), Some(lease))).unwrap();
+            assert_eq!(bench.routes(), [format!("0.0.0.0/0 {router} 100")]);
         }
-        let mut next = || pid1.receive::<FromNet>().unwrap().unwrap();
-        assert!(matches!(next(), (FromNet::Ready { carrier: true, .. }, Some(_))));
-        assert!(matches!(next(), (FromNet::Done(Token(1), Ok(())), None)));
-        assert!(matches!(next(), (FromNet::Done(Token(2), Ok(())), None)));
-        assert!(matches!(next(), (FromNet::Carrier(99, None), None)));
-        assert!(matches!(next(), (FromNet::Gate, Some(_)) | (FromNet::NoGate(_), None)));
+        assert!(!bound("10.1.0.7".parse().unwrap()));
     });
 }
 
 #[test]
-fn a_public_port_has_its_gate_before_its_addresses() {
-    in_new_network(|route| {
+fn a_nic_that_is_gone_takes_no_address_and_carries_none() {
+    in_new_network(|bench| {
+        assert_eq!(bench.bind(0, 99, &[prefixed("192.168.0.33/32")]), Err(ActError::Absent));
+        assert_eq!(bench.bind(0, 0, &[]), Ok(()));
+        let wire = WireSetup { bond: None, ports: vec![port(&[], &[])] };
+        assert!(matches!(bench.ask(ToNet::Nic(99, wire)), (FromNet::Unusable(_), None)));
+        assert!(matches!(bench.ask(ToNet::Carrier(99)), (FromNet::Carrier(99, None, _), None)));
+    });
+}
+
+#[test]
+fn an_address_is_behind_the_gate_for_as_long_as_it_is_bound() {
+    in_new_network(|bench| {
         if let Err(error) = kodo_sys::gate::kernel_support() {
             return kodo_tests_skip::skip(&format!(
                 "this kernel has no BPF hooks on NICs (tcx): {error}"
             ));
         }
-        let (ours, theirs) = kodo_sys::seqpacket::pair().unwrap();
-        let (mut helper, mut pid1) = (Link::new(theirs), Link::new(ours));
-        let mut gates = Gates::default();
-        let vip: IpAddr = "192.168.0.33".parse().unwrap();
-        let mut ask = |request| serve(route, &mut gates, &mut helper, request).unwrap();
-        let mut hear = || pid1.receive::<FromNet>().unwrap().unwrap();
-        ask(ToNet::Gate(vec![vip]));
-        let (FromNet::Gate, Some(deadlines)) = hear() else {
+        let address @ (vip, _) = prefixed("192.168.0.33/32");
+        let (FromNet::Gate, Some(deadlines)) = bench.ask(ToNet::Gate(vec![vec![address]])) else {
             panic!("the gate does not load");
         };
         let deadlines = Slots::map(deadlines.as_fd()).unwrap();
@@ -178,13 +236,14 @@ fn a_public_port_has_its_gate_before_its_addresses() {
                 false => !arrives(),
             }
         };
-        for (set_up, gate) in [(true, true), (true, true), (false, false)] {
-            if set_up {
-                ask(ToNet::Port(lo(&[("192.168.0.33", 32)], &[])));
-                let (answer, _) = hear();
-                assert!(!matches!(answer, FromNet::NoGate(_)), "{answer:?}");
+        for gate in [true, true, false] {
+            if gate {
+                bench.set_up(LOOPBACK, port(&["192.168.0.18/32"], &[]));
+                bench.bind(0, LOOPBACK, &[address]).unwrap();
+                // A new cluster file does not have the address any more.
+                bench.helper.serve(ToNet::Gate(vec![Vec::new()])).unwrap();
             } else {
-                ask(ToNet::Ungate);
+                bench.helper.serve(ToNet::Ungate).unwrap();
             }
             deadlines.set(0, Duration::ZERO);
             assert!(passes(!gate), "closed");

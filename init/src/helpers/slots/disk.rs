@@ -32,6 +32,8 @@ pub(super) struct BootDisk {
     slots: [Disk; 2],
     /// The name of the image in each slot.
     images: [Option<String>; 2],
+    /// Whether the other slot has a release that works only with few groups.
+    old_fallback: bool,
     running: usize,
     block: Block,
     upload: Option<Upload>,
@@ -56,7 +58,9 @@ impl BootDisk {
             [true, true] => block.settings().good,
             [a, _] => usize::from(!a),
         };
-        Ok(Some(BootDisk { slots, images, running, block, upload: None }))
+        let old_fallback =
+            Label::read(&slots[1 - running].read(0)?.0).is_some_and(|it| !it.many_groups);
+        Ok(Some(BootDisk { slots, images, old_fallback, running, block, upload: None }))
     }
 
     /// Records the rollback, if GRUB booted the previous image in place of a new one.
@@ -77,6 +81,7 @@ impl BootDisk {
         State {
             slot: NAMES[self.running].to_owned(),
             trial,
+            old_fallback: self.old_fallback,
             next: self.images[self.other()].clone().filter(|_| trial == Trial::Next),
             failed: self.block.settings().failed.clone().filter(|_| trial == Trial::Returned),
         }
@@ -143,7 +148,7 @@ impl BootDisk {
         }
         let (running, other) = (self.running, self.other());
         self.block.change(|settings| (settings.good, settings.next) = (running, None))?;
-        self.images[other] = None;
+        (self.images[other], self.old_fallback) = (None, false);
         Ok(self.slots[other].write(0, &Page::new())?)
     }
 
@@ -171,7 +176,7 @@ impl BootDisk {
         let label = incoming.end()?;
         self.put(0, &[first])?;
         let other = self.other();
-        self.images[other] = Some(label.image);
+        (self.images[other], self.old_fallback) = (Some(label.image), !label.many_groups);
         Ok(self.block.change(|settings| {
             (settings.next, settings.left, settings.failed) = (Some(other), TRIES, None);
         })?)

@@ -46,6 +46,8 @@ pub(crate) struct State {
     /// The partition with the running image; empty until the disk is found.
     pub(crate) slot: String,
     pub(crate) trial: Trial,
+    /// The other slot has a release that works only with few groups.
+    pub(crate) old_fallback: bool,
     /// The image that boots next, if it is another one.
     pub(crate) next: Option<String>,
     pub(crate) failed: Option<Failed>,

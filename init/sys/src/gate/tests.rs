@@ -18,9 +18,14 @@ fn gate(vips: &[IpAddr]) -> Option<(Gate, Slots)> {
         kodo_tests_skip::skip(&format!("this kernel has no BPF hooks on NICs (tcx): {error}"));
         return None;
     }
-    let gate = Gate::load(vips).unwrap();
+    let gate = Gate::load(slotted(vips)).unwrap();
     let deadlines = Slots::map(gate.slots()).unwrap();
     Some((gate, deadlines))
+}
+
+/// Each address in a slot of its own.
+fn slotted(vips: &[IpAddr]) -> Addresses {
+    vips.iter().copied().zip(0..).collect()
 }
 
 fn vips() -> [IpAddr; 2] {
@@ -37,14 +42,14 @@ fn other_vips_where_it_stands() {
     let until = clock::boottime() + Duration::from_secs(60);
     deadlines.set(0, until);
     assert!(passes(&gate, VIP4) && passes(&gate, other), "not its business yet");
-    gate.renew(&[VIP4.into(), other.into()]).unwrap();
+    gate.renew(slotted(&[VIP4.into(), other.into()])).unwrap();
     assert!(passes(&gate, VIP4), "it keeps its place and its deadline");
     assert!(!passes(&gate, other), "closed until its deadline is set");
     deadlines.set(1, until);
     assert!(passes(&gate, other));
     deadlines.set(0, Duration::ZERO);
     assert!(!passes(&gate, VIP4));
-    gate.renew(&[other.into()]).unwrap();
+    gate.renew(slotted(&[other.into()])).unwrap();
     assert!(passes(&gate, VIP4), "nobody's VIP any more");
 }
 
@@ -184,8 +189,8 @@ fn on_a_wire_short_frames_hurt_nobody() {
 
 #[test]
 fn more_vips_than_slots_are_refused() {
-    let many = vec![IpAddr::from(VIP4); VIPS + 1];
-    let error = Gate::load(&many).unwrap_err();
+    let many = (0..).map(|n| (std::net::Ipv4Addr::from_bits(n).into(), 0)).take(ADDRESSES + 1);
+    let error = Gate::load(many.collect()).unwrap_err();
     assert_eq!(crate::errno(&error), libc::E2BIG);
 }
 

@@ -7,8 +7,9 @@
 use std::time::Duration;
 
 use kodo_node::io::{Input, Output, Port};
-use kodo_node::{ETHERTYPE, GROUP_MAC, Node, WITNESS_PORT, limits};
+use kodo_node::{ETHERTYPE, GROUP_MAC, Node, limits};
 use kodo_sys::clock::{Timer, boottime};
+use kodo_sys::filter::Traffic;
 use kodo_sys::packet::PacketSocket;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::{Result, link, netlink, process};
@@ -65,7 +66,10 @@ struct Machine {
 
 impl Machine {
     fn new(node: Node, boot: Duration) -> Result<Machine> {
-        let socket = PacketSocket::open(LOOPBACK, ETHERTYPE, WITNESS_PORT, GROUP_MAC.0)?;
+        let socket = PacketSocket::open(
+            LOOPBACK,
+            Traffic::Heartbeats { ethertype: ETHERTYPE, group: GROUP_MAC.0, udp: None },
+        )?;
         let (poller, timer) = (Poller::new()?, Timer::new()?);
         poller.add(&socket, FRAME, Interest::Read)?;
         poller.add(&timer, TIMER, Interest::Read)?;

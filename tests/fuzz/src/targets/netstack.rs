@@ -78,7 +78,6 @@ fn check_packet(bytes: &[u8]) {
         }
         Packet::Datagram(datagram) => {
             assert!(datagram.data.len() < bytes.len());
-            assert_eq!(datagram.ports.1, limits::WITNESS_PORT);
             let (source, destination) = (datagram.source, datagram.destination);
             assert_eq!(source.is_ipv4(), destination.is_ipv4());
             if datagram.data.len() <= limits::DATAGRAM {
@@ -89,7 +88,7 @@ fn check_packet(bytes: &[u8]) {
                 assert_eq!(parsed.packet, received.packet);
             }
         }
-        Packet::Other => {}
+        Packet::Part(_) | Packet::Other => {}
     }
 }
 
@@ -142,7 +141,7 @@ fn packets() -> Vec<Vec<u8>> {
         ));
         frames.push(match ip(other) {
             IpAddr::V4(address) => Some(packet::announce_reply(NEAR, address)),
-            IpAddr::V6(address) => Some(packet::advertise(NEAR, address)),
+            IpAddr::V6(address) => Some(packet::advertise(NEAR, address, false)),
         });
     }
     frames.push(ethernet::heartbeat(NEAR, b"heartbeat"));

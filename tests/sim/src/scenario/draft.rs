@@ -74,6 +74,8 @@ pub fn calm(seed: u64) -> Plan {
             disks: false,
             volume: false,
             witness_ppm: 0,
+            udp: false,
+            inside: false,
         },
         machines: vec![machine(0), machine(1)],
         wires: Vec::new(),

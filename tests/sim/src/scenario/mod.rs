@@ -12,6 +12,7 @@ mod fence;
 mod hostile;
 mod links;
 mod many;
+mod networks;
 mod nodes;
 mod operators;
 mod parts;
@@ -182,6 +183,9 @@ static ALL: &[Scenario] = &[
     availability::VOLUME_DEAF_HOLDER,
     availability::VOLUME_WITNESS_STALLS,
     availability::VOLUME_LATE_WITNESS_LOSS,
+    networks::UDP_PATH,
+    networks::TWO_LANS,
+    networks::MANY_GROUPS,
     chaos::RANDOM,
 ];
 

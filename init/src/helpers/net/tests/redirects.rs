@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kodo_sys::veth::VethPair;
 
-use super::{in_new_network, nic, set_up};
+use super::{in_new_network, port};
 
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The other router, to which the redirects point.
@@ -60,10 +60,10 @@ fn ask(wire: &VethPair, question: &[u8], answer: fn(&[u8]) -> bool) -> Vec<Vec<u
 
 #[test]
 fn ipv4_redirects_change_nothing() {
-    in_new_network(|route| {
+    in_new_network(|bench| {
         let wire = VethPair::new(&[]).unwrap();
-        let setup = nic(wire.nic(), "port", &[("192.168.0.18", 24)], &["192.168.0.1"]);
-        let (_socket, mac, detail) = set_up(route, &setup).unwrap();
+        let setup = port(&["192.168.0.18/24"], &["192.168.0.1"]);
+        let (mac, detail) = bench.set_up(wire.nic(), setup);
         assert_eq!(detail, None);
         let other = [192, 168, 0, 77];
         let mut message = vec![5, 1, 0, 0];
@@ -101,10 +101,10 @@ fn ipv6(from: Ipv6Addr, to: Ipv6Addr, head: &[u8], option: u8, hardware: [u8; 6]
 
 #[test]
 fn ipv6_redirects_change_nothing() {
-    in_new_network(|route| {
+    in_new_network(|bench| {
         let wire = VethPair::new(&[]).unwrap();
-        let setup = nic(wire.nic(), "port", &[("fd00::18", 64)], &["fe80::1"]);
-        let (_socket, mac, detail) = set_up(route, &setup).unwrap();
+        let setup = port(&["fd00::18/64"], &["fe80::1"]);
+        let (mac, detail) = bench.set_up(wire.nic(), setup);
         assert_eq!(detail, None);
         let [own, gateway, other, far] = ["fd00::18", "fe80::1", "fe80::77", "2001:db8::1"]
             .map(|text| text.parse::<Ipv6Addr>().unwrap());

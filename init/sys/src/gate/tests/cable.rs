@@ -46,13 +46,14 @@ impl Cable {
     }
 
     pub(super) fn mac(&self) -> [u8; 6] {
-        self.pid1().hardware_address().unwrap()
+        let route = &mut crate::netlink::Route::open(std::time::Duration::from_secs(5)).unwrap();
+        let links = crate::inventory::links(route).unwrap();
+        links.iter().find(|link| link.state.index == self.nic()).unwrap().mac
     }
 
-    /// A packet socket like that of PID 1.
+    /// A packet socket like PID 1's for ARP and NDP.
     pub(super) fn pid1(&self) -> PacketSocket {
-        let group = [0x03, 0x6b, 0x6f, 0x64, 0x6f, 0x00];
-        PacketSocket::open(self.nic(), 0x88b5, 0, group).unwrap()
+        PacketSocket::open(self.nic(), crate::filter::Traffic::Neighbours).unwrap()
     }
 
     pub(super) fn unplug(&self) {

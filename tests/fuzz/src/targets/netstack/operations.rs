@@ -8,7 +8,7 @@
 use core::net::IpAddr;
 use std::collections::BTreeMap;
 
-use kodo_netstack::config::{Config, PortConfig, TargetConfig, VipConfig, WitnessConfig};
+use kodo_netstack::config::{Config, PortConfig, TargetConfig, VipConfig, Vips, WitnessConfig};
 use kodo_netstack::packet::{self, Packet};
 use kodo_netstack::{
     Event, Line, Mac, Now, Port, Prefix, Stack, Transmit, VipIndex, Wire, ethernet, limits,
@@ -29,9 +29,9 @@ pub const OPERATIONS: Target = Target {
 const VIPS: [&str; 4] = ["192.168.0.33", "fd00::33", "192.168.0.34", "10.0.0.33"];
 const PORTS: u8 = 2;
 const LINES: u8 = 2;
-/// Maximum number of waiting frames: heartbeats, three for each VIP, and two for each target and
-/// the witness.
-const WAITING: usize = limits::HEARTBEATS + 3 * VIPS.len() + 2 * 4;
+/// Maximum number of waiting frames: heartbeats, three for each VIP, and two for each target, the
+/// peer and the witness.
+const WAITING: usize = limits::HEARTBEATS + 3 * VIPS.len() + 2 * 5;
 const WITNESS: &str = "192.168.0.5";
 
 struct World {
@@ -62,12 +62,19 @@ impl World {
                 .map(|(address, len)| Prefix { address: ip(address), len: *len })
                 .collect(),
             gateways: gateways.iter().map(|address| ip(address)).collect(),
+            ..PortConfig::default()
         };
         let target = |address: &str, port: u8, ms: u64| TargetConfig {
             address: ip(address),
             port: Port(port),
             interval: Now::from_millis(ms),
         };
+        let mut vips = Vips::default();
+        for address in VIPS {
+            let port = Port(u8::from(address.starts_with("10.")));
+            let vip = VipConfig { port, standing: address.contains(':') };
+            vips.push(vip, [ip(address)]).expect("a few VIPs");
+        }
         let config = Config {
             ports: [
                 lan(&[("192.168.0.18", 24), ("fd00::18", 64)], &["192.168.0.1", "fe80::1"]),
@@ -77,14 +84,11 @@ impl World {
             .collect(),
             lines: LINES,
             members: std::iter::empty().collect(),
-            vips: VIPS
-                .iter()
-                .map(|address| VipConfig {
-                    address: ip(address),
-                    port: Port(u8::from(address.starts_with("10."))),
-                    standing: address.contains(':'),
-                })
-                .collect(),
+            vips,
+            // No frame waits, so that each can be judged by the input before it.
+            announce_rate: u32::MAX,
+            peers: [(Port(1), ip("10.0.0.1"))].into_iter().collect(),
+            udp_port: limits::UDP_PORT,
             targets: [
                 target("192.168.0.1", 0, 100),
                 target("2001:db8::1", 0, 250),
@@ -156,7 +160,7 @@ impl World {
             9 => self.stack.learn_member(mac(program.byte())),
             10 => {
                 let payload = program.take(usize::from(argument));
-                let sent = self.stack.send(Wire::Port(port), payload);
+                let sent = self.stack.send(self.now, Wire::Port(port), payload);
                 assert_eq!(sent, self.link[at] == (true, true) && !payload.is_empty());
             }
             11 => {
@@ -164,7 +168,7 @@ impl World {
                 let length = usize::from(program.byte());
                 let mut bytes = program.take(length);
                 while self.stack.handle_serial(line, &mut bytes).is_some() {}
-                assert!(self.stack.send(Wire::Line(line), &[argument; 9]));
+                assert!(self.stack.send(self.now, Wire::Line(line), &[argument; 9]));
             }
             12 => {
                 // An answer to the newest ping or request, intact or damaged.
@@ -196,6 +200,11 @@ impl World {
 
     fn timer(&mut self) {
         self.stack.handle_timer(self.now);
+        self.drain();
+        // Timers wait for the frames before them.
+        self.outside = false;
+        self.stack.handle_timer(self.now);
+        self.drain();
         let due = self.stack.poll_deadline();
         assert!(due.is_none_or(|due| due > self.now), "a timer stays due");
     }
@@ -209,7 +218,7 @@ impl World {
         let frame = match (which & 0x80 == 0, address) {
             (true, _) => packet::query(who, address),
             (false, IpAddr::V4(address)) => packet::announce_request(who, address),
-            (false, IpAddr::V6(address)) => packet::advertise(who, address),
+            (false, IpAddr::V6(address)) => packet::advertise(who, address, false),
         };
         self.stack.handle_packet(self.now, port, &frame);
     }
@@ -247,11 +256,11 @@ impl World {
             assert!(events <= 2 * VIPS.len() + 3, "events without end");
             match event {
                 Event::AddressFree(vip) => assert_eq!(self.stack.stranger(vip), None),
-                Event::AddressTaken(vip, mac) => {
-                    assert_eq!(self.stack.stranger(vip), Some(mac));
+                Event::AddressTaken(vip, address, mac) => {
+                    assert_eq!(self.stack.stranger(vip), Some((address, mac)));
                     assert!(mac.is_station());
                 }
-                Event::Conflict(vip, mac) => {
+                Event::Conflict(vip, _, mac) => {
                     assert!(self.stack.is_announced(vip), "a conflict about what is not ours");
                     assert!(mac.is_station());
                 }
@@ -276,12 +285,12 @@ impl World {
                 assert!(self.stack.is_announced(VipIndex(vip)), "announced what is not ours");
                 Some(vip)
             }
-            Packet::Other => {
+            Packet::Other | Packet::Datagram(_) => {
                 self.ping[at] = Some(frame.to_vec());
                 None
             }
-            Packet::Query { .. } | Packet::Heartbeat(_) => None,
-            Packet::EchoReply(_) | Packet::Datagram(_) => panic!("we answer nobody"),
+            Packet::Query { .. } | Packet::Heartbeat(_) | Packet::Part(_) => None,
+            Packet::EchoReply(_) => panic!("we answer nobody"),
         }
     }
 }

@@ -1,0 +1,84 @@
+//! `GET /v1/net`: reads the kernel's view of the network. PID 1 has no part in it.
+
+use std::io;
+
+use axum::http::StatusCode;
+use kodo_api::{BondMember, LinkCounters, Net, NetLink, NetNeighbour, NetRoute, Vlan};
+use kodo_config::cluster::Mac;
+use kodo_sys::inventory::{self, Kind, Link};
+use kodo_sys::netlink::Route;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use super::limits;
+use super::reply::{Failure, Json};
+use super::routes::Operator;
+
+/// One thread at most waits for the kernel, whose lock a driver may hold for seconds.
+static READER: Semaphore = Semaphore::const_new(1);
+
+pub(super) async fn show(_: Operator) -> Result<Json<Net>, Failure> {
+    let read = async {
+        let permit = READER.acquire().await.map_err(io::Error::other)?;
+        tokio::task::spawn_blocking(move || (read(), permit).0).await?
+    };
+    let net = timeout(limits::FILE_TIMEOUT, read).await.unwrap_or_else(|it| Err(it.into()));
+    net.map(Json).map_err(|error| {
+        let why = format!("the kernel's links cannot be read: {error}");
+        Failure::new(StatusCode::SERVICE_UNAVAILABLE, why, "a NIC may be resetting: try again")
+    })
+}
+
+fn read() -> io::Result<Net> {
+    let route = &mut Route::open(limits::FILE_TIMEOUT)?;
+    let mut links = inventory::links(route)?;
+    links.retain(|link| link.name != "lo");
+    let name = |index: u32| Some(links.iter().find(|it| it.state.index == index)?.name.clone());
+    let prefixed = |(address, prefix)| format!("{address}/{prefix}");
+    let counters = |[packets, bytes, errors, dropped]: [u64; 4]| LinkCounters {
+        packets,
+        bytes,
+        errors,
+        dropped,
+    };
+    let addresses = inventory::addresses(route)?;
+    let link = |link: &Link| NetLink {
+        name: link.name.clone(),
+        port: link.alias.clone(),
+        carrier: link.state.carrier == Some(true),
+        mac: Mac(link.mac).to_string(),
+        mtu: link.mtu,
+        bond_mode: match link.kind {
+            Kind::ActiveBackup => Some("active-backup".to_owned()),
+            Kind::Lacp => Some("802.3ad".to_owned()),
+            Kind::Nic | Kind::Vlan(..) => None,
+        },
+        member: link.bond.and_then(name).map(|of| BondMember { of, active: !link.state.backup }),
+        vlan: match link.kind {
+            Kind::Vlan(id, on) => name(on).map(|on| Vlan { id, on }),
+            _ => None,
+        },
+        addresses: (addresses.iter().filter(|it| it.link == link.state.index))
+            .map(|it| prefixed(it.address))
+            .collect(),
+        received: counters(link.received),
+        sent: counters(link.sent),
+    };
+    let routes = inventory::routes(route)?.into_iter().filter_map(|it| {
+        Some(NetRoute { to: prefixed(it.to), via: it.via, link: name(it.link)?, metric: it.metric })
+    });
+    let neighbours = inventory::neighbours(route)?.into_iter().filter_map(|it| {
+        let mac = it.mac.map(|mac| Mac(mac).to_string());
+        Some(NetNeighbour {
+            address: it.address,
+            mac,
+            link: name(it.link)?,
+            state: it.state.into(),
+        })
+    });
+    Ok(Net {
+        links: links.iter().map(link).collect(),
+        routes: routes.collect(),
+        neighbours: neighbours.collect(),
+    })
+}

@@ -1,0 +1,80 @@
+//! The links below a port: its NIC, its bond and its VLAN. They are the kernel's own.
+
+use std::io::ErrorKind;
+
+use kodo_config::cluster::{Bond, Nic};
+use kodo_sys::inventory::Link;
+use kodo_sys::netlink::{CREATE, Route};
+use kodo_sys::{Result, link};
+
+use super::messages::{PortSetup, WireSetup};
+use super::port::set;
+use crate::helpers::Index;
+
+/// Asks the kernel for one link.
+pub(super) fn link(route: &mut Route, question: &[u8]) -> Result<Link> {
+    let answer = route.get(link::GET, question)?;
+    Link::parse(answer.message().payload).ok_or_else(|| ErrorKind::InvalidData.into())
+}
+
+/// Prepares a NIC that has appeared. Returns the index of the link that carries the wire's ports,
+/// unless it existed before.
+pub(super) fn attach(route: &mut Route, nic: u32, wire: &WireSetup) -> Result<Option<u32>> {
+    let nic = link(route, &link::of(nic))?;
+    let lower = match &wire.bond {
+        None => nic,
+        Some(setup) => {
+            let known = link(route, &link::named(&setup.name)).ok();
+            if known.is_none() {
+                load("bonding")?;
+                let mac = setup.mac.unwrap_or(nic.mac);
+                let bond = link::bond(&setup.name, mac, setup.lacp, Bond::MONITOR);
+                route.request(link::SET, CREATE, &bond)?;
+            }
+            let bond = link(route, &link::named(&setup.name))?;
+            without_ipv6(&nic.name)?;
+            route.request(link::SET, 0, &link::join(nic.state.index, bond.state.index))?;
+            // A bond is brought up last, so an earlier attempt that failed left it down.
+            if known.is_some_and(|bond| bond.is_up) {
+                return Ok(None);
+            }
+            bond
+        }
+    };
+    let index = lower.state.index;
+    let mtu = wire.ports.iter().map(|port| port.mtu).max().unwrap_or(Nic::MTU);
+    if u32::from(mtu) != lower.mtu {
+        let named = |error| std::io::Error::other(format!("MTU {mtu}: {error}"));
+        route.request(link::SET, 0, &link::mtu(index, mtu)).map_err(named)?;
+    }
+    if wire.ports.iter().all(|port| port.vlan.is_some()) {
+        without_ipv6(&lower.name)?;
+        // It has no address, and must not answer for those of its VLANs.
+        set("ipv4", &lower.name, "arp_ignore", "1")?;
+        route.request(link::SET, 0, &link::up(index))?;
+    }
+    Ok(Some(index))
+}
+
+/// The index of a port's topmost link. Makes it if it is a VLAN.
+pub(super) fn top(route: &mut Route, lower: u32, port: &PortSetup) -> Result<u32> {
+    let Some(id) = port.vlan else { return Ok(lower) };
+    load("8021q")?;
+    let name = format!("vlan{}", port.port.0);
+    route.request(link::SET, CREATE, &link::vlan(&name, lower, id))?;
+    let index = link(route, &link::named(&name))?.state.index;
+    route.request(link::SET, 0, &link::mtu(index, port.mtu))?;
+    Ok(index)
+}
+
+fn without_ipv6(name: &str) -> Result<()> {
+    set("ipv6", name, "disable_ipv6", "1")
+}
+
+/// Loads a module, unless the kernel has it.
+fn load(module: &str) -> Result<()> {
+    if !std::path::Path::new("/sys/module").join(module).exists() {
+        Index::of_this_kernel().load_with_dependencies(module)?;
+    }
+    Ok(())
+}

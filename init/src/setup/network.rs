@@ -1,0 +1,103 @@
+//! Translates the cluster file into the setup of this machine's NICs, bonds, ports and VIPs.
+
+use kodo_config::cluster::{BondMode, Cidr, Cluster, Nic, NicId, NicRole, Node, Transport};
+use kodo_node::io::Port;
+
+use super::id;
+use crate::helpers::dev::messages as dev;
+use crate::helpers::net::host_prefix;
+use crate::helpers::net::messages::{BondSetup, PortSetup, Prefixed, Socket, WireSetup};
+
+/// A NIC or a bond, and the ports on it.
+#[derive(Clone, Debug)]
+pub(crate) struct WirePlan {
+    /// How to recognise its NICs.
+    pub(crate) nics: Vec<NicId>,
+    pub(crate) setup: WireSetup,
+}
+
+impl WirePlan {
+    /// The name of its first port, for the log.
+    pub(crate) fn name(&self) -> &str {
+        self.setup.ports.first().map_or("", |port| &port.name)
+    }
+}
+
+/// Whether a NIC is the one that the file means. It was the `nth` to appear, counted from 1.
+pub(crate) fn is(id: &NicId, nic: &dev::Nic, nth: usize) -> bool {
+    match id {
+        NicId::Mac(mac) => mac.0 == nic.mac,
+        NicId::Pci(address) => nic.pci.as_ref() == Some(&address.0),
+        NicId::Order(n) => usize::from(*n) == nth,
+    }
+}
+
+pub(super) fn wires(cluster: &Cluster, node: &Node) -> Vec<WirePlan> {
+    let mut wires: Vec<WirePlan> = Vec::new();
+    for (at, nic) in node.nics.iter().enumerate() {
+        let port = port(cluster, node, at);
+        if let Some(wire) = wires.iter_mut().find(|wire| wire.nics == nic.nics()) {
+            wire.setup.ports.push(port);
+            continue;
+        }
+        let bond = nic.bond.as_ref().map(|bond| BondSetup {
+            name: format!("bond{}", wires.iter().filter(|it| it.setup.bond.is_some()).count()),
+            mac: match nic.id {
+                NicId::Mac(mac) => Some(mac.0),
+                NicId::Pci(_) | NicId::Order(_) => None,
+            },
+            lacp: bond.mode == BondMode::Lacp,
+        });
+        let setup = WireSetup { bond, ports: vec![port] };
+        wires.push(WirePlan { nics: nic.nics().to_vec(), setup });
+    }
+    wires
+}
+
+fn port(cluster: &Cluster, node: &Node, at: usize) -> PortSetup {
+    let nic = &node.nics[at];
+    let prefixed = |cidr: &Cidr| (cidr.address, cidr.prefix);
+    let (public, udp) = (nic.role == NicRole::Lan, nic.heartbeat == Transport::Udp);
+    let mut asked = cluster.ping.iter().chain(cluster.witness.as_ref().map(|it| &it.address));
+    let routed = !nic.gateways.is_empty() || !nic.routes.is_empty();
+    let asks = asked.any(|address| routed || nic.is_on_link(*address));
+    let needs = |socket: &Socket| match socket {
+        Socket::Heartbeats => nic.heartbeat != Transport::None,
+        Socket::Replies => public && asks,
+        Socket::Neighbours => public || udp,
+        Socket::Dhcp => nic.dhcp,
+    };
+    PortSetup {
+        port: Port(id(at)),
+        name: Cluster::port_name(node, at),
+        vlan: nic.vlan,
+        mtu: nic.mtu.unwrap_or(Nic::MTU),
+        public,
+        forward: nic.forward,
+        addresses: nic.addresses.iter().map(prefixed).collect(),
+        gateways: nic.gateways.clone(),
+        routes: nic.routes.iter().map(|route| (prefixed(&route.to), route.via)).collect(),
+        sockets: Socket::ALL.into_iter().filter(needs).collect(),
+        udp: udp.then_some(cluster.udp_port),
+    }
+}
+
+/// The addresses of each VIP, as the node numbers them, with the prefix lengths to bind them with.
+/// Only an address outside the networks of its port needs a route to its own network.
+pub(super) fn vips(
+    cluster: &Cluster,
+    node: &Node,
+    config: &kodo_node::Config,
+) -> Vec<Vec<Prefixed>> {
+    let vips = &config.netstack.vips;
+    let each = vips.iter().map(|(index, vip)| {
+        let nic = &node.nics[usize::from(vip.port.0)];
+        let addresses = vips.addresses(index).iter().map(|&address| {
+            let written = || cluster.vip_addresses().find(|cidr| cidr.address == address);
+            let outside = (!nic.is_on_link(address)).then(written).flatten();
+            (address, outside.map_or(host_prefix(address), |cidr| cidr.prefix))
+        });
+        addresses.collect()
+    });
+    each.collect()
+}

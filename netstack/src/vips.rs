@@ -1,0 +1,150 @@
+//! All VIPs of a node: finds the one that a packet concerns, and decides whose frame leaves next.
+
+use core::net::IpAddr;
+
+use heapless::Vec;
+
+use crate::announce::{Claimant, Sender, Verdict, Vip};
+use crate::config::{Config, Vips};
+use crate::jitter::Jitter;
+use crate::limits;
+use crate::pace::Pace;
+use crate::packet::Frame;
+use crate::surface::Event;
+use crate::types::{Mac, Now, Port, VipIndex};
+
+#[derive(Debug)]
+pub(crate) struct VipTable {
+    config: Vips,
+    vips: Vec<(Port, Vip), { limits::VIPS }>,
+    pace: Pace,
+}
+
+impl VipTable {
+    pub(crate) fn new(config: Vips, rate: u32) -> VipTable {
+        let vips = config
+            .iter()
+            .map(|(index, vip)| (vip.port, Vip::new(config.addresses(index).len(), vip.standing)))
+            .collect();
+        VipTable { config, vips, pace: Pace::new(rate) }
+    }
+
+    /// Changes to the VIPs of another configuration. `usable` tells whether a port can send.
+    pub(crate) fn adopt(
+        &mut self,
+        now: Now,
+        config: &Config,
+        usable: impl Fn(Port) -> bool,
+        jitter: &mut Jitter,
+    ) {
+        assert!(config.vips.count() >= self.vips.len(), "VIPs keep their index");
+        for (index, vip) in config.vips.iter() {
+            let (old, new) = (self.config.addresses(index), config.vips.addresses(index));
+            let slot = self.vips.get_mut(usize::from(index.0));
+            let remains = !old.is_empty() && !new.is_empty();
+            let mut fresh = || {
+                let mut fresh = Vip::new(new.len(), vip.standing);
+                fresh.link(now, usable(vip.port), true, jitter);
+                (vip.port, fresh)
+            };
+            match slot {
+                Some((port, known)) if *port == vip.port && remains => {
+                    known.stand(now, vip.standing);
+                    if old != new {
+                        known.relist(now, old, new, jitter);
+                    }
+                }
+                Some(slot) => *slot = fresh(),
+                None => assert!(self.vips.push(fresh()).is_ok(), "as many as the configuration"),
+            }
+        }
+        self.config.clone_from(&config.vips);
+        self.pace = Pace::new(config.announce_rate);
+    }
+
+    pub(crate) fn get(&self, vip: VipIndex) -> &Vip {
+        &self.vips[usize::from(vip.0)].1
+    }
+
+    pub(crate) fn get_mut(&mut self, vip: VipIndex) -> &mut Vip {
+        &mut self.vips[usize::from(vip.0)].1
+    }
+
+    /// The position of an address in a VIP's list.
+    pub(crate) fn position(&self, vip: VipIndex, address: IpAddr) -> Option<usize> {
+        self.config.addresses(vip).binary_search(&address).ok()
+    }
+
+    pub(crate) fn stranger(&self, vip: VipIndex) -> Option<(IpAddr, Mac)> {
+        self.get(vip).stranger().map(|(at, mac)| (self.config.addresses(vip)[at], mac))
+    }
+
+    /// A port became usable or unusable. `anew` if it has another device now.
+    pub(crate) fn link(&mut self, now: Now, port: Port, up: bool, anew: bool, jitter: &mut Jitter) {
+        for (_, vip) in self.vips.iter_mut().filter(|(at, _)| *at == port) {
+            vip.link(now, up, anew, jitter);
+        }
+    }
+
+    /// Calls `tell` with the VIP that has this address on this port, and the address's position.
+    pub(crate) fn rival(
+        &mut self,
+        (port, address): (Port, IpAddr),
+        by: impl FnOnce() -> Claimant,
+        tell: impl FnOnce(&mut Vip, usize, Claimant),
+    ) {
+        let mut vips = (0..).map(VipIndex).zip(&mut self.vips).filter(|(_, (at, _))| *at == port);
+        let found = vips.find_map(|(index, (_, vip))| {
+            Some((vip, self.config.addresses(index).binary_search(&address).ok()?))
+        });
+        if let Some((vip, at)) = found {
+            tell(vip, at, by());
+        }
+    }
+
+    pub(crate) fn timer(&mut self, now: Now, jitter: &mut Jitter) {
+        self.vips.iter_mut().for_each(|(_, vip)| vip.timer(now, jitter));
+    }
+
+    pub(crate) fn due(&self) -> Option<Now> {
+        let vips = self.vips.iter().map(|(_, vip)| vip);
+        let waiting = vips.clone().any(Vip::has_frames).then(|| self.pace.next_at());
+        vips.filter_map(Vip::due).chain(waiting).min()
+    }
+
+    /// The next frame, if the rate allows one. Those that clients wait for come first.
+    pub(crate) fn transmit(
+        &mut self,
+        now: Now,
+        sender: impl Fn(Port) -> Option<Sender>,
+    ) -> Option<(Port, Frame)> {
+        if now < self.pace.next_at() || !self.vips.iter().any(|(_, vip)| vip.has_frames()) {
+            return None;
+        }
+        for turn in [Vip::is_urgent, Vip::has_frames] {
+            for (index, (port, vip)) in (0..).map(VipIndex).zip(&mut self.vips) {
+                if turn(vip)
+                    && let Some(by) = sender(*port)
+                    && let Some(frame) = vip.transmit(now, self.config.addresses(index), by)
+                {
+                    self.pace.spend(now);
+                    return Some((*port, frame));
+                }
+            }
+        }
+        None
+    }
+
+    pub(crate) fn poll_event(&mut self) -> Option<Event> {
+        (0..).map(VipIndex).zip(&mut self.vips).find_map(|(index, (_, vip))| {
+            let address = |at: usize| self.config.addresses(index)[at];
+            if let Some((at, mac)) = vip.poll_conflict() {
+                return Some(Event::Conflict(index, address(at), mac));
+            }
+            Some(match vip.poll_verdict()? {
+                Verdict::Free => Event::AddressFree(index),
+                Verdict::Taken(at, mac) => Event::AddressTaken(index, address(at), mac),
+            })
+        })
+    }
+}

@@ -1,0 +1,95 @@
+//! Scenarios of real networks at real sizes: UDP heartbeats, a second LAN, and 64 groups.
+
+use core::time::Duration;
+
+use super::draft::{ms, secs};
+use super::{Scenario, expect, first_from, many_bound};
+use crate::cluster::GROUPS;
+use crate::plan::{Fault, GroupPlan, Policy, Wire};
+
+/// The only path is UDP, on a switch that drops kodo's EtherType from the start. Then the active
+/// node fails.
+pub(super) const UDP_PATH: Scenario = Scenario {
+    name: "udp-path",
+    make: |draft| {
+        match draft.rng.pick(&[2, 3, 5]) {
+            2 => draft.cluster(2, Policy::Witness),
+            nodes => draft.cluster(nodes, Policy::Quorum),
+        }
+        let file = &mut draft.plan.cluster;
+        (file.udp, file.private, file.baud) = (true, false, None);
+        let at = draft.moment();
+        let faults = [Fault::PowerCut(0), Fault::Cut(Wire::Lan(0)), Fault::Pause(0)];
+        let fault = draft.rng.pick(&faults);
+        draft.fault(ms(1), at + secs(6), Fault::EatHeartbeats);
+        draft.fault(at, secs(6), fault);
+    },
+    judge: |plan, facts, _| {
+        let from = plan.episodes[1].from;
+        let before = facts.holder(0, from - ms(1));
+        expect(before == Some(0), || format!("node1 should have had the VIP: {before:?}"))?;
+        let bound = many_bound(plan);
+        let first = facts.begun(0, from, from + bound).next();
+        expect(first.is_some_and(|tenure| tenure.machine != 0), || {
+            format!("another node should have had the VIP within {bound:?}: {first:?}")
+        })
+    },
+};
+
+/// A gateway with a VIP on each of two LANs loses either LAN, or dies. Both VIPs move to one node.
+pub(super) const TWO_LANS: Scenario = Scenario {
+    name: "two-lans",
+    make: |draft| {
+        draft.cluster(3, Policy::Quorum);
+        (draft.plan.cluster.inside, draft.plan.cluster.private) = (true, true);
+        let at = draft.moment();
+        let inside = Fault::Cut(Wire::Private(0));
+        let faults =
+            [inside, inside, Fault::Cut(Wire::Lan(0)), Fault::PowerCut(0), Fault::Stall(0)];
+        let fault = draft.rng.pick(&faults);
+        draft.fault(at, secs(6), fault);
+    },
+    judge: |plan, facts, _| {
+        let (from, bound) = (first_from(plan), many_bound(plan) + ms(150));
+        let outside = facts.begun(0, from, from + bound).next().map(|tenure| tenure.machine);
+        let inside = facts.inside.iter().find(|(at, ..)| (from..from + bound).contains(at));
+        let inside = inside.map(|(_, machine, _)| *machine);
+        expect(outside.is_some_and(|machine| machine != 0) && inside == outside, || {
+            format!("both VIPs should have moved within {bound:?}: {outside:?} and {inside:?}")
+        })
+    },
+};
+
+/// 31 nodes run 64 groups, and one more is the spare of all. Their heartbeats need several frames.
+pub(super) const MANY_GROUPS: Scenario = Scenario {
+    name: "many-groups",
+    make: |draft| {
+        const SPARE: usize = 31;
+        draft.cluster(SPARE + 1, Policy::Quorum);
+        // The longest interval, because each heartbeat has 31 receivers.
+        draft.profile("lab");
+        let file = &mut draft.plan.cluster;
+        (file.private, file.pings) = (false, false);
+        let group = |n| GroupPlan { prefer: vec![n % SPARE, SPARE], ..GroupPlan::default() };
+        file.groups = (0..GROUPS).map(group).collect();
+        for machine in &mut draft.plan.machines {
+            // All are there for the first view, so that no group begins on the spare.
+            (machine.power_on, machine.boot) = (Some(Duration::ZERO), secs(1));
+        }
+        let (at, who) = (draft.moment(), draft.rng.index(SPARE));
+        draft.fault(at, secs(4), Fault::PowerCut(who));
+    },
+    judge: |plan, facts, _| {
+        let (from, bound) = (first_from(plan), many_bound(plan));
+        (0..GROUPS).try_for_each(|group| {
+            let [home, spare] = plan.cluster.prefer(group)[..] else { unreachable!("two nodes") };
+            let moves = plan.episodes[0].fault == Fault::PowerCut(home);
+            let begun: Vec<_> =
+                facts.begun(group, from, from + bound).map(|it| it.machine).collect();
+            let before = facts.holder(group, from - ms(1));
+            expect(before == Some(home) && begun == Vec::from_iter(moves.then_some(spare)), || {
+                format!("group {group} ran on {before:?}, and then began on {begun:?}")
+            })
+        })
+    },
+};
