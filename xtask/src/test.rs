@@ -108,7 +108,7 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
     let mut needs = vec![Need::StaticLinker, Need::Git, Need::Sgdisk, Need::Rustfmt, Need::Clippy];
     // Unit tests start these too: QEMU with a tiny guest, not with an image.
     needs.extend([Need::IpmiSim, Need::Pyghmi, Need::Venv, Need::Curl, Need::Ip, Need::Qemu]);
-    needs.extend([Need::Mkfs, Need::Psql]);
+    needs.extend([Need::Mkfs, Need::SqlClients]);
     if parts.iter().any(|part| part.needs != Needs::Little) {
         needs.extend([Need::Ovmf, Need::Umoci, Need::Grub, Need::Openssl, Need::Sbsign]);
     }

@@ -46,8 +46,8 @@ pub enum Need {
     Sgdisk,
     /// The programs that create ext4 and XFS.
     Mkfs,
-    /// The client of PostgreSQL.
-    Psql,
+    /// The clients of PostgreSQL and MariaDB.
+    SqlClients,
     /// `cargo fmt`.
     Rustfmt,
     /// `cargo clippy`.
@@ -75,7 +75,7 @@ impl Need {
             Self::Iscsi => "the driver with which the emulator reaches disks by iSCSI",
             Self::Sgdisk => "sgdisk, which checks a test's partition tables",
             Self::Mkfs => "mke2fs and mkfs.xfs, which format a test's volumes",
-            Self::Psql => "psql, which writes to a test's database",
+            Self::SqlClients => "psql and mariadb, which write to a test's database",
             Self::Rustfmt => "cargo fmt",
             Self::Clippy => "cargo clippy",
         }
@@ -110,7 +110,7 @@ impl Need {
             Self::Mkfs => {
                 ["mke2fs", "mkfs.xfs"].iter().all(|it| Path::new("/usr/sbin").join(it).exists())
             }
-            Self::Psql => in_path("psql").is_some(),
+            Self::SqlClients => ["psql", "mariadb"].iter().all(|it| in_path(it).is_some()),
             Self::Rustfmt => cargo_knows("fmt"),
             Self::Clippy => cargo_knows("clippy"),
         }
@@ -138,7 +138,7 @@ impl Need {
             Self::Iscsi => Remedy::Packages("qemu-block-extra"),
             Self::Sgdisk => Remedy::Packages("gdisk"),
             Self::Mkfs => Remedy::Packages("e2fsprogs xfsprogs"),
-            Self::Psql => Remedy::Packages("postgresql-client"),
+            Self::SqlClients => Remedy::Packages("postgresql-client mariadb-client-core"),
             Self::Rustfmt => Remedy::Line("rustup component add rustfmt"),
             Self::Clippy => Remedy::Line("rustup component add clippy"),
         }

@@ -17,12 +17,14 @@ pub(crate) struct Database {
 
 const POSTGRESQL: Database =
     Database { recipe: "postgresql-volume", port: 5432, password: "POSTGRES_PASSWORD" };
+const MARIADB: Database =
+    Database { recipe: "mariadb-volume", port: 3306, password: "MARIADB_ROOT_PASSWORD" };
 
 /// The start timeout of a database, unless the old files set one. A start may include a recovery.
 pub(crate) const DATABASE_START: Time = Time(180_000);
 
 pub(crate) fn database(recipe: &str) -> Option<Database> {
-    [POSTGRESQL].into_iter().find(|database| database.recipe == recipe)
+    [POSTGRESQL, MARIADB].into_iter().find(|database| database.recipe == recipe)
 }
 
 /// Whether a program needs root and a server in the kernel, so that its script cannot work either.
@@ -43,6 +45,7 @@ pub(crate) fn recipe(agent: &str) -> Option<&'static str> {
         "nginx" => "nginx",
         "haproxy" => "haproxy",
         "pgsql" | "postgres" => POSTGRESQL.recipe,
+        "mysql" | "mysqld" | "mysql.server" | "mariadb" => MARIADB.recipe,
         // Init scripts and units may have the version in their name.
         name if name.split(['-', '@']).next() == Some("postgresql") => POSTGRESQL.recipe,
         _ => return None,

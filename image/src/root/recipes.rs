@@ -27,6 +27,7 @@ const READY: &[Overlay] = overlay! {
     "apache": "etc/apache2/apache2.conf", "var/www/html/index.html";
     "apache-tls": "srv/apache2.conf", "srv/html/index.html";
     "haproxy": "etc/haproxy/haproxy.cfg", "etc/haproxy/index.html";
+    "mariadb-volume": "etc/mysql/my.cnf", "etc/passwd", "usr/bin/check-database", "usr/bin/prepare-database";
     "nginx": "etc/nginx/nginx.conf", "var/www/html/index.html";
     "nginx-tls": "srv/nginx.conf", "srv/html/index.html";
     "ocf-apache": "etc/apache2/apache2.conf", "etc/apache2/envvars", "var/www/html/index.html";

@@ -113,6 +113,7 @@ fn the_examples_pass_with_exactly_their_remarks() {
     example("mutual.toml", &[key, token, ping, drills]);
     example("witness.toml", &[key, key, token, witness, drills]);
     example("database.toml", &[key, key, token, witness, drills]);
+    example("mariadb.toml", &[key, key, token, witness, drills]);
     let halves =
         ("note", "in a network partition, the side with more than half of the 4 votes serves");
     example("nplus1.toml", &[key, token, halves, drills]);

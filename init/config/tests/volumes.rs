@@ -187,6 +187,14 @@ fn volume_group_without_ping_targets_is_warned_of() {
 }
 
 #[test]
+fn check_knows_the_needs_of_the_mariadb_recipe() {
+    let example = include_str!("../../../image/examples/mariadb.toml");
+    assert!(!warnings(example).contains("`mariadb` has no"));
+    let careless = example.replace("\nenvironment =", "\n# environment =");
+    assert!(warnings(&careless).contains("no MARIADB_ROOT_PASSWORD"));
+}
+
+#[test]
 fn check_knows_the_needs_of_the_postgresql_recipe() {
     let example = include_str!("../../../image/examples/database.toml");
     assert!(!warnings(example).contains("`postgresql` has no"));

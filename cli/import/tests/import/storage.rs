@@ -64,6 +64,22 @@ fn a_res_file_gives_disks_and_crossover_addresses() {
 }
 
 #[test]
+fn mysql_on_a_volume_becomes_mariadb() {
+    for script in ["mysql", "mysqld", "mariadb"] {
+        let line = LINE.replace("postgresql", script);
+        let files = [HA_CF, ("haresources", &line), ("shop.res", RES)];
+        assert_eq!(cluster_of(&files).services.len(), 1);
+        let words = [
+            "recipe = \"mariadb-volume\"",
+            "port = 3306",
+            "mount = \"/data\"",
+            "MARIADB_ROOT_PASSWORD",
+        ];
+        has(&text_of(&files), &words);
+    }
+}
+
+#[test]
 fn drbd_addresses_on_the_lan_are_the_nodes_own() {
     let res = RES.replace("172.20.0.", "10.1.0.1");
     let text = words_of(&[("haresources", LINE), ("shop.res", &res)]);

@@ -42,6 +42,7 @@ built_in!(
     "apache-tls",
     "haproxy",
     "lsb",
+    "mariadb-volume",
     "nginx",
     "nginx-tls",
     "ocf-apache",

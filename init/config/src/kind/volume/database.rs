@@ -1,4 +1,4 @@
-//! What the recipe `postgresql-volume` needs of its group. Its findings are warnings, because a service can
+//! What the recipes for a database on a volume need of their group. The findings are warnings, because a service can
 //! override the recipe's paths, and an existing database needs no password.
 
 use toml::Spanned;
@@ -7,24 +7,30 @@ use crate::cluster::{Member, Recipe};
 use crate::diagnostic::Sink;
 use crate::kind::Resources;
 
-const RECIPE: &str = "postgresql-volume";
+/// Each recipe, the variable with its first password, and the user who gets that.
+const RECIPES: [[&str; 3]; 2] = [
+    ["postgresql-volume", "POSTGRES_PASSWORD", "postgres"],
+    ["mariadb-volume", "MARIADB_ROOT_PASSWORD", "root"],
+];
 const MOUNT: &str = "/data";
-const PASSWORD: &str = "POSTGRES_PASSWORD";
 /// The defaults of `start_timeout` and `stop_timeout`, in milliseconds: a start may be a crash
 /// recovery, and a stop writes a checkpoint.
 pub(crate) const ACTIONS: (u64, u64) = (180_000, 20_000);
 
 pub(crate) fn is(recipe: Option<&Recipe>) -> bool {
-    matches!(recipe, Some(Recipe::Ready(name)) if name == RECIPE)
+    find(recipe).is_some()
+}
+
+fn find(recipe: Option<&Recipe>) -> Option<[&'static str; 3]> {
+    let Some(Recipe::Ready(name)) = recipe else { return None };
+    RECIPES.into_iter().find(|[known, ..]| known == name)
 }
 
 pub(super) fn check(sink: &mut Sink<'_>, members: &[Spanned<Member>], resources: &Resources) {
     let volume = members.iter().find_map(|member| member.get_ref().volume());
     for service in members.iter().filter_map(|member| member.get_ref().service()) {
         let Some(root) = resources.services[service].kind.root() else { continue };
-        if !is(root.recipe.as_ref()) {
-            continue;
-        }
+        let Some([recipe, password, user]) = find(root.recipe.as_ref()) else { continue };
         let title = resources.name(Member::Service(service));
         let name = title.get_ref();
         if volume.is_none_or(|at| resources.volumes[at].mount != MOUNT) {
@@ -33,14 +39,14 @@ pub(super) fn check(sink: &mut Sink<'_>, members: &[Spanned<Member>], resources:
                 item.see(&resources.volume_mounts[at], "the volume of its group is mounted here");
             }
             item.because(format!(
-                "the recipe `{RECIPE}` keeps its data in {MOUNT}, and cannot start without it"
+                "the recipe `{recipe}` keeps its data in {MOUNT}, and cannot start without it"
             ))
             .help(format!("give its group a `[[volume]]` with `mount = \"{MOUNT}\"`"));
         }
-        if root.environment.get(PASSWORD).is_none_or(String::is_empty) {
-            sink.warning(title, format!("`{name}` has no {PASSWORD}"))
-                .because("its first start creates the database, and fails without a password for the user postgres")
-                .help(format!("add `environment = {{ {PASSWORD} = \"...\" }}` to the service"));
+        if root.environment.get(password).is_none_or(String::is_empty) {
+            sink.warning(title, format!("`{name}` has no {password}"))
+                .because(format!("its first start creates the database, and fails without a password for the user {user}"))
+                .help(format!("add `environment = {{ {password} = \"...\" }}` to the service"));
         }
     }
 }

@@ -1,128 +1,16 @@
-//! The two PostgreSQL recipes without machines: their real roots, confined as on a node, in a separate
-//! network namespace. The test plays the supervisor, and the host's `psql` is the client.
+//! The recipes `postgresql` and `postgresql-volume`.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::os::fd::AsFd as _;
-use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 use kodo_config::cluster::Agent;
-use kodo_image::root::{Built, Wanted};
-use kodo_sys::confine::{Confinement, Files, Identity};
-use kodo_sys::process::{self, Child, Give, Send, Spawn};
-use kodo_sys::root::{Home, Root};
-use kodo_tests_lab::brought;
-use tempfile::TempDir;
+use kodo_image::root::Built;
 
-const PASSWORD: &str = "kodo-example";
-const USER: u32 = 5432;
-const WITHIN: Duration = Duration::from_secs(120);
-const ROUND: Duration = Duration::from_millis(100);
+use crate::PASSWORD;
+use crate::node::{Node, example, wait_for};
+
 /// Exit statuses of an OCF monitor.
 const RUNNING: &str = "0";
 const PROMOTED: &str = "8";
-
-/// Builds the root of an example's service, and enters a new network namespace.
-fn example(name: &str) -> Option<(Wanted, Built)> {
-    if !kodo_tests_skip::require_root() {
-        return None;
-    }
-    if Command::new("psql").arg("--version").output().is_err() {
-        kodo_tests_skip::skip("this needs psql");
-        return None;
-    }
-    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../image/examples");
-    let built = brought::build(&examples.join(name));
-    println!("{name}: {}", kodo_image::report::size(built.1.tree.size()));
-    process::new_network().expect("a network of its own");
-    let up = Command::new("ip").args(["link", "set", "lo", "up"]).status();
-    assert!(up.expect("ip, of iproute2").success());
-    Some(built)
-}
-
-/// A shell in a service's root. It is PID 1 there, so everything that it started exits with it.
-struct Node {
-    home: TempDir,
-    shell: Child,
-    stream: BufReader<UnixStream>,
-}
-
-impl Node {
-    /// `prepare` may change the root's files.
-    fn start(
-        (wanted, built): &(Wanted, Built),
-        variables: &[String],
-        prepare: impl Fn(&Path),
-    ) -> Node {
-        let home = tempfile::tempdir().expect("a directory");
-        let (directory, volume) = (home.path().join("root"), home.path().join("volume"));
-        for (path, mode) in [(home.path(), 0o755), (&directory, 0o755), (&volume, 0o1777)] {
-            std::fs::create_dir_all(path).expect("a directory");
-            std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
-                .expect("its mode");
-        }
-        brought::lay_out(&built.tree, &directory);
-        prepare(&directory);
-        let (ours, theirs) = UnixStream::pair().expect("a socket pair");
-        ours.set_read_timeout(Some(WITHIN)).expect("a socket");
-        let root = Root {
-            directory,
-            writable: wanted.root.writable.iter().map(PathBuf::from).collect(),
-            room: 16 << 20,
-            shared: 64 << 20,
-            own_program: None,
-            shown: wanted.volume.as_ref().map(|mount| (volume, mount.into())),
-            hidden: PathBuf::from("/run/volume"),
-        };
-        let shell = Spawn {
-            program: Path::new("/bin/sh"),
-            arguments: &["sh".to_owned()],
-            environment: &[&built.launch.environment, variables].concat(),
-            directory: Path::new("/"),
-            home: Home::Own(&root),
-            give: &[0, 1, 2].map(|number| Give { number, descriptor: theirs.as_fd() }),
-            cgroup: None,
-            confinement: Some(Confinement {
-                identity: Identity::alone(USER),
-                low_ports: true,
-                reach: Files::All,
-                network: true,
-                files: 4096,
-                processes: 2048,
-                filter: None,
-            }),
-            oom_score: 0,
-            die_with_parent: true,
-        };
-        Node { shell: shell.start().expect("it starts"), home, stream: BufReader::new(ours) }
-    }
-
-    /// Runs a command. Returns its exit status, and all output of the root since the last command.
-    fn run(&mut self, command: &str) -> (String, String) {
-        let line = format!("{{ {command}\n}} < /dev/null; echo \"exit status: $?\"");
-        writeln!(self.stream.get_mut(), "{line}").expect("the shell");
-        let mut output = String::new();
-        loop {
-            assert_ne!(self.stream.read_line(&mut output).expect("an answer"), 0, "{output}");
-            if let Some((output, status)) = output.rsplit_once("exit status: ") {
-                output
-                    .lines()
-                    .filter(|line| !line.contains("too many clients"))
-                    .for_each(|it| println!("{it}"));
-                return (status.lines().next().unwrap_or_default().to_owned(), output.to_owned());
-            }
-        }
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        process::signal(&self.shell.pidfd, Send::Kill).expect("a child");
-    }
-}
 
 fn client(program: &str, host: &str) -> Command {
     let mut command = Command::new(program);
@@ -143,14 +31,6 @@ fn run_sql(mut psql: Command, statements: &[&str]) -> Result<String, String> {
 
 fn sql(host: &str, statement: &str) -> Result<String, String> {
     run_sql(client("psql", host), &[statement])
-}
-
-fn wait_for(what: &str, mut reached: impl FnMut() -> bool) {
-    let end = Instant::now() + WITHIN;
-    while !reached() {
-        assert!(Instant::now() < end, "timed out: {what}");
-        std::thread::park_timeout(ROUND);
-    }
 }
 
 /// Clients that have used up all connections of a server. They disconnect when dropped.
@@ -185,7 +65,7 @@ struct Pair([Node; 2]);
 
 impl Pair {
     fn start() -> Option<Pair> {
-        let root = example("postgresql.toml")?;
+        let root = example("postgresql.toml", "psql")?;
         let mut pair = Pair(HOSTS.map(|host| {
             let variables = [
                 format!("KODO_NODE=node-{host}"),
@@ -315,7 +195,7 @@ fn stop(node: &mut Node) {
 
 #[test]
 fn volume_recipe_takes_an_ordinary_database() {
-    let Some(root) = example("database.toml") else { return };
+    let Some(root) = example("database.toml", "psql") else { return };
     let mut node = Node::start(&root, &[], |root| {
         let made =
             rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
@@ -353,9 +233,46 @@ fn volume_recipe_takes_an_ordinary_database() {
     assert_eq!(node.run("/usr/bin/check-database").0, "1");
 }
 
+/// The dump is of one server, made by a Shift-JIS client, and goes to a second, new one.
+#[test]
+fn volume_recipe_restores_a_real_dump() {
+    /// In Shift-JIS its first character ends with the byte of a backslash.
+    const WORD: &str = "表示ソフト";
+    let Some(root) = example("database.toml", "psql") else { return };
+    let in_shop = |statements: &[&str]| {
+        let mut psql = client("psql", HOSTS[0]);
+        psql.arg("-dshop").env("PGCLIENTENCODING", "UTF8");
+        run_sql(psql, statements).unwrap()
+    };
+    let mut old = Node::start(&root, &[], |_| {});
+    serve(&mut old, &root.1, "");
+    sql(HOSTS[0], "create database shop template template0 locale 'en_US.UTF-8'").unwrap();
+    in_shop(&[
+        "create extension pgcrypto",
+        "create table users (name text primary key, hash text default crypt('secret', gen_salt('bf')))",
+        &format!("insert into users values ('B'), ('a'), ('{WORD}')"),
+    ]);
+    let dump = old.home.path().join("shop.sql");
+    let mut pg_dump = client("pg_dump", HOSTS[0]);
+    assert!(
+        pg_dump.args(["--create", "-ESJIS", "shop", "-f"]).arg(&dump).status().unwrap().success()
+    );
+    assert!(std::fs::read(&dump).unwrap().windows(4).any(|it| it == b"\x95\x5c\x8e\xa6"));
+    stop(&mut old);
+
+    let mut new = Node::start(&root, &[], |_| {});
+    serve(&mut new, &root.1, "");
+    let mut psql = client("psql", HOSTS[0]);
+    psql.env("PGCLIENTENCODING", "SJIS").arg("-f").arg(&dump);
+    run_sql(psql, &[]).unwrap();
+    let names =
+        in_shop(&["select name from users where hash = crypt('secret', hash) order by name"]);
+    assert_eq!(names, format!("a\nB\n{WORD}"));
+}
+
 #[test]
 fn volume_recipe_changes_the_password_and_never_replaces_a_database() {
-    let Some(root) = example("database.toml") else { return };
+    let Some(root) = example("database.toml", "psql") else { return };
     let mut node = Node::start(&root, &[], |_| {});
     let accepts = |password| {
         let mut psql = client("psql", HOSTS[0]);

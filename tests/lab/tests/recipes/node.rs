@@ -1,0 +1,126 @@
+//! A service's root, with a shell in it.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use kodo_image::root::{Built, Wanted};
+use kodo_sys::confine::{Confinement, Files, Identity};
+use kodo_sys::process::{self, Child, Give, Send, Spawn};
+use kodo_sys::root::{Home, Root};
+use kodo_tests_lab::brought;
+use tempfile::TempDir;
+
+const WITHIN: Duration = Duration::from_secs(120);
+const ROUND: Duration = Duration::from_millis(100);
+
+/// Builds the root of an example's service, and enters a new network namespace.
+pub(crate) fn example(name: &str, client: &str) -> Option<(Wanted, Built)> {
+    if !kodo_tests_skip::require_root() {
+        return None;
+    }
+    if Command::new(client).arg("--version").output().is_err() {
+        kodo_tests_skip::skip(&format!("this needs {client}"));
+        return None;
+    }
+    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../image/examples");
+    let built = brought::build(&examples.join(name));
+    println!("{name}: {}", kodo_image::report::size(built.1.tree.size()));
+    process::new_network().expect("a network of its own");
+    let up = Command::new("ip").args(["link", "set", "lo", "up"]).status();
+    assert!(up.expect("ip, of iproute2").success());
+    Some(built)
+}
+
+/// A shell in a service's root. It is PID 1 there, so everything that it started exits with it.
+pub(crate) struct Node {
+    pub(crate) home: TempDir,
+    shell: Child,
+    stream: BufReader<UnixStream>,
+}
+
+impl Node {
+    /// `prepare` may change the root's files.
+    pub(crate) fn start(
+        (wanted, built): &(Wanted, Built),
+        variables: &[String],
+        prepare: impl Fn(&Path),
+    ) -> Node {
+        let home = tempfile::tempdir().expect("a directory");
+        let (directory, volume) = (home.path().join("root"), home.path().join("volume"));
+        for (path, mode) in [(home.path(), 0o755), (&directory, 0o755), (&volume, 0o1777)] {
+            std::fs::create_dir_all(path).expect("a directory");
+            std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
+                .expect("its mode");
+        }
+        brought::lay_out(&built.tree, &directory);
+        prepare(&directory);
+        let (ours, theirs) = UnixStream::pair().expect("a socket pair");
+        ours.set_read_timeout(Some(WITHIN)).expect("a socket");
+        let root = Root {
+            directory,
+            writable: wanted.root.writable.iter().map(PathBuf::from).collect(),
+            room: 16 << 20,
+            shared: 64 << 20,
+            own_program: None,
+            shown: wanted.volume.as_ref().map(|mount| (volume, mount.into())),
+            hidden: PathBuf::from("/run/volume"),
+        };
+        let shell = Spawn {
+            program: Path::new("/bin/sh"),
+            arguments: &["sh".to_owned()],
+            environment: &[&built.launch.environment, variables].concat(),
+            directory: Path::new("/"),
+            home: Home::Own(&root),
+            give: &[0, 1, 2].map(|number| Give { number, descriptor: theirs.as_fd() }),
+            cgroup: None,
+            confinement: Some(Confinement {
+                identity: Identity::alone(built.launch.identity.as_ref().expect("a user").user),
+                low_ports: true,
+                reach: Files::All,
+                network: true,
+                files: 4096,
+                processes: 2048,
+                filter: None,
+            }),
+            oom_score: 0,
+            die_with_parent: true,
+        };
+        Node { shell: shell.start().expect("it starts"), home, stream: BufReader::new(ours) }
+    }
+
+    /// Runs a command. Returns its exit status, and all output of the root since the last command.
+    pub(crate) fn run(&mut self, command: &str) -> (String, String) {
+        let line = format!("{{ {command}\n}} < /dev/null; echo \"exit status: $?\"");
+        writeln!(self.stream.get_mut(), "{line}").expect("the shell");
+        let mut output = String::new();
+        loop {
+            assert_ne!(self.stream.read_line(&mut output).expect("an answer"), 0, "{output}");
+            if let Some((output, status)) = output.rsplit_once("exit status: ") {
+                output
+                    .lines()
+                    .filter(|line| !line.contains("too many clients"))
+                    .for_each(|it| println!("{it}"));
+                return (status.lines().next().unwrap_or_default().to_owned(), output.to_owned());
+            }
+        }
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        process::signal(&self.shell.pidfd, Send::Kill).expect("a child");
+    }
+}
+
+pub(crate) fn wait_for(what: &str, mut reached: impl FnMut() -> bool) {
+    let end = Instant::now() + WITHIN;
+    while !reached() {
+        assert!(Instant::now() < end, "timed out: {what}");
+        std::thread::park_timeout(ROUND);
+    }
+}
