@@ -29,7 +29,9 @@ pub(super) struct Survey {
 pub(super) fn survey(root: &Path) -> Result<Survey> {
     let mut survey = Survey::default();
     walk(root, |name, found| {
-        let content = if found.is_file() { found.len().next_multiple_of(BLOCK) } else { 0 };
+        // The content of a file with several names is stored once.
+        let share = found.len().next_multiple_of(BLOCK) / found.nlink().max(1);
+        let content = if found.is_file() { share } else { 0 };
         let state = (name, found.ino(), found.len(), found.ctime(), found.ctime_nsec());
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(state);
         survey.bytes = survey.bytes.saturating_add(BLOCK + content);

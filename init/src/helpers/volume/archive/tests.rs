@@ -156,7 +156,7 @@ fn bad_archive_changes_nothing() {
     let whole = tar("mkdir d; seq 100 > a; seq 9 > b; mkfifo f; truncate -s 1M s; tar -c a b");
     for (archive, reason) in [
         (whole[..1024].to_vec(), "truncated"),
-        (whole[..600].to_vec(), "\"a\" cannot be unpacked"),
+        (whole[..600].to_vec(), "\"a\" is incomplete"),
         ([&whole[..], &whole].concat(), "data after its end"),
         (Vec::new(), "truncated"),
         (vec![0; 10240], "empty"),

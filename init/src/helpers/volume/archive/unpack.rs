@@ -41,6 +41,10 @@ pub(super) fn unpack(input: impl Read, into: &Path) -> Result<Summary> {
         match entry.unpack_in(into) {
             Ok(true) => entries += u64::from(name.file_name().is_some()),
             Ok(false) => return refuse("leads out of the volume"),
+            // The parser has no other sign of an input that ends within a file.
+            Err(error) if cause(&error) == "failed to write entire file" => {
+                return refuse("is incomplete: the archive is truncated");
+            }
             Err(error) => return refuse(&format!("cannot be unpacked: {}", cause(&error))),
         }
     }
