@@ -9,6 +9,8 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use super::Lab;
 use crate::core::Core;
 use crate::error::{Context as _, Error, Result, thread};
@@ -56,6 +58,16 @@ impl Lab {
             None => self.add_relay(NAME, (place.address, place.port).into(), at),
             Some(_) => Ok(()),
         }
+    }
+
+    /// Stalls the witness's process, or lets it go on. It then finds the questions of that time.
+    pub fn stall_witness(&self, stall: bool) -> Result<()> {
+        let attendant = self.witness.lock();
+        let child = attendant.as_ref().and_then(|attendant| attendant.child.as_ref());
+        let child = child.ok_or_else(|| Error::Command("the witness does not run".to_owned()))?;
+        self.note(if stall { "the witness stalls" } else { "the witness goes on" });
+        let signal = if stall { Signal::STOP } else { Signal::CONT };
+        kill_process(Pid::from_child(child), signal).context("cannot signal the witness")
     }
 
     /// Kills the witness, with the effect of a power cut.

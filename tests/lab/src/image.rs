@@ -51,6 +51,9 @@ pub const POSTGRESQL: Cluster = Cluster::of("postgresql.toml", Some("node3")).se
 /// PostgreSQL on a mirrored volume.
 pub const DATABASE: Cluster = Cluster::of("database.toml", None).serving(&[5432]);
 
+/// MariaDB on a mirrored volume.
+pub const MARIADB: Cluster = Cluster::of("mariadb.toml", None).serving(&[3306]);
+
 /// A pair with a witness.
 pub const WITNESS: Cluster = Cluster::of("witness.toml", None);
 

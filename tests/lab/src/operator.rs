@@ -63,6 +63,11 @@ impl Desk {
 }
 
 impl Story {
+    /// The cluster file from which the nodes booted.
+    pub fn cluster_file(&self) -> &str {
+        self.file.to_str().expect("a path in UTF-8")
+    }
+
     /// Runs `kodo WORDS` for all nodes of the scenario.
     pub fn kodo(&self, words: &[&str]) -> Told {
         let nodes = self.nodes().into_iter();

@@ -1,15 +1,20 @@
-//! PostgreSQL on a mirrored volume, while a client writes. No fault loses an acknowledged record.
+//! A database on a mirrored volume, while a client writes. No fault loses an acknowledged record.
 //! The disks are judged from outside, by their files.
 
-use kodo_tests_lab::{DATABASE, Story};
+use std::time::Duration;
 
-use crate::psql::{self, Client, SLOW};
+use kodo_qemu::Direction;
+use kodo_tests_lab::{DATABASE, MARIADB, Story};
+use serde_json::json;
+
+use crate::sql::{self, Client, SLOW};
+use crate::volumes::shrink_disk;
 
 /// A fault, for the node that serves and the other one. It ends with its repair.
 type Fault = fn(&Story, &mut Client, &str, &str);
 
 fn suffers(faults: &[Fault]) {
-    let (story, mut client) = psql::start(DATABASE);
+    let (story, mut client) = sql::start(DATABASE);
     for fault in faults {
         story.settled();
         client.has_lost_nothing(&story, "healthy");
@@ -47,12 +52,101 @@ fn drill(story: &Story, client: &mut Client, [active, other]: [&str; 2], kind: &
 /// The example as it is shipped: the active node loses its power, and the other one serves every row.
 #[test]
 fn database_survives_a_power_loss() {
-    let (story, mut client) = psql::start(DATABASE);
+    let (story, mut client) = sql::start(DATABASE);
     story.settled();
     client.has_lost_nothing(&story, "healthy");
     let (active, other) = story.roles(SLOW);
     story.power_loss(&active, &other, SLOW);
     client.has_lost_nothing(&story, "power loss");
+    story.end();
+}
+
+/// MariaDB loses its node's power. Then an operator restarts it.
+#[test]
+#[ignore = "long"]
+fn mariadb_survives_a_power_loss() {
+    let (story, mut client) = sql::start(MARIADB);
+    story.settled();
+    client.has_lost_nothing(&story, "healthy");
+    let (active, other) = story.roles(SLOW);
+    story.power_loss(&active, &other, SLOW);
+    client.has_lost_nothing(&story, "power loss");
+
+    let before = story.now();
+    assert_eq!(story.kodo(&["restart", "mariadb"]).code, 0);
+    assert!(story.said(&other, "Normal shutdown", before));
+    client.has_lost_nothing(&story, "restart");
+    story.end();
+}
+
+/// Each of these single faults lasts until the other node serves.
+#[test]
+#[ignore = "long"]
+fn one_way_and_silent_faults_cause_a_failover() {
+    suffers(&[
+        |story, client, active, other| {
+            story.agree();
+            story.fault(&format!("lan-{active}"), |faults| faults.drop = true);
+            story.served_by(other, SLOW);
+            client.has_lost_nothing(story, "the active node's LAN dies with its carrier up");
+            story.lab.heal_all();
+        },
+        |story, client, active, other| {
+            story.agree();
+            for cable in ["crossover", &format!("lan-{active}")] {
+                let to = Direction::To(active.to_owned());
+                story.lab.fault(cable, &to, |faults| faults.drop = true).expect("a cable");
+            }
+            story.served_by(other, SLOW);
+            client.has_lost_nothing(story, "the active node is deaf");
+            story.lab.heal_all();
+        },
+        |story, client, active, other| {
+            story.simulate(&format!("--fail {active}"));
+            story.lab.stall_witness(true).expect("a witness");
+            story.lab.power_off(active).expect("power");
+            story.watch(Duration::from_millis(3500));
+            story.lab.stall_witness(false).expect("a witness");
+            story.served_by(other, SLOW);
+            client.has_lost_nothing(story, "the witness stalls during a failover");
+            story.power_back(active);
+        },
+    ]);
+}
+
+/// Too many clients restart nothing. A full volume is reported, and `grow` alone ends the outage.
+#[test]
+#[ignore = "long"]
+fn database_is_overloaded_and_fills_its_volume() {
+    let story = sql::dark(DATABASE);
+    story.nodes().iter().for_each(|node| shrink_disk(&story, node, 128));
+    story.lab.power_on_all().expect("power");
+    let mut client = Client::start(&story);
+    story.settled();
+    let (active, _) = story.roles(SLOW);
+    let before = story.now();
+    client.server.overload(&story);
+    client.has_lost_nothing(&story, "200 clients");
+    assert!(!story.said(&active, "is restarted in place", before));
+
+    story.agree();
+    let sql = |statement| client.server.sql(statement);
+    story.waits("a table", SLOW, |_| sql("create table if not exists bulk (filler text)"));
+    let bulk = "insert into bulk select repeat('x', 1900) from generate_series(1, 1000)";
+    story.waits("a server that has no room for its log", SLOW, |_| {
+        sql(bulk).or_else(|| sql("select pg_switch_wal()"));
+        story.said(&active, "PANIC", before).then_some(())
+    });
+    story.says(&active, "% full", before, SLOW);
+    assert_eq!(story.kodo(&["status"]).code, 1);
+    for node in story.nodes() {
+        let size = json!({ "device": "disk", "size": 224 << 20 });
+        story.lab.qmp(&node, "block_resize", size).expect("a larger disk");
+    }
+    assert_eq!(story.kodo(&["volume", "data", "grow"]).code, 0);
+    client.has_lost_nothing(&story, "a full volume has grown");
+    let active = story.serving(SLOW);
+    story.volume(&active, "free space", |it| it["free"].as_u64() > Some(64 << 20));
     story.end();
 }
 

@@ -2,6 +2,7 @@
 //! situation, each test one case. `tests/lab/src/story.rs` shows how they start.
 
 mod agents;
+mod archives;
 mod bare;
 mod boots;
 mod cables;
@@ -22,11 +23,11 @@ mod plain;
 mod policy;
 mod postgresql;
 mod promotable;
-mod psql;
 mod releases;
 mod reload;
 mod services;
 mod shared;
+mod sql;
 mod state;
 mod suites;
 mod synced;

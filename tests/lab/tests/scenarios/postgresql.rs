@@ -1,8 +1,9 @@
-//! PostgreSQL with its own streaming replication. The primary's node loses its power.
+//! PostgreSQL with its own streaming replication. It is overloaded, or the primary's node loses its
+//! power.
 
 use kodo_tests_lab::{POSTGRESQL, Story, named};
 
-use crate::psql::{self, SLOW};
+use crate::sql::{self, Client, SLOW};
 
 /// The group of the primary and the VIP.
 const PRIMARY: &str = "primary";
@@ -12,7 +13,7 @@ const CONFIRMED: i64 = 200;
 #[test]
 #[ignore = "long"]
 fn postgresql_loses_no_acknowledged_record() {
-    let (story, mut client) = psql::start(POSTGRESQL);
+    let (story, mut client) = sql::start(POSTGRESQL);
     let active = confirmed(&story, "node1", 2);
     let heir = story.other(&active);
     client.has_lost_nothing(&story, "start");
@@ -23,6 +24,23 @@ fn postgresql_loses_no_acknowledged_record() {
     story.lab.power_on(&active).expect("power on");
     assert_eq!(confirmed(&story, &heir, 2), heir, "the old primary returns as the standby");
     client.has_lost_nothing(&story, "return");
+    story.end();
+}
+
+/// A restart of either instance would drop its data. The two nodes have a quorum without the voter.
+#[test]
+#[ignore = "long"]
+fn postgresql_survives_too_many_clients() {
+    let (story, nodes) = (sql::dark(POSTGRESQL), ["node1", "node2"]);
+    nodes.iter().for_each(|node| story.lab.power_on(node).expect("power"));
+    let mut client = Client::start(&story);
+    let active = confirmed(&story, "node1", 2);
+    client.has_lost_nothing(&story, "start");
+    let before = story.now();
+    client.server.overload(&story);
+    client.has_lost_nothing(&story, "200 clients");
+    assert!(nodes.iter().all(|node| !story.said(node, "is restarted in place", before)));
+    assert_eq!(confirmed(&story, &active, 2), active);
     story.end();
 }
 

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::time::Duration;
 
-use kodo_qemu::make_disk;
+use kodo_qemu::{Mark, make_disk};
 use kodo_tests_lab::records::{MEMORY_MB, SOON, cluster, write};
 use kodo_tests_lab::scripted::Scripted;
 use kodo_tests_lab::{GROUP, PAIR, Story, Variant};
@@ -107,6 +107,7 @@ fn a_preempted_node_cannot_write() {
 fn heartbeats_pass_over_a_disk() {
     let story = Story::begin(&[("[[node]]\n", "[[node]]\nheartbeat_partition = \"beats\"\n")]);
     let (active, other) = story.roles(SOON);
+    assert!(story.said(&active, "writing heartbeats to beats", Mark::default()));
     let before = story.now();
     story.isolate(&active);
     story.path(&other, "serial", "down", SOON);

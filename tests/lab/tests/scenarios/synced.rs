@@ -1,5 +1,6 @@
 //! A service whose records are in a synced directory.
 
+use kodo_qemu::Mark;
 use kodo_tests_lab::records::{MEMORY_MB, SOON, VOLUME, cluster};
 use kodo_tests_lab::{GROUP, Story};
 
@@ -11,6 +12,7 @@ fn files_follow_their_group() {
     let (active, other) = story.roles(SOON);
     let mut kept = story.writes(&active, 0..1);
     story.volume(&other, "a version with the record", |it| it["size"] != 0);
+    story.says(&other, "replacing its files with the version from", Mark::default(), SOON);
     story.power_loss(&active, &other, SOON);
     assert_eq!(story.records(&other), kept);
 

@@ -4,14 +4,29 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
-use kodo_qemu::Mark;
+use kodo_qemu::{Mark, Options};
 use kodo_tests_lab::records::{MEMORY_MB, SOON, ask, cluster, write};
 use kodo_tests_lab::{GROUP, Story, Variant};
 use serde_json::json;
 
+/// Mebibytes of a small disk.
+const SMALL: u64 = 96;
+
 /// A healthy pair, the node that serves, and the other one.
 fn pair(changes: Variant) -> (Story, String, String) {
     let story = Story::sized(cluster(changes), MEMORY_MB).up();
+    let (active, other) = story.roles(SOON);
+    (story, active, other)
+}
+
+/// The same with disks that are copied in a few seconds.
+fn small_pair(hardware: impl FnOnce(&mut Options)) -> (Story, String, String) {
+    let story = Story::dark_on(cluster(&[]), |machines| {
+        machines.memory_mb = MEMORY_MB;
+        hardware(machines);
+    });
+    story.nodes().iter().for_each(|node| shrink_disk(&story, node, SMALL));
+    let story = story.up();
     let (active, other) = story.roles(SOON);
     (story, active, other)
 }
@@ -175,6 +190,16 @@ fn disk(story: &Story, node: &str) -> std::fs::File {
     std::fs::File::options().read(true).write(true).open(path).expect("its file")
 }
 
+/// Makes the blank disk of a machine that is off so many MiB large.
+pub(crate) fn shrink_disk(story: &Story, node: &str, mebibytes: u64) {
+    let mut disk = disk(story, node);
+    let mut table = gptman::GPT::find_from(&mut disk).expect("a GPT");
+    disk.set_len(mebibytes << 20).expect("a smaller file");
+    table.header.update_from(&mut disk, table.sector_size).expect("its size");
+    table[1].ending_lba = ((mebibytes - 1) << 20) / table.sector_size - 1;
+    table.write_into(&mut disk).expect("written");
+}
+
 /// Zeroes the first 10 MiB of a node's partition, as `dd bs=1M count=10` does.
 fn erase_start(story: &Story, node: &str) {
     let mut disk = disk(story, node);
@@ -199,11 +224,19 @@ fn is_rebuilt(story: &Story, [damaged, good]: [&str; 2], kept: &BTreeSet<u32>, s
 #[test]
 #[ignore = "long"]
 fn erased_replica_is_rebuilt() {
-    let (story, active, other) = pair(&[]);
+    let (story, active, other) = small_pair(|_| {});
     assert!(story.said(&active, "creating an ext4 file system", Mark::default()));
     let kept = story.writes(&active, 0..20);
 
     // Before a boot, on the crashed primary, from which DRBD would copy.
+    story.agree();
+    [&active, &other].iter().for_each(|node| story.lab.power_off(node).expect("power"));
+    erase_start(&story, &active);
+    let before = story.now();
+    story.lab.power_on_all().expect("power");
+    is_rebuilt(&story, [&active, &other], &kept, before);
+
+    // Before a boot, on the standby.
     story.agree();
     [&active, &other].iter().for_each(|node| story.lab.power_off(node).expect("power"));
     erase_start(&story, &active);
@@ -226,6 +259,39 @@ fn erased_replica_is_rebuilt() {
     let before = story.now();
     erase_start(&story, &active);
     is_rebuilt(&story, [&active, &standby], &kept, before);
+    story.end();
+}
+
+/// The standby gets a blank disk, and its resync meets an unreadable sector of the only current replica.
+/// No file uses that sector, so the service returns.
+#[test]
+#[ignore = "long"]
+fn read_error_during_a_resync_stops_only_the_resync() {
+    let rules = tempfile::NamedTempFile::new().expect("a file");
+    let sector = ((SMALL - 8) << 11) + 1001;
+    let rule =
+        format!("[inject-error]\nevent = \"read_aio\"\niotype = \"read\"\nsector = \"{sector}\"\n");
+    std::fs::write(&rules, rule).expect("written");
+    let (story, active, other) = small_pair(|machines| {
+        let config = format!("drive.disk.file.config={}", rules.path().display());
+        let arguments = ["-set", "drive.disk.file.driver=blkdebug", "-set", &config];
+        machines.qemu_args = arguments.map(str::to_owned).into();
+    });
+    story.agree();
+    story.lab.power_off(&other).expect("power");
+    let mut kept = story.writes(&active, 0..20);
+    let blank = vec![0; usize::try_from((SMALL - 2) << 20).expect("small")];
+    disk(&story, &other).write_all_at(&blank, 1 << 20).expect("erased");
+    let before = story.now();
+    story.lab.power_on(&other).expect("power");
+    story.says(&active, "read error", before, 2 * SOON);
+    story.volume(&active, "in use, without a resync", |it| {
+        it["problem"].is_string() && it["mounted"] == true && it["copy"] == "alone"
+    });
+    story.served_by(&active, SOON);
+    kept.extend(story.writes(&active, 20..40));
+    assert_eq!(story.records(&active), kept);
+    assert!(!story.said(&active, "replace it", before));
     story.end();
 }
 

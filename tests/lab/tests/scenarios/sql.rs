@@ -1,0 +1,157 @@
+//! A client that writes numbered records to a database through the VIP, by `psql` or `mariadb` of this
+//! host, and notes which ones were acknowledged.
+
+use std::collections::BTreeSet;
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::{Duration, Instant};
+
+use kodo_tests_lab::{Cluster, Story};
+
+/// Time for an empty database, a copy, or a boot, under emulation.
+pub(crate) const SLOW: Duration = Duration::from_secs(180);
+/// Seconds after which the client gives up a connection, as to a dead node.
+const PATIENCE: &str = "5";
+/// Pause after a connection that failed.
+const RETRY: Duration = Duration::from_millis(250);
+/// Enough for the image, a database and its copy under way.
+const MEMORY_MB: u32 = 384;
+/// Records in one connection, each in a transaction of its own.
+const RECORDS: u32 = 50;
+
+/// The number of a record, and when it was acknowledged.
+type Acknowledged = (u32, Instant);
+
+/// Clients that connect at once to overload a server.
+const CROWD: usize = 200;
+
+/// A database behind a port of this host.
+#[derive(Clone, Copy)]
+pub(crate) struct Server {
+    port: u16,
+    is_mariadb: bool,
+}
+
+pub(crate) struct Client {
+    pub(crate) server: Server,
+    /// `None` after each connection.
+    news: Receiver<Option<Acknowledged>>,
+    seen: Vec<Acknowledged>,
+}
+
+/// Boots a cluster, and writes to it until the client is dropped.
+pub(crate) fn start(cluster: Cluster) -> (Story, Client) {
+    let story = dark(cluster);
+    story.lab.power_on_all().expect("power");
+    let client = Client::start(&story);
+    (story, client)
+}
+
+/// A cluster with all machines off.
+pub(crate) fn dark(cluster: Cluster) -> Story {
+    Story::dark_on(cluster, |machines| {
+        machines.memory_mb = MEMORY_MB;
+        machines.probe.connect_only();
+    })
+}
+
+impl Client {
+    /// Waits for the database, and writes until it is dropped.
+    pub(crate) fn start(story: &Story) -> Client {
+        story.serving(SLOW);
+        let port = story.lab.client().port().expect("a VIP");
+        let server = Server { port, is_mariadb: story.lab.options().service_ports == [3306] };
+        // Both databases take this statement for a namespace of tables.
+        let table = "create schema if not exists lab; create table if not exists lab.records (n int primary key)";
+        story.waits("a table", SLOW, |_| server.sql(table));
+        let (sender, news) = channel();
+        std::thread::spawn(move || (0..).try_for_each(|n| server.write(n * RECORDS, &sender)));
+        Client { server, news, seen: Vec::new() }
+    }
+
+    /// Waits for new acknowledged records. Fails unless the database has them, and all earlier ones.
+    pub(crate) fn has_lost_nothing(&mut self, story: &Story, after: &str) {
+        let (before, start) = (self.seen.len().saturating_sub(1), Instant::now());
+        self.seen.extend(self.news.try_iter().flatten());
+        let enough = self.seen.len() + RECORDS as usize;
+        while self.seen.len() < enough {
+            assert!(start.elapsed() < SLOW, "{after}: nothing is acknowledged");
+            self.seen.extend(self.news.recv().expect("the client"));
+        }
+        let there =
+            story.waits("the records", SLOW, |_| self.server.sql("select n from lab.records"));
+        let there: BTreeSet<u32> = there.lines().map(|n| n.parse().expect("a number")).collect();
+        let lost = self.seen.iter().filter(|(record, _)| !there.contains(record));
+        assert_eq!(lost.count(), 0, "{after}: acknowledged records are lost");
+        let gaps = self.seen[before..].windows(2).map(|pair| pair[1].1 - pair[0].1);
+        println!(
+            "{after}: all {enough} records are there, longest wait {:.1?}",
+            gaps.max().unwrap_or_default()
+        );
+    }
+}
+
+impl Server {
+    /// The database's client, which is killed after so many seconds.
+    fn client(self, seconds: &str) -> Command {
+        let mut command = Command::new("timeout");
+        let (words, password) = match self.is_mariadb {
+            true => ("mariadb --no-defaults -BNn -uroot", "MYSQL_PWD"),
+            false => ("psql -XAtq -Upostgres", "PGPASSWORD"),
+        };
+        command.arg(seconds).args(words.split(' '));
+        command.args(["-h127.0.0.1", &format!("--port={}", self.port)]);
+        command.env(password, "kodo-example").stderr(Stdio::null());
+        command
+    }
+
+    /// Writes over one connection. The client prints a number only after its commit. `None` if nobody
+    /// listens any more.
+    fn write(self, first: u32, news: &Sender<Option<Acknowledged>>) -> Option<()> {
+        let inserts = (first..first + RECORDS).map(|n| match self.is_mariadb {
+            true => format!("-einsert into lab.records values ({n}); select {n};"),
+            false => format!("-cinsert into lab.records values ({n}) returning n"),
+        });
+        let client = self.client(PATIENCE).args(inserts).stdout(Stdio::piped()).spawn();
+        let mut client = client.expect("timeout");
+        let lines = BufReader::new(client.stdout.take().expect("a pipe")).lines();
+        // After an error `mariadb` prints the statement.
+        for number in lines.map_while(|line| line.ok()?.parse().ok()) {
+            let _ = news.send(Some((number, Instant::now())));
+        }
+        if !client.wait().expect("its end").success() {
+            std::thread::park_timeout(RETRY);
+        }
+        news.send(None).ok()
+    }
+
+    /// The output of a statement; `None` if it was not acknowledged.
+    pub(crate) fn sql(self, statement: &str) -> Option<String> {
+        let option = if self.is_mariadb { "-e" } else { "-c" };
+        let done = self.client(PATIENCE).args([option, statement]).output();
+        let done = done.expect("timeout, of coreutils");
+        assert_ne!(done.status.code(), Some(127), "the database's client is missing");
+        done.status.success().then(|| String::from_utf8_lossy(&done.stdout).into_owned())
+    }
+
+    /// Lets many clients connect to PostgreSQL at once. Those that get a connection keep it until each of the others
+    /// was refused, and for some health checks more.
+    pub(crate) fn overload(self, story: &Story) {
+        let connect = |_| {
+            let mut client = self.client("600");
+            client.args(["-cselect 1", "-f-"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+            client.spawn().expect("timeout")
+        };
+        let mut crowd: Vec<_> = (0..CROWD).map(connect).collect();
+        let is_served = |client: &mut Child| {
+            client.stdout.as_mut().expect("a pipe").read_exact(&mut [0; 2]).is_ok()
+        };
+        let served = crowd.iter_mut().map(is_served).filter(|served| *served).count();
+        println!("{served} of {CROWD} clients got a connection");
+        assert!(0 < served && served < CROWD, "the connections are used up");
+        story.watch(Duration::from_secs(10));
+        crowd.iter_mut().for_each(|client| drop(client.stdin.take()));
+        crowd.iter_mut().for_each(|client| drop(client.wait()));
+    }
+}
