@@ -1,7 +1,11 @@
-//! `corosync.conf`: the time after which a Pacemaker cluster declares a node dead.
+//! `corosync.conf`: the rings of a Pacemaker cluster, and the time after which it declares a node dead.
+
+use std::collections::BTreeMap;
 
 use super::File;
 use super::draft::{Draft, Place, Timing};
+use super::hacf::udp_port;
+use super::network::{Medium, NodeAddress, Traffic};
 use super::text::lines;
 use super::time::Time;
 
@@ -9,6 +13,7 @@ use super::time::Time;
 const TOKEN: u64 = 3_000;
 /// Default addition for each node after the second.
 const COEFFICIENT: u64 = 650;
+const UDP_PORT: u16 = 5405;
 
 /// The default time until a cluster of this size declares a node dead.
 pub(crate) fn usual(nodes: usize) -> Time {
@@ -40,6 +45,9 @@ fn block(line: &str) -> Option<&str> {
 
 /// Reads the files of all nodes. The longest time is used.
 pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) {
+    if let Some(file) = files.first() {
+        rings(draft, *file);
+    }
     for (file, text) in files {
         let mut place = Place::new(file, 1);
         let (mut token, mut more, mut consensus) = (TOKEN, COEFFICIENT, None);
@@ -68,4 +76,44 @@ pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) {
             });
         }
     }
+}
+
+/// Adds a medium for each ring, with the nodes' addresses if they are numeric.
+fn rings(draft: &mut Draft, (file, text): File<'_>) {
+    let new = |place| Medium { traffic: Traffic::Udp, interface: None, addresses: vec![], place };
+    let mut rings: BTreeMap<u8, Medium> = BTreeMap::new();
+    let mut port = None;
+    // The name and the addresses in the current block.
+    let (mut name, mut addresses) = (None, Vec::new());
+    for (place, line) in lines(file, text) {
+        let (key, value) = line.split_once(':').unwrap_or((line, ""));
+        let (key, value) = (key.trim(), value.trim());
+        let ring = key.strip_prefix("ring").and_then(|it| it.strip_suffix("_addr")?.parse().ok());
+        match (key, ring) {
+            (_, Some(ring)) => match value.parse() {
+                Ok(address) => addresses.push((ring, address, place)),
+                Err(_) => {
+                    rings.entry(ring).or_insert_with(|| new(place));
+                    // Without `name`, the host name on ring 0 is the node's name.
+                    name = name.or((ring == 0).then_some(value));
+                }
+            },
+            ("name", _) => name = Some(value),
+            ("ringnumber" | "linknumber", _) if let Ok(ring) = value.parse() => {
+                rings.entry(ring).or_insert_with(|| new(place));
+            }
+            ("mcastport", _) => port = port.or(udp_port(value)),
+            ("}", _) => {
+                let node = name.take().map(str::to_owned);
+                for (ring, address, place) in addresses.drain(..) {
+                    let ring = rings.entry(ring).or_insert_with(|| new(place));
+                    ring.addresses.push(NodeAddress { node: node.clone(), address });
+                }
+            }
+            _ => {}
+        }
+    }
+    rings.entry(0).or_insert_with(|| new(Place::new(file, 1)));
+    draft.media.extend(rings.into_values());
+    draft.udp_port = port.or(Some(UDP_PORT));
 }

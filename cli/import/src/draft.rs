@@ -1,5 +1,6 @@
 //! The content of the old files in kodo's terms, before it is written as a cluster file.
 
+mod group;
 mod names;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,8 +9,10 @@ use std::net::IpAddr;
 
 use super::drbd::Resource;
 use super::fence::Fence;
-use super::storage::{Mirror, Volume};
+use super::network::{Medium, Route, Vip};
+use super::storage::Mirror;
 use super::time::Time;
+pub(crate) use group::{Failback, Group, Member, Service};
 use names::{NAME_MAX, unused};
 pub(crate) use names::{is_host, is_made_of, listed, quoted, shorten, tidy};
 
@@ -21,9 +24,9 @@ const NOTE_MAX: usize = 4_000;
 /// Limit of nodes: one more than a cluster may have, so that too many can be detected.
 pub(crate) const NODES_MAX: usize = kodo_engine::limits::NODES + 1;
 /// Limit of names: several times as many as a cluster has. Later ones are left out anyway.
-const NAMES_MAX: usize = 512;
-/// Limit of groups and tables: several times as many as a cluster has.
-const KEPT_MAX: usize = 128;
+const NAMES_MAX: usize = 2_048;
+/// Limit of groups, tables and routes: more than a cluster has.
+const KEPT_MAX: usize = 256;
 
 /// The place of a directive in a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,123 +111,8 @@ pub(crate) struct Machine {
     pub(crate) name: String,
     /// Its name in the old files, in lower case.
     pub(crate) written: String,
-    /// Its own address, if the files have it.
-    pub(crate) address: Option<IpAddr>,
-    /// Its address in DRBD's configuration.
-    pub(crate) replication: Option<IpAddr>,
     /// Identifies the machine if the files have no name for it.
     pub(crate) remark: Option<String>,
-}
-
-/// A service and its settings.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Service {
-    pub(crate) name: String,
-    /// The agent or script in the old cluster, such as `ocf:heartbeat:apache`.
-    pub(crate) was: String,
-    pub(crate) recipe: &'static str,
-    pub(crate) port: Option<u16>,
-    pub(crate) words: Words,
-    /// Keys of `[service.probe]`.
-    pub(crate) probe: Words,
-    /// Keys of `[service.parameters]`. Names and values need no escapes.
-    pub(crate) parameters: BTreeMap<String, String>,
-    pub(crate) place: Place,
-}
-
-/// A virtual IP address.
-#[derive(Clone, Debug)]
-pub(crate) struct Vip {
-    pub(crate) name: String,
-    pub(crate) address: IpAddr,
-    /// Prefix length of its network, if known.
-    pub(crate) prefix: Option<u8>,
-    /// The interface that it was on, such as `eth0`.
-    pub(crate) port: Option<String>,
-    pub(crate) place: Place,
-}
-
-#[derive(Clone, Debug)]
-pub(crate) enum Member {
-    Vip(Vip),
-    Service(Service),
-    Volume(Volume),
-}
-
-impl Member {
-    pub(crate) fn vip(&self) -> Option<&Vip> {
-        match self {
-            Self::Vip(vip) => Some(vip),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn volume(&self) -> Option<&Volume> {
-        match self {
-            Self::Volume(volume) => Some(volume),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn place(&self) -> &Place {
-        match self {
-            Self::Vip(Vip { place, .. })
-            | Self::Service(Service { place, .. })
-            | Self::Volume(Volume { place, .. }) => place,
-        }
-    }
-
-    pub(crate) fn name(&self) -> &str {
-        match self {
-            Self::Vip(Vip { name, .. })
-            | Self::Service(Service { name, .. })
-            | Self::Volume(Volume { name, .. }) => name,
-        }
-    }
-}
-
-/// When a group returns to its preferred node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Failback {
-    #[default]
-    Auto,
-    Manual,
-    Delayed(Time),
-}
-
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Group {
-    pub(crate) name: String,
-    pub(crate) place: Place,
-    pub(crate) members: Vec<Member>,
-    /// The preferred nodes, best first. Other nodes come after them, or may not run the group if
-    /// `only` is set.
-    pub(crate) prefer: Vec<String>,
-    pub(crate) only: bool,
-    /// Why that order is uncertain.
-    pub(crate) doubt: Option<&'static str>,
-    /// Nodes that may run it with their scores. They become `prefer`.
-    pub(crate) scored: Vec<(i64, String)>,
-    pub(crate) failback: Option<Failback>,
-    pub(crate) stickiness: Option<u32>,
-    /// `"all"` or a number.
-    pub(crate) clones: Option<String>,
-    /// The clone whose instance it promotes.
-    pub(crate) promotes: Option<String>,
-    /// All other keys. The checker may refuse each of them on its own.
-    pub(crate) words: Words,
-}
-
-impl Group {
-    pub(crate) fn volume(&self) -> Option<&Volume> {
-        self.members.iter().find_map(Member::volume)
-    }
-
-    /// Sets a key, in place of an earlier value.
-    pub(crate) fn say(&mut self, key: &'static str, value: String) {
-        self.words.retain(|(known, _)| *known != key);
-        self.words.push((key, value));
-    }
 }
 
 /// A table about groups and nodes. The checker may refuse it as a whole.
@@ -271,8 +159,12 @@ pub(crate) struct Draft {
     pub(crate) tables: Vec<Table>,
     pub(crate) timing: Option<Timing>,
     pub(crate) ping: Vec<(IpAddr, Place)>,
-    /// The interfaces that a node's heartbeats used.
-    pub(crate) media: BTreeSet<String>,
+    pub(crate) media: Vec<Medium>,
+    /// The UDP port of the old heartbeats.
+    pub(crate) udp_port: Option<u16>,
+    pub(crate) routes: Vec<Route>,
+    /// A line that shows that the nodes forwarded packets.
+    pub(crate) forwards: Option<Place>,
     pub(crate) serial: BTreeMap<String, Place>,
     pub(crate) baud: Option<u32>,
     pub(crate) watchdog: bool,
@@ -292,6 +184,30 @@ impl Draft {
     pub(crate) fn vips(&self) -> impl Iterator<Item = &Vip> {
         let members = self.groups.iter().flat_map(|group| &group.members);
         members.filter_map(Member::vip)
+    }
+
+    /// Removes the VIPs for which `why` returns a reason, with a note.
+    pub(crate) fn leave_out(&mut self, mut why: impl FnMut(&mut Vip) -> Option<String>) {
+        let mut groups = std::mem::take(&mut self.groups);
+        for group in &mut groups {
+            group.members.retain_mut(|member| {
+                let why = member.vip_mut().and_then(&mut why);
+                why.map(|why| self.lose_member(member, &why)).is_none()
+            });
+        }
+        self.groups = groups;
+    }
+
+    /// Reports a member that is missing in the new file: a VIP by its address, others by name.
+    pub(crate) fn lose_member(&mut self, member: &Member, why: &str) {
+        let address = member.vip().map(|vip| vip.address.to_string());
+        self.lost(member.place(), address.as_deref().unwrap_or(member.name()), why);
+    }
+
+    /// Reports a group that is missing in the new file, and each of its members.
+    pub(crate) fn lose_group(&mut self, group: &Group, why: &str) {
+        self.lost(&group.place, &format!("the group {}", group.name), why);
+        group.members.iter().for_each(|member| self.lose_member(member, why));
     }
 
     /// Reports an address or service that is missing in the new file, or will not work as before.
@@ -314,7 +230,7 @@ impl Draft {
         self.say(Weight::Different, place, what, why);
     }
 
-    fn say(&mut self, weight: Weight, place: &Place, what: &str, why: &str) {
+    pub(crate) fn say(&mut self, weight: Weight, place: &Place, what: &str, why: &str) {
         let clean = |text: &str| -> String {
             let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
             let plain = text.chars().filter(|c| !c.is_control());
@@ -376,15 +292,13 @@ impl Draft {
     }
 
     /// Adds a machine without a name in the files, as `nodeN` with N above `from`.
-    pub(crate) fn unnamed(&mut self, from: usize, address: Option<IpAddr>, remark: &str) -> String {
+    pub(crate) fn unnamed(&mut self, from: usize, remark: &str) -> String {
         let mut names = (from + 1..).map(|number| format!("node{number}"));
         let free = names.find(|name| self.find(name).is_none());
         let name = free.unwrap_or_default();
         self.nodes.push(Machine {
             name: name.clone(),
             written: name.clone(),
-            address,
-            replication: None,
             remark: Some(remark.to_owned()),
         });
         name
@@ -423,8 +337,15 @@ impl Draft {
         if self.groups.len() < KEPT_MAX {
             self.groups.push(group);
         } else {
-            let what = format!("the group {}", group.name);
-            self.lost(&group.place, &what, "too many groups");
+            self.lose_group(&group, "too many groups");
+        }
+    }
+
+    pub(crate) fn route(&mut self, route: Route) {
+        if self.routes.len() < KEPT_MAX {
+            self.routes.push(route);
+        } else {
+            self.lost(&route.place, &route.was, "too many routes");
         }
     }
 

@@ -1,10 +1,11 @@
 //! `ha.cf`: nodes, timing, media and the rest of the daemon's directives.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::agents::is_in;
 use super::draft::{Draft, Failback, Fault, Place, Timing};
 use super::fence;
+use super::network::{Interface, Medium, NodeAddress, Traffic};
 use super::reasons::reason;
 use super::text::lines;
 use super::time::Time;
@@ -12,6 +13,7 @@ use super::time::Time;
 /// Heartbeat's defaults.
 const KEEPALIVE: Time = Time(1_000);
 pub(crate) const DEADTIME: Time = Time(30_000);
+const UDP_PORT: u16 = 694;
 
 /// Source of the times if there is no `ha.cf`.
 pub(crate) const NOT_GIVEN: &str =
@@ -40,8 +42,9 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
     // The nodes of the first file with such a list.
     let mut list: Option<(BTreeSet<String>, &str)> = None;
     let mut devices: Vec<(Vec<&str>, Place)> = Vec::new();
+    let mut all_media = Vec::new();
     for (file, text) in files {
-        let mut media = BTreeSet::new();
+        let mut media = Media::new();
         let mut nodes = BTreeSet::new();
         for (place, line) in lines(file, text) {
             let mut words = split(line);
@@ -91,16 +94,28 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                 }
                 "crm" | "pacemaker" if yes(first) != Some(false) => settings.crm = Some(place),
                 "crm" | "pacemaker" => {}
-                "bcast" => media.extend(rest.iter().map(|port| (*port).to_owned())),
-                "ucast" | "mcast" | "ucast6" | "mcast6" => {
-                    media.insert(first.to_owned());
-                    draft.note(
-                        &place,
-                        line,
-                        "heartbeats are raw Ethernet frames on every NIC, without an address, \
-                         multicast group or UDP port",
-                    );
+                "bcast" => {
+                    for interface in &rest {
+                        medium(&mut media, interface, &place);
+                    }
                 }
+                "ucast" | "ucast6" => {
+                    // The line names a receiver, but not which node that is.
+                    let address = rest.get(1).and_then(|address| address.parse().ok());
+                    let address = address.map(|address| NodeAddress { node: None, address });
+                    medium(&mut media, first, &place).addresses.extend(address);
+                }
+                "mcast" | "mcast6" => {
+                    medium(&mut media, first, &place);
+                    draft.udp_port = draft.udp_port.or(rest.get(2).and_then(|it| udp_port(it)));
+                    let why =
+                        "heartbeats are sent to each node's own address, not to a multicast group";
+                    draft.note(&place, line, why);
+                }
+                "udpport" => match udp_port(first) {
+                    Some(port) => draft.udp_port = Some(port),
+                    None => draft.note(&place, line, "not a port number"),
+                },
                 "serial" => {
                     for line in &rest {
                         let line = line.trim_start_matches("/dev/").to_owned();
@@ -158,11 +173,13 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                 draft.guessed(&Place::new(file, 1), "its nodes", &why);
             }
         }
-        // An interface may have another name on each node.
-        if media.len() > draft.media.len() {
-            draft.media = media;
-        }
+        all_media.push(media);
     }
+    let media = combine(all_media);
+    if !media.is_empty() {
+        draft.udp_port.get_or_insert(UDP_PORT);
+    }
+    draft.media.extend(media.into_values());
     // The nodes may be listed after their fence devices.
     for (words, place) in devices {
         fence::stonith_host(draft, &words, &place);
@@ -170,6 +187,38 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
     settings.failback = failback.map_or(Failback::Auto, |(failback, _)| failback);
     timing(draft, times, files.is_empty());
     Ok(settings)
+}
+
+/// The media of one file, by the names of their interfaces.
+type Media = BTreeMap<String, Medium>;
+
+/// The medium on an interface, added if it is new.
+fn medium<'a>(media: &'a mut Media, interface: &str, place: &Place) -> &'a mut Medium {
+    media.entry(interface.to_owned()).or_insert_with(|| Medium {
+        traffic: Traffic::Udp,
+        interface: Interface::parse(interface),
+        addresses: Vec::new(),
+        place: place.clone(),
+    })
+}
+
+/// The media of the file that has the most, with the addresses of all files. An interface may have
+/// another name on each node: then the order of the names decides.
+fn combine(mut files: Vec<Media>) -> Media {
+    files.sort_by_key(|media| std::cmp::Reverse(media.len()));
+    let mut files = files.into_iter();
+    let mut all = files.next().unwrap_or_default();
+    for (at, (name, other)) in files.flat_map(|media| media.into_iter().enumerate()) {
+        let at = all.keys().position(|known| *known == name).unwrap_or(at);
+        if let Some(medium) = all.values_mut().nth(at) {
+            medium.addresses.extend(other.addresses);
+        }
+    }
+    all
+}
+
+pub(crate) fn udp_port(word: &str) -> Option<u16> {
+    word.parse().ok().filter(|port| *port > 0)
 }
 
 /// The words of a line. Heartbeat treats a comma like a space.

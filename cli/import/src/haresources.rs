@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::agents::{DATABASE_START, database, is_in, no_place, recipe, setting};
-use super::draft::{Draft, Failback, Fault, Group, Member, Place, Service, Vip, is_host, shorten};
+use super::draft::{Draft, Failback, Fault, Group, Member, Place, Service, is_host, shorten};
+use super::network::{Interface, Vip};
 use super::scripts::Scripts;
 use super::storage::{self, Mirror, Mount};
 use super::text;
@@ -95,17 +96,15 @@ fn group(
         // `db::/srv` is a script with a path, although the same text could begin an IPv6 address.
         let found = address(written).filter(|(address, _)| is_address || address.is_ipv4());
         let parameters: Vec<&str> = word.split("::").skip(1).collect();
-        if let Some((address, prefix)) = found {
-            // `ADDRESS/PREFIX/INTERFACE/BROADCAST`
-            let port = written.split('/').nth(2);
-            let port = port.filter(|port| port.parse::<IpAddr>().is_err());
-            members.push(Member::Vip(Vip {
-                name: draft.fresh("vip"),
+        if let Some(address) = found {
+            // `ADDRESS[/PREFIX][/INTERFACE][/BROADCAST]`
+            let mut parts = written.split('/').skip(1);
+            let interface = parts.find(|part| part.starts_with(|c: char| c.is_ascii_alphabetic()));
+            members.push(Member::Vip(Vip::new(
                 address,
-                prefix,
-                port: port.map(port_of),
-                place: place.clone(),
-            }));
+                interface.and_then(Interface::parse),
+                place,
+            )));
         } else if is_address {
             draft.lost(place, &shorten(word), NO_ADDRESS);
         } else if storage::is_drbd(agent) {
@@ -166,11 +165,6 @@ pub(crate) fn is_distinctive(word: &str) -> bool {
     let has_interface = word.split('/').nth(2).is_some_and(|port| !port.is_empty());
     word.split_once("::").is_some_and(|(script, _)| is_in(SCRIPTS, script))
         || has_interface && address(word).is_some_and(|(_, prefix)| prefix.is_some())
-}
-
-/// The interface of an alias such as `eth0:1`.
-pub(crate) fn port_of(interface: &str) -> String {
-    interface.split(':').next().unwrap_or(interface).to_owned()
 }
 
 /// `ADDRESS[/PREFIX[/INTERFACE[/BROADCAST]]]`; the netmask may be in dotted form.

@@ -6,10 +6,10 @@
 
 mod instance;
 mod language;
+mod routes;
 mod shared;
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use super::File;
 use super::agents::is_secret;
@@ -34,13 +34,6 @@ struct View {
     file: String,
     blocks: Vec<Statement>,
     instances: Vec<Instance>,
-}
-
-impl View {
-    /// The node's own address, if its file has it.
-    fn own(&self) -> Option<IpAddr> {
-        self.instances.iter().find_map(|it| it.own)
-    }
 }
 
 /// Reads the files of all nodes. `others` are files that they may include.
@@ -103,6 +96,8 @@ pub(crate) fn read(
     name(draft, &mut views)?;
     let blocks = views.iter().flat_map(|view| &view.blocks);
     blocks.for_each(|block| foreign(draft, block));
+    let forwarding = views.iter().find_map(|view| routes::forwarding(&view.blocks));
+    draft.forwards = forwarding.map(|line| line.place.clone());
     let slowest = views.iter().flat_map(|view| &view.instances);
     if let Some((advert, place)) = slowest.map(|it| it.advert.clone()).max() {
         let source = match &place {
@@ -137,7 +132,7 @@ fn name(draft: &mut Draft, views: &mut [View]) -> Result<(), Fault> {
         let alone = names.iter().filter(|name| **name == view.named).count() == 1;
         let Some(named) = view.named.as_ref().filter(|_| alone) else {
             let remark = format!("the machine of {}", view.file);
-            view.node = draft.unnamed(from, view.own(), &remark);
+            view.node = draft.unnamed(from, &remark);
             continue;
         };
         let is_new = draft.find(named).is_none();
@@ -146,26 +141,13 @@ fn name(draft: &mut Draft, views: &mut [View]) -> Result<(), Fault> {
         if is_new && let Some(machine) = machines.find(|it| it.name == view.node) {
             let remark = format!("the machine of {}, by its router_id", view.file);
             machine.remark = view.by_router.then_some(remark);
-            machine.address = view.own();
         }
     }
-    let owns: Vec<Option<IpAddr>> = views.iter().map(View::own).collect();
-    // Other nodes, whose addresses the given files may contain.
-    let instances = || views.iter().flat_map(|view| &view.instances);
-    let most = instances().map(|it| it.peers.len() + 1).max();
-    let most = most.unwrap_or(1).clamp(2, NODES_MAX);
-    let peers: BTreeSet<IpAddr> = instances().flat_map(|it| it.peers.clone()).collect();
-    let mut strangers = peers
-        .into_iter()
-        .filter(|peer| !owns.contains(&Some(*peer)))
-        .filter(|_| views.len() == 1 || owns.iter().all(Option::is_some));
-    for _ in views.len()..most {
-        let address = strangers.next();
-        let remark = "REPLACE: the machine whose file was not given";
-        let mut what = draft.unnamed(from, address, remark);
-        if let Some(address) = address {
-            what = format!("{what}, {address}");
-        }
+    // The lists of peers show how many nodes there are.
+    let instances = views.iter().flat_map(|view| &view.instances);
+    let most = instances.map(|it| it.peers.len() + 1).max();
+    for _ in views.len()..most.unwrap_or(1).clamp(2, NODES_MAX) {
+        let what = draft.unnamed(from, "REPLACE: the machine whose file was not given");
         let why = "the keepalived.conf of this machine was not given: pass that file too, or check \
              the node's position in `prefer`";
         draft.guessed(&Place::new(&views[0].file, 1), &what, why);
@@ -179,6 +161,7 @@ fn foreign(draft: &mut Draft, block: &Statement) {
     match block.word(0) {
         // Read elsewhere.
         "vrrp_instance" | "vrrp_sync_group" => {}
+        "static_routes" => routes::read(draft, block),
         "global_defs" => {
             let mut rest = block.clone();
             let inside = rest.block.get_or_insert_default();

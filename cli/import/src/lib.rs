@@ -19,6 +19,7 @@ mod format;
 mod hacf;
 mod haresources;
 mod keepalived;
+mod network;
 mod reasons;
 mod scripts;
 mod storage;

@@ -1,10 +1,11 @@
 //! Writes the cluster file from a draft and the operator's additions.
 //!
 //! The checker accepts the result: settings that it refuses are left out, and noted with the
-//! checker's message. Placeholders are marked. [`lan`] finds the network of the VIPs, [`render`]
-//! writes the text, [`notes`] the comments at its end.
+//! checker's message. Placeholders are marked. [`network`] plans the ports, [`lists`]
+//! combines addresses, [`render`] writes the text, [`notes`] the comments at its end.
 
-mod lan;
+mod lists;
+mod network;
 mod notes;
 mod refused;
 mod render;
@@ -19,8 +20,8 @@ use std::str::FromStr;
 use kodo_engine::limits;
 use kodo_node::limits as node;
 
-use super::draft::{Draft, Fault, Group, Member, Note, Place};
-use lan::Lan;
+use super::draft::{Draft, Fault, Group, Member, Note, Place, Weight};
+use network::Network;
 use refused::{refusal, validate};
 use render::render;
 
@@ -60,7 +61,7 @@ impl FromStr for NodeOption {
 pub struct Known {
     /// Each node's own address and NICs.
     pub nodes: Vec<NodeOption>,
-    /// The gateway of the LAN.
+    /// The default gateway.
     pub gateway: Option<IpAddr>,
 }
 
@@ -74,6 +75,7 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
             "split the cluster into smaller ones",
         ));
     }
+    drop_duplicates(&mut draft);
     drop_empty(&mut draft);
     if draft.nodes.is_empty() && draft.groups.is_empty() {
         return Err(Fault::of_all(
@@ -83,27 +85,32 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
     }
     let from = draft.nodes.len();
     while draft.nodes.len() < 2 {
-        draft.unnamed(from, None, "REPLACE: the old files do not name this machine");
+        draft.unnamed(from, "REPLACE: the old files do not name this machine");
     }
-    let lan = &lan::choose(&mut draft, known)?;
     draft.groups.iter_mut().for_each(prefer_by_score);
     volumes::arrange(&mut draft);
+    let mut network = Network::plan(&mut draft, known);
     drop_empty(&mut draft);
-    limit(&mut draft);
+    limit_groups(&mut draft);
     addresses_last(&mut draft);
-    volumes::assign_addresses(&mut draft, lan);
-    pingable(&mut draft, lan);
-    distinct(&mut draft);
+    lists::limit(&mut draft);
+    lists::name(&mut draft);
+    limit_members(&mut draft);
+    drop_dangling(&mut draft);
+    network::add_routes(&mut network, &mut draft);
+    network::forward(&mut network, &mut draft);
+    let network = &network;
+    pingable(&mut draft, network);
     let tables = std::mem::take(&mut draft.tables);
-    refused::replication(&mut draft, lan);
-    refused::pings(&mut draft, lan);
-    refused::fences(&mut draft, lan);
-    refused::volumes(&mut draft, lan);
+    refused::udp_port(&mut draft, network);
+    refused::pings(&mut draft, network);
+    refused::fences(&mut draft, network);
+    refused::volumes(&mut draft, network);
     volumes::drop_diskless_databases(&mut draft);
     drop_empty(&mut draft);
-    refused::settings(&mut draft, lan);
-    refused::timing(&mut draft, lan);
-    if let Err(why) = validate(&draft, lan) {
+    refused::settings(&mut draft, network);
+    refused::timing(&mut draft, network);
+    if let Err(why) = validate(&draft, network) {
         return Err(Fault::of_all(
             format!("the result would not be a valid cluster file: {why}"),
             "correct the old files, or start from an example with `kodo init`",
@@ -111,13 +118,17 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
     }
     for table in tables {
         draft.tables.push(table);
-        if let Err(why) = validate(&draft, lan)
+        if let Err(why) = validate(&draft, network)
             && let Some(table) = draft.tables.pop()
         {
             draft.dropped(&table.place, &table.was, &refusal(&why));
         }
     }
-    let mut text = render(&draft, lan);
+    let remarks: Vec<Note> = draft.vips().flat_map(|vip| vip.remarks.clone()).collect();
+    for Note { weight, place, what, why } in remarks {
+        draft.say(weight, &place, &what, &why);
+    }
+    let mut text = render(&draft, network);
     // Lost addresses and services come first. Notes of one kind follow the order of the files.
     let order = |note: &Note| (note.weight, note.place.clone());
     draft.notes.sort_by_cached_key(order);
@@ -139,26 +150,30 @@ fn told(draft: &mut Draft, known: &Known) -> Result<Known, Fault> {
     Ok(known)
 }
 
-/// Removes a node's own address if it is also used elsewhere. A placeholder takes its place.
-fn distinct(draft: &mut Draft) {
-    let bmcs = draft.fences.iter().filter_map(|fence| fence.address.clone().ok());
-    let pings = draft.ping.iter().map(|(address, _)| *address).chain(bmcs);
-    let mut taken: BTreeSet<IpAddr> = draft.vips().map(|vip| vip.address).chain(pings).collect();
-    for node in &mut draft.nodes {
-        node.address = node.address.filter(|own| taken.insert(*own));
+/// Keeps only the first of equal VIPs.
+fn drop_duplicates(draft: &mut Draft) {
+    let mut copies: BTreeMap<IpAddr, Vec<Place>> = BTreeMap::new();
+    for group in &mut draft.groups {
+        group.members.retain(|member| {
+            member.vip().is_none_or(|vip| {
+                let places = copies.entry(vip.address).or_default();
+                places.push(vip.place.clone());
+                places.len() == 1
+            })
+        });
+    }
+    for group in &mut draft.groups {
+        for vip in group.members.iter_mut().filter_map(Member::vip_mut) {
+            for place in copies.remove(&vip.address).iter().flatten().skip(1) {
+                let why = format!("duplicate of {}: imported once, in {}", vip.place, group.name);
+                vip.remark(Weight::Different, place, why);
+            }
+        }
     }
 }
 
-/// Removes duplicate addresses and empty groups, with a note.
+/// Removes empty groups, with a note.
 fn drop_empty(draft: &mut Draft) {
-    let mut known: BTreeMap<IpAddr, Place> = BTreeMap::new();
-    lan::leave_out(draft, |vip| {
-        if let Some(there) = known.get(&vip.address) {
-            return Some(format!("duplicate of the address at {there}, which is imported"));
-        }
-        known.insert(vip.address, vip.place.clone());
-        None
-    });
     drop_groups(draft, |group| {
         let empty = group.members.is_empty() && group.promotes.is_none();
         empty.then(|| "none of its members was imported".to_owned())
@@ -169,49 +184,57 @@ fn drop_empty(draft: &mut Draft) {
 fn drop_groups(draft: &mut Draft, mut why: impl FnMut(&Group) -> Option<String>) {
     for group in std::mem::take(&mut draft.groups) {
         match why(&group) {
-            Some(why) => draft.lost(&group.place, &format!("the group {}", group.name), &why),
+            Some(why) => draft.lose_group(&group, &why),
             None => draft.groups.push(group),
         }
     }
 }
 
-/// Removes everything beyond the limits of a cluster, and everything that refers to removed groups,
-/// with a note.
-fn limit(draft: &mut Draft) {
-    let (mut vips, mut services, mut volumes) = (0, 0, 0);
-    let mut groups = std::mem::take(&mut draft.groups);
-    for group in groups.iter_mut().take(limits::GROUPS) {
-        let mut members = 0;
-        group.members.retain(|member| {
-            let (count, most, place) = match member {
-                Member::Vip(vip) => (&mut vips, node::VIPS, &vip.place),
-                Member::Service(service) => (&mut services, node::SERVICES, &service.place),
-                Member::Volume(volume) => (&mut volumes, node::VOLUMES, &volume.place),
-            };
-            let room = *count < most && members < limits::MEMBERS;
-            if room {
-                *count += 1;
-                members += 1;
-            } else {
-                let why = format!(
-                    "a cluster has at most {} VIPs, {} services and {} volumes, a group {} members",
-                    node::VIPS,
-                    node::SERVICES,
-                    node::VOLUMES,
-                    limits::MEMBERS
-                );
-                draft.lost(place, member.name(), &why);
-            }
-            room
-        });
-    }
-    draft.groups = groups;
+/// Removes the groups beyond the limit of a cluster, with a note.
+fn limit_groups(draft: &mut Draft) {
     let mut kept = 0;
     drop_groups(draft, |_| {
         kept += 1;
         let why = format!("a cluster has at most {} groups", limits::GROUPS);
         (kept > limits::GROUPS).then_some(why)
     });
+}
+
+/// Removes the members beyond the limits of a cluster or a group, with a note.
+fn limit_members(draft: &mut Draft) {
+    let why = format!(
+        "a cluster has at most {} VIPs (lists of addresses), {} services and {} volumes, a group {} \
+         members",
+        node::VIPS,
+        node::SERVICES,
+        node::VOLUMES,
+        limits::MEMBERS
+    );
+    let (mut vips, mut services, mut volumes) = (0, 0, 0);
+    let mut groups = std::mem::take(&mut draft.groups);
+    for group in &mut groups {
+        let old = std::mem::take(&mut group.members);
+        let mut members = 0;
+        for parts in old.chunk_by(Member::is_listed_with) {
+            let (count, most) = match parts[0] {
+                Member::Vip(_) => (&mut vips, node::VIPS),
+                Member::Service(_) => (&mut services, node::SERVICES),
+                Member::Volume(_) => (&mut volumes, node::VOLUMES),
+            };
+            if *count < most && members < limits::MEMBERS {
+                *count += 1;
+                members += 1;
+                group.members.extend_from_slice(parts);
+            } else {
+                parts.iter().for_each(|part| draft.lose_member(part, &why));
+            }
+        }
+    }
+    draft.groups = groups;
+}
+
+/// Removes empty groups, and everything that refers to a removed group, with a note.
+fn drop_dangling(draft: &mut Draft) {
     drop_empty(draft);
     let names = |draft: &Draft| -> BTreeSet<String> {
         let groups = draft.groups.iter();
@@ -260,11 +283,10 @@ fn prefer_by_score(group: &mut Group) {
     }
 }
 
-/// Removes addresses that cannot be pinged from the LAN port, with a note.
-fn pingable(draft: &mut Draft, lan: &Lan<'_>) {
+/// Removes addresses that cannot be pinged from a LAN, with a note.
+fn pingable(draft: &mut Draft, network: &Network) {
     for (address, place) in std::mem::take(&mut draft.ping) {
-        let family = |net: &lan::Net| net.is_v4() == address.is_ipv4();
-        let why = if !lan.nets.iter().any(family) {
+        let why = if !network.has_family_of(address) {
             "the LAN NICs have no address of this family".to_owned()
         } else if draft.ping.len() == PINGS {
             format!("at most {PINGS} ping targets are supported")

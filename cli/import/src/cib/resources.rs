@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::super::agents::{is_in, is_secret, is_word, no_place, recipe, setting};
-use super::super::draft::{Failback, Group, Member, Service, Vip, Words, quoted};
-use super::super::haresources::{self, port_of};
+use super::super::draft::{Failback, Group, Member, Service, Words, quoted};
+use super::super::haresources;
+use super::super::network::{Interface, Vip};
 use super::super::reasons::reason;
 use super::super::storage::{is_drbd, is_file_system};
 use super::super::time::Time;
@@ -402,8 +403,7 @@ impl<'a> Reader<'a> {
             };
             let known = ["ip", "ipv6addr", "cidr-netmask", "netmask", "nic"];
             if !known.contains(&name.as_str()) && !is_in(META, &name) {
-                let why = "not needed: the network of a VIP selects its NIC, and a move is always \
-                     announced";
+                let why = "not needed: a VIP has no such setting, and a move is always announced";
                 let what = format!("{id}: {}", setting(&name, &value));
                 self.draft.note(&set.place, &what, why);
             }
@@ -424,13 +424,9 @@ impl<'a> Reader<'a> {
         }
         let mask = words.get("cidr-netmask").or(words.get("netmask"));
         let mask = mask.and_then(|mask| haresources::prefix(address, mask));
-        Some(Member::Vip(Vip {
-            name: self.draft.fresh(id),
-            address,
-            prefix: mask.or(prefix),
-            port: words.get("nic").map(|nic| port_of(nic)),
-            place: node.place.clone(),
-        }))
+        let interface = words.get("nic").and_then(|nic| Interface::parse(nic));
+        let vip = Vip::new((address, mask.or(prefix)), interface, &node.place);
+        Some(Member::Vip(Vip { name: id.to_owned(), ..vip }))
     }
 }
 

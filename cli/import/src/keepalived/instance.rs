@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::super::draft::{Draft, Failback, Place, Vip};
-use super::super::haresources::{NO_ADDRESS, address, port_of};
+use super::super::draft::{Draft, Failback, Place, Weight};
+use super::super::haresources::{NO_ADDRESS, address};
+use super::super::network::{Interface, Vip};
 use super::super::reasons::reason;
 use super::super::time::Time;
 use super::language::{Statement, named};
-use super::shown;
+use super::{routes, shown};
 
 /// Priority of the address owner, and the default priority.
 const OWNER: u8 = 255;
@@ -27,8 +28,11 @@ pub(super) struct Instance {
     pub(super) failback: Failback,
     pub(super) router: Option<String>,
     pub(super) vips: Vec<Vip>,
+    /// The interface of its adverts.
+    pub(super) interface: Option<Interface>,
     /// The node's own address.
     pub(super) own: Option<IpAddr>,
+    /// The receivers of unicast adverts.
     pub(super) peers: BTreeSet<IpAddr>,
     /// The interval between two adverts, and its line.
     pub(super) advert: (Time, Option<Place>),
@@ -40,7 +44,6 @@ impl Instance {
         let mut priority = None;
         let mut delay = None;
         let mut nopreempt = false;
-        let mut port = None;
         let mut instance = Self {
             name: block.word(1).to_owned(),
             place: block.place.clone(),
@@ -49,6 +52,7 @@ impl Instance {
             failback: Failback::Auto,
             router: None,
             vips: Vec::new(),
+            interface: None,
             own: None,
             peers: BTreeSet::new(),
             advert: (ADVERT, None),
@@ -65,7 +69,10 @@ impl Instance {
                 "preempt" => nopreempt = false,
                 "preempt_delay" if let Some(time) = Time::read(value) => delay = Some(time),
                 "preempt_delay" if value.parse::<f64>().is_ok_and(|delay| delay <= 0.0) => {}
-                "interface" | "dev" => port = Some(port_of(value)),
+                "interface" | "dev" => instance.interface = Interface::parse(value),
+                "virtual_routes" => routes::read(draft, line),
+                // Read below.
+                "unicast_peer" => {}
                 "virtual_router_id" => instance.router = Some(value.to_owned()),
                 "advert_int" if let Some(time) = Time::read(value) => {
                     instance.advert = (time, Some(line.place.clone()));
@@ -83,9 +90,15 @@ impl Instance {
             }
         }
         let peers = named(block.inside(), "unicast_peer").flat_map(Statement::inside);
-        instance.peers = peers.filter_map(|it| it.word(0).parse().ok()).collect();
+        for peer in peers {
+            match peer.word(0).parse() {
+                Ok(address) if Some(address) == instance.own => {}
+                Ok(address) => drop(instance.peers.insert(address)),
+                Err(_) => draft.note(&peer.place, &shown(peer), "not a numeric address"),
+            }
+        }
         for vip in &mut instance.vips {
-            vip.port = vip.port.take().or_else(|| port.clone());
+            vip.interface = vip.interface.take().or_else(|| instance.interface.clone());
         }
         // The same rules as in keepalived, whatever the order of the lines.
         let master = state.as_deref() == Some("MASTER");
@@ -107,7 +120,7 @@ impl Instance {
 
     fn addresses(&mut self, draft: &mut Draft, lines: &[Statement]) {
         for line in lines {
-            let Some((address, prefix)) = address(line.word(0)) else {
+            let Some(address) = address(line.word(0)) else {
                 let why = match line.word(0).contains('$') {
                     true => "this variable is not defined in the given files",
                     false => NO_ADDRESS,
@@ -116,20 +129,14 @@ impl Instance {
                 continue;
             };
             let words = || line.words.iter().map(String::as_str);
-            let port = words().skip_while(|word| *word != "dev").nth(1);
+            let interface = words().skip_while(|word| *word != "dev").nth(1);
+            let mut vip = Vip::new(address, interface.and_then(Interface::parse), &line.place);
             let mut other = words().skip(1).step_by(2);
             if other.any(|word| !["dev", "brd", "broadcast"].contains(&word)) {
                 let why = "imported as a VIP, without the options after the address";
-                draft.note(&line.place, &shown(line), why);
+                vip.remark(Weight::Different, &line.place, why.to_owned());
             }
-            self.vips.push(Vip {
-                name: String::new(),
-                address,
-                // In VRRP, an address without a prefix length is a host address.
-                prefix: prefix.filter(|_| line.word(0).contains('/')),
-                port: port.map(port_of),
-                place: line.place.clone(),
-            });
+            self.vips.push(vip);
         }
     }
 }

@@ -1,9 +1,10 @@
 //! Combines all nodes' parts of a VRRP instance. The order of the files makes no difference.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::draft::{Draft, Failback, Group, Member, Vip, tidy};
+use super::super::draft::{Draft, Failback, Group, Member, Weight, tidy};
+use super::super::network::{Medium, NodeAddress, Traffic};
 use super::language::{Statement, named};
 use super::{View, instance::Instance};
 
@@ -27,6 +28,8 @@ pub(super) fn join(draft: &mut Draft, views: &[View]) {
     }
     let mut homes: BTreeMap<String, usize> = BTreeMap::new();
     for mut parts in joined {
+        let medium = medium(draft, &parts);
+        draft.media.push(medium);
         // Highest priority first. Ties go to the higher address, as in VRRP.
         let named = parts[0].1.vips.clone();
         parts.sort_by_key(|(_, it)| Reverse((it.priority, it.own)));
@@ -36,7 +39,7 @@ pub(super) fn join(draft: &mut Draft, views: &[View]) {
             if let Member::Vip(vip) = member
                 && let Some(there) = named.iter().find(|there| there.address == vip.address)
             {
-                vip.port.clone_from(&there.port);
+                vip.interface.clone_from(&there.interface);
             }
         }
         let sync = parts.iter().find_map(|(view, it)| sync_group(view, it));
@@ -61,6 +64,30 @@ pub(super) fn join(draft: &mut Draft, views: &[View]) {
             }
         }
     }
+}
+
+/// The network that carried the adverts of an instance.
+fn medium(draft: &Draft, parts: &Parts<'_>) -> Medium {
+    let own = |(view, it): &(&View, &Instance)| {
+        Some(NodeAddress { node: Some(view.node.clone()), address: it.own? })
+    };
+    let mut addresses: Vec<NodeAddress> = parts.iter().filter_map(own).collect();
+    let peers: BTreeSet<_> = parts.iter().flat_map(|(_, it)| &it.peers).collect();
+    for peer in &peers {
+        if addresses.iter().any(|own| own.address == **peer) {
+            continue;
+        }
+        // A peer is a node that has no other address, and does not list this one itself.
+        let is_other = |node: &&String| {
+            addresses.iter().all(|own| own.node.as_ref() != Some(node))
+                && !parts.iter().any(|(view, it)| view.node == **node && it.peers.contains(peer))
+        };
+        let node = draft.nodes.iter().map(|node| &node.name).find(is_other).cloned();
+        addresses.push(NodeAddress { node, address: **peer });
+    }
+    let (_, first) = parts[0];
+    let traffic = if peers.is_empty() { Traffic::Link } else { Traffic::Udp };
+    Medium { traffic, interface: first.interface.clone(), addresses, place: first.place.clone() }
 }
 
 /// Whether two nodes' files describe the same instance: they share an address, or have the same
@@ -91,21 +118,22 @@ fn group(draft: &mut Draft, parts: &Parts<'_>, views: &[View]) -> Group {
     };
     for (view, instance) in parts {
         for vip in &instance.vips {
-            let mut known = group.members.iter().filter_map(Member::vip);
+            let mut known = group.members.iter_mut().filter_map(Member::vip_mut);
             if let Some(known) = known.find(|known| known.address == vip.address) {
                 if known.prefix != vip.prefix {
                     let why =
                         format!("{} has a different prefix length, which is used", known.place);
-                    draft.note(&vip.place, &vip.address.to_string(), &why);
+                    known.remark(Weight::Different, &vip.place, why);
                 }
+                known.remarks.extend_from_slice(&vip.remarks);
                 continue;
             }
+            let mut new = vip.clone();
             if let Some((other, _)) = parts.iter().find(|(_, it)| !it.has(vip)) {
                 let why = "does not have this address: imported for all nodes";
-                let why = format!("{} {why}", other.file);
-                draft.note(&vip.place, &vip.address.to_string(), &why);
+                new.remark(Weight::Different, &vip.place, format!("{} {why}", other.file));
             }
-            group.members.push(Member::Vip(Vip { name: draft.fresh("vip"), ..vip.clone() }));
+            group.members.push(Member::Vip(new));
         }
         // Only the node with the highest priority can preempt another one, so its setting counts.
         if instance.failback != first.failback {

@@ -4,7 +4,7 @@ use kodo_config::{Cluster, Secret, Severity};
 
 use super::super::draft::{Draft, Group, Place, Words};
 use super::super::time::Time;
-use super::lan::Lan;
+use super::network::Network;
 use super::render::render;
 use super::timing;
 
@@ -12,13 +12,13 @@ use super::timing;
 const SHORTER: [Time; 4] = [Time(20_000), Time(15_000), Time(10_000), Time(5_000)];
 
 /// Runs the checker on the cluster file of a draft. Returns its first error.
-pub(super) fn validate(draft: &Draft, lan: &Lan<'_>) -> Result<(), String> {
+pub(super) fn validate(draft: &Draft, network: &Network) -> Result<(), String> {
     // The operator writes the password files later.
     let load = |secret, name: &str| match secret {
         Secret::Password => Ok("placeholder".to_owned()),
         _ => Err(format!("{name} is not read")),
     };
-    let parsed = Cluster::parse("cluster.toml", &render(draft, lan), &load);
+    let parsed = Cluster::parse("cluster.toml", &render(draft, network), &load);
     parsed.map(drop).map_err(|items| {
         let mut items = items.into_iter();
         let error = items.find(|item| item.severity == Severity::Error);
@@ -37,34 +37,41 @@ fn only_nodes(draft: &Draft) -> Draft {
     bare
 }
 
-/// Removes replication addresses that cannot be those of a crossover link.
-pub(super) fn replication(draft: &mut Draft, lan: &Lan<'_>) {
-    let Some(volume) = draft.groups.iter().find_map(Group::volume).cloned() else { return };
-    if let Err(why) = validate(&only_nodes(draft), lan) {
-        for at in 0..draft.nodes.len() {
-            if let Some(address) = draft.nodes[at].replication.take() {
-                draft.note(&volume.place, &format!("DRBD address {address}"), &refusal(&why));
-            }
-        }
+/// Runs the checker on the nodes of a draft alone.
+pub(super) fn validate_nodes(draft: &Draft, network: &Network) -> Result<(), String> {
+    validate(&only_nodes(draft), network)
+}
+
+pub(super) fn udp_port(draft: &mut Draft, network: &Network) {
+    let mut trial = only_nodes(draft);
+    trial.udp_port = draft.udp_port;
+    if let (Some(port), Err(why)) = (draft.udp_port, validate(&trial, network)) {
+        draft.udp_port = None;
+        draft.note(&first_file(draft), &format!("UDP port {port}"), &refusal(&why));
     }
 }
 
-pub(super) fn pings(draft: &mut Draft, lan: &Lan<'_>) {
+/// The place for a note on a setting whose line is unknown.
+fn first_file(draft: &Draft) -> Place {
+    Place::new(draft.listed.as_deref().unwrap_or("the old files"), 1)
+}
+
+pub(super) fn pings(draft: &mut Draft, network: &Network) {
     let mut trial = only_nodes(draft);
     for (address, place) in std::mem::take(&mut draft.ping) {
         trial.ping = vec![(address, place.clone())];
-        match validate(&trial, lan) {
+        match validate(&trial, network) {
             Ok(()) => draft.ping.push((address, place)),
             Err(why) => draft.note(&place, &format!("ping {address}"), &refusal(&why)),
         }
     }
 }
 
-pub(super) fn fences(draft: &mut Draft, lan: &Lan<'_>) {
+pub(super) fn fences(draft: &mut Draft, network: &Network) {
     let mut trial = only_nodes(draft);
     for fence in std::mem::take(&mut draft.fences) {
         trial.fences.push(fence);
-        if let Err(why) = validate(&trial, lan)
+        if let Err(why) = validate(&trial, network)
             && let Some(fence) = trial.fences.pop()
         {
             let what = format!("the fence device of {}", fence.node);
@@ -74,12 +81,12 @@ pub(super) fn fences(draft: &mut Draft, lan: &Lan<'_>) {
     draft.fences = trial.fences;
 }
 
-pub(super) fn volumes(draft: &mut Draft, lan: &Lan<'_>) {
+pub(super) fn volumes(draft: &mut Draft, network: &Network) {
     let mut trial = only_nodes(draft);
     for at in 0..draft.groups.len() {
         let Some(volume) = draft.groups[at].volume().cloned() else { continue };
         trial.groups = vec![Group { words: Vec::new(), ..draft.groups[at].clone() }];
-        if let Err(why) = validate(&trial, lan) {
+        if let Err(why) = validate(&trial, network) {
             draft.groups[at].members.retain(|member| member.volume().is_none());
             let what = format!("the file system at {}", volume.mount);
             draft.lost(&volume.place, &what, &refusal(&why));
@@ -88,15 +95,15 @@ pub(super) fn volumes(draft: &mut Draft, lan: &Lan<'_>) {
 }
 
 /// Removes settings of groups.
-pub(super) fn settings(draft: &mut Draft, lan: &Lan<'_>) {
-    let timing = draft.timing.take();
-    if validate(draft, lan).is_err() {
+pub(super) fn settings(draft: &mut Draft, network: &Network) {
+    let (timing, serial) = (draft.timing.take(), std::mem::take(&mut draft.serial));
+    if validate(draft, network).is_err() {
         let groups = draft.groups.iter_mut();
         let words: Vec<Words> = groups.map(|it| std::mem::take(&mut it.words)).collect();
         for (at, words) in words.into_iter().enumerate() {
             for word in words {
                 draft.groups[at].words.push(word);
-                if let Err(why) = validate(draft, lan)
+                if let Err(why) = validate(draft, network)
                     && let Some((key, value)) = draft.groups[at].words.pop()
                 {
                     let Group { name, place, .. } = &draft.groups[at];
@@ -106,11 +113,11 @@ pub(super) fn settings(draft: &mut Draft, lan: &Lan<'_>) {
             }
         }
     }
-    draft.timing = timing;
+    (draft.timing, draft.serial) = (timing, serial);
 }
 
 /// Removes slow serial links, shortens the deadtime, or removes the old timing.
-pub(super) fn timing(draft: &mut Draft, lan: &Lan<'_>) {
+pub(super) fn timing(draft: &mut Draft, network: &Network) {
     let old = draft.timing.as_ref().map(|old| (old.deadtime, old.place.clone()));
     if let Some((deadtime, Some(place))) = &old
         && *deadtime > timing::DEADTIME_MAX
@@ -119,9 +126,9 @@ pub(super) fn timing(draft: &mut Draft, lan: &Lan<'_>) {
         let why = format!("the maximum is {}, so failover starts sooner", timing::DEADTIME_MAX);
         draft.lost(place, &what, &why);
     }
-    let Err(why) = validate(draft, lan) else { return };
+    let Err(why) = validate(draft, network) else { return };
     let serial = std::mem::take(&mut draft.serial);
-    if validate(draft, lan).is_ok() {
+    if validate(draft, network).is_ok() {
         for (line, place) in serial {
             draft.note(&place, &format!("serial {line}"), &refusal(&why));
         }
@@ -129,9 +136,8 @@ pub(super) fn timing(draft: &mut Draft, lan: &Lan<'_>) {
     }
     draft.serial = serial;
     let Some((deadtime, place)) = old else { return };
-    let first = || Place::new(draft.listed.as_deref().unwrap_or("the old files"), 1);
-    let place = place.unwrap_or_else(first);
-    let instead = match shorten_deadtime(draft, lan, deadtime) {
+    let place = place.unwrap_or_else(|| first_file(draft));
+    let instead = match shorten_deadtime(draft, network, deadtime) {
         Some(shorter) => format!("the deadtime is {shorter} instead"),
         None => {
             draft.timing = None;
@@ -143,12 +149,12 @@ pub(super) fn timing(draft: &mut Draft, lan: &Lan<'_>) {
 }
 
 /// Sets the longest deadtime below the old one that the checker accepts, if there is one.
-fn shorten_deadtime(draft: &mut Draft, lan: &Lan<'_>, old: Time) -> Option<Time> {
+fn shorten_deadtime(draft: &mut Draft, network: &Network, old: Time) -> Option<Time> {
     SHORTER.into_iter().filter(|shorter| *shorter < old).find(|shorter| {
         if let Some(timing) = &mut draft.timing {
             timing.deadtime = *shorter;
             timing.source = format!("shorter than the old deadtime of {old}; see the notes");
         }
-        validate(draft, lan).is_ok()
+        validate(draft, network).is_ok()
     })
 }

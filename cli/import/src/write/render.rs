@@ -1,5 +1,6 @@
 //! Writes the text of the cluster file.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -7,13 +8,12 @@ use kodo_config::secrets::hex;
 
 use super::super::agents::database;
 use super::super::draft::{
-    Draft, Failback, Group, Machine, Member, Service, Vip, Words, listed, quoted,
+    Draft, Failback, Group, Machine, Member, Service, Words, listed, quoted,
 };
 use super::super::storage::Volume;
 use super::super::time::Time;
-use super::lan::{Lan, Net};
-use super::timing;
-use super::volumes::crossover_prefix;
+use super::network::{self, Net, Network};
+use super::{lists, timing};
 
 /// Placeholders for keys. `kodo check` recognises them by their first words.
 const NO_KEY: &[u8; 32] = b"kodo import, not a key. Replace.";
@@ -25,22 +25,9 @@ const UNROUTED: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
 /// The default `failure_timeout` of a group.
 const FAILURE_TIMEOUT: Time = Time(600_000);
 
-/// Prefix of a placeholder for an unknown MAC address.
-const NO_MAC: &str = "02:00:00:00";
-
-pub(super) fn render(draft: &Draft, lan: &Lan<'_>) -> String {
+pub(super) fn render(draft: &Draft, network: &Network) -> String {
     let mut out = String::new();
-    let pings = || draft.ping.iter().map(|(address, _)| *address);
-    let mut taken: Vec<IpAddr> = draft.vips().map(|vip| vip.address).collect();
-    taken.extend(lan.known.nodes.iter().map(|node| node.address));
-    taken.extend(draft.nodes.iter().filter_map(|node| node.address));
-    taken.extend(pings().chain(lan.known.gateway));
-    taken.extend(draft.fences.iter().filter_map(|fence| fence.address.clone().ok()));
-    let first = lan.nets[0];
-    let mut gateways = lan.known.gateway.into_iter().chain(pings());
-    let gateway = gateways.find(|it| first.takes(*it));
-    let gateway = gateway.or_else(|| first.free(&taken));
-    taken.extend(gateway);
+    let mut taken = network.taken.clone();
     let cluster = draft.cluster.as_deref().unwrap_or("imported");
     let _ = write!(
         out,
@@ -56,20 +43,32 @@ pub(super) fn render(draft: &Draft, lan: &Lan<'_>) -> String {
             "profile = \"prompt\"   # without the old timing below, failover starts after 215ms\n",
         );
     }
-    let mut ping: Vec<IpAddr> = pings().collect();
+    if network.has_udp() {
+        let _ = match draft.udp_port {
+            Some(port) => {
+                writeln!(out, "udp_port = {port}   # of heartbeats, as in the old cluster")
+            }
+            None => writeln!(
+                out,
+                "# Heartbeats use UDP: firewalls must pass `udp_port`, by default 5582."
+            ),
+        };
+    }
+    let mut ping: Vec<IpAddr> = draft.ping.iter().map(|(address, _)| *address).collect();
     let mut mark = "";
     let (policy, remark) = split_brain(draft);
     let _ = writeln!(out, "split_brain = \"{policy}\"{remark}");
     if policy == "ping" && ping.is_empty() {
-        ping.extend(gateway);
+        ping.extend(network.ping);
         mark = "   # REPLACE: an address that every client depends on, such as the gateway";
     }
     if !ping.is_empty() {
         let _ = writeln!(out, "ping = [{}]{mark}", listed(ping));
     }
     if policy == "witness" {
-        let address = first.free(&taken).unwrap_or(IpAddr::V4(UNROUTED));
-        taken.push(address);
+        let address = network.home.and_then(|net| net.free(&taken).next());
+        let address = address.unwrap_or(IpAddr::V4(UNROUTED));
+        taken.insert(address);
         let _ = write!(
             out,
             "\n[witness]\naddress = \"{address}\"   # REPLACE: a third machine that runs `kodo witness`\n\
@@ -92,17 +91,14 @@ pub(super) fn render(draft: &Draft, lan: &Lan<'_>) -> String {
         }
     }
     for (index, node) in draft.nodes.iter().enumerate() {
-        machine(&mut out, draft, lan, (index, node), gateway, &mut taken);
+        machine(&mut out, draft, network, index, node);
         fences(&mut out, draft, node, &mut taken);
     }
     let mut ports = Vec::new();
-    for member in draft.groups.iter().flat_map(|group| &group.members) {
-        match member {
-            Member::Vip(vip) => {
-                let Vip { name, address, .. } = vip;
-                let prefix = vip.prefix.unwrap_or(24);
-                let _ = writeln!(out, "\n[[vip]]   # {}\nname = \"{name}\"", vip.place);
-                let _ = writeln!(out, "address = \"{address}/{prefix}\"");
+    for parts in draft.groups.iter().flat_map(|it| it.members.chunk_by(Member::is_listed_with)) {
+        match &parts[0] {
+            Member::Vip(_) => {
+                lists::table(&mut out, &parts.iter().filter_map(Member::vip).collect::<Vec<_>>());
             }
             Member::Service(known) => {
                 let port = free_port(known, &ports);
@@ -138,18 +134,6 @@ fn split_brain(draft: &Draft) -> (&'static str, &'static str) {
     }
 }
 
-/// Whether the nodes have a second link. One that ends at a node must begin at another, so all
-/// nodes get the NIC.
-fn has_crossover(draft: &Draft, lan: &Lan<'_>) -> bool {
-    // A VLAN such as `eth0.7` is on the NIC `eth0`.
-    let is_on = |port: &str, medium: &str| port.split('.').next() == medium.split('.').next();
-    let lan_port = draft.vips().find_map(|vip| vip.port.as_ref());
-    draft.media.len() > 1
-        || lan_port.is_some_and(|port| draft.media.iter().any(|medium| !is_on(port, medium)))
-        || draft.nodes.iter().any(|node| node.replication.is_some())
-        || lan.known.nodes.iter().any(|node| node.macs.len() > 1)
-}
-
 /// A database keeps its port. Other services get 80, 8080 and the following ports.
 fn free_port(service: &Service, taken: &[u16]) -> u16 {
     let own =
@@ -158,7 +142,7 @@ fn free_port(service: &Service, taken: &[u16]) -> u16 {
     ports.find(|port| !taken.contains(port)).unwrap_or(u16::MAX)
 }
 
-fn fences(out: &mut String, draft: &Draft, node: &Machine, taken: &mut Vec<IpAddr>) {
+fn fences(out: &mut String, draft: &Draft, node: &Machine, taken: &mut BTreeSet<IpAddr>) {
     let own = draft.fences.iter().filter(|fence| fence.node == node.name);
     for (level, fence) in (1..).zip(own) {
         let _ = writeln!(out, "\n[[node.fence]]   # {}\nkind = \"{}\"", fence.place, fence.kind);
@@ -166,8 +150,8 @@ fn fences(out: &mut String, draft: &Draft, node: &Machine, taken: &mut Vec<IpAdd
             Ok(address) => quoted(address),
             Err(name) => {
                 let unrouted = IpAddr::V4(UNROUTED);
-                let address = Net::of(unrouted, 24).free(taken).unwrap_or(unrouted);
-                taken.push(address);
+                let address = Net::of(unrouted, 24).free(taken).next().unwrap_or(unrouted);
+                taken.insert(address);
                 format!("\"{address}\"   # REPLACE: the numeric address of {name}")
             }
         };
@@ -203,65 +187,11 @@ fn volume(out: &mut String, volume: &Volume) {
     }
 }
 
-fn machine(
-    out: &mut String,
-    draft: &Draft,
-    lan: &Lan<'_>,
-    (index, node): (usize, &Machine),
-    gateway: Option<IpAddr>,
-    taken: &mut Vec<IpAddr>,
-) {
-    let told = lan.known.nodes.iter().find(|n| n.name == node.name);
-    let remark = node.remark.as_ref().filter(|_| told.is_none());
+fn machine(out: &mut String, draft: &Draft, network: &Network, index: usize, node: &Machine) {
+    let remark = node.remark.as_ref().filter(|_| !network.describes(&node.name));
     let remark = remark.map_or_else(String::new, |remark| format!("   # {remark}"));
     let _ = writeln!(out, "\n[[node]]\nname = \"{}\"{remark}", node.name);
-    let chosen = match lan.chosen {
-        true => {
-            "   # a choice: the old VIPs were on several LANs, and only one is imported; see the notes"
-        }
-        false => "",
-    };
-    let _ = writeln!(out, "\n[[node.nic]]\nrole = \"lan\"{chosen}");
-    mac(out, told.and_then(|n| n.macs.first()), index, 0);
-    let mut own = Vec::new();
-    let mut marks: Vec<&str> = Vec::new();
-    for net in &lan.nets {
-        let known = told.map(|n| n.address).filter(|a| net.holds(*a));
-        let known = known.or(node.address.filter(|a| net.takes(*a)));
-        if known.is_none() {
-            marks.push("the node's own address");
-        }
-        let Some(address) = known.or_else(|| net.free(taken)) else {
-            continue;
-        };
-        taken.push(address);
-        if net.guessed {
-            marks.push("the LAN's prefix length");
-        }
-        own.push(format!("{address}/{}", net.of.prefix));
-    }
-    marks.dedup();
-    let mark = match marks.is_empty() {
-        true => String::new(),
-        false => format!("   # REPLACE: {}", marks.join(", and ")),
-    };
-    let _ = writeln!(out, "address = [{}]{mark}", listed(own));
-    if let Some(gateway) = gateway {
-        let mark = match lan.known.gateway == Some(gateway) {
-            true => "",
-            false => "   # REPLACE: the network's gateway",
-        };
-        let _ = writeln!(out, "gateway = [\"{gateway}\"]{mark}");
-    }
-    if has_crossover(draft, lan) {
-        out.push_str("\n[[node.nic]]\nrole = \"crossover\"   # a direct cable between the nodes\n");
-        mac(out, told.and_then(|n| n.macs.get(1)), index, 1);
-        if let Some(address) = node.replication {
-            let prefix = crossover_prefix(draft).unwrap_or(24);
-            let mark = "REPLACE: the prefix length, which DRBD's files lack";
-            let _ = writeln!(out, "address = [\"{address}/{prefix}\"]   # {mark}");
-        }
-    }
+    network::text::ports(out, network, index, &node.name);
     if draft.nodes.len() == 2 && !draft.serial.is_empty() {
         // ttyS0 is reserved for the console.
         let serial: Vec<&str> = draft.serial.keys().map(String::as_str).collect();
@@ -277,15 +207,6 @@ fn lines(out: &mut String, words: &Words) {
     for (key, value) in words {
         let _ = writeln!(out, "{key} = {value}");
     }
-}
-
-fn mac(out: &mut String, told: Option<&String>, node: usize, port: usize) {
-    let (node, port) = (node + 1, port + 1);
-    let mac = match told {
-        Some(mac) => quoted(mac),
-        None => format!("\"{NO_MAC}:{node:02x}:{port:02x}\"   # REPLACE: the NIC's MAC address"),
-    };
-    let _ = writeln!(out, "mac = {mac}");
 }
 
 fn service(out: &mut String, service: &Service, port: u16) {
@@ -332,13 +253,13 @@ fn service(out: &mut String, service: &Service, port: u16) {
 
 fn group(out: &mut String, draft: &Draft, group: &Group) {
     let Group { name, place, .. } = group;
-    let members = listed(group.members.iter().map(Member::name));
-    let order = match group.members.len() {
+    let members = || group.members.chunk_by(Member::is_listed_with).map(|parts| parts[0].name());
+    let order = match members().count() {
         0 | 1 => "",
         _ => "   # started in this order, stopped in reverse",
     };
     let _ = writeln!(out, "\n[[group]]   # {place}\nname = \"{name}\"");
-    let _ = writeln!(out, "members = [{members}]{order}");
+    let _ = writeln!(out, "members = [{}]{order}", listed(members()));
     if let Some(clone) = &group.promotes {
         let why = "one instance of this clone is promoted, on the node that runs this group";
         let _ = writeln!(out, "promotes = \"{clone}\"   # {why}");

@@ -1,13 +1,11 @@
 //! Completes the volumes: one for each group, mirrored or shared, with its nodes, its replication
 //! addresses and the database that needs it.
 
-use std::net::IpAddr;
-
 use super::super::agents::database;
 use super::super::draft::{Draft, Group, Member, is_host, tidy};
 use super::super::drbd::Resource;
+use super::super::network::{Medium, NodeAddress, Traffic};
 use super::super::storage::{Mirror, Volume};
-use super::lan::{Lan, Net};
 
 /// Where the database recipes keep their data.
 const DATA: &str = "/data";
@@ -93,15 +91,21 @@ fn first_volume(draft: &mut Draft, group: &mut Group) -> Option<Volume> {
 }
 
 fn replication_addresses(draft: &mut Draft, resource: &Resource) {
+    let mut addresses = Vec::new();
     for (host, address) in &resource.hosts {
-        let name = draft.find(host).map(|node| node.name.clone());
-        match draft.nodes.iter_mut().find(|node| Some(&node.name) == name.as_ref()) {
-            Some(node) => node.replication = node.replication.or(*address),
+        match draft.find(host).map(|node| node.name.clone()) {
+            node @ Some(_) => {
+                addresses.extend(address.map(|address| NodeAddress { node, address }))
+            }
             None => {
                 let what = format!("DRBD resource {}: on {}", tidy(&resource.name), tidy(host));
                 draft.note(&resource.place, &what, "this host is not a node of the cluster");
             }
         }
+    }
+    if !addresses.is_empty() {
+        let place = resource.place.clone();
+        draft.media.push(Medium { traffic: Traffic::Other, interface: None, addresses, place });
     }
 }
 
@@ -124,20 +128,6 @@ fn two_replicas(draft: &Draft, group: &mut Group, resource: Option<&Resource>) {
         group.doubt = Some("REPLACE: the two nodes that have a replica of the volume");
     }
     (group.prefer, group.only) = (nodes, true);
-}
-
-/// Uses each replication address on the NIC whose network has it: the LAN's or the crossover's.
-pub(super) fn assign_addresses(draft: &mut Draft, lan: &Lan<'_>) {
-    for node in &mut draft.nodes {
-        let is_on_lan = |address: &mut IpAddr| lan.nets.iter().any(|net| net.takes(*address));
-        node.address = node.address.or(node.replication.take_if(is_on_lan));
-    }
-}
-
-/// The prefix length of the crossover network. DRBD's files do not have it.
-pub(super) fn crossover_prefix(draft: &Draft) -> Option<u8> {
-    let addresses: Vec<IpAddr> = draft.nodes.iter().filter_map(|node| node.replication).collect();
-    Net::around(&addresses).map(|net| net.of.prefix)
 }
 
 fn is_database(member: &Member) -> bool {

@@ -187,7 +187,7 @@ fn only_its_agents_take_ipv6_addresses() {
     let line = "ash IPv6addr::fd00::5/64/eth0 IPv6addr::fd00:0:0:0:0:0:0:6/64 db::/srv cafe::7\n";
     let text = text_of(&[("haresources", line)]);
     has(&text, &["\"fd00::5/64\"", "\"fd00::6/64\"", ":1: db\n", ":1: cafe\n"]);
-    assert_eq!(text.matches("[[vip]]").count(), 2, "{text}");
+    assert_eq!(text.matches("[[vip]]").count(), 1, "{text}");
 }
 
 #[test]

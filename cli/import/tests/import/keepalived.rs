@@ -107,7 +107,7 @@ fn the_language_is_keepaliveds_own() {
             "/bin/logger ...",
         ],
     );
-    has(&text, &["address = [\"10.2.0.2/24\", \"fd00:2::1/64\"]   # REPLACE"]);
+    has(&text, &["address = [\"10.2.0.2/24\", \"fd00:2::2/64\"]   # REPLACE"]);
     lacks(&text, &["SECRET", "awk"]);
 }
 
@@ -179,7 +179,7 @@ fn a_sync_group_is_one_group() {
         + &instance("priority 120").replace("WEB", "IN").replace(".50", ".51");
     has(
         &text_of(&[("keepalived.conf", &conf)]),
-        &["name = \"DOOR\"\nmembers = [\"vip\", \"vip-2\"]"],
+        &["name = \"DOOR\"\nmembers = [\"vip\"]", "[\"10.2.0.50/24\", \"10.2.0.51/24\"]"],
     );
 }
 
@@ -233,6 +233,6 @@ fn a_backslash_never_continues_a_comment() {
         let bytes = [before.as_bytes(), comment, after.as_bytes()].concat();
         let file = kodo_import::Source { path: "keepalived.conf".to_owned(), bytes };
         let made = kodo_import::import(&[file], &Default::default()).expect("a cluster file");
-        has(&made.text, &["address = \"10.2.0.50/24\""]);
+        has(&made.text, &["\"10.2.0.50/24\""]);
     }
 }

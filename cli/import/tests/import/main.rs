@@ -4,6 +4,8 @@ mod fences;
 mod formats;
 mod heartbeat;
 mod keepalived;
+mod lists;
+mod media;
 mod networks;
 mod pacemaker;
 mod properties;

@@ -1,0 +1,167 @@
+//! Makes a LAN for each interface with VIPs, and finds its networks.
+
+use std::net::IpAddr;
+
+use super::super::super::draft::{Draft, Member, Weight};
+use super::super::super::network::{Interface, Vip};
+use super::subnet::is_unicast;
+use super::{Net, Network, Port, note_interface};
+
+/// Adds the LANs, and sets `lan` of every VIP.
+pub(super) fn add(network: &mut Network, draft: &mut Draft) {
+    draft.leave_out(|vip| match &vip.interface {
+        _ if !is_unicast(vip.address) => {
+            Some("a VIP cannot be a link-local, loopback or multicast address".to_owned())
+        }
+        Some(interface) => {
+            Some(format!("it was on {}: {}", interface.name, interface.unsupported()?))
+        }
+        None => None,
+    });
+    guess_devices(draft);
+    let vips: Vec<Vip> = draft.vips().cloned().collect();
+    let mut refusal = String::new();
+    for vip in &vips {
+        let Some(interface) = &vip.interface else { continue };
+        let is_placed = |port: &Port| port.is(interface) || port.holds(vip.address);
+        if network.ports.iter().any(is_placed) {
+            continue;
+        }
+        let nets = networks(network, draft, &vips, Some(interface));
+        match network.push(Port { interface: Some(interface.clone()), nets, ..Port::default() }) {
+            Ok(_) => note_interface(draft, interface, &vip.place),
+            Err(why) => refusal = why,
+        }
+    }
+    for net in networks(network, draft, &vips, None) {
+        // An IPv6 network is most likely beside an IPv4 network.
+        let lacks_v6 = |port: &&mut Port| !net.is_v4() && port.nets.iter().all(Net::is_v4);
+        if let Some(port) = network.ports.iter_mut().find(lacks_v6) {
+            port.nets.push(net);
+        } else if let Err(why) = network.push(Port { nets: vec![net], ..Port::default() }) {
+            refusal = why;
+        }
+    }
+    if network.ports.is_empty() {
+        network.ports.push(Port::default());
+    }
+    draft.leave_out(|vip| (!place(network, vip, refusal.is_empty())).then(|| refusal.clone()));
+}
+
+/// Puts VLANs with names such as `vlan53` on the first NIC or bond that has a VIP.
+fn guess_devices(draft: &mut Draft) {
+    let mut devices = draft.vips().filter_map(|vip| Some(vip.interface.as_ref()?.device.clone()));
+    let Some(first) = devices.find(|device| !device.is_empty()) else { return };
+    drop(devices);
+    let members = draft.groups.iter_mut().flat_map(|group| &mut group.members);
+    let of_vips = members.filter_map(Member::vip_mut).map(|vip| &mut vip.interface);
+    let of_media = draft.media.iter_mut().map(|medium| &mut medium.interface);
+    for interface in of_vips.chain(of_media).flatten().filter(|it| it.device.is_empty()) {
+        interface.device.clone_from(&first);
+    }
+}
+
+/// The networks of the VIPs of one interface, or of those without one, that no port has yet.
+fn networks(
+    network: &Network,
+    draft: &Draft,
+    vips: &[Vip],
+    interface: Option<&Interface>,
+) -> Vec<Net> {
+    let is_here = |other: &Option<Interface>| match (interface, other) {
+        (Some(interface), Some(other)) => interface.is(other),
+        (interface, other) => interface.is_none() && other.is_none(),
+    };
+    let mut new: Vec<&Vip> = vips.iter().filter(|vip| is_here(&vip.interface)).collect();
+    new.retain(|vip| !network.ports.iter().any(|port| port.holds(vip.address)));
+    let mut used = network.nets();
+    let mut nets: Vec<Net> = Vec::new();
+    let is_in = |nets: &[Net], address| nets.iter().any(|net| net.holds(address));
+    // The operator's prefix lengths come first. Then the largest networks, which may contain others.
+    for given in &used[..network.machines.len()] {
+        if given.avoids(&nets) && new.iter().any(|vip| given.holds(vip.address)) {
+            nets.push(*given);
+        }
+    }
+    let sized = new.iter().filter_map(|vip| Some(Net::of(vip.address, vip.prefix?)));
+    // A host prefix does not tell the size of the network.
+    let is_network = |net: &Net| net.of.prefix + 1 < Net::host(net.of.address).of.prefix;
+    let mut sized: Vec<Net> = sized.filter(is_network).collect();
+    sized.sort_by_key(|net| net.of.prefix);
+    for net in sized {
+        if net.avoids(&used) {
+            nets.push(net);
+            used.push(net);
+        }
+    }
+    // A guess must leave out the VIPs of other interfaces.
+    let foreign = vips.iter().filter(|vip| vip.interface.is_some() && !is_here(&vip.interface));
+    used.extend(foreign.map(|vip| Net::host(vip.address)));
+    let media = draft.media.iter().filter(|it| interface.is_some() && is_here(&it.interface));
+    let own: Vec<IpAddr> = media.flat_map(|it| &it.addresses).map(|own| own.address).collect();
+    for v4 in [true, false] {
+        let is_bare = |address: &IpAddr| address.is_ipv4() == v4 && !is_in(&nets, *address);
+        let bare: Vec<IpAddr> = new.iter().map(|vip| vip.address).filter(is_bare).collect();
+        let with_own: Vec<IpAddr> = bare.iter().chain(&own).copied().filter(is_bare).collect();
+        for address in &bare {
+            // More networks than ports cannot be used, and each guess takes time.
+            if is_in(&nets, *address) || nets.len() > super::PORTS {
+                continue;
+            }
+            let choices = [&with_own[..], &bare, &[*address]];
+            let net = choices.iter().find_map(|addresses| Net::around(addresses, &used));
+            nets.extend(net);
+            used.extend(net);
+        }
+    }
+    nets.sort_by_cached_key(|net| (!net.is_v4(), new.iter().position(|it| net.holds(it.address))));
+    nets
+}
+
+/// Chooses a VIP's LAN. `complete`: no LAN was left out. Returns whether there is one.
+fn place(network: &Network, vip: &mut Vip, complete: bool) -> bool {
+    let by_network = network.ports.iter().position(|port| port.holds(vip.address));
+    let by_name = |interface| network.ports.iter().position(|port| port.is(interface));
+    let by_name = vip.interface.as_ref().and_then(by_name);
+    let Some(lan) = by_network.or(by_name).or(complete.then_some(0)) else { return false };
+    vip.lan = lan;
+    let why = match (&vip.interface, &network.ports[lan].interface) {
+        (Some(old), Some(new)) if !old.is(new) => format!(
+            "it was on {}, but lies in a network of {new}, and a network has one port: imported \
+             on {new}",
+            old.name,
+            new = new.name
+        ),
+        (None, None) if lan > 0 => {
+            "its interface is not named, and it lies in another network than the first VIP: \
+             imported on a NIC of its own"
+                .to_owned()
+        }
+        _ => return true,
+    };
+    vip.remark(Weight::Guessed, &vip.place.clone(), why);
+    true
+}
+
+/// Gives every VIP its prefix length, now that the nodes have their addresses. Removes the VIPs that
+/// cannot work on their LAN, with a note.
+pub(super) fn settle(network: &Network, draft: &mut Draft) {
+    draft.leave_out(|vip| {
+        let port = &network.ports[vip.lan];
+        if port.routed {
+            let own = port.known.iter().map(|(own, _)| own.address.to_string());
+            return Some(format!(
+                "the nodes are in different networks ({}), and ARP cannot move a VIP across a \
+                 router: connect them to one LAN; if they already are, give its prefix length \
+                 with --machine NAME=ADDRESS/PREFIX for each node",
+                own.collect::<Vec<_>>().join(", ")
+            ));
+        }
+        let own = port.own_network(vip.address);
+        let stated = port.nets.iter().find(|net| net.holds(vip.address) && !net.guessed);
+        let net = own.or(stated.copied()).unwrap_or(Net::host(vip.address));
+        (vip.prefix, vip.outside) = (Some(net.of.prefix), own.is_none());
+        let why = "it is the network or broadcast address, if the prefix length is";
+        (!net.takes(vip.address)).then(|| format!("{why} /{}", net.of.prefix))
+    });
+}

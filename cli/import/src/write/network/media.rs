@@ -1,0 +1,113 @@
+//! Finds the port for each network between the nodes: a LAN with VIPs, or a further port.
+
+use std::net::IpAddr;
+
+use super::super::super::draft::{Draft, Place};
+use super::super::super::network::{Medium, NodeAddress, Traffic};
+use super::subnet::is_unicast;
+use super::{Net, Network, Port, note_interface};
+
+/// Adds the operator's addresses, the heartbeat media and DRBD's addresses, in this order.
+pub(super) fn add(network: &mut Network, draft: &mut Draft) {
+    let has_vips = draft.vips().next().is_some();
+    let mut media = std::mem::take(&mut draft.media);
+    for medium in &mut media {
+        medium.addresses.retain(|own| is_unicast(own.address));
+    }
+    let addresses = network.machines.iter();
+    let addresses =
+        addresses.map(|node| NodeAddress { node: Some(node.name.clone()), address: node.address });
+    let (addresses, place) = (addresses.collect(), Place::new("--machine", 1));
+    let given = Medium { traffic: Traffic::Other, interface: None, addresses, place };
+    network.described = find(network, &given).unwrap_or(0);
+    attach(network, draft, network.described, &given);
+    // Certain matches first, so that a guess does not take their port.
+    media.sort_by_cached_key(|it| (it.traffic == Traffic::Other, find(network, it).is_none()));
+    for medium in &media {
+        if let Some(interface) = &medium.interface
+            && let Some(why) = interface.unsupported()
+        {
+            draft.note(&medium.place, &format!("heartbeats on {}", interface.name), why);
+            continue;
+        }
+        let found = find(network, medium).or_else(|| guess(network, medium, has_vips));
+        let further =
+            Port { crossover: true, interface: medium.interface.clone(), ..Port::default() };
+        let count = network.ports.len();
+        match found.map_or_else(|| network.push(further), Ok) {
+            Ok(at) => {
+                if let Some(interface) = &medium.interface
+                    && (at == count || network.ports[at].interface.is_none())
+                {
+                    note_interface(draft, interface, &medium.place);
+                    if at < count && has_vips && interface.vlan.is_some() {
+                        let why = "the VIPs name no interface: they are put on this VLAN";
+                        draft.guessed(&medium.place, &interface.name, why);
+                    }
+                    network.ports[at].interface = Some(interface.clone());
+                }
+                attach(network, draft, at, medium);
+            }
+            Err(why) => draft.note(&medium.place, "this network between the nodes", &why),
+        }
+    }
+    let has_second = network.machines.iter().any(|node| node.macs.len() > 1);
+    if has_second && !network.ports.iter().any(|port| port.crossover) {
+        let added = network.push(Port { crossover: true, ..Port::default() });
+        if let Err(why) = added {
+            draft.note(&given.place, "the second MAC address", &why);
+        }
+    }
+}
+
+/// The port that has a medium's addresses or its interface.
+fn find(network: &Network, medium: &Medium) -> Option<usize> {
+    let has_address = |port: &Port| medium.addresses.iter().any(|own| port.holds(own.address));
+    let has_name = |port: &Port| medium.interface.as_ref().is_some_and(|it| port.is(it));
+    let ports = || network.ports.iter();
+    ports().position(has_address).or_else(|| ports().position(has_name))
+}
+
+/// A port that nothing distinguishes from a medium.
+fn guess(network: &Network, medium: &Medium, has_vips: bool) -> Option<usize> {
+    network.ports.iter().position(|port| {
+        let fits = port.interface.is_none() || medium.interface.is_none();
+        let is_free = medium.addresses.is_empty() || port.nets.is_empty() && !has_vips;
+        match medium.traffic {
+            Traffic::Other => port.crossover && port.nets.is_empty(),
+            _ => fits && is_free && !port.heartbeats,
+        }
+    })
+}
+
+fn attach(network: &mut Network, draft: &Draft, at: usize, medium: &Medium) {
+    let mut used = network.nets();
+    let known = used.len();
+    used.extend(draft.vips().filter(|vip| vip.lan != at).map(|vip| Net::host(vip.address)));
+    let mut routed = false;
+    for v4 in [true, false] {
+        let addresses = medium.addresses.iter().map(|own| own.address);
+        let addresses: Vec<IpAddr> = addresses.filter(|it| it.is_ipv4() == v4).collect();
+        let mut nets: Vec<Net> = Vec::new();
+        for address in &addresses {
+            if nets.iter().any(|net| net.holds(*address)) {
+                continue;
+            }
+            let net = used[..known].iter().find(|net| net.holds(*address)).copied();
+            let net = net.or_else(|| Net::around(&addresses, &used));
+            let net = net.or_else(|| Net::around(&[*address], &used));
+            nets.extend(net);
+            used.extend(net);
+        }
+        routed |= nets.len() > 1;
+        nets.retain(|net| network.ports.iter().all(|port| net.avoids(&port.nets)));
+        network.ports[at].nets.append(&mut nets);
+    }
+    let port = &mut network.ports[at];
+    port.known.extend(medium.addresses.iter().map(|own| (own.clone(), medium.place.clone())));
+    port.heartbeats |= medium.traffic != Traffic::Other;
+    port.udp |= routed || medium.traffic == Traffic::Udp;
+    port.routed |= routed;
+    // A crossover has no router.
+    port.crossover &= !routed;
+}

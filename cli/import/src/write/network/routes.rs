@@ -1,0 +1,144 @@
+//! Gateways, routes and forwarding.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use super::super::super::draft::{Draft, Member, Place};
+use super::super::super::network::Route;
+use super::super::refused::{refusal, validate_nodes};
+use super::{Net, Network, Port};
+
+/// Sets the default gateways: the operator's, those of the old files, or a guess.
+pub(super) fn add_gateways(network: &mut Network, draft: &mut Draft, given: Option<IpAddr>) {
+    let place = Place::new("--gateway", 1);
+    let given =
+        given.map(|via| Route { to: None, via, floating: false, was: via.to_string(), place });
+    let defaults = draft.routes.extract_if(.., |route| route.to.is_none());
+    let defaults: Vec<Route> = given.into_iter().chain(defaults).collect();
+    let mut chosen: Vec<(usize, IpAddr)> = Vec::new();
+    for route in defaults {
+        let same_family = chosen.iter().find(|(_, via)| via.is_ipv4() == route.via.is_ipv4());
+        let why = match (same_family, gateway_port(network, draft, route.via)) {
+            (Some((_, via)), _) if *via == route.via => continue,
+            (Some((_, via)), _) => format!("a node has one default gateway: {via}"),
+            (None, None) => {
+                "this router is not a host in a network of all nodes or of a VIP".to_owned()
+            }
+            (None, Some(at)) => {
+                chosen.push((at, route.via));
+                note_permanent(draft, &route);
+                continue;
+            }
+        };
+        draft.lost(&route.place, &route.was, &why);
+    }
+    let guessed = chosen.is_empty();
+    if guessed {
+        let in_own_network = |(address, _): &(IpAddr, Place)| {
+            let at = gateway_port(network, draft, *address)?;
+            network.ports[at].own_network(*address).map(|_| (at, *address))
+        };
+        chosen.extend(draft.ping.iter().find_map(in_own_network));
+    }
+    let home = chosen.first().map_or(0, |(at, _)| *at);
+    for (at, via) in chosen.iter().copied() {
+        for end in &mut network.ports[at].ends {
+            end.gateways.push(via);
+            end.gateway_guessed = guessed;
+        }
+    }
+    for (at, port) in network.ports.iter_mut().enumerate() {
+        add_placeholders(port, &mut network.taken, chosen.is_empty() && at == home);
+    }
+    let Some(end) = network.ports[home].ends.first() else { return };
+    network.home = end.addresses.first().map(|own| Net::of(own.address, own.prefix));
+    // A gateway in a VIP's network is reachable only from the active node.
+    let is_near = |via: &IpAddr| end.addresses.iter().any(|own| own.contains(*via));
+    let free = network.home.and_then(|net| net.free(&network.taken).next());
+    network.ping = end.gateways.iter().copied().find(is_near).or(free);
+    network.taken.extend(network.ping);
+}
+
+/// The LAN on which this address can be the gateway.
+fn gateway_port(network: &Network, draft: &Draft, via: IpAddr) -> Option<usize> {
+    let at = network.ports.iter().position(|port| !port.crossover && port.holds(via))?;
+    let port = &network.ports[at];
+    let nets = draft.vips().filter_map(|vip| Some(Net::of(vip.address, vip.prefix?)));
+    let is_reached = nets.chain(port.own_network(via)).any(|net| net.takes(via));
+    (is_reached && draft.vips().all(|vip| vip.address != via)).then_some(at)
+}
+
+/// Adds a placeholder for each node's router: as its `gateway`, or else in routes to those nodes that
+/// are in other networks.
+fn add_placeholders(port: &mut Port, taken: &mut BTreeSet<IpAddr>, gateway: bool) {
+    let own = port.ends.iter().filter_map(|end| end.addresses.first());
+    let nets: Vec<Net> = own.map(|own| Net::of(own.address, own.prefix)).collect();
+    let routers: Vec<Option<IpAddr>> = nets.iter().map(|net| net.free(taken).next()).collect();
+    for ((end, own), router) in port.ends.iter_mut().zip(&nets).zip(routers) {
+        let Some(router) = router.filter(|_| gateway || port.routed) else { continue };
+        taken.insert(router);
+        if gateway {
+            (end.gateways, end.gateway_guessed) = (vec![router], true);
+            continue;
+        }
+        for other in nets.iter().filter(|other| !other.of.overlaps(&own.of)) {
+            if !end.routes.contains(&(other.base(), router)) {
+                end.routes.push((other.base(), router));
+            }
+        }
+    }
+}
+
+/// Adds each route to the port that reaches its router, if the checker accepts it there.
+pub(crate) fn add_routes(network: &mut Network, draft: &mut Draft) {
+    for mut route in std::mem::take(&mut draft.routes) {
+        route.to = route.to.map(|to| Net::of(to.address, to.prefix).base());
+        let mut known = network.ports.iter().flat_map(|port| &port.routes);
+        let same = known.find(|known| known.to == route.to);
+        let reaches = |port: &Port| port.own_network(route.via).is_some();
+        let why = match (same, network.ports.iter().position(reaches)) {
+            (Some(same), _) if same.via == route.via => continue,
+            (Some(same), _) => format!("{} has another router for this network", same.place),
+            (None, None) => "its router is not in a network of the nodes' own addresses".to_owned(),
+            (None, Some(at)) => {
+                network.ports[at].routes.push(route.clone());
+                let Err(why) = validate_nodes(draft, network) else {
+                    note_permanent(draft, &route);
+                    continue;
+                };
+                network.ports[at].routes.pop();
+                refusal(&why)
+            }
+        };
+        draft.lost(&route.place, &route.was, &why);
+    }
+}
+
+fn note_permanent(draft: &mut Draft, route: &Route) {
+    if route.floating {
+        let why = "this route no longer moves with its group: all nodes have it at all times";
+        draft.note(&route.place, &route.was, why);
+    }
+}
+
+/// Turns forwarding on between the LANs of a group, if the files show that the old nodes forwarded.
+/// A guess could open an inside network.
+pub(crate) fn forward(network: &mut Network, draft: &mut Draft) {
+    for group in draft.groups.clone() {
+        let vips = group.members.iter().filter_map(Member::vip);
+        let lans: BTreeSet<usize> = vips.map(|vip| vip.lan).collect();
+        if lans.len() < 2 {
+            continue;
+        }
+        let what = format!("forwarding between the LANs of {}", group.name);
+        if let Some(place) = &draft.forwards {
+            lans.iter().for_each(|lan| network.ports[*lan].forward = Some(place.clone()));
+            let why = "it is turned on, without the old packet filter and NAT rules: kodo has none";
+            draft.guessed(&group.place, &what, why);
+        } else {
+            let why = "it is off, because the files do not show it: if the old nodes were \
+                       routers, set `forward = true` on these ports";
+            draft.guessed(&group.place, &what, why);
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Writes the `[[node.nic]]` tables of a node.
+
+use std::fmt::Write as _;
+
+use super::super::super::draft::{listed, quoted};
+use super::super::super::network::Interface;
+use super::{End, Network, Port};
+
+/// Prefix of a placeholder for an unknown MAC address.
+const NO_MAC: &str = "02:00:00:00";
+
+impl Network {
+    /// Whether the operator described this node.
+    pub(crate) fn describes(&self, name: &str) -> bool {
+        self.machines.iter().any(|machine| machine.name == name)
+    }
+
+    /// Whether any heartbeats use UDP.
+    pub(crate) fn has_udp(&self) -> bool {
+        self.ports.iter().any(|port| port.udp)
+    }
+}
+
+pub(crate) fn ports(out: &mut String, network: &Network, node: usize, name: &str) {
+    for (at, port) in network.ports.iter().enumerate() {
+        let was = port.interface.as_ref().map(|it| format!("   # was {}", it.name));
+        let role = match port.crossover {
+            true => "\"crossover\"   # a cable or switch between the nodes only",
+            false => "\"lan\"",
+        };
+        let _ = writeln!(out, "\n[[node.nic]]{}\nrole = {role}", was.unwrap_or_default());
+        hardware(out, network, network.wire(at), (node, name));
+        if let Some(vlan) = port.interface.as_ref().and_then(|it| it.vlan) {
+            let _ = writeln!(out, "vlan = {vlan}");
+        }
+        if let Some(end) = port.ends.get(node) {
+            addresses(out, port, end);
+        }
+        // By default, the first port on a NIC or bond carries heartbeats, and later LANs do not.
+        let path = network.path(at);
+        if path == at && port.udp {
+            out.push_str("heartbeat = \"udp\"\n");
+        } else if path > at {
+            out.push_str("heartbeat = \"none\"\n");
+        } else if path == at && network.wire(at) != at {
+            out.push_str("heartbeat = \"ethernet\"\n");
+        }
+        if let Some(place) = &port.forward {
+            let mark = "REPLACE: forwards all packets, unfiltered; guessed from";
+            let _ = writeln!(out, "forward = true   # {mark} {place}");
+        }
+    }
+}
+
+/// Writes the `mac` or `bond` of the port `wire`, and of all VLANs beside it.
+fn hardware(out: &mut String, network: &Network, wire: usize, (node, name): (usize, &str)) {
+    let is_bond = |at: usize| network.ports[at].interface.as_ref().is_some_and(Interface::is_bond);
+    let earlier = (0..wire).filter(|at| network.wire(*at) == *at);
+    let earlier: usize = earlier.map(|at| 1 + usize::from(is_bond(at))).sum();
+    let placeholder = |nic: usize| format!("{NO_MAC}:{:02x}:{:02x}", node + 1, earlier + nic);
+    let crossover = network.ports.iter().position(|port| port.crossover);
+    let described = [Some(network.described), crossover].map(|at| at.map(|at| network.wire(at)));
+    let machine = network.machines.iter().find(|machine| machine.name == name);
+    let mut macs = machine.into_iter().flat_map(|machine| machine.macs.iter().zip(described));
+    let given = macs.find(|(_, at)| *at == Some(wire)).map(|(mac, _)| mac.clone());
+    let mark = if given.is_some() { "" } else { "   # REPLACE: the NIC's MAC address" };
+    let first = given.unwrap_or_else(|| placeholder(1));
+    let _ = match is_bond(wire) {
+        true => writeln!(
+            out,
+            "bond = [{}]   # REPLACE: the MAC addresses of the bond's NICs\n\
+             bond_mode = \"active-backup\"   # REPLACE: \"802.3ad\" if the switch uses LACP",
+            listed([first, placeholder(2)])
+        ),
+        false => writeln!(out, "mac = {}{mark}", quoted(first)),
+    };
+}
+
+fn addresses(out: &mut String, port: &Port, end: &End) {
+    let mut line = |key: &str, values: Vec<String>, doubts: &[&str]| {
+        let mark = if doubts.is_empty() { "" } else { "   # REPLACE: " };
+        if !values.is_empty() {
+            let _ = writeln!(out, "{key} = [{}]{mark}{}", listed(values), doubts.join(", and "));
+        }
+    };
+    let doubts: Vec<&str> = end.doubts.iter().copied().collect();
+    line("address", end.addresses.iter().map(ToString::to_string).collect(), &doubts);
+    let doubt = end.gateway_guessed.then_some("the network's gateway");
+    line("gateway", end.gateways.iter().map(ToString::to_string).collect(), doubt.as_slice());
+    let old = port.routes.iter().filter_map(|route| Some((route.to?, route.via)));
+    let routes = end.routes.iter().copied().chain(old).map(|(to, via)| format!("{to} via {via}"));
+    let doubt = (!end.routes.is_empty()).then_some("the router to the other nodes");
+    line("routes", routes.collect(), doubt.as_slice());
+}
