@@ -8,6 +8,7 @@ mod explaining;
 mod fences;
 mod hashes;
 mod limits;
+mod manual;
 mod many;
 mod meaning;
 mod messages;
