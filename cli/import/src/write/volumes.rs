@@ -95,7 +95,7 @@ fn replication_addresses(draft: &mut Draft, resource: &Resource) {
     for (host, address) in &resource.hosts {
         match draft.find(host).map(|node| node.name.clone()) {
             node @ Some(_) => {
-                addresses.extend(address.map(|address| NodeAddress { node, address }))
+                addresses.extend(address.map(|address| NodeAddress { node, address }));
             }
             None => {
                 let what = format!("DRBD resource {}: on {}", tidy(&resource.name), tidy(host));

@@ -3,6 +3,10 @@
 use kodo_config::Cluster;
 use kodo_config::cluster::{Nic, Vip};
 use kodo_import::{Known, import};
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+use proptest::test_runner::RngSeed;
 
 use super::{cluster_of, has, lacks, made, notes_of, sources, text_of, words_of};
 
@@ -258,5 +262,37 @@ fn the_crossover_stays_whichever_mac_addresses_are_given() {
         let text = import(&files, &Known { nodes, gateway: None }).expect("a cluster file").text;
         assert_eq!(text.matches("role = \"crossover\"").count(), 2, "{text}");
         assert_eq!(text.matches("# REPLACE: the NIC's MAC").count(), placeholders, "{text}");
+    }
+}
+
+/// Addresses that often share a network, or collide.
+fn address() -> impl Strategy<Value = String> {
+    let networks = select(&["10.2.0.", "10.2.1.", "10.9.0.", "192.0.2.", "fd00::"][..]);
+    (networks, 0..7).prop_map(|(network, host)| format!("{network}{host}"))
+}
+
+/// An instance with arbitrary interfaces, VIPs, unicast addresses and routes.
+fn any_instance() -> impl Strategy<Value = String> {
+    let interface = || select(&["eth0", "eth1", "eth0.5", "bond0.5", "vlan5", "lo", ""][..]);
+    let prefix = select(&["", "/8", "/24", "/29", "/30", "/31", "/32", "/64"][..]);
+    let vip = (address(), prefix, interface()).prop_map(|(a, p, i)| format!("{a}{p} dev {i}\n"));
+    let line = (0..4, address()).prop_map(|(kind, address)| match kind {
+        0 => format!("unicast_src_ip {address}\n"),
+        1 => format!("unicast_peer {{\n{address}\n}}\n"),
+        2 => format!("virtual_routes {{\ndefault via {address}\n}}\n"),
+        _ => format!("virtual_routes {{\n10.2.1.0/24 via {address}\n}}\n"),
+    });
+    (interface(), vec(line, 0..4), vec(vip, 0..4)).prop_map(|(interface, lines, vips)| {
+        instance("A", interface, &lines.concat(), &vips.concat())
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn any_network_gives_a_valid_cluster_file(instances in vec(any_instance(), 1..4)) {
+        let result = made(&sources(&[("a.conf", &instances.concat())]), &Known::default());
+        prop_assert!(result.is_ok(), "{:?}", result.err());
     }
 }

@@ -134,8 +134,10 @@ fn a_group_holds_on_as_much_as_all_its_members() {
         made(&cib("", "").replace("<resources>", &defaults))
     };
     has(&group("7"), &["stickiness = 207\n", "stickiness = 100\n"]);
-    has(&group("INFINITY"), &["10.0.0.21-10.0.0.23/24",
-"members = [\"21\"]\nfailback = \"manual\""]);
+    has(
+        &group("INFINITY"),
+        &["10.0.0.21-10.0.0.23/24", "members = [\"21\"]\nfailback = \"manual\""],
+    );
 }
 
 #[test]

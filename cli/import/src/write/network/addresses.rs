@@ -28,7 +28,8 @@ pub(super) fn assign(network: &mut Network, draft: &mut Draft, gateway: Option<I
         port.ends = vec![End::default(); draft.nodes.len()];
         from_files(port, draft, &others);
         let fallback = Net::placeholder(&used).filter(|_| !port.crossover || port.udp);
-        complete(port, fallback, taken, at == 0 && gateway.is_none());
+        let has_gateway = gateway.is_some_and(|gateway| port.holds(gateway));
+        complete(port, fallback, taken, at == 0 && !has_gateway);
     }
 }
 
@@ -42,6 +43,8 @@ fn from_files(port: &mut Port, draft: &mut Draft, others: &BTreeSet<IpAddr>) {
     let known = port.known.iter().map(|(own, place)| (owner(&own.node), own.address, place));
     let mut known: Vec<_> = known.collect();
     known.sort_by_key(|(node, ..)| node.is_none());
+    // Between routers, each node has one address, and all are of one family.
+    let family = known.first().filter(|_| port.routed).map(|(_, first, _)| first.is_ipv4());
     let mut seen = BTreeSet::new();
     for (node, address, place) in known {
         if !seen.insert(address) {
@@ -50,12 +53,10 @@ fn from_files(port: &mut Port, draft: &mut Draft, others: &BTreeSet<IpAddr>) {
         let net = port.nets.iter().find(|net| net.takes(address) && !others.contains(&address));
         let lacks = |at: &usize| {
             let own = &port.ends[*at].addresses;
-            // Between routers, each node has another network.
-            let is_same = |own: &Cidr| match port.routed {
-                true => own.address.is_ipv4() == address.is_ipv4(),
-                false => own.contains(address),
-            };
-            own.len() < ADDRESSES && !own.iter().any(is_same)
+            match family {
+                Some(v4) => own.is_empty() && address.is_ipv4() == v4,
+                None => own.len() < ADDRESSES && !own.iter().any(|own| own.contains(address)),
+            }
         };
         let nodes = (0..port.ends.len()).filter(|at| node.is_none_or(|node| node == *at));
         let nodes: Vec<usize> = nodes.filter(lacks).collect();
@@ -82,7 +83,7 @@ fn complete(port: &mut Port, fallback: Option<Net>, taken: &mut BTreeSet<IpAddr>
     let mut nets: Vec<Net> = port.nets.iter().copied().filter(is_used).collect();
     nets.extend(port.nets.iter().filter(|net| is_open(net) && !port.routed));
     for net in nets {
-        fill(port, net, taken, usize::from(gateway && !is_used(&net)));
+        fill(port, net, taken, usize::from(gateway));
     }
     if let Some(net) = fallback.filter(|_| port.ends.iter().any(|end| end.addresses.is_empty())) {
         port.nets.push(net);
@@ -97,6 +98,10 @@ fn fill(port: &mut Port, net: Net, taken: &mut BTreeSet<IpAddr>, spare: usize) {
     let ends: Vec<&mut End> = port.ends.iter_mut().filter(lacks).collect();
     let mut free: Vec<IpAddr> = net.free(taken).take(ends.len() + 1).collect();
     if free.len() < ends.len() + spare || ends.iter().any(|end| end.addresses.len() == ADDRESSES) {
+        // A network is useless unless all nodes are in it.
+        for end in port.ends.iter_mut().filter(|_| !port.routed) {
+            end.addresses.retain(|own| !net.holds(own.address));
+        }
         return;
     }
     // The first address of a network is usually the gateway's.

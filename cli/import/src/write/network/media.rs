@@ -33,18 +33,21 @@ pub(super) fn add(network: &mut Network, draft: &mut Draft) {
         let found = find(network, medium).or_else(|| guess(network, medium, has_vips));
         let further =
             Port { crossover: true, interface: medium.interface.clone(), ..Port::default() };
-        let count = network.ports.len();
+        let is_known = found.is_some_and(|at| network.ports[at].interface.is_some());
         match found.map_or_else(|| network.push(further), Ok) {
             Ok(at) => {
                 if let Some(interface) = &medium.interface
-                    && (at == count || network.ports[at].interface.is_none())
+                    && network.ports[at].interface.is_none()
+                    && !network.ports.iter().any(|port| port.is(interface))
                 {
-                    note_interface(draft, interface, &medium.place);
-                    if at < count && has_vips && interface.vlan.is_some() {
+                    if has_vips && interface.vlan.is_some() {
                         let why = "the VIPs name no interface: they are put on this VLAN";
                         draft.guessed(&medium.place, &interface.name, why);
                     }
                     network.ports[at].interface = Some(interface.clone());
+                }
+                if let Some(interface) = medium.interface.as_ref().filter(|_| !is_known) {
+                    note_interface(draft, interface, &medium.place);
                 }
                 attach(network, draft, at, medium);
             }

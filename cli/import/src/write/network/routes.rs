@@ -55,7 +55,8 @@ pub(super) fn add_gateways(network: &mut Network, draft: &mut Draft, given: Opti
     // A gateway in a VIP's network is reachable only from the active node.
     let is_near = |via: &IpAddr| end.addresses.iter().any(|own| own.contains(*via));
     let free = network.home.and_then(|net| net.free(&network.taken).next());
-    network.ping = end.gateways.iter().copied().find(is_near).or(free);
+    network.ping =
+        end.gateways.iter().copied().find(is_near).or(free).or(end.gateways.first().copied());
     network.taken.extend(network.ping);
 }
 
@@ -73,7 +74,9 @@ fn gateway_port(network: &Network, draft: &Draft, via: IpAddr) -> Option<usize> 
 fn add_placeholders(port: &mut Port, taken: &mut BTreeSet<IpAddr>, gateway: bool) {
     let own = port.ends.iter().filter_map(|end| end.addresses.first());
     let nets: Vec<Net> = own.map(|own| Net::of(own.address, own.prefix)).collect();
-    let routers: Vec<Option<IpAddr>> = nets.iter().map(|net| net.free(taken).next()).collect();
+    // A router between the nodes must exist, even if its network seems full.
+    let any = |net: &Net| net.free(&[net.of.address].into()).next().filter(|_| port.routed);
+    let routers: Vec<_> = nets.iter().map(|net| net.free(taken).next().or(any(net))).collect();
     for ((end, own), router) in port.ends.iter_mut().zip(&nets).zip(routers) {
         let Some(router) = router.filter(|_| gateway || port.routed) else { continue };
         taken.insert(router);
@@ -97,6 +100,9 @@ pub(crate) fn add_routes(network: &mut Network, draft: &mut Draft) {
         let same = known.find(|known| known.to == route.to);
         let reaches = |port: &Port| port.own_network(route.via).is_some();
         let why = match (same, network.ports.iter().position(reaches)) {
+            _ if draft.vips().any(|vip| vip.address == route.via) => {
+                "its router is a VIP".to_owned()
+            }
             (Some(same), _) if same.via == route.via => continue,
             (Some(same), _) => format!("{} has another router for this network", same.place),
             (None, None) => "its router is not in a network of the nodes' own addresses".to_owned(),
