@@ -24,7 +24,7 @@ const MOUNTS: [(&str, &str, &str, Guard); 9] = [
 const OPTIONAL: [&str; 2] = ["pstore", "efivarfs"];
 
 /// Settings below `/proc/sys`. Those that a kernel lacks are skipped.
-const SETTINGS: [(&str, &str); 18] = [
+const SETTINGS: [(&str, &str); 19] = [
     // Reset one second after a panic, and turn every serious error into a panic.
     ("kernel/panic", "1"),
     ("kernel/panic_on_oops", "1"),
@@ -43,6 +43,8 @@ const SETTINGS: [(&str, &str); 18] = [
     ("kernel/printk", "4 4 1 4"),
     ("kernel/printk_devkmsg", "on\n"),
     ("kernel/sysrq", "0"),
+    // Each helper has a session of its own, and `nice` has no effect between automatic groups.
+    ("kernel/sched_autogroup_enabled", "0"),
     ("kernel/dmesg_restrict", "1"),
     // In its own user namespace a service would have all capabilities, and so reach rarely tested
     // parts of the kernel.

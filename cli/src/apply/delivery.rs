@@ -2,6 +2,7 @@
 //! anything becomes active.
 
 use std::collections::HashMap;
+use std::sync::mpsc::{self, Sender};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
@@ -18,12 +19,14 @@ use super::{LOOK, patiently};
 use crate::client::Failure;
 use crate::exit::Error;
 use crate::offline::random;
-use crate::terminal::say;
+use crate::terminal::{Progress, say};
 
 /// Time for a node's check command, with room to spare.
 const CHECK: Duration = Duration::from_secs(60);
 /// The most results of a health check that a trial needs.
 const PROBES: u32 = 6;
+/// Megabytes between two reports of an upload's progress.
+const STEP: u64 = 10;
 
 /// An update whose content travels separately.
 pub(super) struct Delivery<'a> {
@@ -56,8 +59,13 @@ impl Delivery<'_> {
         }
         let contents = &served.contents();
         let sent = thread::scope(|scope| {
-            let upload = |node| scope.spawn(move || self.upload(node, sealed, contents));
+            let (report, reports) = mpsc::channel();
+            let upload = move |node| {
+                let report = report.clone();
+                scope.spawn(move || self.upload(node, sealed, contents, &report))
+            };
             let uploads: Vec<_> = self.nodes.iter().map(upload).collect();
+            show_progress(reports);
             let join = |it: thread::ScopedJoinHandle<'_, _>| {
                 it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
             };
@@ -77,12 +85,13 @@ impl Delivery<'_> {
         }
     }
 
-    /// Returns the number of bytes that the node lacked.
+    /// Returns the number of bytes that the node lacked, and reports each piece of them.
     fn upload(
         &self,
         node: &Node,
         sealed: &[u8],
         contents: &HashMap<Id, &[u8]>,
+        report: &Sender<u64>,
     ) -> Result<u64, Error> {
         patiently(|| node.client.post::<()>(api::FILES_OFFER, sealed))
             .map_err(|it| failed(node, it))?;
@@ -100,7 +109,9 @@ impl Delivery<'_> {
             };
             let extents: Option<Vec<Extent>> = wanted.iter().map(extent).collect();
             message = Message::Content(extents.ok_or_else(|| unexpected(node))?);
-            sent += wanted.iter().map(|range| range.length).sum::<u64>();
+            let bytes = wanted.iter().map(|range| range.length).sum::<u64>();
+            sent += bytes;
+            let _ = report.send(bytes);
             previous = wanted;
         }
     }
@@ -157,6 +168,18 @@ impl Delivery<'_> {
         let answer = patiently(|| node.client.post_for_bytes(api::FILES, &sealed));
         Message::open(answer.map_err(|it| failed(node, it))?, self.key)
             .ok_or_else(|| unexpected(node))
+    }
+}
+
+/// Shows the sum of the bytes that the uploads report, until all of them have ended.
+fn show_progress(reports: impl IntoIterator<Item = u64>) {
+    let (begun, mut progress, mut sent) = (Instant::now(), Progress::new(), 0);
+    for bytes in reports {
+        sent += bytes;
+        let megabytes = (sent >> 20) / STEP * STEP;
+        if megabytes > 0 {
+            progress.say(&format!("sent {megabytes} MB to the nodes"), begun.elapsed());
+        }
     }
 }
 

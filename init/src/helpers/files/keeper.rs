@@ -38,6 +38,9 @@ impl Keeper {
         let latest = Arc::new(AtomicU64::new(0));
         let wanted = Arc::clone(&latest);
         std::thread::Builder::new().spawn(move || {
+            // Encrypting a large site takes a processor that the services may need. At the normal
+            // priority, a busy one can miss its health checks.
+            let _ = kodo_sys::schedule::yield_to_others();
             for (job, device, plan) in queue {
                 let disk = open(&device);
                 let event = match job {
