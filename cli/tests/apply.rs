@@ -10,6 +10,7 @@ use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+use kodo_api::{FileRead, KeyStep};
 use kodo_config::files::{Digests, Listing};
 use kodo_config::update::manifest::{AnyUpdate, Manifest};
 use kodo_config::update::transfer::{self, Message, Range, Trial};
@@ -250,12 +251,16 @@ fn file(state: &mut State, sealed: &[u8], stage: bool) -> (u16, String) {
         }
         Ok((new, changes)) => {
             let changes: Vec<String> = changes.iter().map(ToString::to_string).collect();
-            let changes = serde_json::to_string(&changes).unwrap();
-            let hash = new.file_hash();
+            let answer = FileRead {
+                hash: kodo_api::hash(new.file_hash()),
+                changes,
+                staged: stage,
+                key_step: KeyStep::between(&state.running.keys, &new.keys),
+            };
             if stage {
                 state.staged = Some(new);
             }
-            (200, format!(r#"{{"hash":"{hash:016x}","changes":{changes},"staged":{stage}}}"#))
+            (200, serde_json::to_string(&answer).unwrap())
         }
     }
 }

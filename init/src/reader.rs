@@ -189,6 +189,7 @@ fn read(known: &Known, sealed: Vec<u8>, kept: bool) -> Outcome<Made> {
     let changes = changes.iter().map(Change::to_string).chain(new_files);
     let read = Read {
         changes: lines(&changes.collect::<Vec<String>>()),
+        key_step: kodo_api::KeyStep::between(&old.keys, &new.keys),
         active: Active { file: config.engine.file_hash, number, files, ..active.clone() },
         config: config.clone(),
         duties,

@@ -25,9 +25,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use itertools::Itertools as _;
-use kodo_api::{self as api, FileRead, Install, Order, Status};
+use kodo_api::{self as api, FileRead, Install, KeyStep, Order, Status};
 use kodo_config::update::bundle::NONCE;
-use kodo_config::update::manifest::Manifest;
+use kodo_config::update::manifest::{AnyUpdate, Manifest};
 use kodo_config::words::and;
 use kodo_config::{Bundle, Cluster, Update, secrets};
 use kodo_engine::Key;
@@ -142,7 +142,7 @@ pub(crate) fn run(
     }
     wait(&nodes.found, &is_done, known, patience(&cluster))?;
     let stored = Stored::awaited(&nodes.found);
-    say(&after(&asked.file, &stored, &read, &nodes));
+    say(&after(&asked.file, &stored, key_step(&cluster, &read), &nodes));
     say(&served.not_compared(&nodes));
     if !known {
         say("From now on use a token of this file: --token-file FILE or KODO_TOKEN.\n");
@@ -218,18 +218,17 @@ fn seal(
     let key = cluster.keys.first().ok_or("the file has no key")?;
     let next = |node: &Node| Some(node.status.active.as_ref()?.number + 1);
     let numbers: Option<Vec<u64>> = nodes.iter().map(next).collect();
-    let sealed = match numbers.and_then(|numbers| numbers.into_iter().max()) {
-        Some(number) if listed => {
-            let manifest =
-                Manifest { number, bundle, key: content_key.clone(), listings: served.listings()? };
-            manifest.seal(key, &running, nonce)
-        }
-        Some(number) => Update { number: Some(number), bundle, files: served.inline(nodes)? }
-            .seal(key, &running, nonce),
+    let Some(number) = numbers.and_then(|numbers| numbers.into_iter().max()) else {
         // A node of the first release takes only the cluster file.
-        None => bundle.seal(key, &running, nonce),
+        return bundle.seal(key, &running, nonce).map_err(|error| error.to_string());
     };
-    sealed.map_err(|error| error.to_string())
+    let update = if listed {
+        let (key, listings) = (content_key.clone(), served.listings()?);
+        AnyUpdate::Listed(Manifest { number, bundle, key, listings })
+    } else {
+        AnyUpdate::Inline(Update { number: Some(number), bundle, files: served.inline(nodes)? })
+    };
+    update.seal(key, &running, nonce).map_err(|error| error.to_string())
 }
 
 /// The nodes' task with a file.
@@ -398,18 +397,15 @@ fn wait(
 }
 
 /// Remarks after a successful switch.
-fn after(file: &Path, stored: &Stored<'_>, read: &[FileRead], nodes: &Nodes) -> String {
+fn after(file: &Path, stored: &Stored<'_>, step: Option<KeyStep>, nodes: &Nodes) -> String {
     let file = file.display();
     let images = format!("`kodo image --cluster {file} --out DIR`");
-    let changes = || read.iter().flat_map(|verdict| &verdict.changes);
-    let keys = changes().find(|change| change.starts_with("cluster: key:"));
-    let next = keys.and_then(|keys| next_key(keys));
     let mut text = format!("\nEvery node that answers runs {file}.\n");
     text += &stored.describe();
     let shared = nodes.share_updates();
-    text += &match (stored.is_everywhere(), next) {
+    text += &match (stored.is_everywhere(), step) {
         (true, _) => String::new(),
-        (false, Some(LAST_KEY)) => format!(
+        (false, Some(KeyStep::Remove)) => format!(
             "Put images of {file} in place now ({images}): a node that boots an image with the old \
              key cannot join the cluster, and cannot be given this file.\n"
         ),
@@ -432,30 +428,26 @@ fn after(file: &Path, stored: &Stored<'_>, read: &[FileRead], nodes: &Nodes) -> 
             ),
         };
     }
-    if let Some(next) = next {
-        let _ = writeln!(text, "{next}");
+    text + match step {
+        Some(KeyStep::Add) => {
+            "Keys, step 1 of 3 is done: both are accepted, the old one signs. Next: swap the two lines \
+             of the key file, and apply again.\n"
+        }
+        Some(KeyStep::Swap) => {
+            "Keys, step 2 of 3 is done: the new one signs. Next: delete the second line of the key \
+             file, the old key, and apply again.\n"
+        }
+        Some(KeyStep::Remove) => {
+            "Keys, step 3 of 3 is done: no node accepts the old one any more.\n"
+        }
+        Some(KeyStep::Unknown) | None => "",
     }
-    text
 }
 
-const LAST_KEY: &str = "Keys, step 3 of 3 is done: the old one is accepted nowhere any more.";
-
-/// The next step of a key rotation, from the change to the keys.
-fn next_key(keys: &str) -> Option<&'static str> {
-    let ends = |words: &str| keys.ends_with(words);
-    if ends("accepts a new key too") {
-        Some(
-            "Keys, step 1 of 3 is done: both are accepted, the old one signs. Next: swap the two lines \
-             of the key file, and apply again.",
-        )
-    } else if ends("accepts the previous signing key too") {
-        Some(
-            "Keys, step 2 of 3 is done: the new one signs. Next: delete the second line of the key \
-             file, the old key, and apply again.",
-        )
-    } else if ends("accepts no other key") {
-        Some(LAST_KEY)
-    } else {
-        None
-    }
+/// The step of a key rotation that the file makes. Releases before 0.2.0 only name the changed key.
+/// That is enough to recognise the last step, after which old images are useless.
+fn key_step(cluster: &Cluster, read: &[FileRead]) -> Option<KeyStep> {
+    let mut changes = read.iter().flat_map(|verdict| &verdict.changes);
+    let is_last = cluster.keys.len() == 1 && changes.any(|it| it.starts_with("cluster: key:"));
+    read.iter().find_map(|verdict| verdict.key_step).or(is_last.then_some(KeyStep::Remove))
 }

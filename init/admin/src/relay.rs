@@ -160,6 +160,8 @@ pub struct FileRead {
     pub changes: Vec<String>,
     /// Whether the file is staged now.
     pub staged: bool,
+    /// The step of a key rotation, if the keys differ.
+    pub key_step: Option<kodo_api::KeyStep>,
 }
 
 /// Bytes of the text about a file: a screen or two, and less than half a datagram.

@@ -466,6 +466,7 @@ fn a_file_goes_to_pid_1_unread() {
         hash: 0x0123_4567_89ab_cdef,
         changes: vec!["group www: failback: manual -> auto".to_owned()],
         staged: true,
+        key_step: Some(kodo_api::KeyStep::Swap),
     };
     let (child, kept) = keeper(Ok(read));
     let sealed = "not even this child knows what it is ".repeat(1000);
@@ -478,6 +479,7 @@ fn a_file_goes_to_pid_1_unread() {
                 "hash": "0123456789abcdef",
                 "changes": ["group www: failback: manual -> auto"],
                 "staged": true,
+                "key_step": "swap",
             })
         );
         assert_eq!(kept.recv().unwrap(), (stage, sealed.clone().into_bytes()));

@@ -8,6 +8,7 @@ mod files;
 mod from_node;
 mod health;
 mod image;
+mod keys;
 mod net;
 mod order;
 mod refusal;
@@ -19,6 +20,7 @@ pub use image::{
     ACTIVE_ROLLBACK, Defect, IMAGE, IMAGE_CLEAR, IMAGE_REBOOT, IMAGE_START, NETWORK, Rollback,
     Slots, Trial,
 };
+pub use keys::KeyStep;
 pub use net::{
     BondMember, DegradedBond, LinkCounters, NET, Net, NetLink, NetNeighbour, NetRoute, Vlan,
 };
@@ -661,6 +663,9 @@ pub struct FileRead {
     pub changes: Vec<String>,
     /// Whether the file is staged on the node and can become active.
     pub staged: bool,
+    /// Absent if the keys stay, and in releases before 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_step: Option<KeyStep>,
 }
 
 /// A hash as the API writes it.

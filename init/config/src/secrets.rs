@@ -9,6 +9,7 @@
 
 use std::path::Path;
 
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use kodo_engine::Key;
 use sha2::{Digest, Sha256};
 
@@ -127,6 +128,13 @@ pub fn token_line(name: &str, token: &str) -> String {
 #[must_use]
 pub fn sha256(token: &str) -> [u8; 32] {
     Sha256::digest(token).into()
+}
+
+/// Derives a secret for one purpose from a key, which it does not reveal.
+pub(crate) fn derive(key: &Key, purpose: &[u8]) -> [u8; 32] {
+    let mac = Hmac::<Sha256>::new_from_slice(&key.0);
+    let mac = mac.unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"));
+    mac.chain_update(purpose).finalize().into_bytes().into()
 }
 
 /// Lower-case hex digits.

@@ -9,7 +9,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use kodo_admin::relay::{Active, FileRead, FromNode};
-use kodo_api::FileRefused;
+use kodo_api::{FileRefused, KeyStep};
 use kodo_engine::surface::{Command, Level};
 use kodo_node::io::{Input, Request, Token};
 use kodo_node::status::Name;
@@ -78,6 +78,13 @@ pub(super) struct Question {
     step: Step,
     /// The differences that the reader found.
     changes: Vec<String>,
+    key_step: Option<KeyStep>,
+}
+
+impl Question {
+    fn new(token: Token, by: Name, kept: bool, step: Step) -> Question {
+        Question { token, by, kept, step, changes: Vec::new(), key_step: None }
+    }
 }
 
 /// What is done with an update once it is read.
@@ -93,18 +100,17 @@ impl Asked {
     /// By an operator. `stage`: the file is to be staged, not only compared.
     pub(super) fn by_operator(token: Token, by: Name, stage: bool) -> Asked {
         let step = if stage { Step::Stage } else { Step::Compare };
-        Asked::Question(Question { token, by, kept: false, step, changes: Vec::new() })
+        Asked::Question(Question::new(token, by, false, step))
     }
 
     /// By an operator who will send the content of its files next.
     pub(super) fn announced(token: Token, by: Name) -> Asked {
-        let step = Step::Announce;
-        Asked::Question(Question { token, by, kept: false, step, changes: Vec::new() })
+        Asked::Question(Question::new(token, by, false, Step::Announce))
     }
 
     /// By another node, because this one missed the update.
     pub(super) fn by_node(token: Token, by: Name) -> Asked {
-        Asked::Question(Question { token, by, kept: true, step: Step::Stage, changes: Vec::new() })
+        Asked::Question(Question::new(token, by, true, Step::Stage))
     }
 }
 
@@ -238,9 +244,7 @@ impl Pid1 {
                 if let Err((_, staged)) = self.begin_with(&config, staged) {
                     // The disk came late: the nodes have formed a cluster with their images' file.
                     let by = Name::try_from("state partition").unwrap_or_default();
-                    let (token, step) = (OWN_TOKEN, Step::Stage);
-                    let question = Question { token, by, kept: true, step, changes: Vec::new() };
-                    self.stage(question, &config, *staged);
+                    self.stage(Question::new(OWN_TOKEN, by, true, Step::Stage), &config, *staged);
                 }
                 self.give(Input::StateFound([&slots[0], &slots[1]]));
             }
@@ -261,7 +265,7 @@ impl Pid1 {
 
     fn offer(&mut self, mut question: Question, read: Read, running: OwnedFd) {
         let hash = read.active.file;
-        question.changes.clone_from(&read.changes);
+        (question.changes, question.key_step) = (read.changes.clone(), read.key_step);
         if question.step != Step::Stage {
             let plan = core::mem::take(&mut self.reload.parts).files;
             let plan = plan.filter(|_| question.step == Step::Announce);
@@ -425,8 +429,8 @@ impl Pid1 {
     }
 
     fn answer_file(&mut self, question: &Question, hash: u64, staged: bool) {
-        let verdict = Ok(FileRead { hash, changes: question.changes.clone(), staged });
-        self.reply_file(question.token, verdict);
+        let (changes, key_step) = (question.changes.clone(), question.key_step);
+        self.reply_file(question.token, Ok(FileRead { hash, changes, staged, key_step }));
     }
 
     /// Logs why an update is not taken, and answers who asked. The tables of the state partition no

@@ -59,6 +59,7 @@ pub(crate) enum FromReader {
 pub(crate) struct Read {
     /// The differences from the running file, one in each line.
     pub(crate) changes: Vec<String>,
+    pub(crate) key_step: Option<kodo_api::KeyStep>,
     pub(crate) config: kodo_node::Config,
     /// Settings for helpers and children.
     pub(crate) duties: Duties,

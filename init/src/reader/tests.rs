@@ -297,14 +297,11 @@ fn planned(before: &str, after: &str) -> Plan {
     let known = node1(node(), node());
     let (bundle, cluster) = gathered(&text(after), "old");
     let listings = [("web".to_owned(), Listing::of(&[]))].into();
-    let manifest = Manifest { number: 1, bundle, key: Key([9; 32]), listings };
+    let manifest = AnyUpdate::Listed(Manifest { number: 1, bundle, key: Key([9; 32]), listings });
     let sealed = manifest.seal(&cluster.keys[0], &[known.active.file], [1; 12]).unwrap();
     let made = read(&known, sealed, false).unwrap();
     let plan: Plan = wire::decode(&parts_of(&known, &made)[0].1).unwrap();
-    assert_eq!(
-        read(&known, plan.sealed.clone(), true).unwrap().update,
-        AnyUpdate::Listed(manifest)
-    );
+    assert_eq!(read(&known, plan.sealed.clone(), true).unwrap().update, manifest);
     plan
 }
 

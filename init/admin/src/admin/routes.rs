@@ -323,6 +323,7 @@ async fn file(
         hash: api::hash(read.hash),
         changes: read.changes,
         staged: read.staged,
+        key_step: read.key_step,
     }))
 }
 

@@ -4,13 +4,12 @@
 //! are sealed for a serial number. The first answer names a random one from which the later messages
 //! count, so no message can be replayed, reordered or left out.
 
-use hmac::{Hmac, KeyInit, Mac};
 use kodo_engine::Key;
 use serde::{Deserialize, Serialize};
-use sha2::Sha256;
 
 use super::bundle::{NONCE, TooLarge};
 use super::seal::Kind;
+use crate::secrets::derive;
 
 /// Size limit of a sealed message in bytes.
 pub const LARGEST: usize = 1_000_000;
@@ -24,9 +23,7 @@ const ANSWER: Kind = Kind { magic: MAGIC, purpose: b"answer", largest: LARGEST }
 /// Derives the key for archives from a cluster key.
 #[must_use]
 pub fn key(cluster: &Key) -> Key {
-    let mac = Hmac::<Sha256>::new_from_slice(&cluster.0);
-    let mac = mac.unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"));
-    Key(mac.chain_update(b"kodo archive").finalize().into_bytes().into())
+    Key(derive(cluster, b"kodo archive"))
 }
 
 /// From `kodo` to the node.

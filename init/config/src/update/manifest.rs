@@ -28,22 +28,6 @@ pub struct Manifest {
     pub listings: BTreeMap<String, Listing>,
 }
 
-impl Manifest {
-    /// Seals the manifest with a cluster key. It may replace the cluster files with these hashes.
-    ///
-    /// # Errors
-    /// If it is larger than a node accepts.
-    pub fn seal(
-        &self,
-        key: &Key,
-        replaces: &[u64],
-        nonce: [u8; NONCE],
-    ) -> Result<Vec<u8>, TooLarge> {
-        self.bundle.fits()?;
-        SEALED.seal(key, replaces, nonce, self)
-    }
-}
-
 /// An update in either form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AnyUpdate {
@@ -54,6 +38,18 @@ pub enum AnyUpdate {
 }
 
 impl AnyUpdate {
+    /// As [`Update::seal`].
+    ///
+    /// # Errors
+    /// If it is larger than a node accepts.
+    pub fn seal(&self, key: &Key, old: &[u64], nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
+        self.bundle().fits()?;
+        match self {
+            AnyUpdate::Inline(update) => update.seal(key, old, nonce),
+            AnyUpdate::Listed(manifest) => SEALED.seal(key, old, nonce, manifest),
+        }
+    }
+
     /// As [`Update::open`].
     ///
     /// # Errors

@@ -14,13 +14,11 @@ pub mod transfer;
 
 use std::collections::BTreeMap;
 
-use hmac::{Hmac, KeyInit, Mac};
 use kodo_engine::Key;
 use serde::{Deserialize, Serialize};
-use sha2::Sha256;
 
 use crate::files::{self, File};
-use crate::secrets::hex;
+use crate::secrets::{derive, hex};
 use bundle::{Bundle, NONCE, TooLarge, Unopened};
 use seal::Kind;
 
@@ -111,7 +109,5 @@ impl Update {
 /// key.
 #[must_use]
 pub fn member_token(key: &Key) -> String {
-    let mac = Hmac::<Sha256>::new_from_slice(&key.0);
-    let mac = mac.unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"));
-    hex(&mac.chain_update(b"kodo member").finalize().into_bytes())
+    hex(&derive(key, b"kodo member"))
 }

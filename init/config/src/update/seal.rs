@@ -7,12 +7,11 @@
 
 use chacha20poly1305::aead::{AeadInOut, KeyInit, inout::InOutBuf};
 use chacha20poly1305::{ChaCha20Poly1305, Nonce, Tag};
-use hmac::{Hmac, Mac};
 use kodo_engine::{Key, limits};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use sha2::Sha256;
 
+use crate::secrets::derive;
 use crate::update::bundle::{NONCE, TooLarge, Unopened, encoded, whole};
 
 const TAG: usize = 16;
@@ -96,8 +95,6 @@ impl Kind {
 
     /// The cipher with the key for this kind of content.
     fn cipher(&self, key: &Key) -> ChaCha20Poly1305 {
-        let mac = Hmac::<Sha256>::new_from_slice(&key.0);
-        let mac = mac.unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"));
-        ChaCha20Poly1305::new(&mac.chain_update(self.purpose).finalize().into_bytes())
+        ChaCha20Poly1305::new(&derive(key, self.purpose).into())
     }
 }

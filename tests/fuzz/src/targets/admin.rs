@@ -124,6 +124,7 @@ fn datagrams() -> Vec<Vec<u8>> {
             hash: 1,
             changes: vec!["group www: prefer: a -> b".to_owned()],
             staged: true,
+            key_step: Some(api::KeyStep::Add),
         }),
     ] {
         datagrams.push(written(&FromNode::File { token, verdict }));

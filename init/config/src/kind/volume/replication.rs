@@ -2,12 +2,10 @@
 
 use core::net::IpAddr;
 
-use hmac::{Hmac, KeyInit, Mac};
 use kodo_engine::Key;
-use sha2::Sha256;
 
 use crate::cluster::{Cidr, Cluster, Member, NicRole, Node};
-use crate::secrets::hex;
+use crate::secrets::{derive, hex};
 
 /// The TCP port of the first volume, as DRBD's manual has it. Each further volume has the next one.
 const PORT: u16 = 7788;
@@ -60,9 +58,7 @@ impl Replication {
     /// key, without revealing it.
     #[must_use]
     pub fn secret(key: &Key) -> String {
-        let mac = Hmac::<Sha256>::new_from_slice(&key.0);
-        let mac = mac.unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"));
-        hex(&mac.chain_update(b"kodo volume").finalize().into_bytes()[..SECRET])
+        hex(&derive(key, b"kodo volume")[..SECRET])
     }
 }
 
