@@ -39,6 +39,9 @@ pub(crate) struct Boot {
     pub(crate) cluster: String,
     /// Virtual addresses with prefix length, in file order.
     pub(crate) vips: Vec<String>,
+    /// The LAN of each of these addresses, counted from 1; omitted if all are on the first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) vip_lans: Vec<usize>,
     /// The witness that the nodes ask, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) witness: Option<BootWitness>,
@@ -60,8 +63,11 @@ pub(crate) struct BootNode {
     pub(crate) kernel: String,
     pub(crate) initrd: String,
     pub(crate) append: String,
-    /// Network adapters in file order.
+    /// Network adapters in file order, each once.
     pub(crate) nics: Vec<BootNic>,
+    /// The ports on these adapters, in file order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) ports: Vec<BootPort>,
     /// Serial ports: the n-th is ttyS<n>.
     pub(crate) serial: Vec<BootSerial>,
     /// Whether the node needs a hardware watchdog (`-device i6300esb` under QEMU).
@@ -89,7 +95,7 @@ pub(crate) struct BootForm {
 
 #[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
 pub(crate) struct BootNic {
-    /// `lan` or `crossover`.
+    /// The role of the first port on this adapter.
     pub(crate) role: String,
     /// MAC address, if the node identifies the adapter by it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -97,11 +103,42 @@ pub(crate) struct BootNic {
     /// PCI address, if the node identifies the adapter by it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pci: Option<String>,
-    /// First static address with prefix length.
+    /// First static address of that port, with prefix length. In a bond, the first member has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) address: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) more_addresses: Vec<String>,
+}
+
+/// An adapter, a bond of adapters, or a VLAN on either. The n-th ports of one role, on all nodes,
+/// belong to one network.
+#[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
+pub(crate) struct BootPort {
+    /// `lan`, `crossover` or `management`.
+    pub(crate) role: String,
+    /// The adapter or the members of the bond, as positions in `nics`, from 0.
+    pub(crate) nics: Vec<usize>,
+    /// `active-backup` or `802.3ad`, for a bond.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) bond_mode: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) vlan: Option<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) mtu: Option<u16>,
+    /// Static addresses with prefix length.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) addresses: Vec<String>,
+    /// Whether the port needs a DHCP server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) dhcp: bool,
+    /// The default gateways and the next hops of the static routes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) routers: Vec<String>,
+    /// `ethernet`, `udp` or `none`.
+    pub(crate) heartbeat: String,
+    /// Whether the node forwards the packets that arrive here.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) forward: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
@@ -192,6 +229,7 @@ mod tests {
                     more_addresses: Vec::new(),
                 },
             ],
+            ports: Vec::new(),
             serial: ["console", "heartbeat"]
                 .map(|role| BootSerial { role: role.into(), baud: None, peer: None })
                 .into(),
@@ -205,6 +243,7 @@ mod tests {
             schema: 1,
             cluster: "web".into(),
             vips: vec!["192.168.0.33/24".into()],
+            vip_lans: Vec::new(),
             witness: None,
             nodes: [("node1".to_owned(), node)].into(),
             enrolled: false,

@@ -27,6 +27,7 @@ mod modinfo;
 pub mod modules;
 mod packing;
 pub mod plan;
+mod ports;
 mod private;
 pub mod program;
 pub mod progress;

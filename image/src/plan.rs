@@ -17,12 +17,12 @@
 //! /lib/volume/...          the programs for volumes, if there are any
 //! ```
 
-use crate::artefact::{self, BootNic, BootSerial, BootWitness};
+use crate::artefact::{self, BootNic, BootPort, BootSerial, BootWitness};
 use crate::cache::read;
 use crate::error::{Error, Result};
 use crate::file::{File, placed, served};
-use crate::root;
-use kodo_config::cluster::{Cluster, End, Firmware, NicId, PathKind, ServiceKind, Volume};
+use crate::{ports, root};
+use kodo_config::cluster::{Cluster, End, Firmware, PathKind, ServiceKind, Volume};
 use kodo_config::files::published::Exposed;
 use kodo_config::files::{DIRECTORY, Listing};
 use kodo_config::image::{Console, Image};
@@ -38,6 +38,7 @@ use std::path::Path;
 pub struct Plan {
     pub(crate) cluster: String,
     pub(crate) vips: Vec<String>,
+    pub(crate) vip_lans: Vec<usize>,
     /// The witness that the nodes ask, if any.
     pub(crate) witness: Option<BootWitness>,
     pub(crate) nodes: Vec<Machine>,
@@ -93,6 +94,7 @@ impl Plan {
 pub(crate) struct Machine {
     pub(crate) name: String,
     pub(crate) nics: Vec<BootNic>,
+    pub(crate) ports: Vec<BootPort>,
     pub(crate) serial: Vec<BootSerial>,
     pub(crate) watchdog: bool,
     /// Name of the partition for operators' orders, if it has one.
@@ -171,6 +173,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
     let plan = Plan {
         cluster: cluster.name.clone(),
         vips: vips.collect(),
+        vip_lans: ports::vip_lans(&cluster),
         witness: cluster.witness.as_ref().map(|witness| BootWitness {
             address: witness.address.to_string(),
             port: witness.port,
@@ -178,7 +181,9 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
         nodes: nodes.collect(),
         files,
         roots: root::wanted(&cluster, base),
-        modules: crate::volumes::modules(&cluster.volumes),
+        modules: ports::modules(&cluster)
+            .chain(crate::volumes::modules(&cluster.volumes))
+            .collect(),
         volumes: cluster.volumes.clone(),
         signer: cluster.keys.first().map(signer).unwrap_or_default(),
         starts_others: cluster.boot_range.is_some(),
@@ -199,22 +204,7 @@ fn refused(name: &str, mistakes: &[Diagnostic]) -> Error {
 
 fn machine(cluster: &Cluster, node: usize) -> Machine {
     let own = &cluster.nodes[node];
-    let nics = own.nics.iter().map(|nic| {
-        let mut addresses = nic.addresses.iter().map(ToString::to_string);
-        BootNic {
-            role: nic.role.word().to_owned(),
-            mac: match &nic.id {
-                NicId::Mac(mac) => Some(mac.to_string()),
-                NicId::Pci(_) | NicId::Order(_) => None,
-            },
-            pci: match &nic.id {
-                NicId::Pci(address) => Some(address.0.clone()),
-                NicId::Mac(_) | NicId::Order(_) => None,
-            },
-            address: addresses.next(),
-            more_addresses: addresses.collect(),
-        }
-    });
+    let (nics, ports) = ports::describe(&own.nics);
     let lines = own.serial.iter().enumerate().map(|(port, line)| Line {
         device: &line.device,
         baud: line.baud,
@@ -225,7 +215,8 @@ fn machine(cluster: &Cluster, node: usize) -> Machine {
         .filter(|(at, volume)| volume.is_mirrored() && cluster.copies(*at).any(|it| it == node));
     Machine {
         name: own.name.clone(),
-        nics: nics.collect(),
+        nics,
+        ports,
         serial: serial_ports(&lines.collect::<Vec<_>>(), cluster.image.console),
         watchdog: true,
         state_partition: own.state_partition.clone(),

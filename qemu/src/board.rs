@@ -15,10 +15,12 @@ use serde_json::Value;
 
 use crate::client::Client;
 use crate::error::thread;
+use crate::host::census::FEW;
 use crate::lab::Lab;
 use crate::machine::Power;
 use crate::time::{LabTime, seconds};
 use crate::wire::fabric::{CableState, FlowState, Part};
+use crate::wire::record::Ownership;
 
 /// Interval between two status requests to a node.
 const EVERY: Duration = Duration::from_millis(500);
@@ -117,22 +119,43 @@ impl Drop for Board {
 fn remarks(lab: &Lab) -> Vec<String> {
     let wire = lab.wire();
     let mut lines = Vec::new();
-    for vip in wire.owners() {
-        let owners = match vip.owners.as_slice() {
-            [] => "nobody".to_owned(),
-            [one] => one.to_string(),
-            several => format!("{} AT ONCE", several.join(" and ")),
-        };
-        lines.push(format!("VIP {}: {owners}", vip.vip));
+    lines.extend(owners(&wire.owners()));
+    let client = lab.client();
+    lines.extend(client.port().map(|_| answers(&client, lab.now())));
+    for (direction, node) in client.forwarders() {
+        lines.push(format!("forwarding {direction}: {}", node.as_deref().unwrap_or("nobody")));
     }
-    lines.push(answers(&lab.client(), lab.now()));
     let mut faults: Vec<String> = wire.cables().iter().filter_map(fault).collect();
     let parts = Part::words(&wire.parts());
     faults.extend(parts.iter().map(|part| format!("{part} parted")));
+    faults.extend(wire.strays());
     if !faults.is_empty() {
         lines.push(format!("cables: {}", faults.join("; ")));
     }
     lines
+}
+
+/// One line for each VIP. Of many, those with the same owners share a line.
+fn owners(vips: &[Ownership]) -> Vec<String> {
+    let mut groups: Vec<(&Ownership, usize)> = Vec::new();
+    for vip in vips {
+        match groups.iter_mut().find(|(first, _)| vips.len() > FEW && first.owners == vip.owners) {
+            Some((_, more)) => *more += 1,
+            None => groups.push((vip, 0)),
+        }
+    }
+    let line = |(first, more): (&Ownership, usize)| {
+        let owners = match first.owners.as_slice() {
+            [] => "nobody".to_owned(),
+            [one] => one.to_string(),
+            several => format!("{} AT ONCE", several.join(" and ")),
+        };
+        match more {
+            0 => format!("VIP {}: {owners}", first.vip),
+            _ => format!("VIP {} and {more} more: {owners}", first.vip),
+        }
+    };
+    groups.into_iter().map(line).collect()
 }
 
 /// The node that answers the client, the median latency of the last seconds, and the last outage
@@ -233,7 +256,7 @@ fn paths(peers: &[Value]) -> Vec<(String, String)> {
 
 impl fmt::Display for Snapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let url = self.url.as_deref().unwrap_or("no VIP");
+        let url = self.url.as_deref().unwrap_or("no service");
         let at = seconds(self.at);
         writeln!(f, "cluster {} at {at} s, {url}", self.cluster)?;
         let paths = |row: &Row| {
@@ -256,5 +279,24 @@ impl fmt::Display for Snapshot {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_addresses_share_a_line_but_two_owners_stand_out() {
+        let owned = |n: u8| {
+            let owners = if n == 77 { vec!["a".into(), "b".into()] } else { vec!["a".into()] };
+            Ownership { vip: [10, 0, 0, n].into(), owners, at: LabTime::ZERO }
+        };
+        let vips: Vec<Ownership> = (1..=200).map(owned).collect();
+        assert_eq!(owners(&vips[..2]), ["VIP 10.0.0.1: a", "VIP 10.0.0.2: a"]);
+        assert_eq!(
+            owners(&vips),
+            ["VIP 10.0.0.1 and 198 more: a", "VIP 10.0.0.77: a and b AT ONCE"]
+        );
     }
 }

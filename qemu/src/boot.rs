@@ -3,7 +3,7 @@
 //! Ignores unknown fields, so that the writer may add some. Never reads the image itself.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
@@ -19,17 +19,52 @@ pub struct Cidr {
     pub prefix: u8,
 }
 
+impl Cidr {
+    /// The network of only this address.
+    pub(crate) fn alone(addr: IpAddr) -> Self {
+        Self { addr, prefix: if addr.is_ipv4() { 32 } else { 128 } }
+    }
+
+    /// Whether an address is in this network.
+    pub(crate) fn contains(self, addr: IpAddr) -> bool {
+        addr.is_ipv4() == self.addr.is_ipv4() && Self { addr, ..self }.first() == self.first()
+    }
+
+    /// The address with this host number; `None` from the network's broadcast address on.
+    pub(crate) fn host(self, number: u16) -> Option<Self> {
+        let number = Some(u128::from(number)).filter(|number| *number < self.host_bits())?;
+        let addr = match self.addr {
+            IpAddr::V4(_) => Ipv4Addr::from_bits((self.first() | number).try_into().ok()?).into(),
+            IpAddr::V6(_) => Ipv6Addr::from_bits(self.first() | number).into(),
+        };
+        Some(Self { addr, ..self })
+    }
+
+    fn first(self) -> u128 {
+        let bits = match self.addr {
+            IpAddr::V4(ip) => u128::from(ip.to_bits()),
+            IpAddr::V6(ip) => ip.to_bits(),
+        };
+        bits & !self.host_bits()
+    }
+
+    fn host_bits(self) -> u128 {
+        let unused = 128 - u32::from(Self::alone(self.addr).prefix);
+        u128::MAX.checked_shr(unused + u32::from(self.prefix)).unwrap_or(0)
+    }
+}
+
 impl TryFrom<String> for Cidr {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
         let (addr, prefix) =
             text.split_once('/').ok_or_else(|| format!("`{text}` has no /prefix"))?;
-        let addr: IpAddr = addr.parse().map_err(|_| format!("`{addr}` is no IP address"))?;
+        let addr: IpAddr = addr.parse().map_err(|_| format!("`{addr}` is not an IP address"))?;
         let max = if addr.is_ipv4() { 32 } else { 128 };
         match prefix.parse() {
             Ok(prefix) if prefix <= max => Ok(Self { addr, prefix }),
-            _ => Err(format!("`/{prefix}` is no prefix length of {addr}")),
+            _ => Err(format!("`/{prefix}` is not a prefix length of {addr}")),
         }
     }
 }
@@ -42,9 +77,56 @@ pub enum NicRole {
     Lan,
     /// A direct cable between two nodes, or a separate switch for any other number of nodes.
     Crossover,
+    /// A network only for the API.
+    Management,
 }
 
-/// One network port of a node.
+impl NicRole {
+    /// The name of the first network with this role.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Lan => "lan",
+            Self::Crossover => "crossover",
+            Self::Management => "management",
+        }
+    }
+}
+
+/// How a port carries heartbeats.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Heartbeat {
+    #[default]
+    Ethernet,
+    Udp,
+    None,
+}
+
+/// One network port of a node: a NIC, a bond of NICs, or a VLAN on either.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Port {
+    pub role: NicRole,
+    /// The NIC or the members of the bond, as positions in [`BootNode::nics`].
+    pub nics: Vec<usize>,
+    #[serde(default)]
+    pub vlan: Option<u16>,
+    /// The node's addresses on this port, VIPs excluded.
+    #[serde(default)]
+    pub addresses: Vec<Cidr>,
+    /// Whether the node gets its address by DHCP.
+    #[serde(default)]
+    pub dhcp: bool,
+    /// The next hops of the node's routes on this port.
+    #[serde(default)]
+    pub routers: Vec<IpAddr>,
+    #[serde(default)]
+    pub heartbeat: Heartbeat,
+    /// Whether the node forwards the packets that arrive here.
+    #[serde(default)]
+    pub forward: bool,
+}
+
+/// One NIC of a node, with the role and the addresses of its first port.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Nic {
     pub role: NicRole,
@@ -114,8 +196,11 @@ pub struct BootNode {
     #[serde(default)]
     pub pvh: Option<BootForm>,
     pub append: String,
-    /// Network ports, in order.
+    /// NICs, in order.
     pub nics: Vec<Nic>,
+    /// The ports on these NICs. Earlier releases wrote none: see [`BootNode::ports()`].
+    #[serde(default)]
+    pub ports: Vec<Port>,
     /// Serial ports, in order.
     #[serde(default)]
     pub serial: Vec<Serial>,
@@ -131,6 +216,30 @@ pub struct BootNode {
     /// The names of the partitions with the node's copies of volumes.
     #[serde(default)]
     pub volumes: Vec<String>,
+}
+
+impl BootNode {
+    /// The network ports. If the file lists none, each NIC is one.
+    pub fn ports(&self) -> Vec<Port> {
+        let plain = |(at, nic): (usize, &Nic)| Port {
+            role: nic.role,
+            nics: vec![at],
+            vlan: None,
+            addresses: nic.addresses().collect(),
+            dhcp: false,
+            routers: Vec::new(),
+            heartbeat: Heartbeat::Ethernet,
+            forward: false,
+        };
+        match self.ports.is_empty() {
+            true => self.nics.iter().enumerate().map(plain).collect(),
+            false => self.ports.clone(),
+        }
+    }
+
+    pub(crate) fn first_lan(&self) -> Option<Port> {
+        self.ports().into_iter().find(|port| port.role == NicRole::Lan)
+    }
 }
 
 /// The witness, a host outside the cluster.
@@ -150,6 +259,9 @@ pub struct Boot {
     /// Its virtual addresses.
     #[serde(default)]
     pub vips: Vec<Cidr>,
+    /// The LAN of each of these, counted from 1; empty if all are on the first.
+    #[serde(default)]
+    pub vip_lans: Vec<usize>,
     /// The address at which the nodes ask the witness.
     #[serde(default)]
     pub witness: Option<BootWitness>,
@@ -161,13 +273,18 @@ impl Boot {
     /// The version that this reader understands.
     pub const SCHEMA: u32 = 1;
 
+    /// The LAN of the n-th virtual address, counted from 0.
+    pub(crate) fn lan_of_vip(&self, n: usize) -> usize {
+        self.vip_lans.get(n).map_or(0, |lan| lan.saturating_sub(1))
+    }
+
     /// Reads `boot.json` and makes its paths absolute.
     pub fn read(path: &Path) -> Result<Self> {
         let fail = |why: String| Error::Boot(path.to_owned(), why);
         let text = std::fs::read_to_string(path)
             .map_err(|e| fail(format!("cannot be read ({e}); `kodo image` writes it")))?;
         let mut boot: Self =
-            serde_json::from_str(&text).map_err(|e| fail(format!("is no boot.json: {e}")))?;
+            serde_json::from_str(&text).map_err(|e| fail(format!("is not a boot.json: {e}")))?;
         if boot.schema != Self::SCHEMA {
             let why = format!("has schema {}, this lab reads {}", boot.schema, Self::SCHEMA);
             return Err(fail(why));
@@ -178,6 +295,9 @@ impl Boot {
         let base = path.parent().unwrap_or(Path::new("."));
         let base = std::path::absolute(base).map_err(|e| fail(format!("its directory: {e}")))?;
         for (name, node) in &mut boot.nodes {
+            if node.ports.iter().flat_map(|port| &port.nics).any(|nic| *nic >= node.nics.len()) {
+                return Err(fail(format!("{name}: a port uses a NIC that is not in `nics`")));
+            }
             let pvh = node.pvh.iter_mut().flat_map(|form| [&mut form.kernel, &mut form.initrd]);
             for file in [&mut node.kernel, &mut node.initrd].into_iter().chain(pvh) {
                 *file = base.join(&*file);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::core::Core;
 use crate::host::probe::{Outage, Prober, Sample};
+use crate::host::transit::Transit;
 use crate::time::LabTime;
 
 pub struct Client<'a> {
@@ -24,7 +25,7 @@ impl<'a> Client<'a> {
         Self { service, ..self }
     }
 
-    /// The loopback port of the first VIP's service; `None` for a cluster without a VIP.
+    /// The loopback port of the first VIP's service; `None` without a VIP or a service.
     pub fn port(&self) -> Option<u16> {
         self.port
     }
@@ -82,7 +83,15 @@ impl<'a> Client<'a> {
         samples
     }
 
+    /// For a gateway pair, each direction between two LANs (`lan2 -> lan`), and the node that
+    /// forwards the clients' packets now.
+    pub fn forwarders(&self) -> Vec<(String, Option<Arc<str>>)> {
+        let now = self.core.clock.now();
+        let forwarder = |transit: &Transit| (transit.name.clone(), transit.forwarder(now));
+        self.core.pump.with(|world| world.transits.iter().map(forwarder).collect())
+    }
+
     fn ask<T>(&self, look: impl FnOnce(&Prober) -> T) -> Option<T> {
-        self.core.pump.with(|world| world.probers.get(self.service).map(look))
+        self.core.pump.with(|world| world.probers.get(self.service).map(|(_, it)| look(it)))
     }
 }

@@ -67,8 +67,11 @@ impl Lab {
     }
 
     /// Sets up a cluster that was changed after it was read, for example with another image for one
-    /// node, or with a machine that has another node's identity.
-    pub fn with(boot: Boot, mut options: Options) -> Result<Self> {
+    /// node, or with a machine that has another node's identity. A port goes with its NICs.
+    pub fn with(mut boot: Boot, mut options: Options) -> Result<Self> {
+        for node in boot.nodes.values_mut() {
+            node.ports.retain(|port| port.nics.iter().all(|nic| *nic < node.nics.len()));
+        }
         let accel = options.accel.map_or_else(accel::choose, Ok);
         options.accel = Some(accel.map_err(Error::Command)?);
         let place = Place::make(options.dir.as_deref())?;
@@ -82,8 +85,8 @@ impl Lab {
         let mut world = World::new(clock, fabric, Arc::clone(&journal));
         let mut installer =
             Installer { boot: &boot, options: &options, place: &place, world: &mut world };
-        let (ends, lan) = installer.machines()?;
-        let ports = lan.map(|lan| installer.hosts(lan, &ends)).transpose()?;
+        let (ends, network) = installer.machines()?;
+        let ports = installer.hosts(&network, &ends)?;
         // Carriers of the lab's own hosts cause no events.
         world.fabric.carrier_changes();
         let (mut machines, mut inboxes) = (Vec::new(), Vec::new());
@@ -106,8 +109,8 @@ impl Lab {
             core: Arc::new(Core { clock, journal, pump: Pump::start(world)?, options, machines }),
             threads: Vec::new(),
             boot,
-            ports: ports.unwrap_or_default(),
-            lan,
+            ports,
+            lan: network.lan(),
             witness: Mutex::default(),
             place,
         };
@@ -189,6 +192,13 @@ impl Lab {
     pub fn admin(&self, node: &str) -> Result<Admin> {
         let token = self.core.options.token.clone();
         Ok(Admin::new(node.into(), self.ports_of(node)?.admin, token))
+    }
+
+    /// A node's admin API on its first management port.
+    pub fn management(&self, node: &str) -> Result<Admin> {
+        let port = self.ports.management.get(&self.machine_of(node)?.ends.node);
+        let port = port.ok_or_else(|| Error::node(node, "has no management port"))?;
+        Ok(Admin::new(node.into(), *port, self.core.options.token.clone()))
     }
 
     fn ports_of(&self, node: &str) -> Result<&NodePorts> {

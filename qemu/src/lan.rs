@@ -1,21 +1,29 @@
-//! Chooses addresses for the lab's own hosts that nothing else uses.
+//! Chooses addresses for the lab's own hosts, and for DHCP clients, that nothing else uses.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::collections::HashSet;
+use std::net::{IpAddr, Ipv4Addr};
 
-use crate::boot::{Boot, Cidr, Nic, NicRole};
+use crate::boot::{Boot, BootNode, Cidr, NicRole};
+use crate::topology::{Segment, Spot};
 use crate::wire::mac::Mac;
 
-/// Host numbers to try for each host. The first free one is used.
+/// Host numbers to try first for each host.
 const GATEWAY: [u16; 3] = [1, 254, 253];
 const CLIENT: [u16; 4] = [100, 99, 98, 150];
 const OBSERVER: [u16; 4] = [101, 102, 97, 151];
+const LEASE: [u16; 1] = [200];
+/// Number of further host numbers to try: more than a cluster has addresses.
+const TRIES: u16 = 4096;
 
-/// The addresses of the lab's own hosts on the first LAN.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The addresses on one segment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
     pub(crate) gateway: Vec<Cidr>,
     pub(crate) client: Vec<Cidr>,
     pub(crate) observer: Vec<Cidr>,
+    pub(crate) vips: Vec<Cidr>,
+    /// The address for each port with DHCP, by its first NIC.
+    pub(crate) leases: Vec<(Spot, Cidr)>,
 }
 
 /// The MAC address of the lab's n-th own host.
@@ -23,110 +31,152 @@ pub(crate) fn mac(n: u8) -> Mac {
     Mac([0x52, 0x54, 0x00, 0x6b, 0x00, n])
 }
 
-/// Chooses addresses in every network that the nodes have on their first LAN. The gateway also gets
-/// the `wished` addresses, even those outside the LAN.
-pub(crate) fn plan(boot: &Boot, wished: &[IpAddr]) -> Plan {
-    let nodes = first_lans(boot);
+/// Chooses addresses in every IP network of each segment. The gateways get the addresses of the
+/// nodes' routers, and the `wished` ones. A wished address outside all networks goes to the first.
+pub(crate) fn plans(boot: &Boot, segments: &[Segment], wished: &[IpAddr]) -> Vec<Plan> {
+    let mut plans = vec![Plan::default(); segments.len()];
+    for (n, vip) in boot.vips.iter().enumerate() {
+        let lan = segments.iter().enumerate();
+        let lan = lan.filter(|(_, it)| it.role == NicRole::Lan && it.number == boot.lan_of_vip(n));
+        let home = lan.min_by_key(|(_, it)| !own(it).any(|net| net.contains(vip.addr)));
+        if let Some((at, _)) = home {
+            plans[at].vips.push(*vip);
+        }
+    }
+    let networks: Vec<Vec<Cidr>> =
+        segments.iter().zip(&plans).map(|(segment, plan)| networks(segment, &plan.vips)).collect();
+    let cluster = segments.iter().flat_map(own).chain(boot.vips.iter().copied());
+    let mut taken: HashSet<IpAddr> = cluster.map(|cidr| cidr.addr).collect();
+    for &addr in wished {
+        let mut homes = networks.iter().enumerate();
+        let home = homes.find_map(|(at, networks)| Some((at, within(networks, addr)?)));
+        let (at, cidr) = home.unwrap_or((0, Cidr::alone(addr)));
+        if let Some(plan) = plans.get_mut(at).filter(|_| taken.insert(addr)) {
+            plan.gateway.push(widened(cidr));
+        }
+    }
+    taken.extend(boot.witness.map(|witness| witness.address));
+    for ((segment, plan), networks) in segments.iter().zip(&mut plans).zip(&networks) {
+        let routers = segment.ports.iter().flat_map(|(_, port)| &port.routers);
+        let routers = routers.filter(|addr| taken.insert(**addr));
+        let placed = |addr: &IpAddr| within(networks, *addr).unwrap_or(Cidr::alone(*addr));
+        plan.gateway.extend(routers.map(placed).map(widened));
+    }
+    for ((segment, plan), networks) in segments.iter().zip(&mut plans).zip(&networks) {
+        for &network in networks {
+            if !plan.gateway.iter().any(|own| network.contains(own.addr)) {
+                plan.gateway.extend(choose(network, &GATEWAY, &mut taken).map(widened));
+            }
+            plan.client.extend(choose(network, &CLIENT, &mut taken).map(widened));
+            plan.observer.extend(choose(network, &OBSERVER, &mut taken).map(widened));
+        }
+        let ipv4 = networks.iter().find(|network| network.addr.is_ipv4());
+        for (machine, port) in segment.ports.iter().filter(|(_, port)| port.dhcp) {
+            let lease = ipv4.and_then(|network| choose(*network, &LEASE, &mut taken));
+            plan.leases.extend(port.nics.first().map(|nic| (*machine, *nic)).zip(lease));
+        }
+    }
+    plans
+}
+
+/// Adds the prefix length of the network on the nodes' first LAN that contains the address.
+pub(crate) fn at_home(boot: &Boot, addr: IpAddr) -> Option<Cidr> {
+    let lans = boot.nodes.values().filter_map(BootNode::first_lan);
+    within(&lans.flat_map(|port| port.addresses).collect::<Vec<_>>(), addr)
+}
+
+/// The nodes' own addresses on a segment.
+pub(crate) fn own(segment: &Segment) -> impl Iterator<Item = Cidr> {
+    segment.ports.iter().flat_map(|(_, port)| port.addresses.iter().copied())
+}
+
+/// The IP networks of a segment. Without any for its DHCP clients, one of RFC 2544's is added.
+fn networks(segment: &Segment, vips: &[Cidr]) -> Vec<Cidr> {
     let mut networks: Vec<Cidr> = Vec::new();
-    for &cidr in nodes.iter().chain(&boot.vips) {
-        let known = networks.iter().any(|known| same_network(*known, cidr));
-        if cidr.prefix <= narrowest(cidr) && !known {
+    for cidr in own(segment).chain(vips.iter().copied()) {
+        if !networks.iter().any(|known| widened(*known).contains(cidr.addr)) {
             networks.push(cidr);
         }
     }
-    let alone = |addr: IpAddr| Cidr { addr, prefix: if addr.is_ipv4() { 32 } else { 128 } };
-    let wished = wished.iter().copied();
-    let wished = wished.map(|addr| within(&networks, addr).unwrap_or(alone(addr)));
-    let mut gateway: Vec<Cidr> = wished.collect();
-    let taken = nodes.iter().chain(&boot.vips).chain(&gateway);
-    let mut taken: Vec<IpAddr> = taken.map(|cidr| cidr.addr).collect();
-    taken.extend(boot.witness.map(|witness| witness.address));
-    let mut choose = |networks: &[Cidr], numbers: &[u16]| -> Vec<Cidr> {
-        let free = |network: &Cidr| {
-            let mut hosts = numbers.iter().map(|n| host(*network, *n));
-            hosts.find(|host| !taken.contains(&host.addr))
-        };
-        let chosen: Vec<Cidr> = networks.iter().filter_map(free).collect();
-        taken.extend(chosen.iter().map(|cidr| cidr.addr));
-        chosen
+    let has_dhcp = segment.ports.iter().any(|(_, port)| port.dhcp);
+    if has_dhcp && !networks.iter().any(|network| network.addr.is_ipv4()) {
+        let third = segment.number.to_le_bytes()[0];
+        networks.push(Cidr { addr: Ipv4Addr::new(198, 18, third, 0).into(), prefix: 24 });
+    }
+    networks
+}
+
+/// Takes a free address in a network. If it is full, as a /32 is, takes one near it.
+fn choose(network: Cidr, first: &[u16], taken: &mut HashSet<IpAddr>) -> Option<Cidr> {
+    let hosts = |network: Cidr| {
+        let numbers = first.iter().copied().chain(1..TRIES);
+        numbers.filter_map(move |number| network.host(number))
     };
-    let mut bare = networks.clone();
-    bare.retain(|net| !gateway.iter().any(|own| same_network(*own, *net)));
-    gateway.extend(choose(&bare, &GATEWAY));
-    let (client, observer) = (choose(&networks, &CLIENT), choose(&networks, &OBSERVER));
-    Plan { gateway, client, observer }
-}
-
-/// Adds the prefix length of the network on the nodes' first LANs that contains the address.
-pub(crate) fn at_home(boot: &Boot, addr: IpAddr) -> Option<Cidr> {
-    within(&first_lans(boot), addr)
-}
-
-/// All addresses of nodes on their first LANs.
-fn first_lans(boot: &Boot) -> Vec<Cidr> {
-    let nodes = boot.nodes.values();
-    let lans = nodes.filter_map(|node| node.nics.iter().find(|nic| nic.role == NicRole::Lan));
-    lans.flat_map(Nic::addresses).collect()
+    hosts(network).chain(hosts(widened(network))).find(|host| taken.insert(host.addr))
 }
 
 /// Adds the prefix length of the network that contains the address.
 fn within(networks: &[Cidr], addr: IpAddr) -> Option<Cidr> {
-    let placed = networks.iter().map(|net| (*net, Cidr { addr, ..*net }));
-    let mut placed = placed.filter(|(net, placed)| same_network(*net, *placed));
-    placed.next().map(|(_, placed)| placed)
+    networks.iter().find(|net| net.contains(addr)).map(|net| Cidr { addr, ..*net })
 }
 
-/// The longest prefix that has room for the host numbers above.
-fn narrowest(cidr: Cidr) -> u8 {
-    if cidr.addr.is_ipv4() { 24 } else { 112 }
-}
-
-fn mask(cidr: Cidr) -> u128 {
-    let bits = if cidr.addr.is_ipv4() { 32 } else { 128 };
-    let number = match cidr.addr {
-        IpAddr::V4(ip) => u128::from(ip.to_bits()),
-        IpAddr::V6(ip) => ip.to_bits(),
-    };
-    let free = bits - u32::from(cidr.prefix);
-    if free >= 128 { 0 } else { number >> free << free }
-}
-
-fn same_network(a: Cidr, b: Cidr) -> bool {
-    a.addr.is_ipv4() == b.addr.is_ipv4() && a.prefix == b.prefix && mask(a) == mask(b)
-}
-
-fn host(network: Cidr, number: u16) -> Cidr {
-    let number = mask(network) | u128::from(number);
-    let addr = match network.addr {
-        // The upper bits are zero for IPv4.
-        IpAddr::V4(_) => Ipv4Addr::from_bits(u32::try_from(number).unwrap_or_default()).into(),
-        IpAddr::V6(_) => Ipv6Addr::from_bits(number).into(),
-    };
-    Cidr { addr, prefix: network.prefix }
+/// The address with a prefix that has room for the lab's hosts. They have no routes, so all that
+/// they talk to must be within their prefix.
+fn widened(cidr: Cidr) -> Cidr {
+    Cidr { prefix: cidr.prefix.min(if cidr.addr.is_ipv4() { 24 } else { 112 }), ..cidr }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
+    use crate::topology::segments;
+
+    fn plans_of(vips: &Value, lans: &Value, ports: &Value, wished: &[&str]) -> Vec<Plan> {
+        let node = json!({"kernel": "", "initrd": "", "append": "", "nics": [], "ports": ports});
+        let boot = json!({
+            "schema": 1, "cluster": "c", "vips": vips, "vip_lans": lans, "nodes": {"a": node}
+        });
+        let boot: Boot = serde_json::from_value(boot).unwrap();
+        let wished: Vec<IpAddr> = wished.iter().map(|addr| addr.parse().unwrap()).collect();
+        plans(&boot, &segments(&boot), &wished)
+    }
+
+    fn text(list: &[Cidr]) -> String {
+        list.iter().map(|c| format!("{}/{}", c.addr, c.prefix)).collect::<Vec<_>>().join(" ")
+    }
 
     #[test]
-    fn nobody_is_in_the_way() {
-        let boot: Boot = serde_json::from_str(
-            r#"{"schema": 1, "cluster": "web", "vips": ["192.168.0.100/24", "192.168.0.33/32"],
-            "nodes": {"node1": {"kernel": "k", "initrd": "i", "append": "", "nics": [
-                {"role": "crossover", "mac": "52:54:00:00:01:02", "address": "10.0.0.1/24"},
-                {"role": "lan", "mac": "52:54:00:00:01:01", "address": "192.168.0.18/24",
-                 "more_addresses": ["fd00::18/64"]}]}}}"#,
-        )
-        .unwrap();
-        let text = |list: &[Cidr]| {
-            list.iter().map(|c| format!("{}/{}", c.addr, c.prefix)).collect::<Vec<_>>().join(" ")
-        };
-        let plan_ = plan(&boot, &[]);
-        assert_eq!(text(&plan_.gateway), "192.168.0.1/24 fd00::1/64");
-        assert_eq!(text(&plan_.client), "192.168.0.99/24 fd00::64/64");
-        assert_eq!(text(&plan_.observer), "192.168.0.101/24 fd00::65/64");
-        let wished = ["192.168.0.254", "10.9.8.7"].map(|addr| addr.parse().unwrap());
-        assert_eq!(text(&plan(&boot, &wished).gateway), "192.168.0.254/24 10.9.8.7/32 fd00::1/64");
+    fn hosts_avoid_the_addresses_of_the_cluster() {
+        let vips = json!(["192.168.0.100/24", "192.168.0.33/32"]);
+        let ports = json!([
+            {"role": "crossover", "nics": [0], "addresses": ["10.0.0.1/24"]},
+            {"role": "lan", "nics": [1], "addresses": ["192.168.0.18/24", "fd00::18/64"]},
+        ]);
+        let plan = &plans_of(&vips, &json!([]), &ports, &[])[0];
+        assert_eq!(text(&plan.gateway), "192.168.0.1/24 fd00::1/64");
+        assert_eq!(text(&plan.client), "192.168.0.99/24 fd00::64/64");
+        assert_eq!(text(&plan.observer), "192.168.0.101/24 fd00::65/64");
+        let plan = &plans_of(&vips, &json!([]), &ports, &["192.168.0.254", "10.9.8.7"])[0];
+        assert_eq!(text(&plan.gateway), "192.168.0.254/24 10.9.8.7/24 fd00::1/64");
+    }
+
+    #[test]
+    fn hosts_find_room_beside_long_lists_and_in_small_networks() {
+        let mut vips = vec!["203.0.113.80/32".to_owned()];
+        vips.extend((20..=254).map(|n| format!("192.168.0.{n}/24")));
+        let lans: Vec<u8> = [2].into_iter().chain([1; 235]).collect();
+        let ports = json!([
+            {"role": "lan", "nics": [0], "addresses": ["192.168.0.2/24"]},
+            {"role": "lan", "nics": [1], "addresses": ["10.0.0.9/29"], "routers": ["10.0.0.14"]},
+            {"role": "management", "nics": [2], "dhcp": true},
+        ]);
+        let plans = plans_of(&json!(vips), &json!(lans), &ports, &[]);
+        assert_eq!(text(&plans[0].client), "192.168.0.3/24");
+        assert_eq!(text(&plans[1].vips), "203.0.113.80/32");
+        assert_eq!(text(&plans[1].gateway), "10.0.0.14/24 203.0.113.1/24");
+        assert_eq!(text(&plans[1].client), "10.0.0.10/24 203.0.113.100/24");
+        assert_eq!(text(&[plans[2].leases[0].1]), "198.18.0.200/24");
     }
 }

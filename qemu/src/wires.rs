@@ -23,6 +23,12 @@ impl<'a> Wire<'a> {
         self.core.pump.with(|world| world.fabric.cables())
     }
 
+    /// The cables on which a machine sent frames for a VLAN that they do not carry, one line for
+    /// each cable and VLAN.
+    pub fn strays(&self) -> Vec<String> {
+        self.core.pump.with(|world| world.fabric.strays())
+    }
+
     /// The splits in force.
     pub(crate) fn parts(&self) -> Vec<Part> {
         self.core.pump.with(|world| world.fabric.parts().to_vec())

@@ -1,25 +1,22 @@
 //! Builds the cables of a cluster from its `boot.json`.
 //!
-//! Owns the names of cables and the topology. The n-th LAN ports of all nodes share the n-th
-//! switch. The n-th crossover ports of two nodes share a cable; those of any other number of nodes
-//! share a separate switch. The n-th heartbeat lines between two nodes share a null-modem cable.
+//! Owns the connection of machines to the Ethernet cables of [`crate::topology`], and the serial
+//! links: the n-th heartbeat lines between two nodes share a null-modem cable.
 
-use std::collections::HashMap;
+mod hosts;
+
 use std::fs::File;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::boot::{Boot, BootNode, Cidr, NicRole, Serial, SerialRole};
+pub(crate) use hosts::{LoopbackPorts, NodePorts};
+
+use crate::boot::{Boot, BootNode, NicRole, Serial, SerialRole};
 use crate::error::{Context, Result};
-use crate::host::Host;
-use crate::host::census::Census;
-use crate::host::forward::Forward;
-use crate::host::probe::Prober;
-use crate::lan;
 use crate::options::Options;
 use crate::place::Place;
 use crate::pump::{Port, PortId, PortKind, World};
+use crate::topology::{self, Peer, Segment, Spot, numbered};
 use crate::wire::fabric::{Plug, Socket, SwitchId};
 use crate::wire::flow::Medium;
 use crate::wire::mac::Mac;
@@ -63,43 +60,26 @@ pub(crate) struct Installer<'a> {
     pub(crate) world: &'a mut World,
 }
 
-/// A port of a machine: the indices of the machine and of the port.
-type Spot = (usize, usize);
+/// The segments of a cluster, and the switch of each. Ports that are cabled to each other have none.
+pub(crate) struct Network {
+    segments: Vec<Segment>,
+    switches: Vec<Option<SwitchId>>,
+}
+
+impl Network {
+    /// The switch of the first LAN.
+    pub(crate) fn lan(&self) -> Option<SwitchId> {
+        self.switches[self.segments.iter().position(|segment| segment.role == NicRole::Lan)?]
+    }
+}
 
 impl Installer<'_> {
-    /// Connects all machines. Returns them sorted by name, and the switch of the first LAN.
-    pub(crate) fn machines(&mut self) -> Result<(Vec<MachineEnds>, Option<SwitchId>)> {
+    /// Connects all machines. Returns them sorted by name, and their network.
+    pub(crate) fn machines(&mut self) -> Result<(Vec<MachineEnds>, Network)> {
         let named = self.boot.nodes.iter().enumerate();
         let mut machines: Vec<MachineEnds> =
             named.map(|(n, (name, node))| self.bare(n, name, node)).collect();
-        let mut first_lan = None;
-        for n in 0.. {
-            let members = nth_nics(&machines, NicRole::Lan, n);
-            if members.is_empty() {
-                break;
-            }
-            let (switch, plugs) = self.star(&numbered("lan", n), &members, &mut machines)?;
-            first_lan.get_or_insert(switch);
-            for plug in plugs {
-                self.world.fabric.watch(plug);
-            }
-        }
-        for n in 0.. {
-            let members = nth_nics(&machines, NicRole::Crossover, n);
-            let name = numbered("crossover", n);
-            match members.as_slice() {
-                [] => break,
-                [one, other] => {
-                    let plugs = self.pair(&name, Medium::Ethernet, [one.0, other.0], &machines)?;
-                    for (spot, plug) in members.iter().zip(plugs) {
-                        self.plug_nic(*spot, plug, &mut machines)?;
-                    }
-                }
-                several => {
-                    self.star(&name, several, &mut machines)?;
-                }
-            }
-        }
+        let network = self.ethernet(&mut machines)?;
         for (name, ends) in null_modems(self.boot) {
             let [(one, line), (other, _)] = ends;
             let baud = machines[one].boot.serial[line].baud;
@@ -115,68 +95,50 @@ impl Installer<'_> {
         for (n, machine) in machines.iter_mut().enumerate() {
             self.console(n, machine)?;
         }
-        Ok((machines, first_lan))
+        Ok((machines, network))
     }
 
-    /// Adds the lab's own hosts to the LAN, and opens the loopback ports.
-    pub(crate) fn hosts(&mut self, lan: SwitchId, ends: &[MachineEnds]) -> Result<LoopbackPorts> {
-        let options = self.options;
-        let plan = lan::plan(self.boot, &options.gateway);
-        self.host("gateway", lan::mac(1), &plan.gateway, lan)?;
-        let client = self.host("client", lan::mac(2), &plan.client, lan)?;
-        let observer = self.host("observer", lan::mac(3), &plan.observer, lan)?;
-        let vips = self.boot.vips.iter().map(|vip| vip.addr);
-        let census = Census::new(vips.clone().collect(), options.census);
-        self.world.observer = Some((observer, census));
-        let services = vips.zip(&options.service_ports);
-        let services: Vec<SocketAddr> = services.map(|(vip, port)| (vip, *port).into()).collect();
-        let macs = ends.iter().flat_map(|it| it.nics.iter().map(|nic| (nic.mac, it.node.clone())));
-        let prober =
-            |at: &SocketAddr| Prober::new(*at, options.probe.clone(), macs.clone().collect());
-        self.world.client = Some(client);
-        self.world.probers = services.iter().map(prober).collect();
-        let service = services.first().map(|to| self.forward(options.port, *to));
-        let mut nodes = HashMap::new();
-        for (name, node) in &self.boot.nodes {
-            let lan = node.nics.iter().find(|nic| nic.role == NicRole::Lan);
-            if let Some(Cidr { addr, .. }) = lan.and_then(|nic| nic.address) {
-                let port = options.service_ports.first().copied().unwrap_or(80);
-                let ports = NodePorts {
-                    admin: self.forward(0, (addr, options.admin_port).into())?,
-                    own: self.forward(0, (addr, port).into())?,
-                };
-                nodes.insert(name.as_str().into(), ports);
+    /// Adds the switches, and a cable to each NIC.
+    fn ethernet(&mut self, all: &mut [MachineEnds]) -> Result<Network> {
+        let segments = topology::segments(self.boot);
+        let mut switches = vec![None; segments.len()];
+        for topology::Cable { name, nic, peer } in topology::cables(self.boot, &segments) {
+            match peer {
+                Peer::Nic(other) => {
+                    let plugs = self.pair(&name, Medium::Ethernet, [nic.0, other.0], all)?;
+                    self.plug_nic(nic, plugs[0], all)?;
+                    self.plug_nic(other, plugs[1], all)?;
+                }
+                Peer::Switches(vlans) => {
+                    let switch = |&(vlan, at): &(Option<u16>, usize)| {
+                        (vlan, *switches[at].get_or_insert_with(|| self.switch(&segments[at])))
+                    };
+                    let trunk: Vec<_> = vlans.iter().map(switch).collect();
+                    let ends =
+                        [(&*all[nic.0].node, Socket::Outside), ("switch", Socket::Trunk(&trunk))];
+                    let plug = self.cable(&name, Medium::Ethernet, ends)?[0];
+                    self.plug_nic(nic, plug, all)?;
+                    if vlans.iter().any(|(_, at)| segments[*at].role == NicRole::Lan) {
+                        self.world.fabric.watch(plug);
+                    }
+                }
             }
         }
-        let service = service.transpose()?;
-        Ok(LoopbackPorts { service, nodes })
+        Ok(Network { segments, switches })
     }
 
-    pub(crate) fn host(
-        &mut self,
-        name: &str,
-        mac: Mac,
-        addresses: &[Cidr],
-        lan: SwitchId,
-    ) -> Result<usize> {
-        let ends = [(name, Socket::Outside), ("switch", Socket::Switch(lan))];
-        let plug = self.cable(&format!("lan-{name}"), Medium::Ethernet, ends)?[0];
-        let seed = self.options.seed ^ u64::from(mac.0[5]);
-        let host = Host::new(mac, plug, addresses, seed, self.world.clock.now());
-        Ok(self.world.add_host(host))
-    }
-
-    fn forward(&mut self, port: u16, to: SocketAddr) -> Result<u16> {
-        let forward = Forward::open(port, to)?;
-        let port = forward.port;
-        self.world.forwards.push(forward);
-        Ok(port)
+    fn switch(&mut self, segment: &Segment) -> SwitchId {
+        let switch = self.world.fabric.add_switch(&segment.name);
+        if segment.is_ip_only() {
+            self.world.fabric.pass_only_ip(switch);
+        }
+        switch
     }
 
     fn bare(&self, n: usize, name: &str, node: &BootNode) -> MachineEnds {
         let nics = node.nics.iter().enumerate().map(|(nic, of)| NicEnd {
             // A card needs a MAC address even if the node finds it by its PCI address.
-            mac: of.mac.unwrap_or(lan::mac(0x40 + low_byte(n * 8 + nic))),
+            mac: of.mac.unwrap_or(Mac([0x52, 0x54, 0x00, 0x6b, low_byte(n + 1), low_byte(nic)])),
             path: PathBuf::new(),
             plug: None,
         });
@@ -191,26 +153,6 @@ impl Installer<'_> {
             console: None,
             disk: None,
         }
-    }
-
-    /// Adds a switch with a cable to each member. Returns the members' plugs too.
-    fn star(
-        &mut self,
-        name: &str,
-        members: &[Spot],
-        all: &mut [MachineEnds],
-    ) -> Result<(SwitchId, Vec<Plug>)> {
-        let switch = self.world.fabric.add_switch(name);
-        let mut plugs = Vec::new();
-        for &spot in members {
-            let node = Arc::clone(&all[spot.0].node);
-            let outside = (&*node, Socket::Outside);
-            let ends = [outside, ("switch", Socket::Switch(switch))];
-            let plug = self.cable(&format!("{name}-{node}"), Medium::Ethernet, ends)?[0];
-            self.plug_nic(spot, plug, all)?;
-            plugs.push(plug);
-        }
-        Ok((switch, plugs))
     }
 
     fn pair(
@@ -229,7 +171,7 @@ impl Installer<'_> {
         &mut self,
         name: &str,
         medium: Medium,
-        ends: [(&str, Socket); 2],
+        ends: [(&str, Socket<'_>); 2],
     ) -> Result<Vec<Plug>> {
         let capture = self.place.dir().join(format!("{name}.pcap"));
         let fabric = &mut self.world.fabric;
@@ -270,40 +212,6 @@ impl Installer<'_> {
         let port = Port::listen(&path, kind)?;
         Ok((path, port))
     }
-}
-
-/// Loopback ports that lead to addresses on the LAN.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct LoopbackPorts {
-    /// Leads to the service behind the first VIP.
-    pub(crate) service: Option<u16>,
-    pub(crate) nodes: HashMap<Arc<str>, NodePorts>,
-}
-
-/// The loopback ports for one node's own address.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct NodePorts {
-    pub(crate) admin: u16,
-    /// Leads to the service on the node.
-    pub(crate) own: u16,
-}
-
-/// Numbers the names from the second on: `lan`, `lan2`, `lan3`, ….
-fn numbered(name: &str, n: usize) -> String {
-    match n {
-        0 => name.to_owned(),
-        n => format!("{name}{}", n + 1),
-    }
-}
-
-/// The n-th network card with this role, of every machine that has one.
-fn nth_nics(all: &[MachineEnds], role: NicRole, n: usize) -> Vec<Spot> {
-    let of = |(at, machine): (usize, &MachineEnds)| {
-        let nics = machine.boot.nics.iter().enumerate();
-        let mut fitting = nics.filter(|(_, nic)| nic.role == role);
-        fitting.nth(n).map(|(nic, _)| (at, nic))
-    };
-    all.iter().enumerate().filter_map(of).collect()
 }
 
 /// The null-modem cables, each as two ports. With two machines, a line need not name its peer. A

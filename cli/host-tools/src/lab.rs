@@ -223,6 +223,9 @@ fn fit(options: &mut Options, path: &Path) {
             options.probe.connect_only();
         }
     }
+    if cluster.services.is_empty() {
+        options.service_ports.clear();
+    }
     for volume in cluster.volumes.iter().filter(|volume| volume.is_shared()) {
         eprintln!("the lab has no disk with reservations: {} will not start", volume.name);
     }

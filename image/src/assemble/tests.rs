@@ -45,6 +45,7 @@ fn machine(name: &str) -> Machine {
     Machine {
         name: name.into(),
         nics: vec![nic],
+        ports: Vec::new(),
         serial: vec![BootSerial { role: "console".into(), baud: None, peer: None }],
         watchdog: true,
         state_partition: None,
@@ -71,6 +72,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
         plan: Plan {
             cluster: "web".into(),
             vips: vec!["192.168.0.33/24".into()],
+            vip_lans: Vec::new(),
             witness: None,
             nodes: nodes.iter().map(|name| machine(name)).collect(),
             files: vec![key],

@@ -15,6 +15,7 @@ use super::{Command, Fault, Switch, help};
 use crate::board::Board;
 use crate::boot::Cidr;
 use crate::error::{Error, Result};
+use crate::host::census::FEW;
 use crate::lab::{ASK_AGAIN, Lab, Mark};
 use crate::time::seconds;
 use crate::wire::fabric::{CableState, Part};
@@ -273,14 +274,28 @@ impl Session {
             };
             let _ = writeln!(text, "outage of {ms} ms from {from}: {before} before, {until}");
         }
-        for vip in &lab.boot().vips {
-            let overlaps = lab.wire().overlaps(vip.addr, since.at);
-            for overlap in &overlaps {
-                let _ = writeln!(text, "{overlap}");
+        let vips = &lab.boot().vips;
+        let (mut sound, mut broken) = (Vec::new(), Vec::new());
+        for vip in vips {
+            match lab.wire().overlaps(vip.addr, since.at) {
+                overlaps if overlaps.is_empty() => sound.push(vip.addr.to_string()),
+                overlaps => broken.push(overlaps),
             }
-            if overlaps.is_empty() {
-                let _ = writeln!(text, "{}: never two owners at once", vip.addr);
-            }
+        }
+        for overlap in broken.iter().take(FEW).flatten() {
+            let _ = writeln!(text, "{overlap}");
+        }
+        if broken.len() > FEW {
+            let _ = writeln!(text, "{} more addresses had two owners at once", broken.len() - FEW);
+        }
+        if sound.len() > FEW {
+            sound = vec![format!("{} of {} addresses", sound.len(), vips.len())];
+        }
+        for addresses in sound {
+            let _ = writeln!(text, "{addresses}: never two owners at once");
+        }
+        for stray in lab.wire().strays() {
+            let _ = writeln!(text, "{stray}");
         }
         text
     }

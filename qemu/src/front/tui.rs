@@ -227,7 +227,7 @@ impl Front<'_> {
             Constraint::Length(1),
         ])
         .areas(frame.area());
-        let url = snapshot.url.as_deref().unwrap_or("no VIP");
+        let url = snapshot.url.as_deref().unwrap_or("no service");
         let (cluster, seconds) = (&snapshot.cluster, snapshot.at.as_secs());
         let rule = format!("── cluster {cluster} ── {seconds} s ── {url} ");
         let rest = usize::from(title.width).saturating_sub(rule.chars().count());

@@ -1,4 +1,4 @@
-//! Hosts on the lab's LAN: the gateway, the client, the observer, and hosts outside the cluster.
+//! Hosts on the lab's networks: gateways, clients, observers, and hosts outside the cluster.
 //!
 //! Each host owns a TCP/IP stack (smoltcp), which answers ARP, neighbour discovery and pings. Its
 //! neighbour cache works like that of a real host: an announcement replaces an entry at once, and
@@ -7,9 +7,12 @@
 
 pub(crate) mod census;
 mod device;
+mod dhcp;
 pub(crate) mod forward;
 pub(crate) mod probe;
 pub(crate) mod relay;
+pub(crate) mod router;
+pub(crate) mod transit;
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -24,7 +27,7 @@ use crate::boot::Cidr;
 use crate::time::LabTime;
 use crate::wire::fabric::Plug;
 use crate::wire::frames;
-use crate::wire::mac::Mac;
+use crate::wire::mac::{EtherType, Mac};
 use crate::wire::sighting::{Kind, probes_for, speaks_for};
 use device::Queues;
 
@@ -59,7 +62,7 @@ impl Host {
         let mut iface = Interface::new(config, &mut device, instant(now));
         iface.update_ip_addrs(|list| {
             for Cidr { addr, prefix } in addresses {
-                // No caller passes more than eight. The host would not answer for a ninth.
+                // The host does not answer for a ninth address.
                 let _ = list.push(IpCidr::new((*addr).into(), *prefix));
             }
         });
@@ -76,13 +79,11 @@ impl Host {
         }
     }
 
-    /// The host's address of the same family as `other`.
+    /// The host's address in the network of `other`, or else its first of that family.
     pub(crate) fn address_like(&self, other: IpAddr) -> Option<IpAddr> {
-        self.iface
-            .ip_addrs()
-            .iter()
-            .map(|cidr| IpAddr::from(cidr.address()))
-            .find(|own| own.is_ipv4() == other.is_ipv4())
+        let own = self.iface.ip_addrs().iter();
+        let own = own.filter(|cidr| IpAddr::from(cidr.address()).is_ipv4() == other.is_ipv4());
+        own.min_by_key(|cidr| !cidr.contains_addr(&other.into())).map(|cidr| cidr.address().into())
     }
 
     /// Handles a frame from the LAN.
@@ -162,6 +163,14 @@ impl Host {
         if last.is_none_or(|last| now.saturating_sub(*last) >= ASK) {
             self.asked.insert(ip, now);
             self.ask(ip);
+        }
+    }
+
+    /// Sends a packet to a neighbour. If its MAC address is unknown, asks for that instead.
+    pub(crate) fn send_via(&mut self, now: LabTime, hop: IpAddr, kind: EtherType, packet: &[u8]) {
+        match self.known.get(&hop) {
+            Some(&mac) => self.send_raw(frames::ethernet(self.mac, mac, kind, packet)),
+            None => self.resolve(now, hop, false),
         }
     }
 

@@ -258,6 +258,28 @@ fn who_is_held_ends_what_is_under_way_and_asks_no_more() {
 }
 
 #[test]
+fn census_of_a_long_list_takes_turns_and_follows_announcements() {
+    let vips: Vec<Ipv4Addr> = (1..=200).map(|n| Ipv4Addr::new(10, 0, 0, n)).collect();
+    let mut census = Census::new(vips.iter().map(|vip| (*vip).into()).collect(), 100 * MS);
+    let observer = &mut Lan::new(&[]).client;
+    let asked = |observer: &mut Host| -> Vec<u8> {
+        std::iter::from_fn(|| observer.transmit()?.last().copied()).collect()
+    };
+    let mut all = std::collections::BTreeSet::new();
+    for round in 0..7 {
+        census.poll(round * 100 * MS, observer);
+        let asked = asked(observer);
+        assert!(asked.len() < 40 && asked.contains(&1), "{asked:?}");
+        all.extend(asked);
+    }
+    assert_eq!(all.len(), vips.len());
+    for owner in [2, 2, 4] {
+        census.hear(&frames::arp_announcement(Mac([owner; 6]), vips[149]), observer);
+    }
+    assert_eq!(asked(observer), [150, 150], "once for each new owner");
+}
+
+#[test]
 fn a_stranger_defends_its_address_against_probes() {
     for (vip, frame) in [
         (VIP, frames::arp_request(Mac([2; 6]), Ipv4Addr::UNSPECIFIED, [192, 168, 0, 33].into())),

@@ -132,6 +132,11 @@ pub(crate) fn arguments(ends: &MachineEnds, options: &Options) -> Vec<String> {
             // `0000:00:05.0` is slot 5, function 0.
             device += &format!(",addr={}", slot.rsplit(':').next().unwrap_or(slot));
         }
+        let is_bonded = node.ports.iter().any(|port| port.nics.len() > 1 && port.nics.contains(&n));
+        if is_bonded && options.nic_model == NicModel::VirtioNet {
+            // 802.3ad uses only members that report a speed and full duplex.
+            device += ",speed=1000,duplex=full";
+        }
         add("-device", &device);
     }
     for (n, path) in ends.serial.iter().enumerate() {

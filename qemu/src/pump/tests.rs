@@ -19,6 +19,7 @@ use crate::time::Clock;
 use crate::wire::fabric::{Fabric, Plug};
 use crate::wire::judge::overlaps;
 use crate::wire::mac::Mac;
+use crate::wire::vlan;
 use crate::wiring::{Installer, LoopbackPorts, MachineEnds};
 
 const VIP: [u8; 4] = [192, 168, 0, 33];
@@ -33,7 +34,7 @@ struct FakeMachine {
 }
 
 impl FakeMachine {
-    fn plug_in(path: &Path, mac: Mac, addresses: &[IpAddr]) -> Self {
+    fn plug_in(path: &Path, mac: Mac, tag: Option<u16>, addresses: &[IpAddr]) -> Self {
         let stream = UnixStream::connect(path).unwrap();
         stream.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
         let addresses: Vec<Cidr> =
@@ -42,7 +43,7 @@ impl FakeMachine {
         let stop = Arc::new(AtomicBool::new(false));
         let thread = std::thread::spawn({
             let stop = Arc::clone(&stop);
-            move || live(stream, host, &stop)
+            move || live(stream, host, tag, &stop)
         });
         Self { stop, thread: Some(thread) }
     }
@@ -55,7 +56,7 @@ impl Drop for FakeMachine {
     }
 }
 
-fn live(mut stream: UnixStream, mut host: Host, stop: &AtomicBool) {
+fn live(mut stream: UnixStream, mut host: Host, tag: Option<u16>, stop: &AtomicBool) {
     let clock = Clock::start();
     let handle = host.listen(80);
     let mut left = 0;
@@ -73,7 +74,9 @@ fn live(mut stream: UnixStream, mut host: Host, stop: &AtomicBool) {
                 break;
             }
             let frame: Vec<u8> = bytes.drain(..4 + length).skip(4).collect();
-            host.receive(frame);
+            if vlan::of(&frame) == tag {
+                host.receive(vlan::stripped(&frame).into_owned());
+            }
         }
         let socket = host.socket(handle);
         if socket.can_recv() {
@@ -95,6 +98,7 @@ fn live(mut stream: UnixStream, mut host: Host, stop: &AtomicBool) {
         }
         host.poll(clock.now());
         while let Some(frame) = host.transmit() {
+            let frame = vlan::tagged(&frame, tag);
             let length = u32::try_from(frame.len()).unwrap().to_be_bytes();
             if stream.write_all(&[&length[..], &frame].concat()).is_err() {
                 return;
@@ -107,14 +111,20 @@ struct Bench {
     pump: Pump,
     machines: Vec<MachineEnds>,
     ports: LoopbackPorts,
+    vlan: Option<u16>,
     _place: Place,
 }
 
-fn bench() -> Bench {
+/// Two machines whose LAN is this VLAN. Without one, their `boot.json` is that of an old release.
+fn bench(vlan: Option<u16>) -> Bench {
     let place = Place::make(None).unwrap();
     let node = |n: u8| {
+        let port = |vlan| {
+            let addresses = [format!("192.168.0.{n}/24")];
+            serde_json::json!({"role": "lan", "nics": [0], "vlan": vlan, "addresses": addresses})
+        };
         serde_json::json!({
-            "kernel": "", "initrd": "", "append": "",
+            "kernel": "", "initrd": "", "append": "", "ports": Vec::from_iter(vlan.map(port)),
             "nics": [{"role": "lan", "mac": format!("02:00:00:00:00:{n:02}"), "address": format!("192.168.0.{n}/24")}]
         })
     };
@@ -129,22 +139,22 @@ fn bench() -> Bench {
     options.probe.every = Duration::ZERO;
     let mut installer =
         Installer { boot: &boot, options: &options, place: &place, world: &mut world };
-    let (machines, lan) = installer.machines().unwrap();
-    let ports = installer.hosts(lan.unwrap(), &[]).unwrap();
+    let (machines, network) = installer.machines().unwrap();
+    let ports = installer.hosts(&network, &machines).unwrap();
     for machine in &machines {
         for plug in machine.plugs() {
             world.fabric.set_powered(plug, true);
         }
     }
     let pump = Pump::start(world).unwrap();
-    Bench { pump, machines, ports, _place: place }
+    Bench { pump, machines, ports, vlan, _place: place }
 }
 
 impl Bench {
     fn plug_in(&self, machine: usize, addresses: &[[u8; 4]]) -> FakeMachine {
         let nic = &self.machines[machine].nics[0];
         let addresses: Vec<IpAddr> = addresses.iter().map(|addr| (*addr).into()).collect();
-        FakeMachine::plug_in(&nic.path, nic.mac, &addresses)
+        FakeMachine::plug_in(&nic.path, nic.mac, self.vlan, &addresses)
     }
 
     fn page(&self) -> std::io::Result<usize> {
@@ -173,7 +183,7 @@ impl Bench {
 
 #[test]
 fn a_loopback_port_carries_a_page_however_large() {
-    let bench = bench();
+    let bench = bench(None);
     let _machine = bench.plug_in(0, &[[192, 168, 0, 18], VIP]);
     for _ in 0..3 {
         let got = bench.served();
@@ -184,7 +194,7 @@ fn a_loopback_port_carries_a_page_however_large() {
 
 #[test]
 fn a_loopback_port_to_nobody_closes() {
-    let bench = bench();
+    let bench = bench(None);
     let begun = Instant::now();
     assert_eq!(bench.page().unwrap_or(0), 0);
     assert!(begun.elapsed() < SOON);
@@ -192,7 +202,18 @@ fn a_loopback_port_to_nobody_closes() {
 
 #[test]
 fn two_machines_with_one_address_are_caught_on_the_wire() {
-    let bench = bench();
+    two_owners_are_caught(&bench(None));
+}
+
+#[test]
+fn two_machines_with_one_address_are_caught_on_a_vlan() {
+    let bench = bench(Some(53));
+    two_owners_are_caught(&bench);
+    let frames = bench.pump.with(|world| world.fabric.recorded("lan-node1", Duration::ZERO));
+    assert!(frames.unwrap().iter().all(|frame| vlan::of(&frame.data) == Some(53)));
+}
+
+fn two_owners_are_caught(bench: &Bench) {
     let first = bench.plug_in(0, &[VIP]);
     let second = bench.plug_in(1, &[VIP]);
     let deadline = Instant::now() + SOON;

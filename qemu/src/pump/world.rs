@@ -15,10 +15,12 @@ use rustix::event::PollFlags;
 use super::{Interest, Port, Token};
 use crate::console::Lines;
 use crate::host::Host;
-use crate::host::census::Census;
+use crate::host::census::{Census, FEW};
 use crate::host::forward::Forward;
 use crate::host::probe::Prober;
 use crate::host::relay::Relay;
+use crate::host::router::Router;
+use crate::host::transit::Transit;
 use crate::journal::{Event, Journal};
 use crate::time::{Clock, LabTime};
 use crate::wire::fabric::{Fabric, Plug};
@@ -48,14 +50,13 @@ pub(crate) struct World {
     ports: Vec<(Port, Use)>,
     hosts: Vec<Host>,
     behind: HashMap<Plug, Behind>,
-    /// Index of the host that probes VIPs and forwards connections, then of the one that only asks
-    /// who has them.
-    pub(crate) client: Option<usize>,
-    pub(crate) observer: Option<(usize, Census)>,
-    /// One for each VIP that the client probes.
-    pub(crate) probers: Vec<Prober>,
-    pub(crate) forwards: Vec<Forward>,
-    /// Each with the index of its host.
+    pub(crate) router: Router,
+    pub(crate) transits: Vec<Transit>,
+    /// The tasks from here on are each paired with the index of their host.
+    pub(crate) observers: Vec<(usize, Census)>,
+    /// One for each VIP that a client probes.
+    pub(crate) probers: Vec<(usize, Prober)>,
+    pub(crate) forwards: Vec<(usize, Forward)>,
     pub(crate) relays: Vec<(usize, Relay)>,
 }
 
@@ -68,8 +69,9 @@ impl World {
             ports: Vec::new(),
             hosts: Vec::new(),
             behind: HashMap::new(),
-            client: None,
-            observer: None,
+            router: Router::default(),
+            transits: Vec::new(),
+            observers: Vec::new(),
             probers: Vec::new(),
             forwards: Vec::new(),
             relays: Vec::new(),
@@ -103,10 +105,10 @@ impl World {
 
     /// Pauses or resumes the requests of client and observer for all VIPs.
     pub(crate) fn hold_questions(&mut self, held: bool) {
-        for prober in &mut self.probers {
+        for (_, prober) in &mut self.probers {
             prober.hold(held);
         }
-        if let Some((_, census)) = &mut self.observer {
+        for (_, census) in &mut self.observers {
             census.hold(held);
         }
     }
@@ -136,32 +138,34 @@ impl World {
     pub(super) fn step(&mut self) -> LabTime {
         let now = self.clock.now();
         self.fabric.poll(now);
-        if let Some((host, census)) = &mut self.observer {
+        for (host, census) in &mut self.observers {
             census.poll(now, &mut self.hosts[*host]);
+        }
+        for transit in &mut self.transits {
+            transit.poll(now, &mut self.hosts);
         }
         self.settle(now);
         for (host, relay) in &mut self.relays {
             relay.poll(&mut self.hosts[*host]);
         }
-        if let Some(client) = self.client {
-            let client = &mut self.hosts[client];
-            for forward in &mut self.forwards {
-                forward.poll(now, client);
-            }
-            for (n, prober) in self.probers.iter_mut().enumerate() {
-                for (at, event) in prober.poll(now, client) {
-                    // Events do not name their VIP, so only the first one is reported.
-                    if n == 0 {
-                        self.journal.add(at, event);
-                    }
+        for (client, forward) in &mut self.forwards {
+            forward.poll(now, &mut self.hosts[*client]);
+        }
+        for (n, (client, prober)) in self.probers.iter_mut().enumerate() {
+            for (at, event) in prober.poll(now, &mut self.hosts[*client]) {
+                // Events do not name their VIP, so only the first one is reported.
+                if n == 0 {
+                    self.journal.add(at, event);
                 }
             }
         }
         self.settle(now);
         for change in self.fabric.take_ownership() {
             let (vip, owners) = (change.vip, change.owners);
-            let owners = Event::Owners { vip, owners };
-            self.journal.add(change.at, owners);
+            // Hundreds of addresses that move together would fill the timeline.
+            if owners.len() > 1 || self.fabric.vips().take(FEW).any(|it| it == vip) {
+                self.journal.add(change.at, Event::Owners { vip, owners });
+            }
         }
         now
     }
@@ -169,10 +173,11 @@ impl World {
     /// When [`World::step`] must run next.
     pub(super) fn deadline(&mut self, now: LabTime) -> Option<LabTime> {
         let hosts = self.hosts.iter_mut().filter_map(|host| host.deadline(now));
-        let probers = self.probers.iter().filter_map(Prober::deadline);
-        let census = self.observer.iter();
+        let probers = self.probers.iter().filter_map(|(_, prober)| prober.deadline());
+        let census = self.observers.iter();
         let census = census.filter_map(|(_, census)| census.deadline());
-        let all = hosts.chain(probers).chain(census);
+        let all =
+            hosts.chain(probers).chain(census).chain(self.transits.iter().map(Transit::deadline));
         all.chain(self.fabric.deadline()).min()
     }
 
@@ -194,12 +199,12 @@ impl World {
             let local = Arc::clone(&lane.local);
             add(local, PollFlags::IN, Token::Carried);
         }
-        for (id, forward) in self.forwards.iter().enumerate() {
+        for (id, (_, forward)) in self.forwards.iter().enumerate() {
             let listener = Arc::clone(&forward.listener);
             add(listener, PollFlags::IN, Token::Forward(id));
         }
         let relayed = self.relays.iter().flat_map(|(_, relay)| &relay.conns);
-        for conn in self.forwards.iter().flat_map(|forward| &forward.conns).chain(relayed) {
+        for conn in self.forwards.iter().flat_map(|(_, forward)| &forward.conns).chain(relayed) {
             let (read, write) = conn.wants;
             let mut flags = PollFlags::empty();
             flags.set(PollFlags::IN, read);
@@ -226,9 +231,8 @@ impl World {
                 self.read(id);
             }
             Token::Forward(id) => {
-                if let Some(client) = self.client {
-                    self.forwards[id].accept(&mut self.hosts[client]);
-                }
+                let (client, forward) = &mut self.forwards[id];
+                forward.accept(&mut self.hosts[*client]);
             }
             // The next step serves all of them.
             Token::Carried => {}
@@ -256,6 +260,19 @@ impl World {
         self.settle(now);
     }
 
+    /// Gives a frame to the task of a host that it is for, or else to the host's stack.
+    fn deliver(&mut self, now: LabTime, host: usize, frame: Vec<u8>) {
+        let mut transits = self.transits.iter_mut();
+        let taken = transits.find_map(|transit| transit.take(now, host, &frame));
+        if taken.or_else(|| self.router.take(now, host, &frame, &mut self.hosts)).is_some() {
+            return;
+        }
+        if let Some((_, census)) = self.observers.iter_mut().find(|(at, _)| *at == host) {
+            census.hear(&frame, &mut self.hosts[host]);
+        }
+        self.hosts[host].receive(frame);
+    }
+
     /// Moves frames between cables, ports and hosts until all have arrived.
     fn settle(&mut self, now: LabTime) {
         loop {
@@ -268,9 +285,9 @@ impl World {
             let mut moved = false;
             while let Some((plug, data)) = self.fabric.take() {
                 match self.behind.get(&plug) {
-                    Some(Behind::Host(host)) => {
+                    Some(&Behind::Host(host)) => {
                         moved = true;
-                        self.hosts[*host].receive(data);
+                        self.deliver(now, host, data);
                     }
                     Some(Behind::Port(port)) if !self.ports[port.0].0.write(&data) => {
                         self.fabric.overrun(plug);

@@ -5,8 +5,9 @@
 //! device is at a plug.
 
 mod state;
+mod switching;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -15,12 +16,14 @@ use fastrand::Rng;
 
 pub use state::Direction;
 pub(crate) use state::{CableState, CarrierChange, FlowState, Part};
+pub(crate) use switching::SwitchId;
+use switching::{Center, SwitchPort};
 
 use super::flow::{Fate, Faults, Flow, Medium};
 use super::pcap::Pcap;
 use super::record::{Ownership, Recorded, Tape, VipRecord};
-use super::sighting::Sighting;
-use super::switch::{Forward, Switch};
+use super::sighting::{Sighting, connects_to, speaks_for};
+use super::vlan;
 use crate::error::Result;
 use crate::time::{Clock, LabTime};
 
@@ -28,22 +31,21 @@ use crate::time::{Clock, LabTime};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Plug(pub usize);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SwitchId(usize);
-
 /// The connection of a cable's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Socket {
+pub(crate) enum Socket<'a> {
     /// A machine or host, which gets the next free [`Plug`].
     Outside,
     /// The next free port of a switch.
     Switch(SwitchId),
+    /// The next free ports of several switches: one for each VLAN, and one for untagged frames.
+    Trunk(&'a [(Option<u16>, SwitchId)]),
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 enum Far {
     Plug(Plug),
-    Port(SwitchId, usize),
+    Switches(Vec<SwitchPort>),
 }
 
 #[derive(Debug)]
@@ -69,15 +71,6 @@ struct Cable {
     watched: Option<usize>,
 }
 
-/// A switch and its cables.
-#[derive(Debug)]
-struct Center {
-    name: Arc<str>,
-    table: Switch,
-    /// Cable and end at each port.
-    ports: Vec<(usize, usize)>,
-}
-
 /// All cables and switches of the lab.
 #[derive(Debug)]
 pub(crate) struct Fabric {
@@ -88,13 +81,20 @@ pub(crate) struct Fabric {
     plugs: Vec<(usize, usize)>,
     switches: Vec<Center>,
     parts: Vec<Part>,
+    /// The number of frames for a VLAN that their cable does not carry, by cable and VLAN.
+    strays: BTreeMap<(usize, Option<u16>), u64>,
     vips: Vec<VipRecord>,
+    /// The position of each address in `vips`.
+    positions: HashMap<IpAddr, usize>,
+    /// No owner falls silent before this time. It saves a look at every VIP in each step.
+    expiry: Option<LabTime>,
     arrived: VecDeque<(Plug, Vec<u8>)>,
     ownership: Vec<Ownership>,
 }
 
 impl Fabric {
     pub(crate) fn new(clock: Clock, seed: u64, vips: impl IntoIterator<Item = IpAddr>) -> Self {
+        let vips: Vec<IpAddr> = vips.into_iter().collect();
         Self {
             clock,
             seed,
@@ -102,19 +102,13 @@ impl Fabric {
             plugs: Vec::new(),
             switches: Vec::new(),
             parts: Vec::new(),
-            vips: vips.into_iter().map(VipRecord::new).collect(),
+            strays: BTreeMap::new(),
+            vips: vips.iter().map(|vip| VipRecord::new(*vip).one_of(vips.len())).collect(),
+            positions: vips.iter().copied().zip(0..).collect(),
+            expiry: None,
             arrived: VecDeque::new(),
             ownership: Vec::new(),
         }
-    }
-
-    pub(crate) fn add_switch(&mut self, name: &str) -> SwitchId {
-        self.switches.push(Center {
-            name: name.into(),
-            table: Switch::default(),
-            ports: Vec::new(),
-        });
-        SwitchId(self.switches.len() - 1)
     }
 
     /// Adds a cable between two named ends, and records it in `capture`. Returns the plugs at its
@@ -123,7 +117,7 @@ impl Fabric {
         &mut self,
         name: &str,
         medium: Medium,
-        ends: [(&str, Socket); 2],
+        ends: [(&str, Socket<'_>); 2],
         capture: Option<&Path>,
     ) -> Result<[Option<Plug>; 2]> {
         let pcap = capture.map(|path| Pcap::create(path, medium)).transpose()?;
@@ -138,11 +132,8 @@ impl Fabric {
                     plugs[at] = Some(plug);
                     (Far::Plug(plug), false)
                 }
-                Socket::Switch(switch) => {
-                    let ports = &mut self.switches[switch.0].ports;
-                    ports.push((cable, at));
-                    (Far::Port(switch, ports.len() - 1), true)
-                }
+                Socket::Switch(switch) => (self.connect(cable, at, &[(None, switch)]), true),
+                Socket::Trunk(switches) => (self.connect(cable, at, switches), true),
             };
             let name = end.into();
             End { name, far, powered, told: false }
@@ -259,6 +250,7 @@ impl Fabric {
     /// Sends a frame, or serial bytes, from a plug.
     pub(crate) fn send(&mut self, now: LabTime, plug: Plug, data: Vec<u8>) {
         let (cable, end) = self.plugs[plug.0];
+        self.count_stray(cable, end, &data);
         self.enter(now, cable, end, data);
     }
 
@@ -288,16 +280,17 @@ impl Fabric {
                 self.drain(now, cable, end);
             }
         }
-        let expired = self.vips.iter_mut().filter_map(|vip| vip.expire(now));
-        self.ownership.extend(expired);
+        if self.expiry.is_some_and(|expiry| expiry <= now) {
+            let expired = self.vips.iter_mut().filter_map(|vip| vip.expire(now));
+            self.ownership.extend(expired);
+            self.expiry = self.vips.iter().filter_map(VipRecord::deadline).min();
+        }
     }
 
     /// When [`Fabric::poll`] must run next.
     pub(crate) fn deadline(&self) -> Option<LabTime> {
         let flows = self.cables.iter().flat_map(|cable| &cable.flows);
-        let flows = flows.filter_map(Flow::deadline);
-        let vips = self.vips.iter().filter_map(VipRecord::deadline);
-        flows.chain(vips).min()
+        flows.filter_map(Flow::deadline).chain(self.expiry).min()
     }
 
     /// The next frame that arrived at a plug.
@@ -323,7 +316,7 @@ impl Fabric {
                         end: Arc::clone(&end.name),
                         plug: match end.far {
                             Far::Plug(plug) => Some(plug),
-                            Far::Port(..) => None,
+                            Far::Switches(_) => None,
                         },
                         up,
                         powered: end.powered,
@@ -360,8 +353,12 @@ impl Fabric {
 
     /// The frames that claimed a VIP, oldest first.
     pub(crate) fn sightings(&self, vip: IpAddr) -> Vec<Sighting> {
-        let found = self.vips.iter().find(|record| record.vip == vip);
-        found.map(VipRecord::all).unwrap_or_default()
+        self.positions.get(&vip).map(|at| self.vips[*at].all()).unwrap_or_default()
+    }
+
+    /// The addresses that the judge watches, in order.
+    pub(crate) fn vips(&self) -> impl Iterator<Item = IpAddr> {
+        self.vips.iter().map(|record| record.vip)
     }
 
     /// The nodes that answer for each VIP now.
@@ -385,11 +382,7 @@ impl Fabric {
             return;
         }
         cable.flows.iter_mut().for_each(Flow::clear);
-        for end in &cable.ends {
-            if let Far::Port(switch, port) = end.far {
-                self.switches[switch.0].table.forget(port);
-            }
-        }
+        self.forget_stations(at);
     }
 
     fn enter(&mut self, now: LabTime, at: usize, end: usize, data: Vec<u8>) {
@@ -430,34 +423,17 @@ impl Fabric {
             pcap.add(wall, 1 - end, &data);
         }
         if cable.watched == Some(1 - end) {
-            let node = &cable.ends[1 - end].name;
-            let changes = self.vips.iter_mut().filter_map(|vip| vip.observe(now, node, &data));
-            self.ownership.extend(changes);
+            // A claim counts on any VLAN, also on a wrong one.
+            let (node, frame) = (&cable.ends[1 - end].name, vlan::stripped(&data));
+            let named = [connects_to(&frame), speaks_for(&frame).map(|(vip, ..)| vip)];
+            for vip in named.iter().flatten().filter_map(|vip| self.positions.get(vip)) {
+                self.ownership.extend(self.vips[*vip].observe(now, node, &frame));
+                self.expiry = self.expiry.or(self.vips[*vip].deadline());
+            }
         }
         match cable.ends[end].far {
             Far::Plug(plug) => self.arrived.push_back((plug, data)),
-            Far::Port(switch, port) => {
-                let from = Arc::clone(&cable.ends[1 - end].name);
-                let Center { name, table, ports } = &mut self.switches[switch.0];
-                let targets: Vec<(usize, usize)> = match table.forward(now, port, &data) {
-                    Forward::Nowhere => return,
-                    Forward::To(there) => vec![ports[there]],
-                    Forward::Flood => {
-                        let mut all = ports.clone();
-                        all.remove(port);
-                        all
-                    }
-                };
-                let name = Arc::clone(name);
-                for (cable, end) in targets {
-                    let to = &self.cables[cable].ends[1 - end].name;
-                    if self.parts.iter().any(|p| p.stops(&name, &from, to)) {
-                        self.cables[cable].swallow(now, end, &data);
-                    } else {
-                        self.enter(now, cable, end, data.clone());
-                    }
-                }
-            }
+            Far::Switches(_) => self.switch(now, at, end, &data),
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Builders for the frames that the lab sends itself, and that tests forge.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 
 use smoltcp::phy::ChecksumCapabilities;
 use smoltcp::wire::{
     ArpOperation, ArpPacket, ArpRepr, EthernetAddress, EthernetFrame, EthernetProtocol,
-    EthernetRepr, Icmpv6Packet, Icmpv6Repr, IpProtocol, Ipv6Packet, Ipv6Repr, NdiscNeighborFlags,
-    NdiscRepr,
+    EthernetRepr, Icmpv6Packet, Icmpv6Repr, IpProtocol, Ipv4Packet, Ipv4Repr, Ipv6Packet, Ipv6Repr,
+    NdiscNeighborFlags, NdiscRepr, UdpPacket, UdpRepr,
 };
 
 use super::mac::{EtherType, Mac};
@@ -21,6 +21,42 @@ pub(crate) fn ethernet(from: Mac, to: Mac, kind: EtherType, payload: &[u8]) -> V
     frame.extend(kind.0.to_be_bytes());
     frame.extend(payload);
     frame
+}
+
+/// An IPv4 packet with a UDP datagram.
+pub(crate) fn datagram(from: SocketAddrV4, to: SocketAddrV4, payload: &[u8]) -> Vec<u8> {
+    let udp = UdpRepr { src_port: from.port(), dst_port: to.port() };
+    let ip = Ipv4Repr {
+        src_addr: *from.ip(),
+        dst_addr: *to.ip(),
+        next_header: IpProtocol::Udp,
+        payload_len: udp.header_len() + payload.len(),
+        hop_limit: 64,
+    };
+    let checksums = ChecksumCapabilities::default();
+    let mut bytes = vec![0; ip.buffer_len() + ip.payload_len];
+    let mut packet = Ipv4Packet::new_unchecked(&mut bytes);
+    ip.emit(&mut packet, &checksums);
+    udp.emit(
+        &mut UdpPacket::new_unchecked(packet.payload_mut()),
+        &ip.src_addr.into(),
+        &ip.dst_addr.into(),
+        payload.len(),
+        |room| room.copy_from_slice(payload),
+        &checksums,
+    );
+    bytes
+}
+
+/// The source, destination and payload of the UDP datagram in an untagged frame with IPv4.
+pub(crate) fn datagram_in(frame: &[u8]) -> Option<(SocketAddrV4, SocketAddrV4, &[u8])> {
+    let payload =
+        frame.get(ETHERNET_HEADER..).filter(|_| EtherType::of(frame) == Some(EtherType::IPV4))?;
+    let ip =
+        Ipv4Packet::new_checked(payload).ok().filter(|ip| ip.next_header() == IpProtocol::Udp)?;
+    let udp = UdpPacket::new_checked(ip.payload()).ok()?;
+    let from = SocketAddrV4::new(ip.src_addr(), udp.src_port());
+    Some((from, SocketAddrV4::new(ip.dst_addr(), udp.dst_port()), udp.payload()))
 }
 
 /// An ARP request for `wanted`, to all stations.

@@ -5,6 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::vlan;
+
 /// A MAC address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Deserialize, Serialize)]
 #[serde(try_from = "String", into = "String")]
@@ -18,6 +20,11 @@ impl Mac {
     #[must_use]
     pub fn is_group(self) -> bool {
         self.0[0] & 1 == 1
+    }
+
+    /// Whether frames to it end at the next switch, as those of LACP do (IEEE 802.1Q, table 8-1).
+    pub(crate) fn is_link_local(self) -> bool {
+        matches!(self.0, [0x01, 0x80, 0xc2, 0, 0, 0..=0x0f])
     }
 }
 
@@ -38,10 +45,10 @@ impl FromStr for Mac {
             *byte = parts
                 .next()
                 .and_then(|part| u8::from_str_radix(part, 16).ok())
-                .ok_or_else(|| format!("`{text}` is no hardware address"))?;
+                .ok_or_else(|| format!("`{text}` is not a MAC address"))?;
         }
         if parts.next().is_some() {
-            return Err(format!("`{text}` is no hardware address"));
+            return Err(format!("`{text}` is not a MAC address"));
         }
         Ok(Self(bytes))
     }
@@ -75,9 +82,15 @@ impl EtherType {
     /// IEEE 802 local experimental EtherType 1, for the cluster's heartbeats.
     pub const KODO: Self = Self(0x88b5);
 
-    /// The EtherType of a frame; `None` if the frame is too short.
+    /// Whether it is IPv4, IPv6 or ARP.
+    pub(crate) fn is_ip(self) -> bool {
+        [Self::IPV4, Self::IPV6, Self::ARP].contains(&self)
+    }
+
+    /// The EtherType of a frame, behind its VLAN tag if it has one; `None` if it is too short.
     pub fn of(frame: &[u8]) -> Option<Self> {
-        Some(Self(u16::from_be_bytes(frame.get(12..14)?.try_into().ok()?)))
+        let at = 12 + vlan::of(frame).map_or(0, |_| vlan::LENGTH);
+        Some(Self(u16::from_be_bytes(*frame.get(at..)?.first_chunk()?)))
     }
 }
 
@@ -104,7 +117,7 @@ impl FromStr for EtherType {
             "kodo" => Ok(Self::KODO),
             hex => u16::from_str_radix(hex.trim_start_matches("0x"), 16).map(Self).map_err(|_| {
                 format!(
-                    "`{text}` is no EtherType: say kodo, arp, ipv4, ipv6 or a number like 0x88b5"
+                    "`{text}` is not an EtherType: write kodo, arp, ipv4, ipv6 or a number like 0x88b5"
                 )
             }),
         }

@@ -9,3 +9,4 @@ mod pcap;
 pub(crate) mod record;
 pub(crate) mod sighting;
 mod switch;
+pub(crate) mod vlan;

@@ -20,6 +20,8 @@ const ORDINARY: usize = 4096;
 const SPECIAL: usize = 16_384;
 /// Number of sightings kept per VIP, enough for hours of a busy lab.
 const SIGHTINGS: usize = 1_000_000;
+/// The same for all VIPs together. Long lists are asked less often, so this is an hour for them.
+const ALL_SIGHTINGS: usize = 8_000_000;
 /// Of IP packets that one node sends in a row, only the first and the last in this time are kept.
 /// No other node sent in between, so the judge misses nothing.
 const THIN: Duration = Duration::from_millis(20);
@@ -48,9 +50,7 @@ pub(super) struct Tape {
 
 impl Tape {
     pub(super) fn add(&mut self, ethernet: bool, frame: Recorded) {
-        let kind = EtherType::of(&frame.data);
-        let everyday = [EtherType::IPV4, EtherType::IPV6, EtherType::ARP];
-        let everyday = kind.is_some_and(|kind| everyday.contains(&kind));
+        let everyday = EtherType::of(&frame.data).is_some_and(EtherType::is_ip);
         let (tape, room) = if ethernet && everyday {
             (&mut self.ordinary, ORDINARY)
         } else {
@@ -75,6 +75,8 @@ impl Tape {
 pub(super) struct VipRecord {
     pub(super) vip: IpAddr,
     sightings: VecDeque<Sighting>,
+    /// Number of sightings to keep.
+    room: usize,
     /// The nodes that answered within [`RECENT`], in the order of their first frame.
     recent: Vec<Speaker>,
     /// The owners that were reported last.
@@ -102,7 +104,12 @@ pub(crate) struct Ownership {
 impl VipRecord {
     pub(super) fn new(vip: IpAddr) -> Self {
         let (sightings, released) = (VecDeque::new(), HashSet::new());
-        Self { vip, sightings, recent: Vec::new(), told: Vec::new(), released }
+        Self { vip, sightings, room: SIGHTINGS, recent: Vec::new(), told: Vec::new(), released }
+    }
+
+    /// Shares the room for sightings with the records of so many VIPs in all.
+    pub(super) fn one_of(self, vips: usize) -> Self {
+        Self { room: self.room.min(ALL_SIGHTINGS / vips), ..self }
     }
 
     /// Takes any frame that a node sent. Returns the new owners if it changed them.
@@ -138,7 +145,7 @@ impl VipRecord {
         }
         if self.is_run(&sighting) {
             self.sightings.pop_back();
-        } else if self.sightings.len() == SIGHTINGS {
+        } else if self.sightings.len() == self.room {
             self.sightings.pop_front();
         }
         self.sightings.push_back(sighting);

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use super::mac::{self, Mac};
+use super::mac::{self, EtherType, Mac};
 use crate::time::LabTime;
 
 /// An address without traffic for this long is removed (IEEE 802.1D's default).
@@ -17,13 +17,16 @@ pub(super) enum Forward {
     To(usize),
     /// Every port except the one where it came in.
     Flood,
-    /// Dropped: the station is at the port where the frame came in, or the frame is invalid.
+    /// Dropped: the station is at the port where the frame came in, or the switch does not pass
+    /// such frames.
     Nowhere,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Switch {
     table: HashMap<Mac, (usize, LabTime)>,
+    /// Passes only IP and ARP, as many clouds do.
+    pub(super) ip_only: bool,
 }
 
 impl Switch {
@@ -32,6 +35,11 @@ impl Switch {
         let (Some(from), Some(to)) = (mac::source(frame), mac::destination(frame)) else {
             return Forward::Nowhere;
         };
+        if to.is_link_local()
+            || (self.ip_only && !EtherType::of(frame).is_some_and(EtherType::is_ip))
+        {
+            return Forward::Nowhere;
+        }
         if !from.is_group() {
             self.table.insert(from, (port, now));
         }
@@ -76,6 +84,20 @@ mod tests {
         assert_eq!(switch.forward(t(3), 1, &frame(1, 2)), Forward::Flood);
         switch.forward(t(4), 0, &frame(2, 1));
         assert_eq!(switch.forward(t(400), 1, &frame(1, 2)), Forward::Flood);
+    }
+
+    #[test]
+    fn lacp_never_passes_and_heartbeats_not_where_only_ip_does() {
+        let mut switch = Switch::default();
+        let passes = |switch: &mut Switch, to, kind| {
+            let frame = crate::wire::frames::ethernet(Mac([2; 6]), to, kind, &[0; 46]);
+            switch.forward(LabTime::ZERO, 0, &frame) == Forward::Flood
+        };
+        assert!(!passes(&mut switch, Mac([0x01, 0x80, 0xc2, 0, 0, 2]), EtherType(0x8809)));
+        assert!(passes(&mut switch, Mac::BROADCAST, EtherType::KODO));
+        switch.ip_only = true;
+        assert!(!passes(&mut switch, Mac::BROADCAST, EtherType::KODO));
+        assert!(passes(&mut switch, Mac::BROADCAST, EtherType::ARP));
     }
 
     #[test]

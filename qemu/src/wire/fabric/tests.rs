@@ -232,3 +232,48 @@ fn the_same_seed_harms_the_same_frames() {
     assert_eq!(survivors(), survivors());
     assert_ne!(dice(7, "lan").u64(..), dice(7, "crossover").u64(..));
 }
+
+/// Two nodes with VLANs 53 and 54 on their cables, and an untagged host on the switch of VLAN 53.
+fn trunks() -> (Fabric, [Plug; 3]) {
+    let mut fabric = Fabric::new(Clock::start(), 1, [VIP.into()]);
+    let trunk = [(Some(53), fabric.add_switch("lan")), (Some(54), fabric.add_switch("lan2"))];
+    let (tagged, untagged) = (Socket::Trunk(&trunk), Socket::Switch(trunk[0].1));
+    let plugs = [("node1", tagged), ("node2", tagged), ("host", untagged)].map(|(name, socket)| {
+        let ends = [(name, Socket::Outside), ("switch", socket)];
+        let plugs = fabric.add_cable(&format!("lan-{name}"), Medium::Ethernet, ends, None);
+        let plug = plugs.unwrap()[0].unwrap();
+        fabric.set_powered(plug, true);
+        fabric.watch(plug);
+        plug
+    });
+    (fabric, plugs)
+}
+
+#[test]
+fn a_frame_stays_in_its_vlan() {
+    let (mut fabric, [node1, node2, host]) = trunks();
+    let mut arrivals = |from, frame| -> Vec<_> {
+        fabric.send(T, from, frame);
+        std::iter::from_fn(|| fabric.take()).collect()
+    };
+    let on = |vlan| vlan::tagged(&heartbeat(NODE1), vlan);
+    assert_eq!(on(Some(53))[12..18], [0x81, 0, 0, 53, 0x88, 0xb5]);
+    assert_eq!(arrivals(node1, on(Some(53))), [(node2, on(Some(53))), (host, on(None))]);
+    assert_eq!(arrivals(node1, on(Some(54))), [(node2, on(Some(54)))]);
+    assert_eq!(arrivals(host, on(None)), [(node1, on(Some(53))), (node2, on(Some(53)))]);
+    assert_eq!(fabric.strays(), [""; 0]);
+}
+
+#[test]
+fn frames_with_a_wrong_tag_or_none_are_dropped_reported_and_judged() {
+    let (mut fabric, [node1, node2, _]) = trunks();
+    fabric.send(T, node1, frames::arp_announcement(NODE1, VIP.into()));
+    fabric.send(T, node2, vlan::tagged(&frames::arp_announcement(NODE2, VIP.into()), Some(99)));
+    assert_eq!(fabric.take(), None);
+    let expected = [
+        "lan-node1 carries only VLANs: 1 untagged frames dropped",
+        "lan-node2 does not carry VLAN 99: 1 frames dropped",
+    ];
+    assert_eq!(fabric.strays(), expected);
+    assert_eq!(fabric.sightings(VIP.into()).len(), 2);
+}

@@ -1,0 +1,173 @@
+//! Adds the lab's own hosts to each switch: a gateway, a client and an observer.
+//!
+//! Owns their tasks: routing and DHCP for the gateways, requests and loopback ports for the clients,
+//! and the census for the observers.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use super::{Installer, MachineEnds, Network};
+use crate::boot::{Cidr, NicRole};
+use crate::error::Result;
+use crate::host::Host;
+use crate::host::census::Census;
+use crate::host::forward::Forward;
+use crate::host::probe::Prober;
+use crate::host::transit::Transit;
+use crate::lan::{self, Plan};
+use crate::topology::Segment;
+use crate::wire::fabric::{Socket, SwitchId};
+use crate::wire::flow::Medium;
+use crate::wire::mac::Mac;
+
+/// Loopback ports that lead to addresses on the lab's networks.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LoopbackPorts {
+    /// Leads to the service behind the first VIP.
+    pub(crate) service: Option<u16>,
+    pub(crate) nodes: HashMap<Arc<str>, NodePorts>,
+    /// By node: leads to the API on its first management port.
+    pub(crate) management: HashMap<Arc<str>, u16>,
+}
+
+/// The loopback ports for one node's own address on its first LAN.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NodePorts {
+    pub(crate) admin: u16,
+    /// Leads to the service on the node.
+    pub(crate) own: u16,
+}
+
+/// A segment with its addresses, and the index of its client.
+struct Site<'a> {
+    segment: &'a Segment,
+    plan: Plan,
+    client: usize,
+}
+
+impl Installer<'_> {
+    /// Adds the lab's own hosts, and opens the loopback ports.
+    pub(crate) fn hosts(&mut self, net: &Network, ends: &[MachineEnds]) -> Result<LoopbackPorts> {
+        let plans = lan::plans(self.boot, &net.segments, &self.options.gateway);
+        let mut sites = Vec::new();
+        for ((segment, switch), plan) in net.segments.iter().zip(&net.switches).zip(plans) {
+            let is_private = segment.role == NicRole::Crossover && !segment.is_ip_only();
+            if let Some(switch) = switch.filter(|_| !is_private) {
+                sites.push(self.site(segment, switch, plan, ends)?);
+            }
+        }
+        let nics = ends.iter().flat_map(|it| it.nics.iter().map(|nic| (nic.mac, it.node.clone())));
+        let nics: Vec<(Mac, Arc<str>)> = nics.collect();
+        self.world.transits = transits(&sites, &nics);
+        let mut ports = LoopbackPorts::default();
+        let options = self.options;
+        for (vip, port) in self.boot.vips.iter().zip(&options.service_ports) {
+            let Some(site) = sites.iter().find(|site| site.plan.vips.contains(vip)) else { break };
+            let target = (vip.addr, *port).into();
+            let prober = Prober::new(target, options.probe.clone(), nics.clone());
+            self.world.probers.push((site.client, prober));
+            if ports.service.is_none() {
+                ports.service = Some(self.forward(site.client, options.port, target)?);
+            }
+        }
+        for site in sites.iter().filter(|site| site.segment.number == 0) {
+            self.node_ports(site, ends, &mut ports)?;
+        }
+        Ok(ports)
+    }
+
+    /// Connects a host to a switch. Its cable is `SWITCH-NAME`.
+    pub(crate) fn host(
+        &mut self,
+        name: &str,
+        mac: Mac,
+        addresses: &[Cidr],
+        switch: SwitchId,
+    ) -> Result<usize> {
+        let cable = format!("{}-{name}", self.world.fabric.switch_name(switch));
+        let ends = [(name, Socket::Outside), ("switch", Socket::Switch(switch))];
+        let plug = self.cable(&cable, Medium::Ethernet, ends)?[0];
+        let seed = self.options.seed ^ u64::from(mac.0[5]);
+        let host = Host::new(mac, plug, addresses, seed, self.world.clock.now());
+        Ok(self.world.add_host(host))
+    }
+
+    fn site<'a>(
+        &mut self,
+        segment: &'a Segment,
+        switch: SwitchId,
+        plan: Plan,
+        ends: &[MachineEnds],
+    ) -> Result<Site<'a>> {
+        let gateway = self.host("gateway", lan::mac(1), &plan.gateway, switch)?;
+        let client = self.host("client", lan::mac(2), &plan.client, switch)?;
+        if segment.role == NicRole::Lan {
+            let observer = self.host("observer", lan::mac(3), &plan.observer, switch)?;
+            let vips = plan.vips.iter().map(|vip| vip.addr).collect();
+            self.world.observers.push((observer, Census::new(vips, self.options.census)));
+        }
+        let known = lan::own(segment).chain(plan.vips.iter().chain(&plan.client).copied());
+        let witness = self.boot.witness.map(|it| it.address);
+        let witness = witness.filter(|it| lan::own(segment).any(|net| net.contains(*it)));
+        self.world.router.add_leg(gateway, known.map(|cidr| cidr.addr).chain(witness));
+        for &((machine, nic), address) in &plan.leases {
+            self.world.router.add_lease(gateway, ends[machine].nics[nic].mac, address);
+        }
+        Ok(Site { segment, plan, client })
+    }
+
+    /// Opens the loopback ports to the nodes' addresses on a segment.
+    fn node_ports(
+        &mut self,
+        site: &Site<'_>,
+        ends: &[MachineEnds],
+        ports: &mut LoopbackPorts,
+    ) -> Result<()> {
+        let (admin, service) = (self.options.admin_port, self.options.service_ports.first());
+        let service = service.copied().unwrap_or(80);
+        for (machine, port) in &site.segment.ports {
+            let lease = site.plan.leases.iter().find(|((of, _), _)| of == machine);
+            let Some(own) = port.addresses.first().or(lease.map(|(_, it)| it)) else { continue };
+            let mut forward = |port| self.forward(site.client, 0, (own.addr, port).into());
+            let node = Arc::clone(&ends[*machine].node);
+            match port.role {
+                NicRole::Lan => {
+                    let (admin, own) = (forward(admin)?, forward(service)?);
+                    ports.nodes.insert(node, NodePorts { admin, own });
+                }
+                NicRole::Management => {
+                    ports.management.insert(node, forward(admin)?);
+                }
+                NicRole::Crossover => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn forward(&mut self, client: usize, port: u16, to: SocketAddr) -> Result<u16> {
+        let forward = Forward::open(port, to)?;
+        let port = forward.port;
+        self.world.forwards.push((client, forward));
+        Ok(port)
+    }
+}
+
+/// The traffic through a gateway pair: between the first LAN that it forwards and each other one,
+/// in each direction that begins on a LAN with a VIP.
+fn transits(sites: &[Site<'_>], nics: &[(Mac, Arc<str>)]) -> Vec<Transit> {
+    let ipv4 = |list: &[Cidr]| {
+        list.iter().find_map(|cidr| match cidr.addr {
+            IpAddr::V4(ip) => Some(ip),
+            IpAddr::V6(_) => None,
+        })
+    };
+    let transit = |(from, to): (&Site<'_>, &Site<'_>)| {
+        let name = format!("{} -> {}", from.segment.name, to.segment.name);
+        let end = |site: &Site<'_>| Some((site.client, ipv4(&site.plan.client)?));
+        Some(Transit::new(name, end(from)?, ipv4(&from.plan.vips)?, end(to)?, nics.to_vec()))
+    };
+    let mut lans = sites.iter().filter(|site| site.segment.ports.iter().any(|(_, it)| it.forward));
+    let Some(first) = lans.next() else { return Vec::new() };
+    lans.flat_map(|other| [(other, first), (first, other)]).filter_map(transit).collect()
+}
