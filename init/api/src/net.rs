@@ -27,7 +27,7 @@ pub struct NetLink {
     pub port: Option<String>,
     /// Whether it is up and has carrier.
     pub carrier: bool,
-    /// Its present hardware address. The members of a bond have the bond's.
+    /// Its hardware address. For a member of a bond, the NIC's own, as in the cluster file.
     pub mac: String,
     /// Its MTU.
     pub mtu: u32,

@@ -11,6 +11,7 @@ use crate::{Result, neighbour};
 const RTM_GETADDR: u16 = 22;
 const RTM_GETROUTE: u16 = 26;
 const IFLA_STATS64: u16 = 23;
+const IFLA_PERM_ADDRESS: u16 = 54;
 
 /// A network device.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +26,8 @@ pub struct Link {
     pub alias: Option<String>,
     /// Its present hardware address.
     pub mac: [u8; 6],
+    /// The hardware address that a NIC came with. A bond replaces that of its members.
+    pub permanent_mac: Option<[u8; 6]>,
     /// Its MTU.
     pub mtu: u32,
     /// Its kind.
@@ -125,6 +128,7 @@ impl Link {
             name: text(find(all, link::IFLA_IFNAME)?),
             alias: find(all, link::IFLA_IFALIAS).map(text),
             mac: find(all, link::IFLA_ADDRESS)?.try_into().ok()?,
+            permanent_mac: find(all, IFLA_PERM_ADDRESS).and_then(|it| it.try_into().ok()),
             mtu: number(all, link::IFLA_MTU)?,
             kind,
             bond: number(all, link::IFLA_MASTER),

@@ -46,7 +46,7 @@ fn read() -> io::Result<Net> {
         name: link.name.clone(),
         port: link.alias.clone(),
         carrier: link.state.carrier == Some(true),
-        mac: Mac(link.mac).to_string(),
+        mac: Mac(link.bond.and(link.permanent_mac).unwrap_or(link.mac)).to_string(),
         mtu: link.mtu,
         bond_mode: match link.kind {
             Kind::ActiveBackup => Some("active-backup".to_owned()),
