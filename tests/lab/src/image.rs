@@ -57,6 +57,11 @@ pub const MARIADB: Cluster = Cluster::of("mariadb.toml", None).serving(&[3306]);
 /// A pair with a witness.
 pub const WITNESS: Cluster = Cluster::of("witness.toml", None);
 
+/// A pair with a VLAN on an active-backup bond, and an 802.3ad bond as its crossover.
+pub const BONDED: Cluster = Cluster::of("bonded.toml", None);
+/// A pair that routes between two LANs, and has no service.
+pub const GATEWAY: Cluster = Cluster::of("gateway.toml", None).serving(&[]);
+
 /// Three services, and one spare node for all of them.
 pub const N_PLUS_ONE: Cluster = Cluster::of("nplus1.toml", None).serving(&[80, 81, 82]);
 /// Two services with a preferred node each, which stand by for each other.

@@ -22,8 +22,9 @@ mod story;
 
 pub use http::{exchange, get};
 pub use image::{
-    Cluster, DATABASE, FROM_CIB, FROM_HEARTBEAT, MARIADB, MUTUAL, N_PLUS_ONE, PAIR, POSTGRESQL,
-    PROMOTABLE, THREE, VOTER, Variant, WITNESS, boot_json, broken_disk, certificate, command, disk,
+    BONDED, Cluster, DATABASE, FROM_CIB, FROM_HEARTBEAT, GATEWAY, MARIADB, MUTUAL, N_PLUS_ONE,
+    PAIR, POSTGRESQL, PROMOTABLE, THREE, VOTER, Variant, WITNESS, boot_json, broken_disk,
+    certificate, command, disk,
 };
 pub use operator::{Desk, Told};
 pub use released::released;

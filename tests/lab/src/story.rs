@@ -93,6 +93,11 @@ impl Story {
     /// A cluster with all machines off, on different hardware. The total rate of the client's
     /// requests does not depend on the number of VIPs, because emulated nodes are slow.
     pub fn dark_on(cluster: Cluster, hardware: impl FnOnce(&mut Options)) -> Story {
+        Story::dark_from(cluster, read(cluster), hardware)
+    }
+
+    /// The same with an image of the cluster that was built elsewhere.
+    pub fn dark_from(cluster: Cluster, boot: Boot, hardware: impl FnOnce(&mut Options)) -> Story {
         let mut options = Options {
             memory_mb: SMALL_MB,
             service_ports: cluster.ports.to_vec(),
@@ -100,7 +105,7 @@ impl Story {
         };
         options.probe.every *= u32::try_from(cluster.ports.len()).expect("a few VIPs");
         hardware(&mut options);
-        Story::with(cluster, read(cluster), options)
+        Story::with(cluster, boot, options)
     }
 
     /// Starts a pair whose second node has a different image.
@@ -532,10 +537,11 @@ impl Story {
         *self.chapter.borrow_mut() = None;
     }
 
-    /// Ends the scenario. Fails if the cluster did anything that was not simulated, or if two nodes
-    /// answered for a VIP at once.
+    /// Ends the scenario. Fails if the cluster did anything that was not simulated, if two nodes
+    /// answered for a VIP at once, or if a node sent frames into a wrong VLAN.
     pub fn end(self) {
         self.agree();
+        assert_eq!(self.lab.wire().strays(), [""; 0]);
         for vip in &self.lab.boot().vips {
             let overlaps = self.lab.wire().overlaps(vip.addr, self.began.at);
             assert!(overlaps.is_empty(), "two owners on the wire:\n{}", overlaps[0]);

@@ -1,6 +1,7 @@
 //! Situations from twenty years of bug trackers, on the shipped image. Each module has one kind of
 //! situation, each test one case. `tests/lab/src/story.rs` shows how they start.
 
+mod addresses;
 mod agents;
 mod archives;
 mod bare;
@@ -21,6 +22,7 @@ mod operators;
 mod origins;
 mod plain;
 mod policy;
+mod ports;
 mod postgresql;
 mod promotable;
 mod releases;

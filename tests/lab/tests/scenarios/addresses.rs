@@ -1,0 +1,123 @@
+//! A busy LAN: floods of ARP, lists of addresses that change, and cables that fail close together.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use kodo_qemu::Mark;
+use kodo_tests_lab::{Desk, PAIR, Story, Variant};
+
+use crate::hostile::{counted, counter, heartbeats};
+use crate::reload::taken_over;
+
+const SOON: Duration = Duration::from_secs(15);
+
+/// An ARP request from a host outside the cluster.
+fn arp_request(wanted: [u8; 4]) -> Vec<u8> {
+    let sender = [0x02, 0, 0, 0, 0, 0x77];
+    let head = [0x08, 0x06, 0, 1, 0x08, 0x00, 6, 4, 0, 1];
+    [&[0xff; 6][..], &sender, &head, &sender, &[192, 168, 0, 77], &[0; 6], &wanted].concat()
+}
+
+/// A node counts the heartbeats that it rejects. So each burst ends with a replayed one, and the
+/// count shows whether all of them were read.
+#[test]
+#[ignore = "long"]
+fn arp_flood_displaces_no_heartbeat() {
+    /// More than a socket holds, and fewer than the NIC's ring.
+    const BURST: usize = 220;
+    const BURSTS: usize = 40;
+    const REJECTED: [&str; 2] = ["replayed", "stale"];
+    let story = Story::on(PAIR, |options| options.probe.every = Duration::from_millis(100));
+    let (active, standby) = story.roles(SOON);
+    let cable = format!("lan-{active}");
+    let mut recorded = heartbeats(&story, &format!("lan-{standby}"), story.began()).into_iter();
+    let (_, replay) = recorded.rfind(|(from, _)| *from == standby).expect("a heartbeat");
+    let rejected: u64 = REJECTED.iter().map(|name| counter(&story, &active, name)).sum();
+    let (before, request) = (story.now(), arp_request([192, 168, 0, 200]));
+    for burst in 1..=BURSTS {
+        // The frames wait in the NIC, and arrive together.
+        story.lab.stall(&active).expect("stall");
+        for frame in std::iter::repeat_n(&request, BURST).chain([&replay]) {
+            story.lab.inject(&cable, "switch", frame).expect("a cable");
+        }
+        story.lab.unstall(&active).expect("unstall");
+        counted(&story, &active, &REJECTED, rejected, burst);
+    }
+    for node in story.nodes() {
+        assert!(!story.said(&node, "is late", before), "a heartbeat was late at {node}");
+    }
+    story.healed_well(&active, before);
+    story.end();
+}
+
+/// The kernel reports one loss of carrier a second, unless it is asked.
+#[test]
+#[ignore = "long"]
+fn second_carrier_loss_is_noticed_promptly() {
+    let story = Story::begin(&[]);
+    let (active, standby) = story.roles(SOON);
+    let lan = format!("lan-{active}");
+    story.simulate(&format!("--lose-clients {active}"));
+    // The kernel's second must be over, or the first loss would be late too.
+    story.watch(Duration::from_millis(1500));
+    story.cut(&["crossover"]);
+    story.watch(Duration::from_millis(100));
+    let cut = story.now();
+    story.cut(&[&lan]);
+    let logged = story.lab.wait_line(&active, "lan: no carrier", cut, SOON);
+    let after = logged.unwrap_or_else(|error| panic!("{error}")).0 - cut.at;
+    println!("second carrier loss: logged after {after:?}");
+    assert!(after < Duration::from_millis(400), "logged after {after:?}");
+    story.served_by(&standby, SOON);
+    story.end();
+}
+
+const ONE: &str = "address = \"192.168.0.33/24\"";
+const LONG: Variant = &[(ONE, "address = [\"192.168.0.33/24\", \"192.168.0.40-192.168.0.60/24\"]")];
+const SHORT: Variant =
+    &[(ONE, "address = [\"192.168.0.33/24\", \"192.168.0.41-192.168.0.60/24\"]")];
+/// The address that only the long list has.
+const CHANGING: [u8; 4] = [192, 168, 0, 40];
+
+/// Whether a node answered for an address since a mark, by recorded frames.
+fn answered(story: &Story, address: [u8; 4], since: Mark) -> bool {
+    let answers = story.lab.wire().vip_answers(IpAddr::from(address));
+    answers.last().is_some_and(|last| last.at >= since.at)
+}
+
+/// The lab watches the addresses of the image, so the address is removed first and then added.
+#[test]
+#[ignore = "long"]
+fn apply_removes_and_adds_an_address_without_a_restart() {
+    let story = Story::on(PAIR.with(LONG), |options| {
+        options.memory_mb = 128;
+        options.probe.timeout = Duration::from_secs(5);
+        options.probe.every = Duration::from_millis(50);
+    });
+    let (active, standby) = story.roles(SOON);
+    let desk = Desk::new("addresses", PAIR);
+    let before = story.now();
+    for (list, is_there) in [(SHORT, false), (LONG, true)] {
+        taken_over(&story, &desk.file(list, ""));
+        story.settled();
+        // The observer asks for every address within this time.
+        let applied = story.now();
+        story.watch(Duration::from_millis(1500));
+        assert_eq!(answered(&story, CHANGING, applied), is_there);
+        assert!(answered(&story, [192, 168, 0, 60], applied));
+    }
+    story.undisturbed(&active, before);
+    for restart in ["stopping", "starting", "restarted"] {
+        assert!(!story.said(&active, restart, before), "{active} logged `{restart}`");
+    }
+
+    // The standby has the added address too.
+    let cut = story.now();
+    story.power_loss(&active, &standby, SOON);
+    story.waits("all addresses on the standby", SOON, |lab| {
+        let mut owners = lab.boot().vips.iter().map(|vip| lab.wire().tenures(vip.addr).pop());
+        let is_new = |node: &str, from| node == standby && from >= cut.at;
+        owners.all(|last| last.is_some_and(|it| is_new(&it.node, it.from))).then_some(())
+    });
+    story.end();
+}
