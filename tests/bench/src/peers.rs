@@ -3,29 +3,33 @@
 
 mod chain;
 mod image;
+mod pairs;
 mod report;
+mod rows;
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use kodo_qemu::{EtherType, Lab, Mark, Options};
-use kodo_tests_lab::{GROUP, PAIR, Story, Variant, boot_json, command};
-use serde::Serialize;
+use kodo_qemu::{Boot, EtherType, Lab, Options};
+use kodo_tests_lab::{Story, Variant, boot_json, command};
 
 use self::chain::Takeover;
+use self::pairs::{Pair, Peer};
 use self::report::{PeersReport, Side};
+use self::rows::{Fault, ROWS, Row, Setup};
 use crate::Report;
 use crate::figures::millis;
 use crate::load::under_load;
 
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
 const SOON: Duration = Duration::from_secs(60);
-const MEMORY_MB: u32 = 192;
+const MEMORY_MB: u32 = 256;
 const STEADY: Duration = Duration::from_secs(2);
 /// Interval between the client's connections. Twice as many saturate an emulated processor, and
 /// then the results show only that.
 const ASKS: Duration = Duration::from_millis(25);
-/// keepalived's `advert_int`, and the `keepalive` of kodo's settings below.
-const BEAT: Duration = Duration::from_millis(100);
 /// Removes the serial line, which costs an emulated processor as much as everything else.
 pub(crate) const NO_SERIAL: Variant = &[
     (
@@ -34,98 +38,117 @@ pub(crate) const NO_SERIAL: Variant = &[
     ),
     ("[[node.serial]]\ndevice = \"ttyS1\"\nbaud = 115200\n", ""),
 ];
-/// Makes both pairs do the same work. keepalived does not probe the page, and has no serial line.
-const KODO: Variant = &[
-    ("fall = 2 ", "fall = 30 "),
-    NO_SERIAL[0],
-    NO_SERIAL[1],
-    ("kind = \"builtin\"", "recipe = \"nginx\"\nmode = \"everywhere\""),
-    ("profile = \"lab\"", "profile = \"prompt\""),
-    ("migration_threshold = 3", "migration_threshold = 200"),
-    ("backoff_max = \"30s\"", "backoff_max = \"200ms\""),
-];
 
-/// A fault of the node that serves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-enum Fault {
-    PowerLoss,
-    LanCut,
-    ServerKilled,
-    PlannedMove,
+/// The extent of the measurement.
+#[derive(Clone, Copy, Debug)]
+pub struct Comparison<'a> {
+    /// Repetitions of each fault.
+    pub times: usize,
+    /// How long to watch a healthy pair for false alarms, on an idle host.
+    pub quiet: Duration,
+    /// The same beside a process that occupies one processor of the host.
+    pub loaded: Duration,
+    /// The names of the rows to measure; empty for all.
+    pub rows: &'a [String],
+    /// Another `kodo` command, whose image takes the place of keepalived.
+    pub beside: Option<&'a Path>,
+    /// Measures only kodo.
+    pub alone: bool,
 }
 
-/// Each fault, and kodo's target for its outage as a fraction of the peer's.
-const FAULTS: [(Fault, &str, f64); 4] = [
-    (Fault::PowerLoss, "power of the active node", 0.55),
-    (Fault::LanCut, "its LAN cable", 0.3),
-    (Fault::ServerKilled, "its web server", 0.6),
-    (Fault::PlannedMove, "nothing: planned move", 0.3),
-];
+impl Comparison<'_> {
+    /// The names of all rows.
+    pub fn rows() -> impl Iterator<Item = &'static str> {
+        ROWS.iter().map(|row| row.key)
+    }
 
-/// Measures each fault `times` times on both pairs. Also watches each pair without faults for
-/// `quiet`, and for as long again beside a process that occupies one processor of the host.
-pub fn run(
-    times: usize,
-    quiet: Duration,
-    mut tell: impl FnMut(&str),
-) -> Result<impl Report, Box<dyn std::error::Error>> {
-    let options = || {
-        let mut options = Options { memory_mb: MEMORY_MB, ..Options::default() };
+    /// The chosen rows with one setup, and their positions.
+    fn chosen(&self, setup: Setup) -> impl Iterator<Item = (usize, &Row)> {
+        let is_named = |row: &Row| self.rows.is_empty() || self.rows.iter().any(|it| it == row.key);
+        ROWS.iter().enumerate().filter(move |(_, row)| row.setup == setup && is_named(row))
+    }
+}
+
+/// Measures the chosen rows on both pairs, and watches each pair without faults.
+pub fn run(plan: Comparison<'_>, mut tell: impl FnMut(&str)) -> Result<impl Report> {
+    let hardware = |options: &mut Options| {
+        options.memory_mb = MEMORY_MB;
         options.probe.every = ASKS;
-        options
     };
-    let predicted = predictions()?;
-    tell("keepalived: image");
-    let boot = image::boot(BEAT)?;
-    let peer = Peer { lab: Lab::with(boot, options())? };
-    let keepalived = measure("keepalived", &peer, times, quiet, &mut tell);
-    drop(peer);
-    tell("kodo: image");
-    let story = Story::dark_on(PAIR.with(KODO), |own| *own = options());
-    let kodo = measure("kodo", &story, times, quiet, &mut tell);
-    story.measured();
-    Ok(PeersReport { times, quiet_seconds: quiet.as_secs(), sides: [keepalived, kodo], predicted })
+    let mut theirs = Side::new(plan.beside.map_or("keepalived", |_| "other kodo"));
+    let (mut ours, mut predicted) = (Side::new("kodo"), vec![String::new(); ROWS.len()]);
+    for setup in [Setup::Plain, Setup::List, Setup::Fast] {
+        if plan.chosen(setup).next().is_none() {
+            continue;
+        }
+        tell("kodo: image");
+        let cluster = setup.cluster();
+        let file = boot_json(cluster).with_file_name("cluster.toml");
+        for (n, row) in plan.chosen(setup) {
+            predicted[n] = prediction(&file, row.fault)?;
+        }
+        // A story raises this thread's priority. It comes first, so that both pairs run with that.
+        let story = Story::dark_on(cluster, hardware);
+        measure(&mut ours, &story, setup, plan, &mut tell);
+        story.measured();
+        if let Some(command) = plan.beside {
+            let story = Story::dark_from(cluster, other_image(command, &file)?, hardware);
+            measure(&mut theirs, &story, setup, plan, &mut tell);
+            story.measured();
+        } else if !plan.alone {
+            tell("keepalived: image");
+            let mut options = Options::default();
+            hardware(&mut options);
+            let peer = Peer { lab: Lab::with(image::boot(setup)?, options)? };
+            measure(&mut theirs, &peer, setup, plan, &mut tell);
+        }
+    }
+    Ok(PeersReport {
+        times: plan.times,
+        quiet_seconds: plan.quiet.as_secs(),
+        loaded_seconds: plan.loaded.as_secs(),
+        sides: [theirs, ours],
+        predicted,
+    })
 }
 
-/// Asks the real command how long clients wait after each fault.
-fn predictions() -> Result<Vec<String>, Box<dyn std::error::Error>> {
-    let file = boot_json(PAIR.with(KODO)).with_file_name("cluster.toml");
+/// Builds the image of a cluster file with another `kodo` command.
+fn other_image(command: &Path, file: &Path) -> Result<Boot> {
+    let out = file.with_file_name("other");
+    let mut build = Command::new(command);
+    let built = build.args(["image", "--cluster"]).arg(file).arg("--out").arg(&out).output();
+    let built = built.map_err(|error| format!("cannot run {}: {error}", command.display()))?;
+    if !built.status.success() {
+        let why = String::from_utf8_lossy(&built.stderr);
+        return Err(format!("{} built no image: {why}", command.display()).into());
+    }
+    Ok(Boot::read(&out.join("boot.json"))?)
+}
+
+/// Asks the real command how long clients wait after a fault.
+fn prediction(file: &Path, fault: Fault) -> Result<String> {
     let page = Command::new(command()).args(["explain", "timing"]).arg(file).output()?.stdout;
     let page = String::from_utf8(page)?;
-    let wait = |&(fault, ..): &(Fault, _, _)| {
-        let case = match fault {
-            Fault::PowerLoss => "Power loss",
-            Fault::LanCut => "LAN cable is pulled",
-            Fault::ServerKilled => "Service web crashes",
-            Fault::PlannedMove => "kodo move",
-        };
-        let row = page.lines().skip_while(|line| !line.contains(case)).nth(1);
-        let wait = row.and_then(|row| row.trim().split("  ").next());
-        Ok(wait.ok_or(format!("kodo explain timing lacks the case \"{case}\""))?.to_owned())
+    let case = match fault {
+        Fault::PowerLoss => "Power loss",
+        Fault::LanCut => "LAN cable is pulled",
+        Fault::ServerKilled => "Service web crashes",
+        Fault::PlannedMove => "kodo move",
     };
-    FAULTS.iter().map(wait).collect()
+    let row = page.lines().skip_while(|line| !line.contains(case)).nth(1);
+    let wait = row.and_then(|row| row.trim().split("  ").next());
+    Ok(wait.ok_or(format!("kodo explain timing lacks the case \"{case}\""))?.to_owned())
 }
 
-/// The operations that differ between the two pairs.
-trait Pair {
-    fn lab(&self) -> &Lab;
-    /// Causes a fault that needs access to the node. Returns the time of the fault.
-    fn break_inside(&self, fault: Fault, active: &str) -> Mark;
-    /// Repairs the node that failed, and waits until it can take over.
-    fn repair(&self, node: &str, fault: Fault, since: Mark);
-    /// Waits until both nodes can take over.
-    fn ready(&self, since: Mark);
-}
-
+/// Boots a pair, and adds the figures of one setup to its side.
 fn measure(
-    name: &'static str,
+    side: &mut Side,
     pair: &dyn Pair,
-    times: usize,
-    quiet: Duration,
+    setup: Setup,
+    plan: Comparison<'_>,
     tell: &mut impl FnMut(&str),
-) -> Side {
-    let lab = pair.lab();
+) {
+    let (lab, name, times) = (pair.lab(), side.name, plan.times);
     tell(&format!("{name}: boot"));
     let start = lab.mark();
     lab.power_on_all().expect("power");
@@ -133,39 +156,45 @@ fn measure(
     let boot = millis(lab.now() - start.at);
     pair.ready(start);
     steady(lab);
-    tell(&format!("{name}: {} s of peace", quiet.as_secs()));
-    let idle = watch(lab, quiet);
-    tell(&format!("{name}: {} s of load", quiet.as_secs()));
-    let loaded = under_load(1, || watch(lab, quiet));
-    let takeovers = FAULTS.map(|(fault, what, _)| {
-        tell(&format!("{name}: {what}, a rehearsal"));
+    let mut false_alarms = || {
+        tell(&format!("{name}: {} s on an idle host", plan.quiet.as_secs()));
+        let idle = watch(pair, plan.quiet);
+        tell(&format!("{name}: {} s on a loaded host", plan.loaded.as_secs()));
+        Some([idle, under_load(1, || watch(pair, plan.loaded))])
+    };
+    match setup {
+        Setup::Plain => (side.boot, side.false_alarms) = (Some(boot), false_alarms()),
+        Setup::List => {}
+        Setup::Fast => side.false_alarms_at_10ms = false_alarms(),
+    }
+    for (at, row) in plan.chosen(setup).filter(|_| times > 0) {
+        tell(&format!("{name}: {}, a rehearsal", row.what));
         // The emulator translates code when it first runs, which takes longer than a takeover.
-        there_and_back(pair, fault, Duration::ZERO);
+        there_and_back(pair, row, Duration::ZERO);
         let repetition = |n: usize| {
-            tell(&format!("{name}: {what}, {} of {times}", n + 1));
+            tell(&format!("{name}: {}, {} of {times}", row.what, n + 1));
             // An outage depends on the age of the last heartbeat. Chance would spread few badly.
-            there_and_back(pair, fault, BEAT.mul_f64((n as f64 + 0.5) / times as f64))
+            there_and_back(pair, row, setup.beat().mul_f64((n as f64 + 0.5) / times as f64))
         };
-        (0..times).map(repetition).collect()
-    });
-    Side { name, boot, false_alarms: [idle, loaded], takeovers }
+        side.takeovers[at] = (0..times).map(repetition).collect();
+    }
 }
 
 /// Measures one takeover, and brings the VIP back. So the same node takes over every time, and it
 /// never has the VIP still bound from a planned move.
-fn there_and_back(pair: &dyn Pair, fault: Fault, age: Duration) -> Takeover {
-    let takeover = one(pair, fault, age);
-    one(pair, Fault::ServerKilled, Duration::ZERO);
+fn there_and_back(pair: &dyn Pair, row: &Row, age: Duration) -> Takeover {
+    let takeover = one(pair, row.fault, age, row.setup.beat());
+    one(pair, Fault::ServerKilled, Duration::ZERO, row.setup.beat());
     takeover
 }
 
 /// Causes one fault when the active node's heartbeat has this age, measures the takeover, and
 /// repairs the node.
-fn one(pair: &dyn Pair, fault: Fault, age: Duration) -> Takeover {
+fn one(pair: &dyn Pair, fault: Fault, age: Duration, beat: Duration) -> Takeover {
     let lab = pair.lab();
     let active = answered_by(lab, |_| true);
     let cable = format!("lan-{active}");
-    await_age(lab, &active, &cable, age);
+    await_age(lab, &active, &cable, age, beat);
     let mut before = lab.mark();
     match fault {
         Fault::PowerLoss => lab.power_off(&active).expect("power"),
@@ -189,7 +218,7 @@ fn one(pair: &dyn Pair, fault: Fault, age: Duration) -> Takeover {
 }
 
 /// Returns when the last heartbeat of a node has this age. Both pairs send theirs to a group.
-fn await_age(lab: &Lab, node: &str, cable: &str, age: Duration) {
+fn await_age(lab: &Lab, node: &str, cable: &str, age: Duration, interval: Duration) {
     let is_heartbeat = |frame: &[u8]| {
         let to_group = frame[0] & 1 == 1;
         to_group && matches!(EtherType::of(frame), Some(EtherType::KODO | EtherType::IPV4))
@@ -202,7 +231,7 @@ fn await_age(lab: &Lab, node: &str, cable: &str, age: Duration) {
     let beat = lab.wait_for("a heartbeat", SOON, sent).unwrap_or_else(|error| panic!("{error}"));
     let mut due = beat.at + age;
     while due < lab.now() {
-        due += BEAT;
+        due += interval;
     }
     std::thread::sleep(due.saturating_sub(lab.now()));
 }
@@ -227,90 +256,14 @@ fn steady(lab: &Lab) {
     done.unwrap_or_else(|error| panic!("{error}"));
 }
 
-/// The number of times that the VIP changed its owner without a fault.
-fn watch(lab: &Lab, quiet: Duration) -> usize {
-    let from = lab.now();
-    let over = |lab: &Lab| (lab.now() >= from + quiet).then_some(());
+/// The false alarms in a time without faults: the changes of the VIP's owner, or the alarms in the
+/// logs if those are more.
+fn watch(pair: &dyn Pair, quiet: Duration) -> usize {
+    let (lab, from) = (pair.lab(), pair.lab().mark());
+    let over = |lab: &Lab| (lab.now() >= from.at + quiet).then_some(());
     lab.wait_for("the end of the watch", 2 * quiet + SOON, over).expect("time goes on");
     let tenures = lab.wire().tenures(lab.boot().vips[0].addr);
-    tenures.iter().filter(|tenure| tenure.from > from).count()
-}
-
-/// The pair with keepalived and nginx.
-struct Peer {
-    lab: Lab,
-}
-
-/// The console lines of a node that is ready to take over.
-const STANDS_BY: [&str; 2] = ["Entering BACKUP STATE", "nginx answers"];
-
-impl Peer {
-    fn types(&self, node: &str, order: &str) {
-        let typed = self.lab.type_in(node, order.as_bytes());
-        typed.unwrap_or_else(|error| panic!("{error}"));
-    }
-
-    fn stands_by(&self, node: &str, since: Mark) {
-        for text in STANDS_BY {
-            let line = self.lab.wait_line(node, text, since, SOON);
-            line.unwrap_or_else(|error| panic!("{error}"));
-        }
-    }
-}
-
-impl Pair for Peer {
-    fn lab(&self) -> &Lab {
-        &self.lab
-    }
-
-    fn break_inside(&self, fault: Fault, active: &str) -> Mark {
-        let now = self.lab.mark();
-        let order = match fault {
-            Fault::ServerKilled => "kill\n",
-            _ => "leave\n",
-        };
-        self.types(active, order);
-        now
-    }
-
-    fn repair(&self, node: &str, fault: Fault, since: Mark) {
-        if fault != Fault::PowerLoss {
-            self.types(node, "start\n");
-        }
-        self.stands_by(node, since);
-    }
-
-    fn ready(&self, since: Mark) {
-        for node in self.lab.nodes() {
-            self.stands_by(node, since);
-        }
-    }
-}
-
-impl Pair for Story {
-    fn lab(&self) -> &Lab {
-        &self.lab
-    }
-
-    fn break_inside(&self, fault: Fault, active: &str) -> Mark {
-        let admin = self.admin(active);
-        let ask = |lab: &Lab| {
-            let now = lab.mark();
-            let done = match fault {
-                Fault::ServerKilled => admin.drill("service-kill"),
-                // The API refuses the move until this node knows that the other one is ready.
-                _ => admin.move_group(GROUP, &self.other(active)),
-            };
-            done.ok().map(|_| now)
-        };
-        self.waits("a node's consent", SOON, ask)
-    }
-
-    fn repair(&self, _: &str, _: Fault, since: Mark) {
-        self.ready(since);
-    }
-
-    fn ready(&self, _: Mark) {
-        self.settled();
-    }
+    let moves = tenures.iter().filter(|tenure| tenure.from > from.at).count();
+    let entries = lab.journal().from(from.events);
+    moves.max(entries.iter().filter(|entry| pair.is_alarm(&entry.event)).count())
 }

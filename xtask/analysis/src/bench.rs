@@ -5,7 +5,7 @@ use clap::builder::PossibleValuesParser;
 use kodo_host_tools::{Need, Steps, Tools};
 use kodo_image::progress::Progress;
 use kodo_program::cargo;
-use kodo_tests_bench::{self as bench, Plan, Report, Watch};
+use kodo_tests_bench::{self as bench, Comparison, Plan, Report, Watch};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -47,9 +47,21 @@ enum What {
         /// Repetitions of each fault
         #[arg(long, default_value_t = 5)]
         times: usize,
-        /// Seconds to watch for false alarms on an idle host, and as long again under load
+        /// Seconds to watch for false alarms on an idle host
         #[arg(long, default_value_t = 300)]
         quiet: u64,
+        /// The same with one processor of the host kept busy [default: as --quiet]
+        #[arg(long)]
+        loaded: Option<u64>,
+        /// Rows to measure [default: all]
+        #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(Comparison::rows()))]
+        rows: Vec<String>,
+        /// Compare with the image that another kodo command builds, instead of keepalived
+        #[arg(long, value_name = "KODO")]
+        beside: Option<PathBuf>,
+        /// Measure only kodo
+        #[arg(long, conflicts_with = "beside")]
+        alone: bool,
     },
     /// Cost of a mirrored volume: writes, takeover, resync, and the stall when the standby dies
     Volumes {
@@ -113,9 +125,10 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         }
         What::Kernels { times } => show("kernels", &bench::kernels(times, tell)),
         What::Modes { times } => show("modes", &bench::modes(times, tell)),
-        What::Peers { times, quiet } => {
-            let quiet = Duration::from_secs(quiet);
-            show("peers", &bench::peers(times, quiet, tell)?)
+        What::Peers { times, quiet, loaded, ref rows, ref beside, alone } => {
+            let [quiet, loaded] = [quiet, loaded.unwrap_or(quiet)].map(Duration::from_secs);
+            let plan = Comparison { times, quiet, loaded, rows, beside: beside.as_deref(), alone };
+            show("peers", &bench::peers(plan, tell)?)
         }
         What::Quiet { ref from, pairs, minutes, ref load } => {
             show("quiet", &bench::quiet(Watch { from, pairs, minutes, loads: load }, tell))

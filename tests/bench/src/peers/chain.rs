@@ -1,8 +1,9 @@
 //! One takeover from the fault to the first answer, as the wire, the client and the logs show it.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
-use kodo_qemu::{Entry, Event, Lab, Mark};
+use kodo_qemu::{Claim, Entry, Event, Lab, Mark};
 use kodo_tests_lab::GROUP;
 use serde::Serialize;
 
@@ -10,10 +11,12 @@ use crate::figures::millis;
 
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Takeover {
-    /// The longest time without an answer.
+    /// The longest time without an answer. For a list, until its last address answers.
     pub(super) outage_ms: u64,
+    /// Addresses that the taker did not announce, or for which it did not answer afterwards.
+    pub(super) lost_addresses: usize,
     pub(super) failed_requests: usize,
-    /// Whether both nodes answered for the VIP at once.
+    /// Whether both nodes answered for an address at once.
     pub(super) two_owners: bool,
     /// From the last answer of the old node to the taker's first frame for the VIP.
     pub(super) announced_ms: u64,
@@ -50,14 +53,29 @@ impl Takeover {
         let (answered, silent) = answer.expect("the taker's page");
         let begin = answered.saturating_sub(silent);
         let event = |entry: &Entry| (millis(entry.at - fault.at), entry.event.to_string());
+        let vips = || lab.boot().vips.iter().map(|vip| vip.addr);
+        let answers: Vec<_> =
+            vips().filter_map(|vip| first_answer(lab, vip, taker, fault)).collect();
+        // The observer asks a single address only by its schedule.
+        let last = answers.iter().max().filter(|_| vips().len() > 1);
         Takeover {
-            outage_ms: millis(outage),
+            outage_ms: millis(last.map_or(outage, |last| outage.max(last.saturating_sub(begin)))),
+            lost_addresses: vips().len() - answers.len(),
             failed_requests: lab.client().failures(fault.at).len(),
-            two_owners: !lab.wire().overlaps(vip, fault.at).is_empty(),
+            two_owners: vips().any(|vip| !lab.wire().overlaps(vip, fault.at).is_empty()),
             announced_ms: millis(tenure.expect("the taker's frames").from.saturating_sub(begin)),
             start_ms: start_ms.unwrap_or_default(),
             answered_ms: millis(answered - begin),
             chain: entries().map(event).collect(),
         }
     }
+}
+
+/// When a node first answered an ARP request for an address after announcing it. Clients that
+/// remember the old owner need the announcement, and the answer shows that the address is bound.
+fn first_answer(lab: &Lab, vip: IpAddr, node: &str, since: Mark) -> Option<Duration> {
+    let frames = lab.wire().vip_answers(vip).into_iter();
+    let mut own = frames.filter(|frame| frame.at >= since.at && *frame.node == *node);
+    own.find(|frame| frame.kind == Claim::Announcement)?;
+    own.find(|frame| frame.kind == Claim::ArpReply).map(|frame| frame.at)
 }

@@ -1,30 +1,35 @@
 //! The image of the pair with keepalived and nginx: Debian's packages added to the example's own
 //! image, so that kernel, modules and machines are the same.
 
-use std::time::Duration;
-
 use kodo_image::apt::Repository;
 use kodo_image::archive::Tree;
 use kodo_image::progress::Silent;
 use kodo_image::root::{Patterns, debian};
 use kodo_qemu::{Boot, NicRole};
-use kodo_tests_lab::{PAIR, boot_json};
+use kodo_tests_lab::boot_json;
 
-type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+use super::Result;
+use super::rows::Setup;
 
 const INIT: &str = "peer-init";
 
-/// Builds the image and returns its machines. keepalived sends an advertisement every `advert`.
-pub(super) fn boot(advert: Duration) -> Result<Boot> {
-    let advert = advert.as_secs_f64();
-    let mut boot = Boot::read(&boot_json(PAIR))?;
+/// Builds the image and returns its machines.
+pub(super) fn boot(setup: Setup) -> Result<Boot> {
+    let advert = setup.beat().as_secs_f64();
+    let mut boot = Boot::read(&boot_json(setup.bare()))?;
+    // An advertisement has room for 255 addresses, so a long list is configured as excluded ones.
+    let vips: Vec<String> =
+        boot.vips.iter().map(|it| format!("{}/{}", it.addr, it.prefix)).collect();
+    let keepalived = include_str!("../../peer/keepalived.conf")
+        .replace("@VIP@", &vips[0])
+        .replace("@MORE@", &vips[1..].join("\n"));
     let packages = ["keepalived", "nginx", "busybox-static"].map(str::to_owned);
     let keep = Patterns::new(&["/usr/sbin/nginx", "/usr/bin/busybox"].map(str::to_owned))?;
     let mut own = Tree::default();
     own.file(INIT, 0o755, include_bytes!("../../peer/init").into(), INIT);
     let files: [(&str, &[u8]); 2] = [
         ("etc/nginx/nginx.conf", include_bytes!("../../peer/nginx.conf")),
-        ("etc/keepalived/keepalived.conf", include_bytes!("../../peer/keepalived.conf")),
+        ("etc/keepalived/keepalived.conf", keepalived.as_bytes()),
     ];
     for (path, content) in files {
         own.file(path, 0o644, content.into(), path);
@@ -50,7 +55,7 @@ pub(super) fn boot(advert: Duration) -> Result<Boot> {
         let lan = node.nics.iter().find(|nic| nic.role == NicRole::Lan);
         let lan = lan.ok_or("no LAN")?;
         let address = lan.address.ok_or("no address")?;
-        let mac = lan.mac.ok_or("no hardware address")?;
+        let mac = lan.mac.ok_or("no MAC address")?;
         node.append = format!(
             "{} rdinit=/{INIT} peer.mac={mac} peer.address={}/{} peer.priority={} peer.advert={advert}",
             node.append,

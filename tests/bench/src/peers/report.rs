@@ -5,33 +5,45 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::ASKS;
 use super::chain::Takeover;
-use super::{ASKS, BEAT, FAULTS};
+use super::rows::{ROWS, Row};
 use crate::figures::{Outages, millis, share};
 
-/// The figures of one pair.
-#[derive(Debug, Serialize)]
+/// The figures of one pair, as far as they were measured.
+#[derive(Debug, Default, Serialize)]
 pub(super) struct Side {
     pub(super) name: &'static str,
     /// From power-on to the first page, in milliseconds.
-    pub(super) boot: u64,
-    /// Takeovers without a fault: on an idle host, then on a loaded host for the same time.
-    pub(super) false_alarms: [usize; 2],
-    /// Takeovers by fault.
-    pub(super) takeovers: [Vec<Takeover>; FAULTS.len()],
+    pub(super) boot: Option<u64>,
+    /// Alarms without a fault: on an idle host, then on a loaded one.
+    pub(super) false_alarms: Option<[usize; 2]>,
+    pub(super) false_alarms_at_10ms: Option<[usize; 2]>,
+    /// Takeovers by row.
+    pub(super) takeovers: [Vec<Takeover>; ROWS.len()],
 }
 
 #[derive(Debug, Serialize)]
 pub(super) struct PeersReport {
     pub(super) times: usize,
     pub(super) quiet_seconds: u64,
+    pub(super) loaded_seconds: u64,
     /// keepalived, then kodo.
     pub(super) sides: [Side; 2],
-    /// By fault: the wait according to `kodo explain timing`.
+    /// By row: the wait according to `kodo explain timing`.
     pub(super) predicted: Vec<String>,
 }
 
 impl Side {
+    pub(super) fn new(name: &'static str) -> Self {
+        Self { name, ..Self::default() }
+    }
+
+    /// A figure of a row as text, or a dash if this pair was not measured in it.
+    fn shown(&self, row: usize, figure: impl fmt::Display) -> String {
+        if self.takeovers[row].is_empty() { "-".to_owned() } else { figure.to_string() }
+    }
+
     /// One figure of all takeovers after a fault.
     fn all(&self, fault: usize, of: fn(&Takeover) -> u64) -> Outages {
         let mut outages = Outages::default();
@@ -59,27 +71,30 @@ fn floor(predicted: &str) -> u64 {
 }
 
 impl PeersReport {
+    fn measured(&self) -> impl Iterator<Item = (usize, &Row)> {
+        ROWS.iter().enumerate().filter(|(n, _)| !self.sides[1].takeovers[*n].is_empty())
+    }
+
     fn ratios(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [peer, kodo] = &self.sides;
         writeln!(
             f,
-            "client-visible outage, median (worst) of {} in ms, and all failed requests; a heartbeat every {} ms on both",
-            self.times,
-            millis(BEAT)
+            "client-visible outage, median (worst) of {} in ms, and all failed requests; a heartbeat every 100 ms unless noted",
+            self.times
         )?;
         writeln!(
             f,
             "{:<26}{:>18}{:>8}{:>18}{:>8}{:>8}{:>8}",
             "what fails", peer.name, "failed", kodo.name, "failed", "ratio", "aim"
         )?;
-        for (n, (_, what, aim)) in FAULTS.iter().enumerate() {
+        for (n, Row { what, aim, .. }) in self.measured() {
             let (theirs, ours) = (peer.outages(n), kodo.outages(n));
-            let ratio = ours.share(&theirs);
+            let ratio = peer.shown(n, format!("{:.2}", ours.share(&theirs)));
             writeln!(
                 f,
-                "{what:<26}{:>18}{:>8}{:>18}{:>8}{ratio:>8.2}{aim:>8.2}",
-                theirs.to_string(),
-                peer.failed(n),
+                "{what:<26}{:>18}{:>8}{:>18}{:>8}{ratio:>8}{aim:>8.2}",
+                peer.shown(n, &theirs),
+                peer.shown(n, peer.failed(n)),
                 ours.to_string(),
                 kodo.failed(n),
             )?;
@@ -100,16 +115,17 @@ impl PeersReport {
             "its ratio",
             "left"
         )?;
-        for (n, ((_, what, _), predicted)) in FAULTS.iter().zip(&self.predicted).enumerate() {
+        for (n, Row { what, .. }) in self.measured() {
+            let predicted = &self.predicted[n];
             let part = |of: fn(&Takeover) -> u64| kodo.all(n, of).to_string();
             let floor = floor(predicted);
             writeln!(
                 f,
-                "{what:<26}{:>11}{:>11}{:>14}{floor:>7}{:>11.2}{:>6}  {predicted}",
+                "{what:<26}{:>11}{:>11}{:>14}{floor:>7}{:>11}{:>6}  {predicted}",
                 part(|it| it.announced_ms.saturating_sub(it.start_ms)),
                 part(|it| it.start_ms),
                 part(|it| it.answered_ms.saturating_sub(it.announced_ms)),
-                share(floor, peer.outages(n).median()),
+                peer.shown(n, format!("{:.2}", share(floor, peer.outages(n).median()))),
                 kodo.outages(n).median().saturating_sub(floor),
             )?;
         }
@@ -128,13 +144,24 @@ impl fmt::Display for PeersReport {
         self.parts(f)?;
         writeln!(f)?;
         for side in &self.sides {
-            let [idle, loaded] = side.false_alarms;
-            let both = side.takeovers.iter().flatten().filter(|it| it.two_owners).count();
-            writeln!(
-                f,
-                "{}: first page {} ms after power-on; takeovers without a fault: {idle} in {} idle seconds, {loaded} in as many loaded ones; with two owners: {both}",
-                side.name, side.boot, self.quiet_seconds
-            )?;
+            let name = side.name;
+            if let Some(boot) = side.boot {
+                writeln!(f, "{name}: first page {boot} ms after power-on")?;
+            }
+            for (beat, alarms) in [(100, side.false_alarms), (10, side.false_alarms_at_10ms)] {
+                let Some([idle, loaded]) = alarms else { continue };
+                writeln!(
+                    f,
+                    "{name}: false alarms at {beat} ms: {idle} in {} idle seconds, {loaded} in {} loaded ones",
+                    self.quiet_seconds, self.loaded_seconds
+                )?;
+            }
+            let all = || side.takeovers.iter().flatten();
+            if all().next().is_some() {
+                let both = all().filter(|it| it.two_owners).count();
+                let lost: usize = all().map(|it| it.lost_addresses).sum();
+                writeln!(f, "{name}: takeovers with two owners: {both}; addresses lost: {lost}")?;
+            }
         }
         Ok(())
     }

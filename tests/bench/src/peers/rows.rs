@@ -1,0 +1,89 @@
+//! The rows of the comparison: each is one fault on pairs with one setup.
+
+use std::time::Duration;
+
+use kodo_tests_lab::{Cluster, PAIR, Variant};
+
+use super::NO_SERIAL;
+
+/// Makes both pairs do the same work. keepalived does not probe the page, and has no serial line.
+const KODO: Variant = &[
+    ("fall = 2 ", "fall = 30 "),
+    NO_SERIAL[0],
+    NO_SERIAL[1],
+    ("kind = \"builtin\"", "recipe = \"nginx\"\nmode = \"everywhere\""),
+    ("profile = \"lab\"", "profile = \"prompt\""),
+    ("migration_threshold = 3", "migration_threshold = 200"),
+    ("backoff_max = \"30s\"", "backoff_max = \"200ms\""),
+];
+const LIST: Variant = &[
+    ("\"192.168.0.33/24\"", "[\"192.168.0.33/24\", \"192.168.1.1-192.168.1.255/24\"]"),
+    ("/24", "/22"),
+];
+const FAST: Variant = &[("# [timing]\n", "[timing]\nkeepalive = \"10ms\"\ndeadtime = \"70ms\"\n")];
+
+/// A fault of the node that serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    PowerLoss,
+    LanCut,
+    ServerKilled,
+    PlannedMove,
+}
+
+/// The settings that both pairs have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Setup {
+    /// One address, and a heartbeat every 100 ms.
+    Plain,
+    /// 256 addresses.
+    List,
+    /// A heartbeat every 10 ms.
+    Fast,
+}
+
+impl Setup {
+    /// keepalived's `advert_int`, and kodo's `keepalive`.
+    pub(super) fn beat(self) -> Duration {
+        Duration::from_millis(if self == Self::Fast { 10 } else { 100 })
+    }
+
+    /// kodo's pair.
+    pub(super) fn cluster(self) -> Cluster {
+        let more = match self {
+            Self::Plain => &[],
+            Self::List => LIST,
+            Self::Fast => FAST,
+        };
+        PAIR.with([KODO, more].concat().leak())
+    }
+
+    /// A pair with the same addresses, and without a service in its image.
+    pub(super) fn bare(self) -> Cluster {
+        PAIR.with(if self == Self::List { LIST } else { &[] })
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Row {
+    /// Its name on the command line.
+    pub(super) key: &'static str,
+    pub(super) what: &'static str,
+    pub(super) setup: Setup,
+    pub(super) fault: Fault,
+    /// kodo's target for its outage, as a fraction of keepalived's.
+    pub(super) aim: f64,
+}
+
+const fn row(key: &'static str, what: &'static str, setup: Setup, fault: Fault, aim: f64) -> Row {
+    Row { key, what, setup, fault, aim }
+}
+
+pub(super) const ROWS: [Row; 6] = [
+    row("power", "power of the active node", Setup::Plain, Fault::PowerLoss, 0.55),
+    row("cable", "its LAN cable", Setup::Plain, Fault::LanCut, 0.3),
+    row("server", "its web server", Setup::Plain, Fault::ServerKilled, 0.6),
+    row("move", "nothing: planned move", Setup::Plain, Fault::PlannedMove, 0.3),
+    row("256", "power, 256 addresses", Setup::List, Fault::PowerLoss, 0.7),
+    row("10ms", "power, 10 ms heartbeats", Setup::Fast, Fault::PowerLoss, 1.0),
+];
