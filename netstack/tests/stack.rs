@@ -533,10 +533,13 @@ fn vips_of_a_new_file() {
     lan.stack(node).probe(now, VipIndex(1));
     lan.run(ms(300));
     assert!(lan.told(node).contains(&Event::AddressFree(VipIndex(1))));
-    // the first has another address now: whatever was known of it is forgotten
+    // the first has another address now: the old one is no longer announced
     let moved = config(addresses, &[], &["192.168.0.35", "192.168.0.34"], &[]);
-    let (now, before) = (lan.now, lan.said(node));
+    let (now, before) = (lan.now, lan.frames.len());
     lan.stack(node).adopt(now, &moved);
     lan.run(ms(40_000));
-    assert_eq!(lan.said(node), before, "it is no longer refreshed");
+    let old = "192.168.0.33".parse::<std::net::Ipv4Addr>().unwrap().octets();
+    let names_it = |frame: &[u8]| frame.windows(4).any(|bytes| bytes == old);
+    assert!(!lan.frames[before..].iter().any(|(_, _, frame)| names_it(frame)));
+    assert!(lan.stack(node).is_stale(VIP), "the new address is free, and waits to be bound");
 }

@@ -1,16 +1,21 @@
 //! Files that no person writes. They must be refused quickly, and in few words.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kodo_config::report::{Style, load, render};
 use kodo_config::{Cluster, Severity};
 
 const EXAMPLE: &str = include_str!("../../../image/examples/web.toml");
-/// The time limit. A person would not notice the delay on an idle machine; tests run on busy ones,
-/// unoptimised.
+/// The limit of processor time, for unoptimised code.
 const SOON: Duration = Duration::from_secs(5);
 /// The length limit for all messages: a few screens.
 const MUCH: usize = 40_000;
+
+/// The processor time of this thread. Other work on the machine does not count.
+fn spent() -> Duration {
+    let counters = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
+    Duration::from_nanos(counters.split(' ').next().unwrap().parse().unwrap())
+}
 
 #[test]
 fn thousands_of_mistakes_are_told_soon_and_in_few_words() {
@@ -49,10 +54,10 @@ fn thousands_of_mistakes_are_told_soon_and_in_few_words() {
         ),
     ] {
         let text = format!("{EXAMPLE}\n{text}");
-        let begun = Instant::now();
+        let begun = spent();
         let refused = Cluster::parse("many.toml", &text, &|_, _| Err("none".into())).unwrap_err();
         let drawn = render(&refused, &text, Style::Plain);
-        let took = begun.elapsed();
+        let took = spent().saturating_sub(begun);
         eprintln!("{what}: {} messages, {} bytes, {took:?}", refused.len(), drawn.len());
         assert!(took < SOON, "{what}: {took:?}");
         assert!(drawn.len() < MUCH, "{what}: {} bytes", drawn.len());
@@ -75,9 +80,9 @@ fn a_profile_of_unknown_calls_is_judged_soon() {
     let rule = format!("{{\"names\": [{}], \"action\": \"SCMP_ACT_KILL\"}}", calls.join(", "));
     let profile = format!("{{\"defaultAction\": \"SCMP_ACT_ALLOW\", \"syscalls\": [{rule}]}}");
     std::fs::write(directory.join("calls.json"), profile).unwrap();
-    let begun = Instant::now();
+    let begun = spent();
     let (_, remarks) = load(&file, Style::Plain).unwrap();
-    let took = begun.elapsed();
+    let took = spent().saturating_sub(begun);
     std::fs::remove_dir_all(&directory).unwrap();
     assert!(remarks.contains("`call0`"), "{remarks}");
     assert!(took < SOON && remarks.len() < MUCH, "{took:?}, {} bytes", remarks.len());

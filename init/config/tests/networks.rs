@@ -192,6 +192,16 @@ fn lists_and_ranges_are_taken_up_to_the_limits() {
 }
 
 #[test]
+fn more_constraints_than_a_node_has_room_for_are_refused() {
+    let text = file(&[LAN], &[VIP])
+        + "[[vip]]\nname = \"b\"\naddress = \"10.1.1.2/16\"\n[[group]]\nname = \"b\"\nmembers = [\"b\"]\n";
+    let order = "[[order]]\nfirst = \"all\"\nthen = \"b\"\n";
+    refused(&(text.clone() + &order.repeat(257)), "there are 257 orders");
+    let colocation = "[[colocation]]\ngroup = \"b\"\nwith = \"all\"\nscore = 5\n";
+    refused(&(text + &colocation.repeat(257)), "there are 257 colocations");
+}
+
+#[test]
 fn sixty_four_groups_need_network_paths() {
     let mut text = file(&[LAN, CROSSOVER], &[VIP]);
     let group = |n: usize| {

@@ -201,7 +201,7 @@ fn what_a_running_cluster_takes_over() {
         (
             "192.168.0.33/24",
             "192.168.0.35/24",
-            "vip vip: address: 192.168.0.33/24 -> 192.168.0.35/24 (its group restarts)",
+            "vip vip: address: 192.168.0.33/24 -> 192.168.0.35/24",
         ),
         (
             "[\"web\", \"vip\"]",
@@ -347,7 +347,7 @@ fn names_keep_their_numbers() {
     assert_eq!(again, config);
 
     let mut running = running;
-    for n in 0..7 {
+    for n in 1..kodo_resource::service::limits::SERVICES {
         let text = with("name = \"web\"\nkind", &format!("name = \"w{n}\"\nkind"))
             .replace("[\"web\", \"vip\"]", &format!("[\"w{n}\", \"vip\"]"));
         running = cluster(&text).node_after("node1", &running).unwrap().0;

@@ -311,7 +311,7 @@ fn a_bond_reports_each_member_that_it_loses_and_gets_back() {
     wire.setup.bond = Some(BondSetup { name: "bond0".into(), mac: None, lacp: true });
     bench.pid1.ports = super::Ports::new(&bench.pid1.plan);
     bench.nic(1, 1);
-    bench.nic(2, 9);
+    bench.nic(9, 2);
     let states =
         [(1, true, false), (2, true, false), (2, false, true), (2, true, false), (1, true, true)];
     for (index, carrier, backup) in states {

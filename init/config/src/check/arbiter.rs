@@ -112,7 +112,9 @@ fn outside(
     if !nodes.complete {
         return;
     }
-    let reaches = |node: &&Node| node.ports(NicRole::Lan).any(|nic| nic.reaches(address));
+    // A port with a mistake in its address has its own message.
+    let reaches =
+        |node: &&Node| node.ports(NicRole::Lan).any(|nic| !nic.sound || nic.reaches(address));
     let lost: Vec<_> = nodes.list.iter().filter(|node| !reaches(node)).collect();
     if !lost.is_empty() {
         let titles: Vec<_> = lost.iter().map(|node| node.title()).collect();

@@ -40,9 +40,10 @@ fn time_never_goes_back() {
 }
 
 #[test]
-fn an_engine_fits_a_small_stack() {
+fn an_engine_takes_a_sixteenth_of_the_stack_of_pid_1_at_most() {
+    // It is built there, and copied a few times on its way to the heap.
     let size = size_of::<Engine>();
-    assert!(size < 256 * 1024, "{size} bytes");
+    assert!(size < 8 * 1024 * 1024 / 16, "{size} bytes");
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn blackout_with_kernel(world: &mut World, kernel: Duration) {
 
 /// Every node knows the order, and both disks hold it.
 fn kept(world: &World) -> bool {
-    let engine = |n: usize| world.machines[n].engine.as_ref();
+    let engine = |n: usize| world.machines[n].engine.as_deref();
     [A, B].iter().all(|n| {
         engine(*n)
             .is_some_and(|engine| [NODE1, NODE2].iter().all(|of| engine.keeps(*of) == Some(true)))

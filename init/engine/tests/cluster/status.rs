@@ -45,7 +45,7 @@ fn world() -> World {
 }
 
 fn engine(world: &World, n: usize) -> &Engine {
-    world.machines[n].engine.as_ref().expect("it is on")
+    world.machines[n].engine.as_deref().expect("it is on")
 }
 
 #[test]

@@ -171,6 +171,7 @@ fn the_screen_tells_what_is_left_alone_and_what_waits() {
         group: name("cache"),
     });
     let _ = status.groups.push(cache);
+    let _ = status.members.push(MemberStatus { group: 1, ..status.members[0].clone() });
     let text = plain(&render(&status, &Machine::default(), &[], Some((25, 200))));
     for line in [
         "maintenance: nothing is started, stopped or moved",

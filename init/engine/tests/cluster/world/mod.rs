@@ -127,7 +127,7 @@ pub(crate) struct Manners {
 /// A machine: a clock, an engine, resources.
 pub(crate) struct Machine {
     pub(crate) config: Config,
-    pub(crate) engine: Option<Engine>,
+    pub(crate) engine: Option<Box<Engine>>,
     /// World time of its last boot, its clock at that time, and the time in which it stood still
     /// since.
     booted: Duration,
@@ -330,7 +330,7 @@ impl World {
         machine.gate = None;
         machine.next_ping = self.now;
         let before = (self.gauge)();
-        let engine = Engine::new(config, boot, self.boots, uptime);
+        let engine = Box::new(Engine::new(config, boot, self.boots, uptime));
         assert_eq!((self.gauge)(), before, "a boot allocated");
         machine.engine = Some(engine);
         if machine.config.keeps_state && !machine.disk.hangs {
@@ -442,7 +442,7 @@ impl World {
     }
 
     pub(crate) fn engine(&self, n: usize) -> &Engine {
-        self.machines[n].engine.as_ref().expect("powered")
+        self.machines[n].engine.as_deref().expect("powered")
     }
 
     pub(crate) fn command(&mut self, n: usize, command: Command) -> Result<u8, Refusal> {
@@ -664,7 +664,7 @@ impl World {
     }
 
     pub(crate) fn members(&self) -> [bool; 2] {
-        let view = |n: usize| self.machines[n].engine.as_ref().and_then(Engine::view);
+        let view = |n: usize| self.machines[n].engine.as_deref().and_then(Engine::view);
         let both = |n: usize| {
             view(n)
                 .is_some_and(|view| view.members.len() == 2 && Some(view) == view_of(self, 1 - n))
@@ -698,7 +698,7 @@ impl World {
         for n in 0..self.machines.len() {
             let machine = &self.machines[n];
             let running = machine.paused.is_none() && !machine.stalled;
-            if let Some(engine) = machine.engine.as_ref().filter(|_| running) {
+            if let Some(engine) = machine.engine.as_deref().filter(|_| running) {
                 next = next.min(self.world(n, engine.poll_deadline()));
                 next = next.min(machine.next_ping.max(self.now));
             }
@@ -734,7 +734,7 @@ impl World {
             };
             let flight = self.flights.swap_remove(index);
             let n = flight.to;
-            let boot = self.machines[n].engine.as_ref().map(Engine::boot);
+            let boot = self.machines[n].engine.as_deref().map(Engine::boot);
             let asleep = self.machines[n].paused.is_some() || self.machines[n].stalled;
             match flight.what {
                 Cargo::Frame(path, bytes) if asleep => {
@@ -817,7 +817,7 @@ impl World {
     fn tick(&mut self, n: usize) {
         let machine = &self.machines[n];
         let asleep = machine.paused.is_some() || machine.stalled;
-        let Some(engine) = machine.engine.as_ref().filter(|_| !asleep) else {
+        let Some(engine) = machine.engine.as_deref().filter(|_| !asleep) else {
             return;
         };
         if machine.config.pings && self.now >= machine.next_ping {
@@ -922,13 +922,13 @@ pub(crate) fn three(edit: impl Fn(&mut Config)) -> World {
 /// Whether these machines are the members of one view, without others.
 pub(crate) fn settled(world: &World, machines: &[usize]) -> bool {
     machines.iter().all(|n| {
-        let view = world.machines[*n].engine.as_ref().and_then(kodo_engine::Engine::view);
+        let view = world.machines[*n].engine.as_deref().and_then(kodo_engine::Engine::view);
         view.is_some_and(|view| view.members.len() == machines.len())
     })
 }
 
 fn view_of(world: &World, n: usize) -> Option<kodo_engine::surface::View> {
-    world.machines[n].engine.as_ref().and_then(Engine::view)
+    world.machines[n].engine.as_deref().and_then(Engine::view)
 }
 
 pub(crate) fn role(world: &World, n: usize) -> MemberState {
