@@ -330,9 +330,9 @@ impl World {
         machine.gate = None;
         machine.next_ping = self.now;
         let before = (self.gauge)();
-        let engine = Box::new(Engine::new(config, boot, self.boots, uptime));
+        let engine = Engine::new(config, boot, self.boots, uptime);
         assert_eq!((self.gauge)(), before, "a boot allocated");
-        machine.engine = Some(engine);
+        machine.engine = Some(Box::new(engine));
         if machine.config.keeps_state && !machine.disk.hangs {
             let late = machine.disk.late;
             self.fly(n, ms(20) + late, Cargo::Found(boot));
