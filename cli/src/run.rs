@@ -164,7 +164,8 @@ fn tools(no_install: bool) -> Tools {
 }
 
 fn status(access: &Access, json: bool) -> Result<u8, Error> {
-    let status = connect(access)?.status()?;
+    let mut status = connect(access)?.status()?;
+    volume::add_concerns_of_active_nodes(&mut status, each(access)?);
     print(&match json {
         true => serde_json::to_string_pretty(&status).unwrap_or_default() + "\n",
         false => show::status(&status),

@@ -8,7 +8,9 @@ use std::path::PathBuf;
 
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
-use kodo_api::{Bytes, CopyState, Direction, VOLUME, Volume, VolumeAction, VolumeKind};
+use kodo_api::{
+    Bytes, CopyState, Direction, Health, Status, VOLUME, Volume, VolumeAction, VolumeKind,
+};
 
 use crate::client::Client;
 use crate::exit::Error;
@@ -181,6 +183,26 @@ fn find<'a>(
         }
     }
     if found.is_empty() { Err(error) } else { Ok(found) }
+}
+
+/// Only the node that has a volume mounted knows that it is full, or that its service is down. So a
+/// standby's "healthy" is checked with that node, if it is named too.
+pub(crate) fn add_concerns_of_active_nodes<'a>(
+    status: &mut Status,
+    nodes: impl Iterator<Item = (Client, &'a String)>,
+) {
+    if status.health != Health::Healthy || status.volumes.iter().all(|volume| volume.mounted) {
+        return;
+    }
+    for theirs in nodes.filter_map(|(client, _)| client.status().ok()) {
+        if theirs.node != status.node && theirs.volumes.iter().any(|volume| volume.mounted) {
+            let reported = |concern| format!("{} reports: {concern}", theirs.node);
+            status.concerns.extend(theirs.concerns.iter().map(reported));
+        }
+    }
+    if !status.concerns.is_empty() {
+        status.health = Health::Degraded;
+    }
 }
 
 /// A volume on one node, as a row of a table.
