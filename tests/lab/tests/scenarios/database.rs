@@ -123,7 +123,7 @@ fn database_is_overloaded_and_fills_its_volume() {
     story.lab.power_on_all().expect("power");
     let mut client = Client::start(&story);
     story.settled();
-    let (active, _) = story.roles(SLOW);
+    let (active, other) = story.roles(SLOW);
     let before = story.now();
     client.server.overload(&story);
     client.has_lost_nothing(&story, "200 clients");
@@ -133,12 +133,19 @@ fn database_is_overloaded_and_fills_its_volume() {
     let sql = |statement| client.server.sql(statement);
     story.waits("a table", SLOW, |_| sql("create table if not exists bulk (filler text)"));
     let bulk = "insert into bulk select repeat('x', 1900) from generate_series(1, 1000)";
+    story.waits("an alert", SLOW, |_| {
+        sql(bulk);
+        story.said(&active, "% full", before).then_some(())
+    });
+    let standby_first = [&other, &active].map(|node| story.admin(node).address().to_string());
+    story.waits("the alert in the status", SLOW, |_| {
+        let told = story.kodo(&["--node", &standby_first.join(","), "status"]);
+        (told.code == 1 && told.text.contains("% full")).then_some(())
+    });
     story.waits("a server that has no room for its log", SLOW, |_| {
         sql(bulk).or_else(|| sql("select pg_switch_wal()"));
         story.said(&active, "PANIC", before).then_some(())
     });
-    story.says(&active, "% full", before, SLOW);
-    assert_eq!(story.kodo(&["status"]).code, 1);
     for node in story.nodes() {
         let size = json!({ "device": "disk", "size": 224 << 20 });
         story.lab.qmp(&node, "block_resize", size).expect("a larger disk");

@@ -13,10 +13,12 @@ use kodo_tests_lab::{Cluster, Story};
 pub(crate) const SLOW: Duration = Duration::from_secs(180);
 /// Seconds after which the client gives up a connection, as to a dead node.
 const PATIENCE: &str = "5";
+/// Added to the lab's nice value for a client.
+const NICE: &str = "15";
 /// Pause after a connection that failed.
 const RETRY: Duration = Duration::from_millis(250);
-/// Enough for the image, a database and its copy under way.
-const MEMORY_MB: u32 = 384;
+/// Enough for the image, a database with its copy under way, and a process for each of a crowd of clients.
+const MEMORY_MB: u32 = 640;
 /// Records in one connection, each in a transaction of its own.
 const RECORDS: u32 = 50;
 
@@ -100,7 +102,8 @@ impl Server {
             true => ("mariadb --no-defaults -BNn -uroot", "MYSQL_PWD"),
             false => ("psql -XAtq -Upostgres", "PGPASSWORD"),
         };
-        command.arg(seconds).args(words.split(' '));
+        // At the lab's priority, a crowd of clients would take the processors from the machines.
+        command.args([seconds, "nice", "-n", NICE]).args(words.split(' '));
         command.args(["-h127.0.0.1", &format!("--port={}", self.port)]);
         command.env(password, "kodo-example").stderr(Stdio::null());
         command
