@@ -1,4 +1,5 @@
-//! The cost of a mirrored volume, beside the bare disk and beside the same service without a volume.
+//! The cost of a mirrored volume, beside plain DRBD with its defaults, the bare disk, and the same
+//! service without a volume. All have the same kernel, machines and program.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -22,22 +23,27 @@ const IN_MEMORY: Variant = &[
 ];
 /// Mounts the volume's partition itself, where the service expects its data.
 const BARE: &str = "libraries=/lib/volume/usr/lib/x86_64-linux-gnu
-$libraries/ld-linux-x86-64.so.2 --library-path $libraries /lib/volume/usr/sbin/mke2fs -q -t ext4 /dev/vda1
+$libraries/ld-linux-x86-64.so.2 --library-path $libraries /lib/volume/usr/sbin/mke2fs -q -t ext4 -b 4096 /dev/vda1
 mount -t ext4 -o noatime /dev/vda1 /srv/web/data
 cd /srv/web";
 /// The service's `/fill` writes one of so many parts of a gibibyte.
 const PARTS: u32 = 4;
+/// Measurements of the rate of writes in each repetition. They are short, and vary much.
+const RATES: usize = 5;
+const RATE: &str = "chroot . $(find . -name records) rate";
 
 #[derive(Debug, Default, Serialize)]
 struct VolumesReport {
     /// Synchronous writes of 4 KiB per second.
     bare: Vec<u64>,
+    plain: Vec<u64>,
     mirrored: Vec<u64>,
     takeover_without: Outages,
     takeover_with: Outages,
     /// Time for the first write after the standby's death.
     stall: Outages,
     resync_per_gib: Outages,
+    plain_resync_per_gib: Outages,
 }
 
 /// Takes each figure so many times.
@@ -50,14 +56,26 @@ pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
     tell("the bare disk");
     let modules = "virtio_pci virtio_blk crc32c_generic ext4";
     let bare = Scripted::start(cluster(&[]), modules, BARE, Vec::new());
-    report.bare =
-        (0..times).map(|_| rate(bare.run("chroot . $(find . -name records) rate"))).collect();
+    report.bare = (0..times * RATES).map(|_| rate(bare.run(RATE))).collect();
     drop(bare);
 
     tell("without a volume");
     let story = Story::sized(cluster(IN_MEMORY), MEMORY_MB).up();
     (0..times).for_each(|_| report.takeover_without.push(takeover(&story)));
     story.measured();
+
+    tell("plain DRBD");
+    let modules = format!("{modules} virtio_net drbd");
+    let plain = Scripted::all(cluster(&[]), &modules, include_str!("../peer/drbd"));
+    report.plain = (0..times * RATES).map(|_| rate(plain.run(RATE))).collect();
+    for _ in 0..times {
+        plain.run("diverge");
+        let start = Instant::now();
+        plain.run("drbdsetup wait-sync 0");
+        report.plain_resync_per_gib.push(start.elapsed() * PARTS);
+        assert!(plain.run("grep -o ds:[^\\ ]* /proc/drbd").ends_with("ds:UpToDate/UpToDate"));
+    }
+    drop(plain);
 
     let story = Story::sized(cluster(&[TIMING]), MEMORY_MB).up();
     for n in 1..=times {
@@ -67,7 +85,7 @@ pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
     let (active, other) = story.roles(SOON);
     let asks = |path| ask(story.port(&active), path, SOON).expect("an answer");
     story.lab.hold_questions(true);
-    report.mirrored = (0..times).map(|_| rate(asks("/rate"))).collect();
+    report.mirrored = (0..times * RATES).map(|_| rate(asks("/rate"))).collect();
     for n in 1..=times {
         tell(&format!("with a volume: stall and resync, {n} of {times}"));
         story.lab.power_off(&other).expect("power");
@@ -82,8 +100,9 @@ pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
         story.status(&other, "healthy", SOON, |it| (it["health"] == "healthy").then_some(()));
     }
     story.measured();
-    report.bare.sort_unstable();
-    report.mirrored.sort_unstable();
+    for rates in [&mut report.bare, &mut report.plain, &mut report.mirrored] {
+        rates.sort_unstable();
+    }
     report
 }
 
@@ -97,22 +116,23 @@ fn takeover(story: &Story) -> Duration {
 impl fmt::Display for VolumesReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let median = |rates: &[u64]| rates.get(rates.len() / 2).copied().unwrap_or(0);
-        let (bare, mirrored) = (median(&self.bare), median(&self.mirrored));
+        let [bare, plain, mirrored] =
+            [&self.bare, &self.plain, &self.mirrored].map(|it| median(it));
         let (without, with) = (&self.takeover_without, &self.takeover_with);
-        writeln!(f, "median (worst) of {}, deadtime 500 ms", self.bare.len())?;
+        let (resync, plain_resync) = (&self.resync_per_gib, &self.plain_resync_per_gib);
+        writeln!(f, "median (worst) of {}, deadtime 500 ms", self.bare.len() / RATES)?;
         let mut row = |what: &str, [a, b, c]: [&dyn ToString; 3]| {
-            writeln!(f, "{what:<36}{:>14}{:>16}{:>8}", a.to_string(), b.to_string(), c.to_string())
+            writeln!(f, "{what:<36}{:>16}{:>16}{:>8}", a.to_string(), b.to_string(), c.to_string())
         };
-        row("", [&"without", &"mirrored", &"ratio"])?;
-        row(
-            "synchronous writes of 4 KiB a second",
-            [&bare, &mirrored, &format!("{:.2}", share(mirrored, bare))],
-        )?;
-        row(
-            "takeover after a power loss, ms",
-            [without, with, &format!("{:.2}", with.share(without))],
-        )?;
-        row("stall when the standby dies, ms", [&"", &self.stall, &""])?;
-        row("resync of a GiB, ms", [&"", &self.resync_per_gib, &""])
+        let ratio = |ratio: f64| format!("{ratio:.2}");
+        let writes = "synchronous writes of 4 KiB a second";
+        row("", [&"plain DRBD", &"kodo", &"ratio"])?;
+        row(writes, [&plain, &mirrored, &ratio(share(mirrored, plain))])?;
+        // The ratio is that of the rates.
+        row("resync of a GiB, ms", [plain_resync, resync, &ratio(plain_resync.share(resync))])?;
+        row("", [&"no mirror", &"kodo", &"ratio"])?;
+        row(writes, [&bare, &mirrored, &ratio(share(mirrored, bare))])?;
+        row("failover after a power loss, ms", [without, with, &ratio(with.share(without))])?;
+        row("stall when the standby dies, ms", [&"", &self.stall, &""])
     }
 }

@@ -12,24 +12,36 @@ use crate::Cluster;
 use crate::image::{make, programs, text};
 
 const NAME: &str = "scripted";
-const SOON: Duration = Duration::from_secs(90);
+const SOON: Duration = Duration::from_secs(180);
 
-/// The running machine. It has a node's disk, and no cables.
+/// The running machines. Each has a node's disk.
 pub struct Scripted(Lab);
 
 impl Scripted {
-    /// Boots it with these modules loaded, and waits for the end of the script.
+    /// Boots one machine without cables, with these modules loaded, and waits for the end of the script.
     pub fn start(
         cluster: Cluster,
         modules: &str,
         script: &str,
         qemu_args: Vec<String>,
     ) -> Scripted {
+        let mut boot = Scripted::image(cluster, modules, script);
+        let (_, mut node) = boot.nodes.pop_first().expect("a node");
+        node.nics.clear();
+        boot.nodes = [(NAME.to_owned(), node)].into();
+        Scripted::boot(boot, qemu_args)
+    }
+
+    /// The same with all machines and cables of the cluster.
+    pub fn all(cluster: Cluster, modules: &str, script: &str) -> Scripted {
+        Scripted::boot(Scripted::image(cluster, modules, script), Vec::new())
+    }
+
+    fn image(cluster: Cluster, modules: &str, script: &str) -> Boot {
         let image = make(programs(), NAME, &text(cluster), |request| {
             request.plan.modules.extend(modules.split(' ').map(str::to_owned));
         });
         let mut boot = Boot::read(&image).expect("a boot.json");
-        let (_, mut node) = boot.nodes.pop_first().expect("a node");
         let init =
             include_str!("scripted.sh").replace("@MODULES@", modules).replace("@SCRIPT@", script);
         let mut own = Tree::default();
@@ -41,30 +53,36 @@ impl Scripted {
             let (root, _) = debian::root(&wanted, &Repository::user()?, &mut Silent)?;
             Ok([root.to_cpio()?, own.to_cpio()?].concat())
         };
-        let form = node.pvh.as_mut().expect("a kernel in plain form");
-        let whole = [std::fs::read(&form.initrd).expect("an image"), shell().expect("busybox")];
-        form.initrd.set_file_name("scripted.cpio");
-        std::fs::write(&form.initrd, whole.concat()).expect("written");
-        node.append += &format!(" rdinit=/{NAME}");
-        (node.watchdog, node.nics) = (false, Vec::new());
-        node.serial.truncate(1);
-        boot.nodes = [(NAME.to_owned(), node)].into();
+        let shell = shell().expect("busybox");
+        for node in boot.nodes.values_mut() {
+            let form = node.pvh.as_mut().expect("a kernel in plain form");
+            let image = std::fs::read(&form.initrd).expect("an image");
+            form.initrd.set_file_name("scripted.cpio");
+            std::fs::write(&form.initrd, [&image[..], &shell].concat()).expect("written");
+            node.append += &format!(" rdinit=/{NAME}");
+            node.watchdog = false;
+            node.serial.truncate(1);
+        }
+        boot
+    }
+
+    fn boot(boot: Boot, qemu_args: Vec<String>) -> Scripted {
         let lab = Lab::with(boot, Options { memory_mb: 256, qemu_args, ..Options::default() });
-        let machine = Scripted(lab.expect("a lab"));
-        machine.0.power_on_all().expect("power");
-        machine.answer(Mark::default());
-        machine
+        let machines = Scripted(lab.expect("a lab"));
+        machines.0.power_on_all().expect("power");
+        machines.0.nodes().for_each(|node| drop(machines.answer(node, Mark::default())));
+        machines
     }
 
-    /// Runs a command there, and returns its output in one line.
+    /// Runs a command on the first machine, and returns its output in one line.
     pub fn run(&self, command: &str) -> String {
-        let before = self.0.mark();
-        self.0.type_in(NAME, format!("{command}\n").as_bytes()).expect("a console");
-        self.answer(before)
+        let (node, before) = (self.0.nodes().next().expect("a machine"), self.0.mark());
+        self.0.type_in(node, format!("{command}\n").as_bytes()).expect("a console");
+        self.answer(node, before)
     }
 
-    fn answer(&self, since: Mark) -> String {
-        let line = self.0.wait_line(NAME, "answer:", since, SOON);
+    fn answer(&self, node: &str, since: Mark) -> String {
+        let line = self.0.wait_line(node, "answer:", since, SOON);
         line.unwrap_or_else(|error| panic!("{error}")).1
     }
 }
