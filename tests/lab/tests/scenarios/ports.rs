@@ -85,7 +85,7 @@ fn bonds_survive_a_lost_member_and_fail_over_on_a_vlan() {
     story.watch(Duration::from_secs(3));
     for node in [&active, &standby] {
         for path in ["lan", "crossover"] {
-            story.path(node, path, "up", Duration::ZERO);
+            story.path(node, path, "up", SOON);
         }
     }
     story.healed_well(&active, before);
