@@ -14,7 +14,7 @@ pub(crate) mod relay;
 pub(crate) mod router;
 pub(crate) mod transit;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
@@ -49,6 +49,8 @@ pub(crate) struct Host {
     /// The neighbour cache, and when each unknown address may be asked for again.
     known: HashMap<IpAddr, Mac>,
     asked: HashMap<IpAddr, LabTime>,
+    /// The addresses that this host has connected to, or received packets from.
+    peers: HashSet<IpAddr>,
     /// Something changed since the last poll of the stack.
     stale: bool,
 }
@@ -75,6 +77,7 @@ impl Host {
             next_port: FIRST_PORT,
             known: HashMap::new(),
             asked: HashMap::new(),
+            peers: HashSet::new(),
             stale: true,
         }
     }
@@ -104,11 +107,17 @@ impl Host {
             self.device.incoming.push_back(frame);
             return;
         };
-        if kind != Kind::Ip {
+        if kind == Kind::Ip {
+            self.peers.insert(ip);
+        } else {
             self.known.insert(ip, mac);
         }
         if kind != Kind::Announcement {
             self.device.incoming.push_back(frame);
+            return;
+        }
+        // A long list of addresses must not push the neighbours in use out of smoltcp's small cache.
+        if !self.peers.contains(&ip) {
             return;
         }
         // smoltcp learns only from answers to itself. Real hosts learn from announcements too.
@@ -196,6 +205,7 @@ impl Host {
         socket.set_nagle_enabled(false);
         socket.set_ack_delay(None);
         self.next_port = self.next_port.checked_add(1).unwrap_or(FIRST_PORT);
+        self.peers.insert(to.ip());
         let context = self.iface.context();
         socket.connect(context, to, self.next_port).ok()?;
         self.stale = true;

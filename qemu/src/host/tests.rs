@@ -280,6 +280,19 @@ fn census_of_a_long_list_takes_turns_and_follows_announcements() {
 }
 
 #[test]
+fn announcements_of_a_long_list_displace_no_neighbour() {
+    let mut lan = Lan::new(&["a"]);
+    lan.pass(500 * MS);
+    let since = lan.now;
+    for n in 101..=250 {
+        lan.client.receive(frames::arp_announcement(Mac([2; 6]), [192, 168, 0, n].into()));
+    }
+    lan.pass(500 * MS);
+    let samples = lan.prober.samples(since);
+    assert!(samples.len() >= 20 && samples.iter().all(|it| it.outcome.is_good()), "{samples:?}");
+}
+
+#[test]
 fn a_stranger_defends_its_address_against_probes() {
     for (vip, frame) in [
         (VIP, frames::arp_request(Mac([2; 6]), Ipv4Addr::UNSPECIFIED, [192, 168, 0, 33].into())),
