@@ -22,12 +22,13 @@ use crate::progress::Progress;
 use crate::report::Line;
 use crate::{firmware, microcode, root, sbom, volumes};
 use kodo_config::start::{BOOT, DIRECTORY};
+use kodo_program::Effort;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 
-/// Compression level. Modules are packed once per kernel version, so they get the highest. The
-/// node's part is packed at every build.
+/// Compression level. Modules are packed once per kernel version, so they get the highest,
+/// except in a quick build. The node's part is packed at every build.
 const MODULES_LEVEL: i32 = 19;
 const NODE_LEVEL: i32 = 12;
 /// Size limit of the image without kernel modules, in bytes.
@@ -160,15 +161,17 @@ fn assemble(
     let trees: Vec<&Tree> = trees.chain(own).chain(&boot).chain(&keys).collect();
 
     progress.begin("pack the initramfs", None);
+    let is_quick = matches!(request.programs, Programs::Checkout(_, Effort::Quick));
+    let level = if is_quick { NODE_LEVEL } else { MODULES_LEVEL };
     let on_disk_packed = match &on_disk {
-        Some(tree) => Some(packed_in_cache(&tree.to_cpio()?, cache)?),
+        Some(tree) => Some(packed_in_cache(&tree.to_cpio()?, level, cache)?),
         None => None,
     };
     let (mut plain, mut packed) = (Vec::new(), Vec::new());
     for (position, tree) in trees.iter().enumerate() {
         let archive = tree.to_cpio()?;
         packed.push(match position {
-            0 => packed_in_cache(&archive, cache)?,
+            0 => packed_in_cache(&archive, level, cache)?,
             _ => pack(&archive, NODE_LEVEL)?,
         });
         plain.push(archive);
@@ -436,12 +439,12 @@ fn write_loaders(plan: &Plan, pvh: Option<&BootForm>, out: &Path) -> Result<()> 
 }
 
 /// The packed form of an archive without secrets, cached.
-fn packed_in_cache(archive: &[u8], cache: &Cache) -> Result<Vec<u8>> {
+fn packed_in_cache(archive: &[u8], level: i32, cache: &Cache) -> Result<Vec<u8>> {
     let digest = hex(&Sha256::digest(archive));
-    let key = format!("packed/{digest}-{MODULES_LEVEL}.zst");
+    let key = format!("packed/{digest}-{level}.zst");
     let packed = cache.get_or_make(&key, |scratch| {
         let file = scratch.join("packed");
-        write(&file, &pack(archive, MODULES_LEVEL)?)?;
+        write(&file, &pack(archive, level)?)?;
         Ok(file)
     });
     read(&packed?)

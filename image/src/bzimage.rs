@@ -29,7 +29,7 @@ pub(crate) fn unpack(image: &[u8]) -> Result<Vec<u8>> {
             decoder.single_frame().read_to_end(&mut elf).map_err(damaged)?;
         }
         [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => {
-            let mut decoder = lzma_rust2::XzReader::new(payload, false);
+            let mut decoder = kodo_packing::first_xz_stream(payload);
             decoder.read_to_end(&mut elf).map_err(damaged)?;
         }
         _ => {

@@ -3,8 +3,8 @@
 
 use crate::cache::make_directory;
 use crate::error::{Error, Result};
-use crate::packing::Packing;
 use crate::progress::Progress;
+use kodo_packing::Packing;
 use std::cell::Cell;
 use std::fs::File;
 use std::io::{BufReader, Read};

@@ -25,7 +25,6 @@ mod manifest;
 mod microcode;
 mod modinfo;
 pub mod modules;
-mod packing;
 pub mod plan;
 mod ports;
 mod private;

@@ -16,8 +16,6 @@ pub(crate) const ARCHIVE_ENTRIES: usize = 4096;
 /// Bytes of a container image's own archive after decompression. Layers may replace files of lower
 /// layers, so it may be larger than the root.
 pub(crate) const ARCHIVE_BYTES: u64 = 4 * ROOT_BYTES;
-/// Memory for decompression, in kilobytes. `xz -9` needs 65 MB.
-pub(crate) const UNPACKER_KILOBYTES: u32 = 1 << 20;
 /// Nested indexes before a manifest. Registries nest one.
 pub(crate) const INDEX_DEPTH: usize = 4;
 /// Objects (ELF files and scripts) whose dependencies are followed for one root.

@@ -17,7 +17,7 @@
 use crate::cache::read;
 use crate::error::{Error, Result};
 use crate::modinfo::{self, ModInfo, normal};
-use crate::packing::Packing;
+use kodo_packing::Packing;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

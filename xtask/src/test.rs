@@ -153,7 +153,7 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
 /// reports errors.
 fn compile_ahead() {
     // On Linux this concerns only the thread and its children.
-    let _ = kodo_sys::schedule::yield_to_others();
+    let _ = rustix::process::nice(10);
     let _ = Programs::checkout(workspace()).node(&mut Silent);
 }
 

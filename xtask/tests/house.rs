@@ -60,7 +60,8 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("kodo-host-tools", &["kodo-config", "kodo-image", "kodo-program", "kodo-qemu"]),
     ("kodo-program", &[]),
     ("kodo-import", &["kodo-engine", "kodo-netstack", "kodo-node", "kodo-config"]),
-    ("kodo-image", &["kodo-config", "kodo-program"]),
+    ("kodo-packing", &[]),
+    ("kodo-image", &["kodo-config", "kodo-packing", "kodo-program"]),
     ("kodo-qemu", &[]),
 ];
 

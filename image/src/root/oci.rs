@@ -11,7 +11,7 @@ use super::unpack::{Refused, Room, Rules, Unpacker};
 use crate::archive::Tree;
 use crate::hex::hex;
 use crate::limits;
-use crate::packing::Packing;
+use kodo_packing::Packing;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};

@@ -1,23 +1,34 @@
 //! Detects compression and decompresses: members of packages, container images and their layers.
+//!
+//! The decoders are generic, so they are compiled with the crate that uses them. This crate is
+//! small enough to be optimised in every build; otherwise unpacking a kernel takes minutes.
 
-use crate::limits;
 use std::io::{BufRead, Read, Result};
 
+/// Memory for decompression, in kilobytes. `xz -9` needs 65 MB.
+const MEMORY: u32 = 1 << 20;
+
+/// A compression format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Packing {
+pub enum Packing {
+    /// Not compressed.
     None,
+    /// RFC 1952.
     Gzip,
+    /// The format of `bzip2`.
     Bzip2,
     /// The older format of [`Packing::Xz`], which has no magic number.
     Lzma,
+    /// The format of `xz`.
     Xz,
+    /// RFC 8878.
     Zstd,
 }
 
 impl Packing {
     /// Detects the compression by the first bytes, which it consumes. Names and media types are
     /// often wrong.
-    pub(crate) fn of(stream: &mut impl Read) -> Result<Self> {
+    pub fn of(stream: &mut impl Read) -> Result<Self> {
         let mut start = Vec::new();
         stream.take(6).read_to_end(&mut start)?;
         Ok(match *start {
@@ -30,7 +41,7 @@ impl Packing {
     }
 
     /// The compression that a suffix after `.tar` names.
-    pub(crate) fn named(ending: &str) -> Option<Self> {
+    pub fn named(ending: &str) -> Option<Self> {
         Some(match ending {
             "" => Self::None,
             ".gz" => Self::Gzip,
@@ -43,8 +54,12 @@ impl Packing {
     }
 
     /// The decompressed content of a stream.
-    pub(crate) fn open<'a>(self, packed: impl BufRead + 'a) -> Result<Box<dyn Read + 'a>> {
-        const MEMORY: u32 = limits::UNPACKER_KILOBYTES;
+    pub fn open<'a>(self, packed: impl BufRead + 'a) -> Result<Box<dyn Read + 'a>> {
+        self.decoder(Box::new(packed))
+    }
+
+    /// Not generic, so that it is compiled here.
+    fn decoder<'a>(self, packed: Box<dyn BufRead + 'a>) -> Result<Box<dyn Read + 'a>> {
         Ok(match self {
             Self::None => Box::new(packed),
             Self::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(packed)),
@@ -54,6 +69,12 @@ impl Packing {
             Self::Zstd => Box::new(zstd::Decoder::with_buffer(packed)?),
         })
     }
+}
+
+/// The content of the xz stream at the start of these bytes. Whatever follows it is ignored.
+#[must_use]
+pub fn first_xz_stream(packed: &[u8]) -> Box<dyn Read + '_> {
+    Box::new(lzma_rust2::XzReader::new_mem_limit(packed, false, MEMORY))
 }
 
 #[cfg(test)]
