@@ -20,9 +20,9 @@ pub const PLACED: usize = 64;
 pub const TRIES: usize = 2_000;
 /// Different reasons in the log line of one decision; there is no room for more.
 pub const REASONS: usize = 6;
-/// Members of one group: a gateway has a VIP on each of its LANs.
+/// Members of one group: a gateway has an address on each of its LANs.
 pub const MEMBERS: usize = 32;
-/// Resources of a cluster: 64 each of VIPs, services and roles, and four volumes.
+/// Resources of a cluster: 64 of each of three kinds, and four volumes.
 pub const RESOURCES: usize = 196;
 /// The budget of a network path in bytes, unless the cluster needs more ([`crate::codec::budget`]).
 /// A path with less is narrow. It is part of every cluster file's hash.

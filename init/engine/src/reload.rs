@@ -174,7 +174,7 @@ fn twin<'a>(config: &'a Config, group: &Group) -> Option<(GroupId, &'a Group)> {
 }
 
 /// Whether a group may go on running across the change. Settings about its place may differ. It may
-/// also get new VIPs, and lose VIPs whose addresses no group has afterwards.
+/// also get new addresses, and lose those that no group has afterwards.
 fn is_same(old: &Config, was: &Group, new: &Config, is: &Group) -> bool {
     let nature = |group: &Group| (group.guarded, group.clones.is_some());
     let resource = |id: &ResourceId| {

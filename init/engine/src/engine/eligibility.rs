@@ -19,7 +19,7 @@ impl Engine {
     /// grants that an earlier incarnation gave and forgot have ended. It also waits until clients
     /// reach it and its state partition is read, but no longer than `linkwait`. So the first
     /// placement neither passes over a node whose network card is slower than the other's, nor
-    /// ignores the orders from before a loss of power. While its services' files are being loaded,
+    /// ignores the orders from before a loss of power. While its resources' files are being loaded,
     /// it waits in any case.
     pub(super) fn is_ready(&self, now: Now) -> bool {
         let hold_back = self.held_back();
@@ -31,7 +31,7 @@ impl Engine {
                 || (now >= hold_back && self.reaches_clients(now) && !self.partition.is_unread()))
     }
 
-    /// Takes the news that the files of this node's services are being loaded, or no longer are.
+    /// Takes the news that the files of this node's resources are being loaded, or no longer are.
     /// Meanwhile an observer does not become a member, so no group is placed on it. The caller
     /// limits the time.
     pub fn handle_loading(&mut self, now: Now, loading: bool) {

@@ -115,7 +115,7 @@ pub struct Engine {
     partition: StatePartition,
     /// This node hands its groups over before it leaves.
     handing_over: bool,
-    /// The files of this node's services are being loaded.
+    /// The files of this node's resources are being loaded.
     loading: bool,
 }
 

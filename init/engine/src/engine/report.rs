@@ -31,7 +31,7 @@ impl Engine {
                 self.outbox.log(Event::Obstructed { resource });
                 if let Some(group) = self.group_of(resource) {
                     let own = &mut self.groups[group.index()];
-                    // A VIP that is added to a running group waits alone.
+                    // An address that is added to a running group waits alone.
                     if own.phase == Phase::Running && starting {
                         return;
                     }

@@ -318,8 +318,8 @@ impl Engine {
         }
     }
 
-    /// Starts the VIPs that a new cluster file added to a running group. The group stays running
-    /// meanwhile, so the groups that depend on it are not disturbed.
+    /// Starts the addresses that a new cluster file added to a running group. The group stays
+    /// running meanwhile, so the groups that depend on it are not disturbed.
     fn start_added(&mut self, now: Now, id: GroupId) {
         for n in 0..self.config.groups[id.index()].members.len() {
             let resource = self.config.groups[id.index()].members[n];
