@@ -33,7 +33,7 @@ pub struct Slots {
     #[serde(default)]
     pub guarded: bool,
     /// The other slot has a release that drops heartbeats with more than eight groups.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub old_fallback: bool,
     /// Name of the uploaded image that the node boots next.
     #[serde(default)]

@@ -270,16 +270,16 @@ fn a_changed_page_and_a_node_that_missed_it() {
     taken_over(&story, &file);
     undisturbed(&story, since, &active);
 
-    let on = |node: &str| {
-        story.status(node, "what is active", BOOT, |status| {
-            let active = &status["active"];
-            active.is_object().then(|| active.clone())
-        })
+    // All but the number of bytes that a node had to load.
+    let state = |status: &serde_json::Value| {
+        let mut active = status["active"].clone();
+        active.get_mut("applied")?.as_object_mut()?.remove("progress");
+        Some(active)
     };
-    let applied = on(&active);
+    let applied = story.status(&active, "what is active", BOOT, state);
     story.lab.reset(&standby).expect("reset");
     story.status(&standby, "what it missed", BOOT, |status| {
-        (status["active"] == applied).then_some(())
+        state(status).filter(|state| *state == applied)
     });
     story.settled();
     undisturbed(&story, since, &active);
