@@ -189,6 +189,9 @@ fn on_a_wire_short_frames_hurt_nobody() {
 
 #[test]
 fn more_vips_than_slots_are_refused() {
+    if !kodo_tests_skip::require_root() {
+        return;
+    }
     let many = (0..).map(|n| (std::net::Ipv4Addr::from_bits(n).into(), 0)).take(ADDRESSES + 1);
     let error = Gate::load(many.collect()).unwrap_err();
     assert_eq!(crate::errno(&error), libc::E2BIG);
