@@ -228,21 +228,16 @@ fn erased_replica_is_rebuilt() {
     assert!(story.said(&active, "creating an ext4 file system", Mark::default()));
     let kept = story.writes(&active, 0..20);
 
-    // Before a boot, on the crashed primary, from which DRBD would copy.
-    story.agree();
-    [&active, &other].iter().for_each(|node| story.lab.power_off(node).expect("power"));
-    erase_start(&story, &active);
-    let before = story.now();
-    story.lab.power_on_all().expect("power");
-    is_rebuilt(&story, [&active, &other], &kept, before);
-
-    // Before a boot, on the standby.
-    story.agree();
-    [&active, &other].iter().for_each(|node| story.lab.power_off(node).expect("power"));
-    erase_start(&story, &active);
-    let before = story.now();
-    story.lab.power_on_all().expect("power");
-    is_rebuilt(&story, [&active, &other], &kept, before);
+    // Before a boot: first on the crashed primary, from which DRBD would copy. That node is the
+    // standby in the second round.
+    for _ in 0..2 {
+        story.agree();
+        [&active, &other].iter().for_each(|node| story.lab.power_off(node).expect("power"));
+        erase_start(&story, &active);
+        let before = story.now();
+        story.lab.power_on_all().expect("power");
+        is_rebuilt(&story, [&active, &other], &kept, before);
+    }
 
     // On the standby, just before a failover. Nobody serves until the good replica is back.
     let (standby, active) = (active, other);

@@ -211,7 +211,7 @@ fn interrupted_replacement_is_finished_from_every_step() {
         return;
     }
     let steps = [
-        "mv $s/work/new $s/ready",
+        "mv $n $s/ready",
         "mkdir $s/old; mv both $s/old",
         "mv stale $s/old; mv $s/ready $s/arriving",
         "mv $s/arriving/both .",
@@ -220,7 +220,7 @@ fn interrupted_replacement_is_finished_from_every_step() {
     for done in 0..=steps.len() {
         let volume = tempfile::tempdir().unwrap();
         let staging = Staging::create(volume.path()).unwrap();
-        let start = "s=.kodo-import; n=$s/work/new; mkdir $n; echo old | tee both > stale; echo new | tee $n/both > $n/fresh";
+        let start = "s=.kodo-import; w=$s/work; n=$w/new; mkdir $n; echo old | tee both > stale; echo new | tee $n/both > $n/fresh";
         shell(volume.path(), &[&[start], &steps[..done]].concat().join("\n"));
         staging.finish().unwrap();
         let expected = if done == 0 { "both:old\nstale:old\n" } else { "both:new\nfresh:new\n" };
