@@ -13,6 +13,7 @@ pub const FILES: &str = "/v1/files";
 
 /// The state of the applied configuration on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Applied {
     /// Whether the services have the files of the active update.
@@ -32,6 +33,7 @@ pub struct Applied {
 
 /// Whether the services have the files of the active update.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Install {
     /// They have.
@@ -48,6 +50,7 @@ pub enum Install {
 
 /// Whether the active update is on the node's state partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Storage {
     /// The node has no state partition, or nothing was applied.

@@ -60,6 +60,9 @@ impl From<&status::Status> for Status {
             },
             last_event: node.last_event.to_string(),
             alerts: node.alerts,
+            balancers: Vec::new(),
+            clock: None,
+            certificate_days: None,
             last_alert: node
                 .last_alert
                 .as_ref()
@@ -84,6 +87,7 @@ fn conflict(stranger: &status::Stranger) -> AddressConflict {
         address: stranger.address.to_string(),
         mac: stranger.mac.to_string(),
         group: stranger.group.to_string(),
+        server: None,
     }
 }
 
@@ -138,6 +142,8 @@ fn node(status: &status::Status, node: &status::NodeStatus, id: NodeId) -> Node 
         same_file: node.same_file,
         other_files: Vec::new(),
         degraded_bonds: Vec::new(),
+        clock_ahead_ms: None,
+        table: None,
         placement: Some(NodeFacts {
             leaving: sees.leaving.contains(id),
             foreign: sees.foreign.contains(id),

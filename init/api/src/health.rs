@@ -4,9 +4,12 @@
 //! disagree. Reads one node's status alone and changes nothing in the cluster.
 
 use crate::{
-    AddressConflict, BarCause, ClusterRole, Disk, Gate, Group, GroupState, Health, Node,
+    AddressConflict, Balancer, BarCause, ClusterRole, Disk, Gate, Group, GroupState, Health, Node,
     NodeHealth, PathState, Slots, Status, Witness, WitnessWord,
 };
+
+/// Days before its expiry from which the API's certificate is a concern.
+const RENEWAL: i64 = 30;
 
 /// Fills `health`, `concerns` and `notes` from the other fields.
 pub fn judge(status: &mut Status) {
@@ -35,6 +38,14 @@ pub fn judge(status: &mut Status) {
         concerns.push(format!("{own} has no watchdog: if it hangs, nothing resets it"));
     }
     concerns.extend(status.volumes.iter().filter_map(|volume| volume.concern(own)));
+    concerns.extend(status.balancers.iter().flat_map(Balancer::concerns));
+    if let Some(days) = status.certificate_days.filter(|days| *days < RENEWAL) {
+        let expiry = crate::expiry(days);
+        concerns.push(format!("the API's certificate on {own} {expiry}: `kodo apply` renews it"));
+    }
+    if status.clock.is_some_and(|clock| clock.synchronized == Some(false)) {
+        notes.push(format!("no NTP server answers {own}: its time of day may be wrong"));
+    }
     let applied = status.active.iter().flat_map(|active| &active.applied);
     concerns.extend(applied.flat_map(|applied| applied.concerns(own)));
     concerns.extend(status.witness.as_ref().and_then(witness));
@@ -139,6 +150,12 @@ fn address_conflict(status: &Status, group: &Group, conflict: &AddressConflict) 
         true => format!("{name} waits for it on {node}"),
         false => format!("{node} cannot serve {name}"),
     };
+    if let Some(server) = &conflict.server {
+        return format!(
+            "the real server {server} ({mac}) answers ARP for {address}: {so}; set arp_ignore=1 \
+             and arp_announce=2 there, and keep the address on lo"
+        );
+    }
     format!(
         "another host, {mac}, answers for {address}: {so}; power it off or give it another address"
     )
@@ -247,6 +264,11 @@ fn check_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
     }
     if node.role == ClusterRole::Dead || name == own {
         return;
+    }
+    if node.table.is_some_and(|table| !table.complete) {
+        concerns.push(format!(
+            "{name} lacks the connection table: a failover resets connections; check the crossover"
+        ));
     }
     concerns.extend(node.paths.iter().filter_map(|path| match path.state {
         PathState::Up | PathState::Unknown => None,

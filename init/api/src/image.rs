@@ -21,6 +21,7 @@ pub const NETWORK: &str = "network";
 
 /// The image that a node booted from, and the slot that holds it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Slots {
     /// Name of the image: digits that follow from its content.
     #[serde(rename = "name")]
@@ -54,6 +55,7 @@ pub struct Slots {
 
 /// Progress of a new image.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Trial {
     /// There is no new image: the running one is confirmed.
@@ -72,6 +74,7 @@ pub enum Trial {
 
 /// A node's return from a new image to the previous one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Rollback {
     /// Name of the node.
     pub node: String,

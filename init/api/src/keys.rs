@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// The step of a key rotation that a cluster file makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum KeyStep {
     /// A new key is accepted, and the old one still signs.

@@ -4,6 +4,8 @@
 //! ids are hexadecimal strings, because a JavaScript number cannot hold them. Readers skip unknown
 //! fields and read unknown words as `unknown`, so that an older `kodo` still shows a newer node.
 
+mod balancer;
+mod events;
 mod files;
 mod from_node;
 mod health;
@@ -11,9 +13,14 @@ mod image;
 mod keys;
 mod net;
 mod order;
+mod overview;
 mod refusal;
 mod volume;
 
+pub use balancer::{Balancer, ConnectionTable, Server, ServerState};
+pub use events::{
+    ALERT_TEST, EVENTS, Event, EventKind, Events, Failover, KERNEL_LOG, OUTPUT, Output, OutputLine,
+};
 pub use files::{Applied, FILES, FILES_OFFER, Install, Storage, expiry};
 pub use health::judge;
 pub use image::{
@@ -25,6 +32,10 @@ pub use net::{
     BondMember, DegradedBond, LinkCounters, NET, Net, NetLink, NetNeighbour, NetRoute, Vlan,
 };
 pub use order::{DrillKind, HaltKind, Order};
+pub use overview::{
+    Clock, Cpu, HISTORY, History, Interface, MACHINE, METRICS, Machine, MemberInfo, NodeReport,
+    OVERVIEW, Overview, Prediction, SIMULATE, Sample, Step,
+};
 pub use refusal::{Error, FileRefused};
 pub use volume::{
     ArchiveStep, Bytes, CopyState, Direction, Resync, VOLUME_ARCHIVE, Volume, VolumeAction,
@@ -54,6 +65,7 @@ pub const VOLUME: &str = "/v1/volume";
 
 /// `GET /v1/status`: the state of the cluster as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Status {
     /// Version of this format: 1.
     pub schema: u8,
@@ -131,6 +143,15 @@ pub struct Status {
     /// The newest alert.
     #[serde(default)]
     pub last_alert: Option<PastAlert>,
+    /// Balancers and the routes of proxies, as this node sees them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub balancers: Vec<Balancer>,
+    /// The node's time of day; absent from an older node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<Clock>,
+    /// Days until the API's certificate expires; absent without TLS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_days: Option<i64>,
 }
 
 /// The version of all nodes that do not report one.
@@ -140,6 +161,7 @@ fn first_release() -> String {
 
 /// `GET /v1/active`: what a node reports about itself to the other nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PeerReport {
     /// Its active configuration.
     #[serde(flatten)]
@@ -154,6 +176,7 @@ pub struct PeerReport {
 
 /// The active configuration of a node: its cluster file, and the files that its services serve.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Active {
     /// Hash of the cluster file.
     pub file: String,
@@ -179,6 +202,7 @@ impl Active {
 
 /// An alert in a node's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PastAlert {
     /// Time since the alert.
     pub ago_ms: u64,
@@ -188,6 +212,7 @@ pub struct PastAlert {
 
 /// Whether everything is as it should be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Health {
     /// Every group runs, and the cluster would survive the next fault.
@@ -199,6 +224,7 @@ pub enum Health {
 
 /// Role of a node in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum ClusterRole {
     /// Freshly booted: exchanges heartbeats, but takes no part in decisions.
@@ -218,6 +244,7 @@ pub enum ClusterRole {
 
 /// A network card or a disk controller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Device {
     /// Kind of the device.
     pub kind: DeviceKind,
@@ -231,6 +258,7 @@ pub struct Device {
 
 /// Kind of a device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum DeviceKind {
     /// A network card.
@@ -241,6 +269,7 @@ pub enum DeviceKind {
 
 /// The mechanism that silences a node's VIPs when the node is stuck.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Gate {
     /// A BPF program in the kernel, as soon as the lease ends.
@@ -255,6 +284,7 @@ pub enum Gate {
 
 /// State of one path to one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum PathState {
     /// Heartbeats arrive in both directions.
@@ -270,6 +300,7 @@ pub enum PathState {
 
 /// Health of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeHealth {
     /// No problem is known.
@@ -286,6 +317,7 @@ pub enum NodeHealth {
 
 /// State of a group, or of a member of a group, on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum GroupState {
     /// Nothing of it runs on this node.
@@ -305,6 +337,7 @@ pub enum GroupState {
 
 /// An installed view.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct View {
     /// Number of the view. It grows with every change.
     pub epoch: u64,
@@ -317,6 +350,7 @@ pub struct View {
 
 /// A machine outside the cluster that answers for a cluster address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct AddressConflict {
     /// The address.
     pub address: String,
@@ -324,10 +358,14 @@ pub struct AddressConflict {
     pub mac: String,
     /// The group that owns the address.
     pub group: String,
+    /// The address of that machine, if it is a real server of a balancer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
 }
 
 /// The witness as seen by the node that answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Witness {
     /// Address on which the witness listens.
     pub address: String,
@@ -345,6 +383,7 @@ pub struct Witness {
 
 /// The last answer of a witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum WitnessWord {
     /// No answer yet.
@@ -366,6 +405,7 @@ pub enum WitnessWord {
 
 /// The hardware watchdog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Watchdog {
     /// Name of the watchdog, from its driver.
     pub name: String,
@@ -375,6 +415,7 @@ pub struct Watchdog {
 
 /// One node, as seen by the node that answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Node {
     /// Its name in the cluster file.
     pub name: String,
@@ -416,12 +457,19 @@ pub struct Node {
     /// Facts that placement uses; `null` from an older node.
     #[serde(default)]
     pub placement: Option<NodeFacts>,
+    /// How far its clock is ahead of that of the node that answers, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_ahead_ms: Option<i64>,
+    /// Its copy of the connection table; absent without balancers, or without a crossover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub table: Option<ConnectionTable>,
     /// Paths to it; empty for the node that answers.
     pub paths: Vec<Path>,
 }
 
 /// Facts about a node that placement uses, besides standby, quarantine and the view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct NodeFacts {
     /// It is leaving and stops all its groups, or it was refused.
     pub leaving: bool,
@@ -439,6 +487,7 @@ pub struct NodeFacts {
 
 /// State of a node's state partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Disk {
     /// The cluster file gives the node none, or the node is not heard.
@@ -457,6 +506,7 @@ pub enum Disk {
 
 /// One path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Path {
     /// Its name in the cluster file.
     pub name: String,
@@ -466,6 +516,7 @@ pub struct Path {
 
 /// One group, as seen by the node that answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Group {
     /// Its name in the cluster file.
     pub name: String,
@@ -510,6 +561,7 @@ pub struct Group {
 
 /// Why a group may not run on a node at present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Bar {
     /// The cause.
     pub by: BarCause,
@@ -519,6 +571,7 @@ pub struct Bar {
 
 /// The cause that bars a group from a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum BarCause {
     /// The group failed there. `cleanup` ends the bar early.
@@ -536,6 +589,7 @@ pub enum BarCause {
 
 /// Facts about a group that placement uses. All fields but the flags are names of nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct GroupFacts {
     /// Nodes that the plan chose for it.
     pub planned: Vec<String>,
@@ -555,6 +609,7 @@ pub struct GroupFacts {
 
 /// The node that an operator prefers for a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Preference {
     /// Name of the node.
     pub node: String,
@@ -566,6 +621,7 @@ pub struct Preference {
 
 /// Promotion score of a node's instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Fitness {
     /// Name of the node.
     pub node: String,
@@ -580,6 +636,7 @@ fn yes() -> bool {
 
 /// One member of a group on the node that answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Member {
     /// Its name in the cluster file.
     pub name: String,
@@ -589,6 +646,7 @@ pub struct Member {
 
 /// Frames that were rejected or lost since boot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Counters {
     /// Frames whose MAC matches no accepted key.
@@ -609,6 +667,7 @@ pub struct Counters {
 
 /// `GET /v1/log?from=N`: a page of the node's log, oldest line first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Log {
     /// As many lines as fit; empty when there are no newer ones.
     pub lines: Vec<LogLine>,
@@ -618,6 +677,7 @@ pub struct Log {
 
 /// One line of the node's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct LogLine {
     /// Number of the line, from 0 at boot. A gap means that lines were lost.
     pub seq: u64,
@@ -631,6 +691,7 @@ pub struct LogLine {
 
 /// Severity of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Level {
     /// Normal operation.
@@ -656,6 +717,7 @@ impl Level {
 
 /// The answer to a cluster file that the node can run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct FileRead {
     /// Hash of the file.
     pub hash: String,
@@ -676,6 +738,7 @@ pub fn hash(hash: u64) -> String {
 
 /// The answer to an accepted order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Done {
     /// Number of nodes that the order reaches, the answering one included.
     pub nodes: u8,

@@ -9,6 +9,7 @@ pub const NET: &str = "/v1/net";
 
 /// `GET /v1/net`: the links, routes and neighbours of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Net {
     /// Its NICs, bonds and VLANs.
     pub links: Vec<NetLink>,
@@ -20,6 +21,7 @@ pub struct Net {
 
 /// A NIC, a bond or a VLAN.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct NetLink {
     /// The kernel's name for it.
     pub name: String,
@@ -47,6 +49,7 @@ pub struct NetLink {
 
 /// A NIC's place in a bond.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BondMember {
     /// The bond's name.
     pub of: String,
@@ -56,6 +59,7 @@ pub struct BondMember {
 
 /// A VLAN on a link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Vlan {
     /// Its id.
     pub id: u16,
@@ -65,6 +69,7 @@ pub struct Vlan {
 
 /// The counters of one direction of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct LinkCounters {
     /// Packets.
     pub packets: u64,
@@ -78,6 +83,7 @@ pub struct LinkCounters {
 
 /// A route.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct NetRoute {
     /// The network, with its prefix length.
     pub to: String,
@@ -91,6 +97,7 @@ pub struct NetRoute {
 
 /// An ARP or NDP entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct NetNeighbour {
     /// Its IP address.
     pub address: IpAddr,
@@ -104,6 +111,7 @@ pub struct NetNeighbour {
 
 /// A bond that has lost members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct DegradedBond {
     /// The name of its first port.
     pub port: String,

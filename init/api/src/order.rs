@@ -8,6 +8,7 @@ use serde_json::Value;
 /// An order, answered with [`Done`](crate::Done). The path is `/v1/` and the order's name, and the
 /// body holds its fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 #[allow(missing_docs, reason = "fields are named after what they hold")]
 pub enum Order {
@@ -31,13 +32,18 @@ pub enum Order {
     /// Send the reload signal to the group's services, if they run on the node that answers.
     Reload { group: String },
     /// Stop the service on the node that answers, and start it again there.
-    Restart { service: kodo_node::status::Name },
+    Restart {
+        #[cfg_attr(feature = "schema", schemars(with = "String"))]
+        service: kodo_node::status::Name,
+    },
     /// Take over the groups of silent nodes. The operator confirms that these nodes are dead.
     TakeoverAnyway,
     /// Break the node that answers, on purpose.
     Drill { kind: DrillKind },
     /// The node that answers shuts down gracefully, and then powers off or reboots.
     Halt { kind: HaltKind },
+    /// On: the real server with this address, with or without a port, gets no new clients.
+    Drain { server: String, on: bool },
     /// All members switch to the cluster file with this hash. Each of them has staged it.
     #[serde(rename = "file/adopt")]
     Adopt { hash: String },
@@ -45,7 +51,7 @@ pub enum Order {
 
 impl Order {
     /// Names of all orders that have a body.
-    pub const NAMES: [&str; 10] = [
+    pub const NAMES: [&str; 11] = [
         "standby",
         "move",
         "maintenance",
@@ -55,6 +61,7 @@ impl Order {
         "restart",
         "drill",
         "halt",
+        "drain",
         "file/adopt",
     ];
 
@@ -106,6 +113,7 @@ impl<'de, D: Deserializer<'de>> MapAccess<'de> for Named<'_, D> {
 
 /// Ways to break a node on purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 #[serde(rename_all = "kebab-case")]
 pub enum DrillKind {
@@ -121,6 +129,7 @@ pub enum DrillKind {
 
 /// The step that follows an orderly leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum HaltKind {
     /// Power off.

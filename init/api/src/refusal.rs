@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// The answer to any request that was not carried out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Error {
     /// The reason for the refusal.
     pub error: String,
@@ -16,6 +17,7 @@ pub struct Error {
 
 /// Why a node did not take a cluster file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum FileRefused {
     /// The node is reading another file at the moment.
     Busy,
@@ -104,6 +106,7 @@ fn hint(refused: Refused) -> &'static str {
         Refused::Engine(Refusal::Blocked) => {
             "fix what could not be stopped there, then run `kodo cleanup GROUP`"
         }
+        Refused::Engine(Refusal::Full) => "enable a drained server, or apply `weight = 0` instead",
         Refused::Engine(Refusal::NotNow) => "send it to another node",
         Refused::Engine(Refusal::NotStaged(_)) => {
             "POST it to /v1/file of every node first, as `kodo apply` does"

@@ -12,6 +12,7 @@ use crate::health::seconds;
 
 /// A volume or synced directory on the node that answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Volume {
     /// Its name.
     pub name: String,
@@ -55,6 +56,7 @@ pub struct Volume {
 
 /// Where the data of a volume is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum VolumeKind {
     /// On a disk of each of two nodes.
@@ -71,6 +73,7 @@ pub enum VolumeKind {
 
 /// State of a copy of a volume. A shared disk is either unusable or in sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum CopyState {
     /// Missing, failed, outdated, or not complete yet.
@@ -88,6 +91,7 @@ pub enum CopyState {
 
 /// Progress of a resync or comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Resync {
     /// Percent that are done.
     pub done: u8,
@@ -97,6 +101,7 @@ pub struct Resync {
 
 /// The body for [`VOLUME`](crate::VOLUME).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct VolumeOrder {
     /// The volume's name.
@@ -110,6 +115,7 @@ pub const VOLUME_ARCHIVE: &str = "/v1/volume/archive";
 
 /// The place of a request in an export or import.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ArchiveStep {
     /// The volume's name.
@@ -122,6 +128,7 @@ pub struct ArchiveStep {
 
 /// The way that the files of a volume take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Direction {
     /// From the volume to the operator.
@@ -141,6 +148,7 @@ impl fmt::Display for Direction {
 
 /// An action on a node's copy of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 #[serde(rename_all = "kebab-case")]
 pub enum VolumeAction {

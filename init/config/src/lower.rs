@@ -84,6 +84,7 @@ impl Cluster {
             bind_timeout: self.bind_timeout(),
             act_timeout: self.act_timeout(),
             drills: self.drills,
+            balanced: 0,
         })
     }
 

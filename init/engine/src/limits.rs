@@ -79,12 +79,14 @@ pub const EFFECTS: usize = ACTIONS + 110 + 3 * GROUPS;
 /// starts, stops, is announced, and its gate opens and closes. A tick sends on every path, and
 /// changes do so once more. One question goes to the witness, and one table to the disk.
 pub const ACTIONS: usize = 6 * RESOURCES + 2 * PATHS + 2;
+/// Marks that operators can have set at once.
+pub const MARKS: usize = 64;
 /// Operators' registers: standby and quarantine per node; preference, cleanup and "unmanaged" per
-/// group; maintenance; the cluster file.
-pub const REGISTERS: usize = 2 * NODES + 3 * GROUPS + 2;
+/// group; maintenance; the cluster file; the marks.
+pub const REGISTERS: usize = 2 * NODES + 3 * GROUPS + 2 + MARKS;
 /// Bytes of the table of all registers on disk. [`crate::table`] asserts that a full table fits,
 /// and `kodo-node` that it fits a slot.
-pub const STATE: usize = 6000;
+pub const STATE: usize = 7500;
 /// An unread state partition is an alert this long after the kernel's boot. Slow firmware on a
 /// storage controller takes ten seconds.
 pub const STATE_UNREAD: Now = Now::from_secs(20);

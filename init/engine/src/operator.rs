@@ -46,6 +46,9 @@ pub enum Key {
     /// The cluster file to run: the value is its [`mark`], or 0 if the order was withdrawn. The
     /// mark is not part of the key, so that there is one order at a time.
     File,
+    /// One of [`limits::MARKS`] places for a mark: the value is its tag, or 0. The engine only
+    /// spreads and stores marks. No release before marks accepts a file in which they are used.
+    Mark(u8),
 }
 
 /// Flag in the value of [`Key::Prefer`]: move the group there once, and do not prefer the node
@@ -206,6 +209,20 @@ impl Registers {
         Some((register.value, register.stamp))
     }
 
+    /// The marks that are set, each with its key.
+    pub(crate) fn marks(&self) -> impl Iterator<Item = (Key, u32)> + '_ {
+        let all = self.table.iter().map(|entry| (entry.register.key, entry.register.value));
+        all.filter(|(key, tag)| matches!(key, Key::Mark(_)) && *tag != 0)
+    }
+
+    /// A free place for a mark. The search begins at a place that depends on the mark, so two marks
+    /// that are set on two nodes at the same moment rarely replace each other.
+    pub(crate) fn place_for(&self, tag: u32) -> Option<Key> {
+        let places = (0..limits::MARKS).map(|step| (tag as usize + step) % limits::MARKS);
+        let mut keys = places.filter_map(|place| u8::try_from(place).ok()).map(Key::Mark);
+        keys.find(|key| self.find(*key).is_none_or(|entry| entry.register.value == 0))
+    }
+
     /// Keeps the orders under another file. Orders about groups that it lacks are dropped.
     pub fn adopt(&mut self, config: &Config) {
         let Registers { groups, nodes, count, .. } = Registers::new(config);
@@ -282,6 +299,7 @@ impl Registers {
             Key::Cleanup(tag) => self.group(tag).is_some(),
             Key::Maintenance => register.value <= 1,
             Key::File => true,
+            Key::Mark(place) => usize::from(place) < limits::MARKS,
             Key::Unmanaged(tag) => self.group(tag).is_some() && register.value <= 1,
         }
     }

@@ -150,6 +150,8 @@ pub enum Command {
     Leave,
     /// Use the cluster file with this hash, which every member has staged.
     Adopt(u64),
+    /// Set or clear the mark with this tag, which is not 0. Its meaning is the caller's.
+    Mark(u32, bool),
 }
 
 /// The confirmation of an accepted command.
@@ -185,6 +187,8 @@ pub enum Refusal {
     NotNow,
     /// This member has not staged the ordered cluster file.
     NotStaged(NodeId),
+    /// All places for marks are in use.
+    Full,
 }
 
 /// Why a node resets itself. These are failures of the environment; a bug is an assertion instead.

@@ -522,6 +522,8 @@ impl<W: Write> Text<'_, W> {
                 self.put("cleanup ")?;
                 self.group(group)
             }
+            Command::Mark(tag, true) => write!(self.out, "set mark {tag:08x}"),
+            Command::Mark(tag, false) => write!(self.out, "clear mark {tag:08x}"),
             Command::Leave => self.put("leave"),
             Command::Adopt(hash) => write!(self.out, "activate cluster file {hash:016x}"),
         }

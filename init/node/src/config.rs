@@ -36,6 +36,8 @@ pub struct Config {
     pub bind_timeout: Now,
     /// Whether [`crate::io::Drill`] is allowed.
     pub drills: bool,
+    /// One bit for each group that has the VIP of a balancer.
+    pub balanced: u64,
 }
 
 /// The VIP, service, role or volume that a resource stands for.

@@ -12,6 +12,7 @@ pub use kodo_netstack::{Line, Port, Selection, VipIndex};
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
+use crate::fact::Fact;
 use crate::limits;
 use crate::operator::Answer;
 use crate::status::Status;
@@ -194,6 +195,8 @@ pub enum Input<'a> {
     /// A log line from PID 1 or a helper: a driver, a boot milestone, the reason of the last
     /// reset. It has no other effect.
     Note(Level, &'a str),
+    /// The same, with a type.
+    Event(Level, &'a Fact, &'a str),
     /// Time has passed, and nothing else happened.
     Timer,
     /// The machine was asked to stop (power button, signal): leave in order first.
@@ -472,4 +475,6 @@ pub struct LogLine {
     pub level: Level,
     /// The event and its reason, in one line.
     pub text: String<{ limits::LOG_TEXT }>,
+    /// The typed part of the event.
+    pub fact: Fact,
 }

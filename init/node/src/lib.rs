@@ -7,6 +7,7 @@
 
 pub mod config;
 mod departure;
+pub mod fact;
 mod hold;
 pub mod io;
 pub mod limits;

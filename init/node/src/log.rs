@@ -10,6 +10,7 @@ use heapless::{Deque, String, Vec};
 use kodo_engine::Now;
 use kodo_engine::surface::Level;
 
+use crate::fact::Fact;
 use crate::io::LogLine;
 use crate::limits;
 
@@ -48,10 +49,17 @@ impl Log {
         if self.lines.is_full() {
             self.lines.pop_front();
         }
-        let line = LogLine { seq: self.next, at, level, text };
+        let line = LogLine { seq: self.next, at, level, text, fact: Fact::default() };
         self.next += 1;
         let pushed = self.lines.push_back(line);
         debug_assert!(pushed.is_ok(), "a place was made");
+    }
+
+    /// Sets the typed part of the line that was just written.
+    pub(crate) fn classify(&mut self, fact: Fact) {
+        if let Some(line) = self.lines.back_mut() {
+            line.fact = fact;
+        }
     }
 
     /// The oldest line that `poll` has not returned yet.

@@ -169,6 +169,10 @@ impl Node {
                 self.fatal = Some(Fatal::HelperLost);
             }
             Input::Note(level, text) => self.log.write(now, level, format_args!("{text}")),
+            Input::Event(level, fact, text) => {
+                self.log.write(now, level, format_args!("{text}"));
+                self.log.classify(fact.clone());
+            }
             Input::Timer => self.timer(),
             Input::PowerButton => self.leave(Halt::PowerOff, "power button"),
         }
@@ -338,6 +342,7 @@ impl Node {
                         false => Ok(()),
                     }
                 });
+                self.log.classify(self.fact(&event));
             }
         }
         None

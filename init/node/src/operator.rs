@@ -191,6 +191,8 @@ fn describe(out: &mut impl fmt::Write, config: &Config, command: Command) -> fmt
         Command::Manage(g, false) => write!(out, "unmanage {}", group(g)),
         Command::TakeoverAnyway => out.write_str("takeover-anyway"),
         Command::Cleanup(g) => write!(out, "cleanup {}", group(g)),
+        Command::Mark(_, true) => out.write_str("drain a real server"),
+        Command::Mark(_, false) => out.write_str("enable a real server"),
         Command::Leave => out.write_str("leave"),
         Command::Adopt(hash) => write!(out, "activate cluster file {hash:016x}"),
     }

@@ -12,7 +12,8 @@
 //! - If the group returns meanwhile, its services are not stopped at all.
 //!
 //! None of this applies to guarded groups, or to services that learn of their promotion: two of
-//! them must never run at once. The engine decides who holds a group. The hardware addresses of
+//! them must never run at once. Nor does it apply to groups with a balancer: its connections have no
+//! socket, so the new node would send them all to the old one. The engine decides who holds a group. The hardware addresses of
 //! other nodes come from their heartbeats.
 
 use kodo_engine::surface::Reason;
@@ -34,6 +35,8 @@ pub(crate) struct VipGate {
     shared: Option<([u8; 6], Now)>,
     /// The node that holds the VIP.
     holder: Option<[u8; 6]>,
+    /// Whether its latest stop was for a planned move.
+    planned: bool,
     /// The latest value that PID 1 got.
     passage: Passage,
 }
@@ -60,6 +63,10 @@ impl DelayedStop {
     fn due_at(self) -> Now {
         self.moved_at.map_or(self.until, |at| self.until.min(at + limits::LAST_REQUESTS))
     }
+}
+
+fn is_planned(reason: Reason) -> bool {
+    matches!(reason, Reason::Move | Reason::Failback | Reason::Shutdown)
 }
 
 /// Hardware addresses of other nodes, by node and by port of this node.
@@ -89,15 +96,21 @@ impl Node {
     }
 
     /// Stops a VIP: at once, or after the time for its connections.
-    pub(crate) fn leave_vip(&mut self, index: VipIndex) {
+    pub(crate) fn leave_vip(&mut self, index: VipIndex, reason: Reason) {
+        self.gates[usize::from(index.0)].planned = is_planned(reason);
         let shared = self.gates[usize::from(index.0)].shared.is_some();
         self.cue(index, if shared { Cue::HandOver } else { Cue::Stop });
     }
 
+    /// Whether the latest stop of a VIP was for a planned move, which leaves time for other work.
+    #[must_use]
+    pub fn moves_as_planned(&self, vip: VipIndex) -> bool {
+        self.gates[usize::from(vip.0)].planned
+    }
+
     /// Stops a service: at once, or when its clients no longer need it.
     pub(crate) fn leave_service(&mut self, service: ServiceId, reason: Reason) {
-        let planned = matches!(reason, Reason::Move | Reason::Failback | Reason::Shutdown);
-        match self.clients_of(service).filter(|_| planned) {
+        match self.clients_of(service).filter(|_| is_planned(reason)) {
             Some(group) => {
                 self.delayed_stops[usize::from(service.0)] =
                     Some(DelayedStop { group, until: self.now + limits::LINGER, moved_at: None });
@@ -230,13 +243,14 @@ impl Node {
 
     /// Whether two nodes may run the group for a moment.
     fn may_overlap(&self, group: GroupId) -> bool {
+        let is_balanced = self.config.balanced & (1 << group.0) != 0;
         let group = &self.config.engine.groups[group.index()];
         let single = |member: &ResourceId| match self.target(*member) {
             Target::Role(service) => self.supervisor.is_told(ServiceIndex(service.0)),
             Target::Volume(_) => true,
             Target::Vip(_) | Target::Service(_) => false,
         };
-        !group.guarded && !group.members.iter().any(single)
+        !is_balanced && !group.guarded && !group.members.iter().any(single)
     }
 
     fn group_of(&self, resource: ResourceId) -> Option<GroupId> {

@@ -56,6 +56,7 @@ impl Node {
             counters: self.counters(),
             last_event: name(self.log.newest()),
             alerts,
+            marks: self.engine.marks().collect(),
             last_alert: last_alert.map(|(at, text)| (self.now - *at, text.clone())),
         }
     }

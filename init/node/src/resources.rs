@@ -4,12 +4,13 @@
 //! [`crate::volumes`] do the rest.
 
 use kodo_engine::ResourceId;
-use kodo_engine::surface::Reason;
+use kodo_engine::surface::{Level, Reason, Report};
 use kodo_resource::service::ServiceIndex;
 use kodo_resource::vip::{Cue, Vip};
 use kodo_resource::volume;
 
 use crate::config::Target;
+use crate::fact::{EventKind, Fact};
 use crate::node::Node;
 use crate::services::code;
 
@@ -31,7 +32,7 @@ impl Node {
 
     pub(crate) fn stop(&mut self, resource: ResourceId, reason: Reason) {
         match self.target(resource) {
-            Target::Vip(index) => self.leave_vip(index),
+            Target::Vip(index) => self.leave_vip(index, reason),
             Target::Service(service) => self.leave_service(service, reason),
             Target::Role(service) => {
                 // Other nodes may rely on the end of the role. The release time of a group that is
@@ -77,5 +78,15 @@ impl Node {
     fn is_guarded(&self, resource: ResourceId) -> bool {
         let mut groups = self.config.engine.groups.iter();
         groups.any(|group| group.guarded && group.members.contains(&resource))
+    }
+
+    /// Passes the result of an action on to the engine. A start is logged, for the timeline.
+    pub(crate) fn report(&mut self, resource: ResourceId, report: Report) {
+        if report == Report::Started {
+            let name = &self.config.engine.resources[resource.index()].name;
+            self.log.write(self.now, Level::Info, format_args!("member {name} is up"));
+            self.log.classify(Fact::of(EventKind::MemberStarted, name));
+        }
+        self.engine.handle_report(self.now, resource, report);
     }
 }

@@ -117,7 +117,7 @@ impl Node {
             Event::Demoted(index) | Event::RoleLost(index) => (role(index), Report::Stopped),
         };
         if let Some(resource) = self.resource_of(target) {
-            self.engine.handle_report(self.now, resource, report);
+            self.report(resource, report);
         }
     }
 

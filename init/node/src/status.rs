@@ -73,6 +73,8 @@ pub struct Status {
     pub last_event: String<{ limits::LOG_TEXT }>,
     /// Alerts in the log since boot.
     pub alerts: u32,
+    /// The marks that operators have set: the tags of drained servers.
+    pub marks: Vec<u32, { engine::MARKS }>,
     /// The newest alert, and its age.
     pub last_alert: Option<(Now, String<{ limits::LOG_TEXT }>)>,
 }

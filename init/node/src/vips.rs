@@ -115,7 +115,7 @@ impl Node {
             }
             Step::Report(outcome) => outcome,
         };
-        self.engine.handle_report(self.now, self.vip_resource(vip), report(outcome));
+        self.report(self.vip_resource(vip), report(outcome));
     }
 
     /// Asks for the change of one VIP that is up and should have other addresses. False if there is

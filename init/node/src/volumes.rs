@@ -28,7 +28,7 @@ impl Node {
                 self.requests.ask(Action::Unmount(id), self.now + timeouts.stop_timeout);
             }
             Some(Step::Report(outcome)) => {
-                self.engine.handle_report(self.now, resource, report(outcome));
+                self.report(resource, report(outcome));
             }
             None => {}
         }

@@ -62,6 +62,7 @@ impl Refused {
                 }
                 Refused::Engine(Refusal::Untouched) => "maintenance is on, or the group is not managed",
                 Refused::Engine(Refusal::Blocked) => "the group is blocked: its stop failed on a node",
+                Refused::Engine(Refusal::Full) => "too many real servers are drained",
                 Refused::Engine(Refusal::NotNow) => {
                     "this node is shutting down, has a duplicate identity, or is not a cluster member"
                 }

@@ -158,7 +158,7 @@ impl Children {
                 self.lost_lines
             );
             let level = Level::Warn;
-            let lost = LogLine { text, level, ..line };
+            let lost = LogLine { text, level, ..line.clone() };
             if self.send(Child::Console, &ToConsole::Log(lost)) {
                 self.lost_lines = 0;
             }

@@ -65,6 +65,7 @@ impl App {
             Order::Maintenance { on } => Command::Maintenance(on),
             Order::Manage { group, on } => Command::Manage(self.group_id(&group)?, on),
             Order::Cleanup { group } => Command::Cleanup(self.group_id(&group)?),
+            Order::Drain { server, on } => Command::Mark(kodo_engine::operator::tag(&server), on),
             Order::TakeoverAnyway => Command::TakeoverAnyway,
             Order::Adopt { hash } => Command::Adopt(file_hash(&hash)?),
             Order::Reload { group } => {
@@ -85,7 +86,7 @@ impl App {
         };
         // An order that ends a setting leaves nothing to forget.
         let is_setting = match command {
-            Command::Standby(_, on) | Command::Maintenance(on) => on,
+            Command::Standby(_, on) | Command::Maintenance(on) | Command::Mark(_, on) => on,
             Command::Manage(_, on) => !on,
             Command::Move(..) | Command::Adopt(_) => true,
             Command::TakeoverAnyway | Command::Cleanup(_) | Command::Leave => false,

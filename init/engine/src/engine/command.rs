@@ -95,8 +95,27 @@ impl Engine {
                     }
                 }
             }
+            Command::Mark(tag, on) => self.mark(tag, on)?,
             Command::Adopt(hash) => self.want_file(hash)?,
             Command::Leave => self.views.begin_leaving(now),
+        }
+        Ok(())
+    }
+
+    /// The tags of the marks that operators have set.
+    pub fn marks(&self) -> impl Iterator<Item = u32> + '_ {
+        self.registers.marks().map(|(_, tag)| tag)
+    }
+
+    fn mark(&mut self, tag: u32, on: bool) -> Result<(), Refusal> {
+        let place = |engine: &Engine| engine.registers.marks().find(|(_, set)| *set == tag);
+        if on && place(self).is_none() {
+            self.order(self.registers.place_for(tag).ok_or(Refusal::Full)?, tag);
+        }
+        // After a network partition, a mark can be in two places.
+        for _ in 0..crate::limits::MARKS {
+            let Some((key, _)) = place(self).filter(|_| !on) else { break };
+            self.order(key, 0);
         }
         Ok(())
     }

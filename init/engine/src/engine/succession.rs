@@ -29,6 +29,11 @@ impl Engine {
         (released && self.is_heard(from)).then_some(from)
     }
 
+    /// The node whose tenure this node's supersedes, alive or not.
+    pub fn former_holder(&self, id: GroupId) -> Option<NodeId> {
+        self.groups[id.index()].claim.over.map(|(_, from)| from)
+    }
+
     /// The other node that holds a group, as far as heard, and whether all of the group is up
     /// there.
     pub fn holder(&self, id: GroupId) -> Option<(NodeId, bool)> {
