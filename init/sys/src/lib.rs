@@ -38,6 +38,7 @@ pub mod schedule;
 pub mod seccomp;
 pub mod seqpacket;
 pub mod signal;
+pub mod tap;
 pub mod tty;
 pub mod veth;
 pub mod watchdog;

@@ -1,10 +1,11 @@
 //! Methods for cables: cut them, add faults, inject frames, and add hosts to the LAN.
 
 use std::net::SocketAddr;
+use std::os::unix::net::UnixStream;
 
 use super::Lab;
 use crate::boot::Cidr;
-use crate::error::{Error, Result};
+use crate::error::{Context, Error, Result};
 use crate::lan;
 use crate::wire::fabric::{Direction, Fabric, FlowState};
 use crate::wire::flow::Faults;
@@ -88,22 +89,26 @@ impl Lab {
     fn join_lan(&self, name: &str, mac: Mac, addresses: &[Cidr]) -> Result<usize> {
         let none = || Error::Command("this cluster has no LAN".to_owned());
         let lan = self.lan.ok_or_else(none)?;
-        let cable = format!("lan-{name}");
-        let ends = self.core.pump.with(|world| world.fabric.ends(&cable));
-        if ends.is_some() {
-            let why = format!("there is a `{cable}` already; choose another name");
-            return Err(Error::Command(why));
-        }
         self.note(format!("host {name} joins the LAN"));
-        self.core.pump.with(|world| {
-            let mut installer = Installer {
-                boot: &self.boot,
-                options: &self.core.options,
-                place: &self.place,
-                world,
-            };
-            installer.host(name, mac, addresses, lan)
-        })
+        self.install(|installer| installer.host(name, mac, addresses, lan))
+    }
+
+    /// Connects a host that runs outside the lab to a switch, such as `lan2`. Its cable is
+    /// `SWITCH-NAME`. On the stream, each frame follows its length in four big-endian bytes.
+    pub fn attach(&self, switch: &str, name: &str) -> Result<UnixStream> {
+        let path = self.install(|installer| {
+            let switches = || installer.world.fabric.switches();
+            let unknown = || Error::unknown("switch", switch, switches().map(|(_, it)| it));
+            let (found, _) = switches().find(|(_, it)| *it == switch).ok_or_else(unknown)?;
+            installer.outlet(name, found)
+        })?;
+        self.note(format!("host {name} joins {switch}"));
+        UnixStream::connect(&path).context(format!("cannot connect to {}", path.display()))
+    }
+
+    fn install<T>(&self, work: impl FnOnce(&mut Installer<'_>) -> T) -> T {
+        let (boot, options, place) = (&self.boot, &self.core.options, &self.place);
+        self.core.pump.with(|world| work(&mut Installer { boot, options, place, world }))
     }
 
     /// A free MAC address for the n-th host outside the cluster.

@@ -5,19 +5,21 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::{Installer, MachineEnds, Network};
 use crate::boot::{Cidr, NicRole};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::host::Host;
 use crate::host::census::Census;
 use crate::host::forward::Forward;
 use crate::host::probe::Prober;
 use crate::host::transit::Transit;
 use crate::lan::{self, Plan};
+use crate::pump::{Port, PortKind};
 use crate::topology::Segment;
-use crate::wire::fabric::{Socket, SwitchId};
+use crate::wire::fabric::{Plug, Socket, SwitchId};
 use crate::wire::flow::Medium;
 use crate::wire::mac::Mac;
 
@@ -85,12 +87,29 @@ impl Installer<'_> {
         addresses: &[Cidr],
         switch: SwitchId,
     ) -> Result<usize> {
-        let cable = format!("{}-{name}", self.world.fabric.switch_name(switch));
-        let ends = [(name, Socket::Outside), ("switch", Socket::Switch(switch))];
-        let plug = self.cable(&cable, Medium::Ethernet, ends)?[0];
+        let plug = self.drop_cable(name, switch)?;
         let seed = self.options.seed ^ u64::from(mac.0[5]);
         let host = Host::new(mac, plug, addresses, seed, self.world.clock.now());
         Ok(self.world.add_host(host))
+    }
+
+    /// Adds a cable from a switch to a socket like that of a machine's NIC. Returns its path.
+    pub(crate) fn outlet(&mut self, name: &str, switch: SwitchId) -> Result<PathBuf> {
+        let plug = self.drop_cable(name, switch)?;
+        let path = self.place.sockets().join(format!("outlet{}", plug.0));
+        self.world.add_wire(Port::listen(&path, PortKind::Frames)?, plug);
+        self.world.fabric.set_powered(plug, true);
+        Ok(path)
+    }
+
+    fn drop_cable(&mut self, name: &str, switch: SwitchId) -> Result<Plug> {
+        let cable = format!("{}-{name}", self.world.fabric.switch_name(switch));
+        if self.world.fabric.ends(&cable).is_some() {
+            let why = format!("there is a `{cable}` already; choose another name");
+            return Err(Error::Command(why));
+        }
+        let ends = [(name, Socket::Outside), ("switch", Socket::Switch(switch))];
+        Ok(self.cable(&cable, Medium::Ethernet, ends)?[0])
     }
 
     fn site<'a>(

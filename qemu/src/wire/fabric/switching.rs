@@ -42,6 +42,11 @@ impl Fabric {
         &self.switches[switch.0].name
     }
 
+    /// All switches with their names.
+    pub(crate) fn switches(&self) -> impl Iterator<Item = (SwitchId, &str)> {
+        self.switches.iter().enumerate().map(|(at, switch)| (SwitchId(at), &*switch.name))
+    }
+
     /// Makes a switch drop all frames except IP and ARP.
     pub(crate) fn pass_only_ip(&mut self, switch: SwitchId) {
         self.switches[switch.0].table.ip_only = true;
