@@ -4,11 +4,13 @@
 //! frames, and the nodes' admin API.
 
 mod cables;
+mod ftp;
 mod parting;
 mod power;
 mod waiting;
 mod witness;
 
+pub use ftp::FtpMode;
 pub use parting::Parting;
 pub(crate) use waiting::ASK_AGAIN;
 pub use witness::WitnessProgram;

@@ -33,7 +33,13 @@ pub(crate) fn mac(n: u8) -> Mac {
 
 /// Chooses addresses in every IP network of each segment. The gateways get the addresses of the
 /// nodes' routers, and the `wished` ones. A wished address outside all networks goes to the first.
-pub(crate) fn plans(boot: &Boot, segments: &[Segment], wished: &[IpAddr]) -> Vec<Plan> {
+/// No host gets an address of the `servers`.
+pub(crate) fn plans(
+    boot: &Boot,
+    segments: &[Segment],
+    wished: &[IpAddr],
+    servers: &[IpAddr],
+) -> Vec<Plan> {
     let mut plans = vec![Plan::default(); segments.len()];
     for (n, vip) in boot.vips.iter().enumerate() {
         let lan = segments.iter().enumerate();
@@ -47,6 +53,7 @@ pub(crate) fn plans(boot: &Boot, segments: &[Segment], wished: &[IpAddr]) -> Vec
         segments.iter().zip(&plans).map(|(segment, plan)| networks(segment, &plan.vips)).collect();
     let cluster = segments.iter().flat_map(own).chain(boot.vips.iter().copied());
     let mut taken: HashSet<IpAddr> = cluster.map(|cidr| cidr.addr).collect();
+    taken.extend(servers);
     for &addr in wished {
         let mut homes = networks.iter().enumerate();
         let home = homes.find_map(|(at, networks)| Some((at, within(networks, addr)?)));
@@ -116,7 +123,7 @@ fn choose(network: Cidr, first: &[u16], taken: &mut HashSet<IpAddr>) -> Option<C
 }
 
 /// Adds the prefix length of the network that contains the address.
-fn within(networks: &[Cidr], addr: IpAddr) -> Option<Cidr> {
+pub(crate) fn within(networks: &[Cidr], addr: IpAddr) -> Option<Cidr> {
     networks.iter().find(|net| net.contains(addr)).map(|net| Cidr { addr, ..*net })
 }
 
@@ -140,7 +147,7 @@ mod tests {
         });
         let boot: Boot = serde_json::from_value(boot).unwrap();
         let wished: Vec<IpAddr> = wished.iter().map(|addr| addr.parse().unwrap()).collect();
-        plans(&boot, &segments(&boot), &wished)
+        plans(&boot, &segments(&boot), &wished, &[])
     }
 
     fn text(list: &[Cidr]) -> String {

@@ -1,11 +1,12 @@
 //! Options of a lab.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::host::probe::ProbeOptions;
+use crate::host::server::RealServer;
 use crate::machine::accel::Accel;
 use crate::machine::{NicModel, Watchdog};
 
@@ -46,6 +47,11 @@ pub struct Options {
     /// Port of the service behind each VIP address, in the order of `boot.json`. The client does not probe
     /// further VIPs. The timeline shows only the results for the first VIP.
     pub service_ports: Vec<u16>,
+    /// The servers behind balancers and proxies, named `server1` and so on. One whose address is
+    /// the cluster's own, or in no LAN's network, is left out.
+    pub servers: Vec<RealServer>,
+    /// The VIP and port for the command `ftp`.
+    pub ftp: Option<SocketAddr>,
     /// Port of the nodes' admin API.
     pub admin_port: u16,
     /// An operator's token for the admin API.
@@ -75,6 +81,8 @@ impl Default for Options {
             qemu_args: Vec::new(),
             gateway: Vec::new(),
             service_ports: vec![80],
+            servers: Vec::new(),
+            ftp: None,
             admin_port: 5580,
             token: None,
             probe: ProbeOptions::default(),

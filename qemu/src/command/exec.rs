@@ -168,6 +168,7 @@ impl Session {
                     Cidr { addr: *address, prefix: if address.is_ipv4() { 24 } else { 64 } };
                 lab.add_host(name, Lab::stranger_mac(number), &[address])?;
             }
+            Command::Ftp(mode) => said = lab.ftp(*mode)?,
             Command::Note(text) => lab.note(text),
             Command::Save => {
                 lab.save()?;

@@ -46,6 +46,10 @@ pub(crate) const COMMANDS: &[(&str, &str)] = &[
         "put a host that answers for ADDRESS on the LAN; its cable is lan-NAME",
     ),
     (
+        "ftp [active|passive]",
+        "download a file through the first FTP balancer, and show the dialogue",
+    ),
+    (
         "move GROUP NODE [once]",
         "ask the cluster to move a group, and to prefer NODE from then on; with `once` not that",
     ),

@@ -17,7 +17,7 @@ use serde_json::{Value as Json, json};
 pub(crate) use exec::{Outcome, Session};
 
 use crate::error::{Error, Result};
-use crate::lab::Parting;
+use crate::lab::{FtpMode, Parting};
 use crate::wire::fabric::Direction;
 use crate::wire::mac::EtherType;
 use expr::Expr;
@@ -94,6 +94,7 @@ pub(crate) enum Command {
     Expect(Expr),
     Idle(Duration),
     Stranger(String, IpAddr),
+    Ftp(FtpMode),
     Note(String),
     Save,
     Quit,
@@ -231,6 +232,11 @@ impl<'a> Words<'a> {
                 let parsed = address.parse().map_err(|_| self.bad(address, "an IP address"));
                 Command::Stranger(name, parsed?)
             }
+            "ftp" => Command::Ftp(match self.optional() {
+                None | Some("passive") => FtpMode::Passive,
+                Some("active") => FtpMode::Active,
+                Some(other) => return Err(self.bad(other, "active or passive")),
+            }),
             "note" => Command::Note(self.all()),
             "save" => Command::Save,
             "quit" | "exit" => Command::Quit,

@@ -12,6 +12,7 @@ pub(crate) mod forward;
 pub(crate) mod probe;
 pub(crate) mod relay;
 pub(crate) mod router;
+pub(crate) mod server;
 pub(crate) mod transit;
 
 use std::collections::{HashMap, HashSet};
@@ -21,7 +22,7 @@ use std::time::Duration;
 use smoltcp::iface::{Config, Interface, SocketHandle, SocketSet};
 use smoltcp::socket::{Socket, tcp, udp};
 use smoltcp::time::Instant;
-use smoltcp::wire::{EthernetAddress, IpCidr, IpEndpoint};
+use smoltcp::wire::{EthernetAddress, IpCidr, IpListenEndpoint};
 
 use crate::boot::Cidr;
 use crate::time::LabTime;
@@ -87,6 +88,16 @@ impl Host {
         let own = self.iface.ip_addrs().iter();
         let own = own.filter(|cidr| IpAddr::from(cidr.address()).is_ipv4() == other.is_ipv4());
         own.min_by_key(|cidr| !cidr.contains_addr(&other.into())).map(|cidr| cidr.address().into())
+    }
+
+    /// Sets the default gateway for its address family.
+    pub(crate) fn route_via(&mut self, gateway: IpAddr) {
+        self.peers.insert(gateway);
+        // The table has room for one route of each family.
+        let _ = match gateway {
+            IpAddr::V4(ip) => self.iface.routes_mut().add_default_ipv4_route(ip),
+            IpAddr::V6(ip) => self.iface.routes_mut().add_default_ipv6_route(ip),
+        };
     }
 
     /// Handles a frame from the LAN.
@@ -199,15 +210,32 @@ impl Host {
         room: [usize; 2],
         timeout: Duration,
     ) -> Option<SocketHandle> {
+        let port = self.free_port();
+        self.connect_from(port.into(), to, room, timeout)
+    }
+
+    /// The next local port for a connection.
+    pub(crate) fn free_port(&mut self) -> u16 {
+        self.next_port = self.next_port.checked_add(1).unwrap_or(FIRST_PORT);
+        self.next_port
+    }
+
+    /// Opens a connection from this port, and from this address if there is one.
+    pub(crate) fn connect_from(
+        &mut self,
+        from: IpListenEndpoint,
+        to: SocketAddr,
+        room: [usize; 2],
+        timeout: Duration,
+    ) -> Option<SocketHandle> {
         let buffer = |size| tcp::SocketBuffer::new(vec![0; size]);
         let mut socket = tcp::Socket::new(buffer(room[0]), buffer(room[1]));
         socket.set_timeout(Some(timeout.into()));
         socket.set_nagle_enabled(false);
         socket.set_ack_delay(None);
-        self.next_port = self.next_port.checked_add(1).unwrap_or(FIRST_PORT);
         self.peers.insert(to.ip());
         let context = self.iface.context();
-        socket.connect(context, to, self.next_port).ok()?;
+        socket.connect(context, to, from).ok()?;
         self.stale = true;
         Some(self.sockets.add(socket))
     }
@@ -236,15 +264,20 @@ impl Host {
         (!taken && socket.bind(port).is_ok()).then(|| self.sockets.add(socket))
     }
 
-    /// The next datagram at a port, and its sender.
-    pub(crate) fn datagram(&mut self, port: SocketHandle) -> Option<(IpEndpoint, Vec<u8>)> {
+    /// The next datagram at a port, with its sender and the address that it was sent to.
+    pub(crate) fn datagram(&mut self, port: SocketHandle) -> Option<(udp::UdpMetadata, Vec<u8>)> {
         let socket = self.sockets.get_mut::<udp::Socket<'_>>(port);
         let (data, about) = socket.recv().ok()?;
-        Some((about.endpoint, data.to_vec()))
+        Some((about, data.to_vec()))
     }
 
     /// Sends a datagram from a port. If the buffer is full, the datagram is lost.
-    pub(crate) fn answer(&mut self, port: SocketHandle, to: IpEndpoint, data: &[u8]) {
+    pub(crate) fn answer(
+        &mut self,
+        port: SocketHandle,
+        to: impl Into<udp::UdpMetadata>,
+        data: &[u8],
+    ) {
         self.stale = true;
         let socket = self.sockets.get_mut::<udp::Socket<'_>>(port);
         let _ = socket.send_slice(data, to);
@@ -254,6 +287,20 @@ impl Host {
     pub(crate) fn socket(&mut self, handle: SocketHandle) -> &mut tcp::Socket<'static> {
         self.stale = true;
         self.sockets.get_mut(handle)
+    }
+
+    /// Takes the bytes that a connection has received.
+    pub(crate) fn read(&mut self, handle: SocketHandle) -> Vec<u8> {
+        let socket = self.socket(handle);
+        let mut bytes = vec![0; socket.recv_queue()];
+        let count = socket.recv_slice(&mut bytes).unwrap_or(0);
+        bytes.truncate(count);
+        bytes
+    }
+
+    /// Sends a short text. What a full buffer or a closed connection does not take is lost.
+    pub(crate) fn write(&mut self, handle: SocketHandle, text: &str) {
+        let _ = self.socket(handle).send_slice(text.as_bytes());
     }
 
     /// Removes a connection. Close or abort it and poll first, so that the peer learns of it.

@@ -87,6 +87,8 @@ pub struct ProbeOptions {
     pub path: String,
     /// Whether the service speaks HTTP. Otherwise an accepted connection is its answer.
     pub http: bool,
+    /// Whether the node passes requests on, so that an answer does not tell which node has the VIP.
+    pub balanced: bool,
 }
 
 impl ProbeOptions {
@@ -104,6 +106,7 @@ impl Default for ProbeOptions {
             grace: Duration::from_millis(300),
             path: "/".to_owned(),
             http: true,
+            balanced: false,
         }
     }
 }
@@ -256,15 +259,12 @@ impl Prober {
     }
 
     fn advance(&mut self, now: LabTime, at: usize, client: &mut Host) -> Option<Outcome> {
+        let mac = client.known.get(&self.target.ip());
+        let owner = self.nodes.iter().find(|(own, _)| Some(own) == mac).map(|(_, it)| it.clone());
         let flight = &mut self.flights[at];
         let socket = client.socket(flight.handle);
         if !self.options.http && socket.may_send() {
-            let mac = client.known.get(&self.target.ip());
-            let node = self.nodes.iter().find(|(own, _)| Some(own) == mac);
-            return Some(Outcome::Answered {
-                node: node.map(|(_, name)| name.clone()),
-                status: 200,
-            });
+            return Some(Outcome::Answered { node: owner, status: 200 });
         }
         if !flight.asked && socket.may_send() {
             // The socket's buffer is larger than the request.
@@ -285,6 +285,9 @@ impl Prober {
         match read_answer(&flight.answer, over) {
             Ok(None) if late => Some(Outcome::Timeout),
             Ok(None) if over => Some(Outcome::Reset),
+            Ok(Some(Outcome::Answered { status, .. })) if self.options.balanced => {
+                Some(Outcome::Answered { node: owner, status })
+            }
             Ok(outcome) => outcome,
             Err(()) => Some(Outcome::Garbage),
         }

@@ -56,7 +56,7 @@ impl Relay {
         self.conns.retain_mut(|conn| conn.carry(host));
         while let Some((from, data)) = host.datagram(self.handle) {
             // The datagram is lost if no socket can be made, or if the program is not running.
-            if let Ok(lane) = self.lane(from) {
+            if let Ok(lane) = self.lane(from.endpoint) {
                 let _ = lane.local.send(&data);
             }
         }

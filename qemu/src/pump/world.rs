@@ -20,6 +20,7 @@ use crate::host::forward::Forward;
 use crate::host::probe::Prober;
 use crate::host::relay::Relay;
 use crate::host::router::Router;
+use crate::host::server::Server;
 use crate::host::transit::Transit;
 use crate::journal::{Event, Journal};
 use crate::time::{Clock, LabTime};
@@ -58,6 +59,7 @@ pub(crate) struct World {
     pub(crate) probers: Vec<(usize, Prober)>,
     pub(crate) forwards: Vec<(usize, Forward)>,
     pub(crate) relays: Vec<(usize, Relay)>,
+    pub(crate) servers: Vec<(usize, Server)>,
 }
 
 impl World {
@@ -75,6 +77,7 @@ impl World {
             probers: Vec::new(),
             forwards: Vec::new(),
             relays: Vec::new(),
+            servers: Vec::new(),
         }
     }
 
@@ -101,6 +104,10 @@ impl World {
         self.fabric.set_powered(host.plug, true);
         self.hosts.push(host);
         id
+    }
+
+    pub(crate) fn host(&mut self, index: usize) -> &mut Host {
+        &mut self.hosts[index]
     }
 
     /// Pauses or resumes the requests of client and observer for all VIPs.
@@ -145,6 +152,9 @@ impl World {
             transit.poll(now, &mut self.hosts);
         }
         self.settle(now);
+        for (host, server) in &mut self.servers {
+            server.poll(&mut self.hosts[*host]);
+        }
         for (host, relay) in &mut self.relays {
             relay.poll(&mut self.hosts[*host]);
         }
@@ -270,7 +280,11 @@ impl World {
         if let Some((_, census)) = self.observers.iter_mut().find(|(at, _)| *at == host) {
             census.hear(&frame, &mut self.hosts[host]);
         }
-        self.hosts[host].receive(frame);
+        let frame = match self.servers.iter().find(|(at, _)| *at == host) {
+            Some((_, server)) => server.filter(frame),
+            None => Some(frame),
+        };
+        frame.into_iter().for_each(|frame| self.hosts[host].receive(frame));
     }
 
     /// Moves frames between cables, ports and hosts until all have arrived.

@@ -3,6 +3,7 @@
 pub(crate) mod fabric;
 pub(crate) mod flow;
 pub(crate) mod frames;
+pub(crate) mod ftp;
 pub(crate) mod judge;
 pub(crate) mod mac;
 mod pcap;

@@ -15,6 +15,7 @@ use crate::host::Host;
 use crate::host::census::Census;
 use crate::host::forward::Forward;
 use crate::host::probe::Prober;
+use crate::host::server::{RealServer, Server};
 use crate::host::transit::Transit;
 use crate::lan::{self, Plan};
 use crate::pump::{Port, PortKind};
@@ -28,6 +29,8 @@ use crate::wire::mac::Mac;
 pub(crate) struct LoopbackPorts {
     /// Leads to the service behind the first VIP.
     pub(crate) service: Option<u16>,
+    /// Not a port: the index of the client beside the FTP service, and that service.
+    pub(crate) ftp: Option<(usize, SocketAddr)>,
     pub(crate) nodes: HashMap<Arc<str>, NodePorts>,
     /// By node: leads to the API on its first management port.
     pub(crate) management: HashMap<Arc<str>, u16>,
@@ -44,6 +47,7 @@ pub(crate) struct NodePorts {
 /// A segment with its addresses, and the index of its client.
 struct Site<'a> {
     segment: &'a Segment,
+    switch: SwitchId,
     plan: Plan,
     client: usize,
 }
@@ -51,7 +55,8 @@ struct Site<'a> {
 impl Installer<'_> {
     /// Adds the lab's own hosts, and opens the loopback ports.
     pub(crate) fn hosts(&mut self, net: &Network, ends: &[MachineEnds]) -> Result<LoopbackPorts> {
-        let plans = lan::plans(self.boot, &net.segments, &self.options.gateway);
+        let servers: Vec<IpAddr> = self.options.servers.iter().map(|it| it.address).collect();
+        let plans = lan::plans(self.boot, &net.segments, &self.options.gateway, &servers);
         let mut sites = Vec::new();
         for ((segment, switch), plan) in net.segments.iter().zip(&net.switches).zip(plans) {
             let is_private = segment.role == NicRole::Crossover && !segment.is_ip_only();
@@ -73,6 +78,13 @@ impl Installer<'_> {
                 ports.service = Some(self.forward(site.client, options.port, target)?);
             }
         }
+        for (number, server) in (1..).zip(&options.servers) {
+            self.server(number, server, &sites)?;
+        }
+        ports.ftp = options.ftp.and_then(|ftp| {
+            let has_vip = |site: &&Site<'_>| site.plan.vips.iter().any(|vip| vip.addr == ftp.ip());
+            Some((sites.iter().find(has_vip)?.client, ftp))
+        });
         for site in sites.iter().filter(|site| site.segment.number == 0) {
             self.node_ports(site, ends, &mut ports)?;
         }
@@ -133,7 +145,31 @@ impl Installer<'_> {
         for &((machine, nic), address) in &plan.leases {
             self.world.router.add_lease(gateway, ends[machine].nics[nic].mac, address);
         }
-        Ok(Site { segment, plan, client })
+        Ok(Site { segment, switch, plan, client })
+    }
+
+    /// Adds a real server to the LAN of its address. Its default gateway is the first VIP there, or
+    /// else the lab's router.
+    fn server(&mut self, number: u16, server: &RealServer, sites: &[Site<'_>]) -> Result<()> {
+        let mut lans = sites.iter().filter(|site| site.segment.role == NicRole::Lan);
+        let home = lans.find_map(|it| Some((it, lan::within(&it.plan.client, server.address)?)));
+        let Some((site, own)) = home else { return Ok(()) };
+        if lan::own(site.segment).chain(site.plan.vips.clone()).any(|it| it.addr == own.addr) {
+            return Ok(());
+        }
+        let vips = server.vips.iter().copied().map(Cidr::alone);
+        let addresses: Vec<Cidr> = [own].into_iter().chain(vips).collect();
+        let (name, [high, low]) = (format!("server{number}"), number.to_be_bytes());
+        let mac = Mac([0x52, 0x54, 0x00, 0x6c, high, low]);
+        let index = self.host(&name, mac, &addresses, site.switch)?;
+        let host = self.world.host(index);
+        let mut routers = site.plan.vips.iter().chain(&site.plan.gateway).map(|it| it.addr);
+        if let Some(router) = routers.find(|it| own.contains(*it) && !server.vips.contains(it)) {
+            host.route_via(router);
+        }
+        let server = Server::new(&name, server, host);
+        self.world.servers.push((index, server));
+        Ok(())
     }
 
     /// Opens the loopback ports to the nodes' addresses on a segment.
