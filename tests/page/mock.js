@@ -34,7 +34,7 @@ export async function serve(cluster) {
       response.writeHead(200, { 'content-type': `${TYPES[extname(file)]}; charset=utf-8`, 'content-security-policy': policy });
       return void response.end(readFileSync(new URL(file, PAGE)));
     }
-    if (node.hangs) return;
+    if (node.hangs) await once(server, 'resume');
     if (request.headers.authorization !== `Bearer ${TOKEN}`) return answer(401, { error: 'unknown token', hint: '' });
     if (request.method === 'POST') {
       node.commands.push([url.pathname, await json(request)]);
@@ -65,6 +65,10 @@ export async function serve(cluster) {
     commands: [],
     /** @type {string[]} */
     simulations: [],
+    resume() {
+      node.hangs = false;
+      server.emit('resume');
+    },
     close() {
       server.close().closeAllConnections();
     },

@@ -103,6 +103,7 @@ scenario('a move by keyboard, while polling keeps the focus and the dialog', clu
   node.cluster.overview.status.notes = ['a new remark'];
   node.cluster.overview.status.groups.reverse().pop();
   await page.getByText('a new remark').waitFor();
+  assert.equal(await page.locator(':focus').count(), 1);
   await page.keyboard.press('Enter');
   await page.getByText('Start mail on node2').waitFor();
   node.cluster = cluster();
@@ -150,6 +151,8 @@ scenario('stale data is marked, and allows no command', cluster(), {}, async (pa
   assert.equal(await page.locator('main button').count(), 0);
   assert.equal(await page.getByRole('link', { name: 'node1' }).getAttribute('href'), node.url.replace('127.0.0.1', '198.51.100.11'));
   await inspect(page, 'stale');
+  node.resume();
+  await button(page, 'Standby: node1').waitFor();
 });
 
 const HOSTILE = '<img src=x onerror=alert(1)>{0}$&';

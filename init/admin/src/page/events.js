@@ -2,17 +2,17 @@
 
 import { h, on } from './dom.js';
 import { day, english, keyOf, rich, t, time } from './language.js';
-import { icon, panel } from './marks.js';
+import { RECENT_MS, icon, panel } from './marks.js';
 
 /** Steps of normal operation, which are hidden at first. */
 const MINOR = new Set(['other', 'view', 'path-up', 'member-started', 'group-starting', 'alert-sent']);
 let showAll = false;
 
-/** @param {Api.Event} event */
-function entry(event) {
+/** @param {Scene} scene @param {Api.Event} event */
+function entry(scene, event) {
   const key = keyOf('event', event.kind);
   const level = event.level === 'warn' ? icon('warn', t('warn')) : event.level !== 'info' && icon('bad', t('alert'));
-  return h('li.event', { 'data-key': `${event.node} ${event.boot} ${event.seq}` },
+  return h(`li.event.${scene.nowMs - event.time_ms < RECENT_MS ? '' : 'past'}`, { 'data-key': `${event.node} ${event.boot} ${event.seq}` },
     h('time.soft', {}, time(event.time_ms)), h('span', {}, level),
     h('div', {},
       h('p', {}, key ? rich(key, event.node, event.subject, event.peer) : english(event.text)),
@@ -26,7 +26,7 @@ export function events(scene, redraw) {
   for (const event of scene.events.toReversed()) {
     if (!showAll && event.level === 'info' && MINOR.has(event.kind)) continue;
     const date = day(event.time_ms);
-    days.set(date, [...(days.get(date) ?? []), entry(event)]);
+    days.set(date, [...(days.get(date) ?? []), entry(scene, event)]);
   }
   const toggle = on(h('input', { type: 'checkbox', checked: showAll }), 'change', () => {
     showAll = !showAll;

@@ -2,12 +2,10 @@
 
 import { h, on } from './dom.js';
 import { age, day, duration, english, keyOf, list, t, time } from './language.js';
-import { panel } from './marks.js';
+import { RECENT_MS, panel } from './marks.js';
 
 /** Failovers from one node that begin within this time have one cause, and share a chart. */
 const SAME_CAUSE_MS = 1000;
-/** A failover that is younger than this is drawn in colour. */
-const RECENT_MS = 3600e3;
 
 /** @typedef {{first: Api.Failover, all: Api.Failover[], id: string}} Incident */
 /** @typedef {{phase: 'detection' | 'decision' | 'start', name: string, from: number, to: number, note: string}} Lane */

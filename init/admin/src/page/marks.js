@@ -26,6 +26,9 @@ export const icon = (tone, label) =>
 /** @param {State} state */
 export const mark = ([tone, text]) => h(`span.mark.${tone}`, {}, icon(tone), text);
 
+/** What happened longer ago than this is drawn in grey. */
+export const RECENT_MS = 3600e3;
+
 /** The samples of an hour are 30 s apart. */
 export const SAMPLES = 120;
 

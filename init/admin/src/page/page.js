@@ -146,6 +146,18 @@ function panels(scene) {
 }
 
 function draw() {
+  try {
+    drawScene();
+  } catch (error) {
+    // The previous picture must not stay and pass for the present.
+    dialog.close();
+    document.title = 'kodo';
+    patch(root, header(undefined), h('main', {}, h('h1.panel.login', {}, t('broken'))));
+    reportError(error);
+  }
+}
+
+function drawScene() {
   const scene = currentScene();
   document.documentElement.lang = language();
   document.title = scene ? `${scene.status.cluster}: ${headline(scene)[1]}` : 'kodo';

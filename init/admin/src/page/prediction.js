@@ -20,17 +20,21 @@ export async function simulate(command) {
   }
 }
 
+/** @param {string} address */
+const withoutPort = (address) => /^(?:([\d.]+)|\[(.+)\]):\d+$/.exec(address)?.slice(1).join('') ?? address;
+
 /** The servers that remain in each balancer that has this one. @param {Scene} scene @param {string} address @param {boolean} on */
 function afterDrain(scene, address, on) {
   // An address without a port stands for all ports.
-  const isMeant = (/** @type {Api.Server} */ server) => [server.address, server.address.replace(/^\[?([\d.]+|.*(?=\]))\]?:\d+$/, '$1')].includes(address);
+  const isMeant = (/** @type {Api.Server} */ server) => [server.address, withoutPort(server.address)].includes(address);
   const affected = (scene.status.balancers ?? []).filter((balancer) => !balancer.proxy && balancer.servers.some(isMeant));
   return [...affected.map(({ name, servers }) => {
     const remain = servers.filter((server) => !server.emergency && server.weight > 0 && (isMeant(server) ? !on : server.state === 'up'));
     const spare = servers.find((server) => server.emergency);
     if (remain.length) return remark('ok', rich('remain', name, list(remain.map((server) => server.address), 8)));
     return spare ? remark('warn', rich('onlyEmergency', name, spare.address)) : remark('bad', rich('noneRemain', name));
-  }), remark('idle', on ? t('keepsConnections') : t('ifHealthy', address))];
+  }), remark('idle', on ? t('keepsConnections') : t('ifHealthy', address)),
+  !on && withoutPort(address) !== address && remark('idle', t('wholeServer'), ' ', h('code', {}, `kodo balancer enable ${withoutPort(address)}`))];
 }
 
 /** @param {Scene} scene @param {Command} command @param {Api.Prediction} prediction */

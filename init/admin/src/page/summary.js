@@ -32,12 +32,13 @@ export function headline(scene) {
   if (scene.stale) return ['off', t('stale', status.node, age(scene.ageMs)), [t('staleHint'), otherNodes(scene)]];
   if (!status.view) return ['bad', t('noView', status.node), [t('noViewHint'), otherNodes(scene)]];
   const dead = status.nodes.filter((node) => node.role === 'dead');
-  const check = dead.length > 0 && t('deadHint', names(dead));
+  const check = dead.length > 0 && h('b', {}, t('deadHint', names(dead)));
   const missing = status.groups.filter((group) => !status.nodes.some((node) => node.role !== 'dead' && group.nodes.includes(node.name)));
   const down = missing.filter((group) => !status.nodes.some((node) => ['starting', 'stopping'].includes(placeOf(scene, group, node))));
   if (down.length) return ['bad', t('groupsDown', names(down)), check];
   if (missing.length) return ['busy', t('groupsStarting', names(missing)), check];
   if (status.maintenance) return ['warn', t('inMaintenance'), check];
+  if (dead.length && status.nodes.length === 2) return ['warn', t('lastNode', names(dead), status.node), check];
   if (dead.length) return ['warn', dead.length > 1 ? t('nodesDead', dead.length) : t('nodeDead', names(dead)), check];
   if (status.health === 'healthy') return ['ok', t('healthy')];
   /** @type {[import('./language.js').Key, {name: string}[]][]} */
