@@ -22,7 +22,7 @@ export const WORDS = /** @type {const} */ ({
   groupsStarting: ['Starting {0}.', '{0} を起動しています。'],
   inMaintenance: ['Maintenance is on. Nothing fails over.', 'メンテナンス中です。フェイルオーバーは行われません。'],
   nodeDead: ['{0} is dead. Every group is still running.', '{0} がダウンしています。全グループは稼働中です。'],
-  lastNode: ['{0} is dead. {1} runs every group, and has no backup.', '{0} がダウンしています。{1} が全グループを実行中で、予備のノードはありません。'],
+  lastNode: ['{0} is dead. {1} runs every group, and cannot fail over.', '{0} がダウンしています。{1} が全グループを実行中で、予備のノードはありません。'],
   nodesDead: ['{0} nodes are dead. Every group is still running.', '{0} 台のノードがダウンしています。全グループは稼働中です。'],
   deadHint: ['Check the power and cables of {0}.', '{0} の電源とケーブルを確認してください。'],
   joining: ['Waiting for {0} to join.', '{0} の参加を待っています。'],
