@@ -33,6 +33,7 @@ pub mod progress;
 pub mod report;
 pub mod root;
 mod sbom;
+pub mod served;
 pub mod source;
 mod volumes;
 mod watched;

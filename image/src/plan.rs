@@ -8,6 +8,8 @@
 //! /etc/kodo/key            `key_file` of the cluster, if set
 //! /etc/kodo/witness        `key_file` of the witness, if set
 //! /etc/kodo/tokens         `tokens_file`, if set
+//! /etc/kodo/password-*     other secrets; all but those of BMCs are sealed
+//! /etc/resolv.conf         `dns`, if set
 //! /etc/kodo/recipe-*.toml  recipes that are not built in
 //! /etc/kodo/start/SERVICE  how to start a service with a root, as found at build time
 //! /etc/kodo/files/SERVICE  the list of the service's `files`
@@ -20,7 +22,7 @@
 use crate::artefact::{self, BootNic, BootPort, BootSerial, BootWitness};
 use crate::cache::read;
 use crate::error::{Error, Result};
-use crate::file::{File, placed, served};
+use crate::file::{File, placed};
 use crate::{ports, root};
 use kodo_config::cluster::{Cluster, End, Firmware, PathKind, ServiceKind, Volume};
 use kodo_config::files::published::Exposed;
@@ -56,6 +58,8 @@ pub struct Plan {
     pub(crate) enrolled: bool,
     /// Fail the build if the firmware of any network card is missing.
     pub(crate) all_firmware: bool,
+    /// The image needs the program for SNMP, syslog and alerts.
+    pub notifies: bool,
     /// Suite, console, additional modules and microcode.
     pub image: Image,
 }
@@ -118,11 +122,15 @@ pub fn load(cluster_file: &Path) -> Result<(Plan, Vec<Diagnostic>)> {
 /// Like [`load`], with this text in place of the cluster file's own.
 pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnostic>)> {
     let name = cluster_file.display().to_string();
-    let secrets = RefCell::new(Vec::new());
+    let (secrets, sealed) = (RefCell::new(Vec::new()), RefCell::new(Vec::new()));
     let beside = kodo_config::secrets::beside(cluster_file);
     let loader = |secret: Secret, path: &str| {
         let content = beside(secret, path)?;
         let carried = match secret {
+            Secret::Sealed => {
+                sealed.borrow_mut().push((path.to_owned(), content.clone()));
+                return Ok(content);
+            }
             Secret::Key => "key".to_owned(),
             Secret::Witness => "witness".to_owned(),
             Secret::Tokens => "tokens".to_owned(),
@@ -139,6 +147,14 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
     let (filters, remarks) = seccomp::filters(&cluster, &text, cluster_file).map_err(refuse)?;
     cluster.notes.extend(remarks);
     let mut files = secrets.into_inner();
+    crate::served::check_api_certificates(&cluster)?;
+    for (path, text) in sealed.into_inner() {
+        let bytes = kodo_config::update::seal_secret(&cluster.keys[0], &text)
+            .map_err(|why| Error::new(format!("cannot seal {path}")).because(why))?;
+        let carried = format!("etc/kodo/{}", kodo_config::secrets::carried(&path));
+        files.push(File::private(&carried, bytes, &path));
+    }
+    files.extend(crate::served::resolver(&cluster));
     let common = seccomp::compile(seccomp::COMMON)
         .map_err(|why| Error::new("cannot compile image/seccomp.json").because(why))?;
     let common = File::private(COMMON_FILTER, common.program, "image/seccomp.json");
@@ -152,11 +168,12 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
     files.push(File::private("etc/kodo/cluster.toml", text, &name));
     let base = cluster_file.parent().unwrap_or(Path::new(""));
     for service in &cluster.services {
-        let Some(directory) = &service.files else {
+        let (Some(directory), Some(served)) =
+            (&service.files, crate::served::files(&cluster, service, base)?)
+        else {
             continue;
         };
         let directory = directory.get_ref();
-        let served = served(&base.join(directory))?;
         kodo_config::files::published::check(&cluster, service, &served).map_err(|exposed| {
             Error::new(format!("{name} is refused")).because(exposed.reason()).next(Exposed::REMEDY)
         })?;
@@ -180,9 +197,11 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
         }),
         nodes: nodes.collect(),
         files,
-        roots: root::wanted(&cluster, base),
+        roots: root::wanted(&cluster, base)?,
+        notifies: !cluster.monitoring.is_empty(),
         modules: ports::modules(&cluster)
             .chain(crate::volumes::modules(&cluster.volumes))
+            .chain(kodo_config::ipvs::modules(&cluster.balancers))
             .collect(),
         volumes: cluster.volumes.clone(),
         signer: cluster.keys.first().map(signer).unwrap_or_default(),

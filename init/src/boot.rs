@@ -174,6 +174,7 @@ fn read_cluster() -> Result<(Bundle, Cluster), String> {
             Secret::Tokens => TOKENS_FILE.to_owned(),
             Secret::Password => format!("/etc/kodo/{}", secrets::carried(path)),
             Secret::Recipe => format!("/etc/kodo/{}", recipe::carried(path)),
+            Secret::Sealed => return unseal(path, &text),
         };
         let read = fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"));
         match secret {
@@ -212,6 +213,16 @@ fn read_starts(cluster: &Cluster) -> Result<Starts, String> {
 }
 
 /// The machine's serial number, as the kernel shows it.
+/// Reads a secret that the image has sealed with a key of its cluster file.
+fn unseal(path: &str, cluster_file: &str) -> Result<String, String> {
+    let sealed = fs::read(format!("/etc/kodo/{}", secrets::carried(path)));
+    let keys = secrets::inline_key(cluster_file)
+        .map_or_else(|| fs::read_to_string(KEY_FILE).or_else(|_| enrolled::read(Secret::Key)), Ok);
+    let keys = secrets::parse_keys(&keys?)?;
+    kodo_config::update::open_secret(&keys, sealed.map_err(|error| error.to_string())?)
+        .ok_or_else(|| "it is sealed with another cluster key than this machine has".to_owned())
+}
+
 const SERIAL_NUMBER: &str = "/sys/class/dmi/id/product_serial";
 
 /// Finds out which node this machine is: by the command line, else by its serial number, else by

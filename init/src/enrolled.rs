@@ -15,7 +15,7 @@ fn variable(secret: Secret) -> Option<&'static str> {
     match secret {
         Secret::Key => Some("KodoClusterKey"),
         Secret::Witness => Some("KodoWitnessKey"),
-        Secret::Tokens | Secret::Password | Secret::Recipe => None,
+        Secret::Tokens | Secret::Password | Secret::Recipe | Secret::Sealed => None,
     }
 }
 

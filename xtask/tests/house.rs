@@ -61,7 +61,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("kodo-program", &[]),
     ("kodo-import", &["kodo-engine", "kodo-netstack", "kodo-node", "kodo-config"]),
     ("kodo-packing", &[]),
-    ("kodo-image", &["kodo-config", "kodo-packing", "kodo-program"]),
+    ("kodo-image", &["kodo-config", "kodo-packing", "kodo-program", "kodo-tls"]),
     ("kodo-qemu", &[]),
 ];
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use kodo_api::{self as api, Status};
 use kodo_config::Cluster;
 use kodo_config::cluster::Service;
-use kodo_config::files::{self, File, Id, LARGEST, Listing, published};
+use kodo_config::files::{File, Id, LARGEST, Listing, published};
 use kodo_config::words::and;
 
 use super::nodes::{Node, Nodes};
@@ -16,11 +16,9 @@ use super::nodes::{Node, Nodes};
 pub(super) struct Served(BTreeMap<String, (Vec<File>, Listing)>);
 
 /// Reads the files of a service of the cluster file at `path`. `None` if it has no `files`.
-fn read(path: &Path, service: &Service) -> Option<Result<Vec<File>, String>> {
-    let directory = path.parent().unwrap_or(Path::new("")).join(service.files.as_ref()?.get_ref());
-    Some(files::read(&directory).map_err(|unread| {
-        format!("service {}: {}: {}", service.name, unread.path.display(), unread.error)
-    }))
+fn read(path: &Path, cluster: &Cluster, service: &Service) -> Option<Result<Vec<File>, String>> {
+    let files = kodo_image::served::files(cluster, service, path.parent().unwrap_or(Path::new("")));
+    files.map_err(|error| format!("service {}: {error}", service.name)).transpose()
 }
 
 /// For `kodo check`: refuses secrets among the pages. Skips directories that cannot be read: they
@@ -29,7 +27,8 @@ fn read(path: &Path, service: &Service) -> Option<Result<Vec<File>, String>> {
 /// # Errors
 /// The file that would publish a secret.
 pub(crate) fn check_published(path: &Path, cluster: &Cluster) -> Result<(), String> {
-    cluster.services.iter().try_for_each(|service| match read(path, service) {
+    cluster.services.iter().try_for_each(|service| match read(path, cluster, service) {
+        Some(Err(why)) if service.proxies_of.is_some() => Err(why),
         Some(Ok(files)) => {
             published::check(cluster, service, &files).map_err(|why| why.to_string())
         }
@@ -42,7 +41,7 @@ pub(crate) fn differences(old: (&Path, &Cluster), new: (&Path, &Cluster)) -> Vec
     let compare = |service: &Service| {
         let name = &service.name;
         let before = old.1.services.iter().find(|it| it.name == *name)?;
-        let (before, after) = match (read(old.0, before)?, read(new.0, service)?) {
+        let (before, after) = match (read(old.0, old.1, before)?, read(new.0, new.1, service)?) {
             (Ok(before), Ok(after)) => (before, after),
             (Err(why), _) | (_, Err(why)) => {
                 return Some(format!("{why}; its files were not compared"));
@@ -70,8 +69,9 @@ impl Served {
     /// The file that cannot be read, or would publish a secret.
     pub(super) fn read(path: &Path, cluster: &Cluster) -> Result<Served, String> {
         let mut all = BTreeMap::new();
+        kodo_image::served::check_api_certificates(cluster).map_err(|error| error.to_string())?;
         for service in &cluster.services {
-            if let Some(files) = read(path, service).transpose()? {
+            if let Some(files) = read(path, cluster, service).transpose()? {
                 published::check(cluster, service, &files).map_err(|why| why.to_string())?;
                 let listing = Listing::of(&files);
                 all.insert(service.name.clone(), (files, listing));

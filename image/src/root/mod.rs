@@ -18,11 +18,12 @@ pub mod unpack;
 use crate::apt::Repository;
 use crate::archive::{Node, Tree};
 use crate::error::{Error, Result};
-use crate::file::add_directory;
+use crate::file::{File, add_directory, placed};
 use crate::progress::Progress;
+use crate::served;
 use crate::source::{Source, SourceKind};
 use kodo_config::cluster::{
-    Agent, Cluster, Member, Origin, ProbeKind, Provider, Root, Service, ServiceKind, Volume,
+    Agent, Cluster, Member, Origin, ProbeKind, Provider, Root, ServiceKind, Volume,
 };
 use kodo_config::start::{Launch, Start};
 use std::collections::BTreeSet;
@@ -41,6 +42,8 @@ pub struct Wanted {
     pub probe: ProbeKind,
     /// Its `files`, as written in the cluster file.
     pub files: Option<String>,
+    /// Files that are made from the cluster file.
+    pub(crate) generated: Vec<File>,
     /// Where it sees the volume of its group, if there is one.
     pub volume: Option<String>,
     /// The cluster file's directory.
@@ -63,20 +66,28 @@ pub struct Built {
 }
 
 /// The services of a cluster that have a root. `base` is the cluster file's directory.
-pub fn wanted(cluster: &Cluster, base: &Path) -> Vec<Wanted> {
-    let want = |(at, service): (usize, &Service)| match &service.kind {
-        ServiceKind::Builtin => None,
-        ServiceKind::Root(root) => Some(Wanted {
+pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<Wanted>> {
+    let mut all = Vec::new();
+    for (at, service) in cluster.services.iter().enumerate() {
+        let ServiceKind::Root(root) = &service.kind else { continue };
+        let mut generated = Vec::from_iter(served::resolver(cluster));
+        let mut files = service.files.as_ref().map(|files| files.get_ref().clone());
+        if let Some(at) = root.files_at.as_ref().filter(|_| service.proxies_of.is_some()) {
+            let made = served::files(cluster, service, base)?.unwrap_or_default();
+            generated.extend(placed(made, &files.take().unwrap_or_default(), at));
+        }
+        all.push(Wanted {
             volume: volume(cluster, at).map(|volume| volume.mount.clone()),
             name: service.name.clone(),
             port: service.port,
             root: (**root).clone(),
             probe: service.probe.kind.clone(),
-            files: service.files.as_ref().map(|files| files.get_ref().clone()),
+            files,
+            generated,
             base: base.to_owned(),
-        }),
-    };
-    cluster.services.iter().enumerate().filter_map(want).collect()
+        });
+    }
+    Ok(all)
 }
 
 /// The volume in the group of the service at a position.
@@ -175,6 +186,9 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
 fn overlay(wanted: &Wanted) -> Result<Tree> {
     let root = &wanted.root;
     let mut over = Tree::default();
+    for file in &wanted.generated {
+        put(&mut over, &file.path, file.mode, file.content.clone(), &file.origin)?;
+    }
     for (from, to) in &root.links {
         link(&mut over, from, to)?;
     }

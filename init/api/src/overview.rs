@@ -147,6 +147,8 @@ pub struct Interface {
     pub mac: [u8; 6],
     /// Its MTU.
     pub mtu: u32,
+    /// Its speed in Mbit/s; 0 if the driver does not report it.
+    pub speed_mbps: u32,
     /// Whether it has carrier.
     pub carrier: bool,
     /// What it has received.

@@ -14,6 +14,11 @@ use crate::boot_range::BootRange;
 use crate::diagnostic::Diagnostic;
 
 pub use crate::identity::IdentityError;
+pub use crate::kind::balancer::check::{Check, CheckKind};
+pub use crate::kind::balancer::endpoint::Endpoint;
+pub use crate::kind::balancer::{Balancer, Forward, Protocol, RealServer};
+pub use crate::kind::proxy::Proxy;
+pub use crate::kind::proxy::route::{Backend, ProxyRoute};
 pub use crate::kind::service::bounds::{Bounds, Signal};
 pub use crate::kind::service::probe::{Probe, ProbeKind};
 pub use crate::kind::service::recipe::Recipe;
@@ -82,6 +87,21 @@ pub struct Cluster {
     /// All volumes, then all synced directories.
     #[serde(skip)]
     pub volumes: Vec<Volume>,
+    /// All balancers.
+    #[serde(skip)]
+    pub balancers: Vec<Balancer>,
+    /// All proxies.
+    #[serde(skip)]
+    pub proxies: Vec<Proxy>,
+    /// Names or addresses of NTP servers.
+    #[serde(skip)]
+    pub ntp: Vec<String>,
+    /// Name servers, for nodes and services.
+    #[serde(skip)]
+    pub dns: Vec<IpAddr>,
+    /// SNMP, syslog and alerts.
+    #[serde(skip)]
+    pub monitoring: crate::monitoring::Monitoring,
     /// All groups.
     pub groups: Vec<Group>,
     /// Which groups must run together, or apart.
@@ -207,6 +227,9 @@ pub struct Admin {
     /// The tokens of the operators who may use it.
     #[serde(skip)]
     pub tokens: Vec<Token>,
+    /// Its TLS.
+    #[serde(skip)]
+    pub tls: crate::admin::Tls,
 }
 
 /// An operator's token, as a node stores it.
@@ -216,6 +239,8 @@ pub struct Token {
     pub name: String,
     /// The SHA-256 of the token's text.
     pub sha256: [u8; 32],
+    /// What it may do.
+    pub role: crate::admin::TokenRole,
 }
 
 impl fmt::Debug for Token {

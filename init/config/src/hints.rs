@@ -29,8 +29,7 @@ const OF_PORTS: [(&[&str], &str); 8] = [
     (&["route"], "write `routes = [\"10.8.0.0/16 via 192.0.2.2\"]`"),
     (
         &["dns", "nameserver", "nameservers", "search"],
-        "kodo itself uses numeric addresses only: remove this line. Set a service's name \
-         servers in its recipe, as overlay/etc/resolv.conf",
+        "name servers belong in `[cluster]`: `dns = [\"192.168.0.1\"]`",
     ),
     (
         &["ip", "ipaddr", "ipv4", "ipv6", "netmask", "prefix"],

@@ -6,6 +6,7 @@ use kodo_netstack::limits::{ANNOUNCE_RATE, UDP_PORT};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
+use crate::admin::{TlsMode, TokenRole};
 use crate::cluster::{Cluster, Mac, Nic, NicId, Node};
 use crate::update::bundle::encoded;
 
@@ -91,6 +92,9 @@ impl Cluster {
             digest.update(b"token");
             digest.update(token.name.as_bytes());
             digest.update(token.sha256);
+            if token.role == TokenRole::Viewer {
+                digest.update(b"viewer");
+            }
         }
         // Newer settings enter the hash only if the file has them, so that an unchanged file keeps
         // its hash.
@@ -135,6 +139,24 @@ impl Cluster {
         if !self.volumes.is_empty() {
             digest.update(b"volumes");
             digest.update(encoded(&self.volumes));
+        }
+        let tls = self.admin.iter().map(|admin| &admin.tls).find(|tls| tls.mode != TlsMode::Off);
+        let tls = tls.map(|tls| {
+            let certificates = tls.certificates.iter().flatten().map(|it| &it.0);
+            encoded(&(tls.mode, certificates.collect::<Vec<_>>()))
+        });
+        for (label, settings) in [
+            ("balancers", (!self.balancers.is_empty()).then(|| encoded(&self.balancers))),
+            ("proxies", (!self.proxies.is_empty()).then(|| encoded(&self.proxies))),
+            ("ntp", (!self.ntp.is_empty()).then(|| encoded(&self.ntp))),
+            ("dns", (!self.dns.is_empty()).then(|| encoded(&self.dns))),
+            ("monitoring", (!self.monitoring.is_empty()).then(|| encoded(&self.monitoring))),
+            ("tls", tls),
+        ] {
+            if let Some(settings) = settings {
+                digest.update(label);
+                digest.update(settings);
+            }
         }
         let digest = digest.finalize();
         u64::from_be_bytes(first(&digest))

@@ -35,6 +35,18 @@ pub fn slowed(text: &str) -> Option<String> {
     Some(text)
 }
 
+/// The text with the API's TLS turned off, because the lab's own client uses plain HTTP.
+#[must_use]
+pub fn plain(text: &str) -> String {
+    let place =
+        || Some(DeTable::parse(text).ok()?.get_ref().get("admin")?.get_ref().get("tls")?.span());
+    let mut text = text.to_owned();
+    if let Some(place) = place() {
+        text.replace_range(place, "\"off\"");
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use super::slowed;

@@ -9,6 +9,7 @@
 //! Parsing opens no file and reads no clock: a [`Loader`] provides secrets and recipes that are in
 //! files of their own.
 
+pub mod admin;
 pub mod changes;
 pub mod cluster;
 pub mod diagnostic;
@@ -17,6 +18,7 @@ pub mod explain;
 pub mod files;
 pub mod image;
 pub mod lab;
+pub mod monitoring;
 #[cfg(feature = "report")]
 pub mod report;
 #[cfg(feature = "seccomp")]
@@ -56,6 +58,19 @@ pub use lower::UnknownNode;
 pub use secrets::{Loader, Secret};
 pub use update::Update;
 pub use update::bundle::Bundle;
+
+/// What the balancers of a file need from the kernel.
+pub mod ipvs {
+    pub use crate::kind::balancer::{ftp_ports, modules};
+}
+
+/// The generated files of proxies.
+pub mod haproxy {
+    pub use crate::kind::proxy::haproxy::{
+        CONFIGURATION, EXPIRES_FIRST, OPEN_FILES, STATISTICS, certificate, configuration,
+        server_name,
+    };
+}
 
 /// The largest cluster file that is read: a thousand times the example.
 const TEXT_MAX: usize = 4 << 20;

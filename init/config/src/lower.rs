@@ -84,7 +84,9 @@ impl Cluster {
             bind_timeout: self.bind_timeout(),
             act_timeout: self.act_timeout(),
             drills: self.drills,
-            balanced: 0,
+            balanced: (self.groups.iter().enumerate())
+                .filter(|(_, group)| self.balancers.iter().any(|it| it.group == group.name))
+                .fold(0, |bits, (at, _)| bits | 1 << at),
         })
     }
 

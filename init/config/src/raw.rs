@@ -32,6 +32,8 @@ pub(crate) struct General {
     pub(crate) drills: Option<Spanned<bool>>,
     pub(crate) split_brain: Option<Text<SplitBrain>>,
     pub(crate) ping: Option<Spanned<Vec<Text<IpAddr>>>>,
+    pub(crate) ntp: Option<Vec<Spanned<String>>>,
+    pub(crate) dns: Option<Vec<Text<IpAddr>>>,
     pub(crate) udp_port: Option<Spanned<u16>>,
     pub(crate) announce_rate: Option<Spanned<u32>>,
     pub(crate) even_split: Option<Text<EvenSplit>>,
@@ -73,6 +75,8 @@ pub(crate) struct Timing {
 pub(crate) struct Admin {
     pub(crate) port: Option<Spanned<u16>>,
     pub(crate) tokens_file: Option<Spanned<String>>,
+    pub(crate) tls: Option<Text<crate::admin::TlsMode>>,
+    pub(crate) certificates: Option<Spanned<String>>,
 }
 
 /// `[[admin.token]]`
@@ -80,6 +84,7 @@ pub(crate) struct Admin {
 pub(crate) struct Token {
     pub(crate) name: Text<Name>,
     pub(crate) sha256: Text<Hex256>,
+    pub(crate) role: Option<Text<crate::admin::TokenRole>>,
 }
 
 /// `[watchdog]`

@@ -15,8 +15,8 @@ use toml::de::{DeTable, DeValue, ValueDeserializer};
 use crate::diagnostic::{Located, Severity, Sink};
 use crate::entry::Entry;
 use crate::kind::service::{self, probe, words};
-use crate::kind::{vip, volume};
-use crate::{hints, raw, syntax};
+use crate::kind::{balancer, proxy, vip, volume};
+use crate::{hints, monitoring, raw, syntax};
 
 /// A `[[node]]` with its sub-tables.
 #[derive(Debug)]
@@ -54,6 +54,9 @@ pub(crate) struct File {
     pub(crate) vips: Vec<Entry<vip::Table>>,
     pub(crate) volumes: Vec<Entry<volume::Table>>,
     pub(crate) synced: Vec<Entry<volume::sync::Table>>,
+    pub(crate) balancers: Vec<balancer::Tables>,
+    pub(crate) proxies: Vec<proxy::Tables>,
+    pub(crate) monitoring: monitoring::Tables,
     pub(crate) groups: Vec<Entry<raw::Group>>,
     pub(crate) locations: Vec<Entry<raw::Location>>,
     pub(crate) colocations: Vec<Entry<raw::Colocation>>,
@@ -68,7 +71,7 @@ const SCHEMA: i64 = 1;
 
 /// The tables of the file by their headers, each with its known keys.
 pub(crate) fn vocabulary() -> Vec<(&'static str, Vec<&'static str>)> {
-    vec![
+    let own = vec![
         ("[cluster]", fields::<raw::General>()),
         ("[witness]", fields::<raw::Witness>()),
         ("[timing]", fields::<raw::Timing>()),
@@ -88,7 +91,14 @@ pub(crate) fn vocabulary() -> Vec<(&'static str, Vec<&'static str>)> {
         ("[[location]]", fields::<raw::Location>()),
         ("[[colocation]]", fields::<raw::Colocation>()),
         ("[[order]]", fields::<raw::Order>()),
-    ]
+        ("[[balancer]]", fields::<balancer::Table>()),
+        ("[[balancer.server]]", fields::<balancer::ServerTable>()),
+        ("[balancer.probe]", fields::<balancer::check::Table>()),
+        ("[[proxy]]", fields::<proxy::Table>()),
+        ("[[proxy.route]]", fields::<proxy::route::Table>()),
+        ("[[proxy.route.server]]", fields::<proxy::route::ServerTable>()),
+    ];
+    [own, monitoring::vocabulary()].concat()
 }
 
 /// Parses the text. `None` after a syntax error: the rest would be guesswork.
@@ -151,6 +161,24 @@ pub(crate) fn file(sink: &mut Sink<'_>) -> Option<File> {
         vips: root.all(sink, "vip", "[[vip]]"),
         volumes: root.all(sink, "volume", "[[volume]]"),
         synced: root.all(sink, "sync", "[[sync]]"),
+        balancers: root.each(sink, "balancer", "[[balancer]]", |sink, mut table| {
+            let probe = table.one(sink, "probe", "[balancer.probe]");
+            let servers = table.each(sink, "server", "[[balancer.server]]", |sink, mut table| {
+                let probe = table.one(sink, "probe", "[balancer.server.probe]");
+                Some((table.read(sink, &["probe"])?, probe))
+            });
+            Some(balancer::Tables { own: table.read(sink, &["probe", "server"])?, probe, servers })
+        }),
+        proxies: root.each(sink, "proxy", "[[proxy]]", |sink, mut table| {
+            let routes = table.each(sink, "route", "[[proxy.route]]", |sink, mut table| {
+                let probe = table.one(sink, "probe", "[proxy.route.probe]");
+                let servers = table.all(sink, "server", "[[proxy.route.server]]");
+                let own = table.read(sink, &["probe", "server"])?;
+                Some(proxy::route::Tables { own, probe, servers })
+            });
+            Some((table.read(sink, &["route"])?, routes))
+        }),
+        monitoring: monitoring::tables(sink, &mut root),
         groups: root.all(sink, "group", "[[group]]"),
         locations: root.all(sink, "location", "[[location]]"),
         colocations: root.all(sink, "colocation", "[[colocation]]"),
@@ -214,7 +242,7 @@ fn is_table(value: &Spanned<DeValue<'_>>) -> bool {
 }
 
 /// A table that is not yet deserialized.
-struct Table<'a> {
+pub(crate) struct Table<'a> {
     header: &'static str,
     span: Range<usize>,
     keys: DeTable<'a>,
@@ -222,7 +250,12 @@ struct Table<'a> {
 
 impl<'a> Table<'a> {
     /// Removes a sub-table and returns it.
-    fn table(&mut self, sink: &mut Sink<'_>, key: &str, header: &'static str) -> Option<Self> {
+    pub(crate) fn table(
+        &mut self,
+        sink: &mut Sink<'_>,
+        key: &str,
+        header: &'static str,
+    ) -> Option<Self> {
         let value = self.keys.remove(key)?;
         let span = value.span();
         match value.into_inner() {
@@ -238,7 +271,7 @@ impl<'a> Table<'a> {
     }
 
     /// Reads a sub-table that may exist once.
-    fn one<T: Deserialize<'a>>(
+    pub(crate) fn one<T: Deserialize<'a>>(
         &mut self,
         sink: &mut Sink<'_>,
         key: &str,
@@ -248,7 +281,7 @@ impl<'a> Table<'a> {
     }
 
     /// Reads the sub-tables that may exist several times.
-    fn all<T: Deserialize<'a>>(
+    pub(crate) fn all<T: Deserialize<'a>>(
         &mut self,
         sink: &mut Sink<'_>,
         key: &str,
@@ -258,7 +291,7 @@ impl<'a> Table<'a> {
     }
 
     /// Removes a list of sub-tables and reads each. Empty if there is none.
-    fn each<'s, T>(
+    pub(crate) fn each<'s, T>(
         &mut self,
         sink: &mut Sink<'s>,
         key: &str,
@@ -296,7 +329,11 @@ impl<'a> Table<'a> {
 
     /// Reads the remaining keys into one struct. `inner` are the names of the sub-tables, for
     /// suggestions only.
-    fn read<T: Deserialize<'a>>(self, sink: &mut Sink<'_>, inner: &[&str]) -> Option<Entry<T>> {
+    pub(crate) fn read<T: Deserialize<'a>>(
+        self,
+        sink: &mut Sink<'_>,
+        inner: &[&str],
+    ) -> Option<Entry<T>> {
         let Entry { span, keys, value } = self.read_both::<T, Nothing>(sink, inner)?;
         let (value, Nothing {}) = value;
         Some(Entry { span, keys, value })

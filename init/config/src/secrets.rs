@@ -4,7 +4,7 @@
 //! A key file holds one or two keys, each a line of 64 hex digits. The first one signs, and both
 //! are accepted, so that a key is replaced without a missed heartbeat. The witness's key file holds
 //! one: the witness itself accepts two, so nodes need not. Each line of a tokens file is `name
-//! sha256hex`. Both may have blank lines and `#` comments. No secret is ever shown: errors give the
+//! sha256hex`, and optionally a role. Both may have blank lines and `#` comments. No secret is ever shown: errors give the
 //! number of a line, not its text.
 
 use std::path::Path;
@@ -27,6 +27,8 @@ pub enum Secret {
     Tokens,
     /// The `password_file` of a BMC.
     Password,
+    /// Another secret, such as a private key. Images have it sealed with the cluster key.
+    Sealed,
     /// A recipe. It is no secret, but is read in the same way.
     Recipe,
 }
@@ -76,6 +78,13 @@ pub fn parse_keys(text: &str) -> Result<Vec<Key>, String> {
     }
 }
 
+/// The text of the key that a cluster file contains itself, if it does.
+#[must_use]
+pub fn inline_key(cluster_file: &str) -> Option<String> {
+    let file = toml::de::DeTable::parse(cluster_file).ok()?;
+    Some(file.get_ref().get("cluster")?.get_ref().get("key")?.get_ref().as_str()?.to_owned())
+}
+
 /// Parses one key of 64 hex digits.
 ///
 /// # Errors
@@ -108,12 +117,17 @@ pub fn parse_tokens(text: &str) -> Result<Vec<Token>, String> {
             .ok_or_else(|| format!("line {number}: expected a name and a SHA-256 hash in hex"))?;
         let Name(name) =
             Name::parse(name).map_err(|error| format!("line {number}: {}", error.message))?;
+        let (hash, role) =
+            hash.trim().split_once(char::is_whitespace).unwrap_or((hash, "operator"));
+        let role = crate::admin::TokenRole::parse(role.trim()).map_err(|_| {
+            format!("line {number}: only `viewer` or `operator` may follow the hash")
+        })?;
         let Hex256(sha256) = Hex256::parse(hash.trim())
             .map_err(|error| format!("line {number}: {}", error.message))?;
         if tokens.iter().any(|token| token.name == name) {
             return Err(format!("line {number}: {name} already has a token"));
         }
-        tokens.push(Token { name, sha256 });
+        tokens.push(Token { name, sha256, role });
     }
     Ok(tokens)
 }

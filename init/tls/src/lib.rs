@@ -1,9 +1,16 @@
-//! TLS for clients that accept any certificate: probes of services on this node, and management
-//! controllers, which sign their own.
+//! TLS for nodes and for `kodo`: a server's [`Identity`], a client that trusts one [`Authority`], and
+//! clients that accept any certificate.
 //!
-//! Owns the cryptography of all TLS clients of a node. Checks neither the issuer nor the name, nor
-//! whether the server has the certificate's key. So it also accepts certificates of kinds that it
-//! cannot verify. Encryption keeps listeners out, but not a machine that poses as the server.
+//! The last are for health checks and for BMCs, which sign their own certificates. They check
+//! neither issuer nor name, so encryption keeps listeners out, but not a machine that poses as the
+//! server.
+
+mod authority;
+mod identity;
+mod validity;
+
+pub use authority::Authority;
+pub use identity::Identity;
 
 use std::sync::Arc;
 

@@ -10,7 +10,7 @@ use crate::cluster::{
     Admin, Cluster, Fence, Nic, Node, Quarantine, Serial, Timing, Token, Transport, Watchdog,
     Witness,
 };
-use crate::kind::{vip, volume};
+use crate::kind::{balancer, vip, volume};
 use crate::time::Show;
 use crate::value::Choice as _;
 
@@ -38,6 +38,11 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
         services: _,
         vips: _,
         volumes: _,
+        balancers: _,
+        proxies: _,
+        ntp: _,
+        dns: _,
+        monitoring: _,
         groups: _,
         colocations: _,
         orders: _,
@@ -68,6 +73,8 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
     let rest = |it: &Cluster| {
         vec![
             ("ping", images, each(&it.ping)),
+            ("ntp", live, each(&it.ntp)),
+            ("dns", images, each(&it.dns)),
             ("udp_port", images, it.udp_port.to_string()),
             ("announce_rate", live, it.announce_rate.to_string()),
             ("drills", live, it.drills.to_string()),
@@ -91,6 +98,14 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
     list.named("service", &old.services, &new.services);
     list.named("vip", &vip::InFile::all(old), &vip::InFile::all(new));
     list.named("volume", &volume::InFile::all(old), &volume::InFile::all(new));
+    list.named("balancer", &old.balancers, &new.balancers);
+    let lacking = balancer::changes::lacking(&old.balancers, &new.balancers);
+    list.push("kernel modules".to_owned(), None, lacking.map(str::to_owned), images);
+    list.named("proxy", &old.proxies, &new.proxies);
+    let (was, is) = (&old.monitoring, &new.monitoring);
+    list.rows("monitoring", [was.rows(None), is.rows(Some(was))]);
+    let program = (was.is_empty() && !is.is_empty()).then(|| "SNMP, syslog and alerts".to_owned());
+    list.push("program".to_owned(), None, program, images);
     list.named("group", &InFile::all(old), &InFile::all(new));
     let order = both.map(|it| it.groups.iter().map(|group| &group.name).collect::<Vec<_>>());
     let [was, becomes] = order.each_ref().map(BTreeSet::from_iter);
@@ -162,13 +177,22 @@ fn arbiter(list: &mut List, old: Option<&Witness>, new: Option<&Witness>) {
 
 fn operators(list: &mut List, old: Option<&Admin>, new: Option<&Admin>) {
     let port = |admin: &Admin| {
-        let Admin { port, tokens: _ } = admin;
+        let Admin { port, tokens: _, tls: _ } = admin;
         format!("port {port}")
     };
     let [was, becomes] = [old, new].map(|admin| admin.map(port));
     list.push("admin".to_owned(), was, becomes, Takes::Images);
     if let (Some(old), Some(new)) = (old, new) {
         list.named("admin token", &old.tokens, &new.tokens);
+        let tls = |admin: &Admin| {
+            let other = admin.tls.certificates != old.tls.certificates;
+            let certificates = secret("set", other);
+            vec![
+                ("tls", Takes::Nothing, word(admin.tls.mode)),
+                ("certificates", Takes::Nothing, certificates),
+            ]
+        };
+        list.rows("admin", [old, new].map(tls));
     }
 }
 
@@ -182,9 +206,12 @@ impl Named for Token {
     }
 
     fn rows(&self, old: Option<&Self>) -> Vec<Row> {
-        let Token { name: _, sha256 } = self;
+        let Token { name: _, sha256, role } = self;
         let other = old.is_some_and(|old| old.sha256 != *sha256);
-        vec![("sha256", Takes::Nothing, secret("token", other))]
+        vec![
+            ("sha256", Takes::Nothing, secret("token", other)),
+            ("role", Takes::Nothing, word(*role)),
+        ]
     }
 }
 

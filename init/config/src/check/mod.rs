@@ -31,7 +31,8 @@ use toml::Spanned;
 
 use crate::cluster::{Cluster, EvenSplit, Firmware, Member};
 use crate::diagnostic::{Diagnostic, Sink};
-use crate::kind::{self, role, volume};
+use crate::kind::{self, balancer, proxy, role, volume};
+use crate::monitoring::{self, Monitoring};
 use crate::network::{paths, routes};
 use crate::read::File;
 use crate::secrets::Loader;
@@ -52,9 +53,11 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
 
     let nodes = nodes::read(sink, file.nodes, load, readable);
     let written = (file.services, file.vips, file.volumes, file.synced);
-    let resources = kind::read(sink, written, &nodes, admin.as_ref(), load, readable);
+    let mut resources = kind::read(sink, written, &nodes, admin.as_ref(), load, readable);
+    let mut groups = file.groups;
+    proxy::service::add(sink, &file.proxies, &mut groups, &mut resources);
     routes::validate(sink, &nodes, &resources.vips);
-    let (mut groups, promotes) = groups::read(sink, file.groups, &nodes, &resources, readable);
+    let (mut groups, promotes) = groups::read(sink, groups, &nodes, &resources, readable);
     let mut promotes = role::read(sink, promotes, &nodes, &resources, &mut groups);
     locations::read(sink, file.locations, &nodes, &mut groups);
     role::everywhere::split(sink, &resources, &mut groups, &mut promotes);
@@ -104,12 +107,23 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
         services: resources.services,
         vips: resources.vips,
         volumes: resources.volumes,
+        balancers: Vec::new(),
+        proxies: Vec::new(),
+        ntp: general.ntp,
+        dns: general.dns,
+        monitoring: Monitoring::default(),
         groups: groups.list,
         colocations: plain(constraints.colocations),
         orders: plain(constraints.orders),
         paths: paths?,
         notes: Vec::new(),
     };
+    cluster.balancers = balancer::read(sink, file.balancers, &cluster);
+    cluster.proxies = proxy::read(sink, file.proxies, &cluster);
+    cluster.monitoring = monitoring::read(sink, &file.monitoring, &cluster, load);
+    if let Some(admin) = &mut cluster.admin {
+        admin.tls.load(sink, &cluster.nodes, load);
+    }
     paths::publish(sink, &mut cluster, &vips);
     clash::validate(sink, &cluster, rules, &names);
     if let Some(word) = general.enrolled.filter(|word| *word.get_ref()) {

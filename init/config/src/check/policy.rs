@@ -42,6 +42,8 @@ pub(crate) struct General {
     pub(crate) ping: Vec<Spanned<IpAddr>>,
     /// The place of `ping`, if it has any targets.
     pub(crate) ping_span: Option<Range<usize>>,
+    pub(crate) ntp: Vec<String>,
+    pub(crate) dns: Vec<IpAddr>,
     pub(crate) udp_port: u16,
     pub(crate) announce_rate: u32,
     pub(crate) even_split: Option<Spanned<EvenSplit>>,
@@ -116,7 +118,10 @@ pub(crate) fn general(
     }
     let ping_span = raw.ping.as_ref().filter(|list| !list.get_ref().is_empty()).map(Spanned::span);
     let ping = take_all(sink, raw.ping.map(Spanned::into_inner));
+    let dns = settings::dns(sink, raw.dns);
     General {
+        ntp: settings::ntp(sink, raw.ntp, !dns.is_empty()),
+        dns,
         name,
         keys,
         profile: raw.profile.and_then(|text| take(sink, text)),
@@ -302,7 +307,8 @@ pub(crate) fn admin(
                 .because("the token is public: anyone on the LAN can operate the cluster")
                 .help("outside a lab, run `kodo keygen --token NAME`");
         }
-        all.push(Token { name: name.into_inner().0, sha256: hash.into_inner().0 });
+        let role = super::value(sink, token.value.role).unwrap_or_default();
+        all.push(Token { name: name.into_inner().0, sha256: hash.into_inner().0, role });
     }
     if let Some(file) = raw.tokens_file {
         if inline {
@@ -331,7 +337,8 @@ pub(crate) fn admin(
             .because("every request must be authenticated, so the API would be unusable")
             .help("run `kodo keygen --token NAME`, or remove `[admin]`");
     }
-    AdminChecked { value: Admin { port, tokens: all }, port: place }
+    let tls = crate::admin::Tls::read(sink, &span, raw.tls, raw.certificates);
+    AdminChecked { value: Admin { port, tokens: all, tls }, port: place }
 }
 
 /// Reads `[watchdog]`. Drivers count whole seconds.

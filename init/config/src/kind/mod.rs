@@ -13,6 +13,8 @@
 //! - where only some kinds are allowed, or their order matters, which the compiler does not notice:
 //!   `check/groups.rs`, `check/clones.rs`, `check/moves.rs` and `role/everywhere.rs`
 
+pub(crate) mod balancer;
+pub(crate) mod proxy;
 pub(crate) mod role;
 pub(crate) mod service;
 pub(crate) mod vip;

@@ -2,7 +2,9 @@
 
 use core::ops::RangeInclusive;
 
+use core::net::IpAddr;
 use kodo_netstack::limits::{ANNOUNCE_RATE, UDP_PORT, WITNESS_PORT};
+
 use toml::Spanned;
 
 use crate::check::port;
@@ -26,4 +28,38 @@ pub(crate) fn announce_rate(sink: &mut Sink<'_>, written: Option<Spanned<u32>>) 
             .help(format!("write {} to {} frames a second", RATES.start(), RATES.end()));
     }
     written.map_or(ANNOUNCE_RATE, Spanned::into_inner)
+}
+
+/// Name servers that the C library uses, and time servers.
+const SERVERS: usize = 3;
+
+pub(crate) fn dns(
+    sink: &mut Sink<'_>,
+    list: Option<Vec<crate::value::Text<IpAddr>>>,
+) -> Vec<IpAddr> {
+    let all = crate::check::take_all(sink, list);
+    crate::lists::too_many(sink, "name servers", &all, SERVERS);
+    crate::check::plain(all)
+}
+
+/// `resolves`: the file has name servers.
+pub(crate) fn ntp(
+    sink: &mut Sink<'_>,
+    list: Option<Vec<Spanned<String>>>,
+    resolves: bool,
+) -> Vec<String> {
+    let all = list.unwrap_or_default();
+    crate::lists::too_many(sink, "NTP servers", &all, SERVERS + 1);
+    let server = |server: Spanned<String>| match server.get_ref().parse::<IpAddr>() {
+        Ok(address) => address.to_string(),
+        Err(_) => {
+            if !resolves {
+                sink.error(&server, "a node cannot look up this name").help(
+                    "write a numeric address, or add name servers: `dns = [\"192.168.0.1\"]`",
+                );
+            }
+            crate::kind::balancer::check::host_name(sink, server)
+        }
+    };
+    all.into_iter().map(server).collect()
 }

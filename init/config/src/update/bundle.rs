@@ -108,7 +108,7 @@ impl Bundle {
                 Secret::Key => &key,
                 Secret::Witness => &witness,
                 Secret::Tokens => &tokens,
-                Secret::Recipe | Secret::Password => {
+                Secret::Recipe | Secret::Password | Secret::Sealed => {
                     let text = content.clone();
                     others.borrow_mut().insert(path.to_owned(), text);
                     return Ok(content);
@@ -138,7 +138,9 @@ impl Bundle {
                 Secret::Key => &self.key,
                 Secret::Witness => &self.witness,
                 Secret::Tokens => &self.tokens,
-                Secret::Recipe | Secret::Password => &self.others.get(path).cloned(),
+                Secret::Recipe | Secret::Password | Secret::Sealed => {
+                    &self.others.get(path).cloned()
+                }
             };
             content.clone().ok_or_else(|| "it is not in the bundle".to_owned())
         };

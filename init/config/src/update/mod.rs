@@ -111,3 +111,46 @@ impl Update {
 pub fn member_token(key: &Key) -> String {
     hex(&derive(key, b"kodo member"))
 }
+
+const SECRET: Kind = Kind { magic: b"kodo secret 1\0", purpose: b"kodo secret", largest: LARGEST };
+const REPORT: Kind = Kind { magic: b"kodo report 1\0", purpose: b"kodo report", largest: LARGEST };
+
+/// Seals a secret for an image, which may be public. Equal inputs give equal bytes.
+///
+/// # Errors
+/// If it is larger than any update.
+pub fn seal_secret(key: &Key, text: &str) -> Result<Vec<u8>, TooLarge> {
+    let unique = derive(key, &[b"kodo secret nonce", text.as_bytes()].concat());
+    SECRET.seal(key, &[0], core::array::from_fn(|at| unique[at]), &text)
+}
+
+/// Opens the result of [`seal_secret`].
+#[must_use]
+pub fn open_secret(keys: &[Key], sealed: Vec<u8>) -> Option<String> {
+    SECRET.open(keys, 0, sealed).ok()
+}
+
+/// The key for reports between the nodes' APIs. It does not reveal the cluster key.
+#[must_use]
+pub fn report_key(key: &Key) -> Key {
+    Key(derive(key, b"kodo peer"))
+}
+
+/// Seals a report as the answer to one request.
+///
+/// # Errors
+/// If it is larger than any update.
+pub fn seal_report(
+    key: &Key,
+    request: u64,
+    nonce: [u8; NONCE],
+    json: &str,
+) -> Result<Vec<u8>, TooLarge> {
+    REPORT.seal(key, &[request], nonce, &json)
+}
+
+/// Opens the answer to this request.
+#[must_use]
+pub fn open_report(keys: &[Key], request: u64, sealed: Vec<u8>) -> Option<String> {
+    REPORT.open(keys, request, sealed).ok()
+}

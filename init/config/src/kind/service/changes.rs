@@ -32,6 +32,7 @@ impl Named for Service {
             backoff_min,
             backoff_max,
             hashed: _,
+            proxies_of: _,
         } = self;
         let (live, restart, images) = (Takes::Nothing, Takes::Restart, Takes::Images);
         let old_root = old.and_then(|old| old.kind.root());

@@ -122,7 +122,10 @@ pub struct Service {
     pub backoff_max: Duration,
     /// With a built-in recipe: the same service by the [`Edition::Hashed`] of that recipe.
     #[serde(skip)]
-    hashed: Option<Box<Service>>,
+    pub(crate) hashed: Option<Box<Service>>,
+    /// The group whose proxies it runs. Its files are generated then.
+    #[serde(skip)]
+    pub proxies_of: Option<String>,
 }
 
 /// The form that enters [`crate::Cluster::file_hash`].
@@ -315,6 +318,7 @@ fn service(
         backoff_min: backoff_min?,
         backoff_max: backoff_max?,
         hashed: None,
+        proxies_of: None,
     };
     Some((service, name))
 }

@@ -214,7 +214,7 @@ fn kind(
     }
 }
 
-fn sound_status(sink: &mut Sink<'_>, status: &Spanned<u16>) -> u16 {
+pub(crate) fn sound_status(sink: &mut Sink<'_>, status: &Spanned<u16>) -> u16 {
     if !(200..=599).contains(status.get_ref()) {
         let wrong = format!("{} is not a final HTTP status", status.get_ref());
         sink.error(status, wrong).help(
@@ -225,7 +225,7 @@ fn sound_status(sink: &mut Sink<'_>, status: &Spanned<u16>) -> u16 {
     *status.get_ref()
 }
 
-fn sound_body(sink: &mut Sink<'_>, body: Spanned<String>) -> String {
+pub(crate) fn sound_body(sink: &mut Sink<'_>, body: Spanned<String>) -> String {
     if !(1..=PROBE_PATH_MAX).contains(&body.get_ref().len()) {
         sink.error(&body, "this is not a valid search text")
             .because("the health check searches the first 256K of the page")
@@ -234,7 +234,7 @@ fn sound_body(sink: &mut Sink<'_>, body: Spanned<String>) -> String {
     body.into_inner()
 }
 
-fn sound_path(sink: &mut Sink<'_>, path: Spanned<String>) -> String {
+pub(crate) fn sound_path(sink: &mut Sink<'_>, path: Spanned<String>) -> String {
     let plain = path.get_ref().bytes().all(|c| c.is_ascii_graphic());
     if !path.get_ref().starts_with('/') || !plain || path.get_ref().len() > PROBE_PATH_MAX {
         let item = sink.error(&path, "this is not the path of an HTTP request").help(format!(

@@ -1,0 +1,105 @@
+//! The files of a service: a directory next to the cluster file, or those generated for proxies.
+//! Also checks what only the operator's host can: certificates and regular expressions.
+
+use std::path::Path;
+
+use kodo_config::cluster::{Cluster, Proxy, Service};
+use kodo_config::files::File;
+use kodo_config::haproxy;
+use kodo_tls::Identity;
+
+use crate::error::{Error, Result};
+
+/// The files of a service, in the order of their paths; `None` if it has none. `base` is the
+/// cluster file's directory.
+pub fn files(cluster: &Cluster, service: &Service, base: &Path) -> Result<Option<Vec<File>>> {
+    match &service.files {
+        Some(_) if service.proxies_of.is_some() => generated(cluster, service, base).map(Some),
+        Some(directory) => crate::file::served(&base.join(directory.get_ref())).map(Some),
+        None => Ok(None),
+    }
+}
+
+fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<File>> {
+    let file = |path: String, text: String| File { path, mode: 0o644, content: text.into_bytes() };
+    let mut files =
+        vec![file(haproxy::CONFIGURATION.into(), haproxy::configuration(cluster, service))];
+    let mut expiries = Vec::new();
+    for proxy in cluster.proxies_of(service) {
+        let of_proxy = |error: Error| error.within(&format!("proxy {}", proxy.name));
+        regexes(proxy).map_err(of_proxy)?;
+        let mut list = String::new();
+        for (n, path) in proxy.certificates.iter().enumerate() {
+            let (identity, name) =
+                (certificate(&base.join(path)).map_err(of_proxy)?, haproxy::certificate(proxy, n));
+            list += &format!("{name}\n");
+            expiries.push((identity.expires(), identity.pem()));
+            files.push(file(name, identity.pem()));
+        }
+        files.extend((!list.is_empty()).then(|| file(format!("{}.list", proxy.name), list)));
+    }
+    files.extend(
+        expiries.into_iter().min().map(|(_, pem)| file(haproxy::EXPIRES_FIRST.into(), pem)),
+    );
+    files.sort_unstable_by(|one, other| one.path.cmp(&other.path));
+    Ok(files)
+}
+
+/// Reads a chain with its key, from one file or from a directory as certbot keeps it.
+fn certificate(path: &Path) -> Result<Identity> {
+    let parts = match path.is_dir() {
+        true => vec![path.join("fullchain.pem"), path.join("privkey.pem")],
+        false => vec![path.to_owned()],
+    };
+    let mut text = String::new();
+    for part in parts {
+        text += &kodo_config::text::read(&part).map_err(|why| Error::file("read", &part, &why))?;
+        text.push('\n');
+    }
+    let refused = |why: &dyn std::fmt::Display| Error::file("use the certificate", path, why);
+    let identity = Identity::read(&text).map_err(|why| {
+        refused(&why)
+            .next("put the chain and its own private key, without a passphrase, into one PEM file")
+    })?;
+    match identity.days_left() {
+        ..0 => Err(refused(&"it has expired").next("renew it")),
+        _ => Ok(identity),
+    }
+}
+
+/// A wrong regular expression would keep HAProxy from starting.
+fn regexes(proxy: &Proxy) -> Result<()> {
+    for regex in proxy.routes.iter().flat_map(|route| route.regexes()) {
+        regex_lite::Regex::new(regex).map_err(|why| {
+            Error::new(format!("cannot use the regular expression {regex:?}"))
+                .because(why)
+                .next("correct it; look-around and back references are not supported")
+        })?;
+    }
+    Ok(())
+}
+
+/// Refuses a file that turns on TLS for the API without a usable certificate for every node.
+pub fn check_api_certificates(cluster: &Cluster) -> Result<()> {
+    let Some(tls) = cluster.admin.as_ref().map(|admin| &admin.tls) else { return Ok(()) };
+    for (node, pem) in cluster.nodes.iter().zip(&tls.certificates) {
+        let read = pem.as_ref().ok_or_else(|| "it cannot be read".to_owned());
+        read.and_then(|pem| Identity::read(&pem.0)).map_err(|why| {
+            Error::new(format!("cannot use the API's certificate {}", tls.path(&node.name)))
+                .because(why)
+                .next("run `kodo keygen --tls FILE`, or put the site's own chain and key there")
+        })?;
+    }
+    Ok(())
+}
+
+/// `/etc/resolv.conf`, if the cluster has name servers.
+pub(crate) fn resolver(cluster: &Cluster) -> Option<crate::file::File> {
+    let lines: String = cluster.dns.iter().map(|server| format!("nameserver {server}\n")).collect();
+    (!lines.is_empty()).then(|| crate::file::File {
+        path: "etc/resolv.conf".into(),
+        mode: 0o644,
+        content: (lines + "options timeout:2\n").into_bytes(),
+        origin: "dns".into(),
+    })
+}

@@ -1,0 +1,111 @@
+//! The API's TLS and the roles of tokens.
+
+use core::ops::Range;
+
+use serde::{Deserialize, Serialize};
+use toml::Spanned;
+
+use crate::check::value;
+use crate::cluster::Node;
+use crate::diagnostic::Sink;
+use crate::password::Password;
+use crate::secrets::{Loader, Secret};
+use crate::value::{Choice, Text};
+
+/// Which connections the API accepts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TlsMode {
+    /// Plain HTTP only.
+    #[default]
+    Off,
+    /// HTTP and HTTPS on the same port, while clients change over.
+    Both,
+    /// HTTPS only, except for the sealed messages between nodes.
+    Required,
+}
+
+impl Choice for TlsMode {
+    const WHAT: &'static str = "a TLS mode";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("off", Self::Off), ("both", Self::Both), ("required", Self::Required)];
+}
+
+/// What a token may do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TokenRole {
+    /// Everything.
+    #[default]
+    Operator,
+    /// Only read.
+    Viewer,
+}
+
+impl Choice for TokenRole {
+    const WHAT: &'static str = "a token's role";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("operator", Self::Operator), ("viewer", Self::Viewer)];
+}
+
+/// The API's TLS.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tls {
+    /// Which connections are accepted.
+    pub mode: TlsMode,
+    /// The directory of the certificates, relative to the cluster file.
+    pub directory: String,
+    /// For each node, its chain and its private key as PEM, if the file exists.
+    pub certificates: Vec<Option<Password>>,
+    place: Range<usize>,
+}
+
+impl Tls {
+    /// The name of the certificate of the authority in [`Tls::directory`].
+    pub const AUTHORITY: &'static str = "authority.crt";
+
+    pub(crate) fn read(
+        sink: &mut Sink<'_>,
+        table: &Range<usize>,
+        mode: Option<Text<TlsMode>>,
+        directory: Option<Spanned<String>>,
+    ) -> Tls {
+        if mode.is_none() {
+            sink.warning(table, "the API's tokens cross the network in clear text")
+                .because("`tls` is not set, so the API serves plain HTTP")
+                .help(
+                    "run `kodo keygen --tls FILE`, and write `tls = \"required\"`; for a running \
+                     cluster see docs/security.md. `tls = \"off\"` accepts this",
+                );
+        }
+        Tls {
+            place: mode.as_ref().map_or(table.clone(), Spanned::span),
+            mode: value(sink, mode).unwrap_or_default(),
+            directory: directory.map_or("tls".into(), Spanned::into_inner),
+            certificates: Vec::new(),
+        }
+    }
+
+    /// The path of a node's certificate, relative to the cluster file.
+    #[must_use]
+    pub fn path(&self, node: &str) -> String {
+        format!("{}/{node}.pem", self.directory.trim_end_matches('/'))
+    }
+
+    /// Reads the nodes' certificates. A missing one is only a warning, so that `kodo keygen` can
+    /// read the file; nothing is built or applied without it.
+    pub(crate) fn load(&mut self, sink: &mut Sink<'_>, nodes: &[Node], load: Loader<'_>) {
+        if self.mode == TlsMode::Off {
+            return;
+        }
+        let read = |node: &Node| {
+            let path = self.path(&node.name);
+            load(Secret::Sealed, &path).map_err(|why| format!("{path}: {why}"))
+        };
+        let all: Vec<_> = nodes.iter().map(read).collect();
+        if let Some(why) = all.iter().find_map(|read| read.as_ref().err()) {
+            sink.warning(&self.place, "a node has no certificate, so no image can be built")
+                .because(why.clone())
+                .help("run `kodo keygen --tls FILE`, or put the site's own there, with its key");
+        }
+        self.certificates = all.into_iter().map(|read| read.ok().map(Password)).collect();
+    }
+}

@@ -1,0 +1,64 @@
+//! The differences between the same proxy in two files.
+
+use super::Proxy;
+use super::route::ProxyRoute;
+use crate::changes::{Named, Row, Takes, each, or_none, time};
+use crate::identity::spec_hash;
+
+impl Named for Proxy {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn summary(&self) -> String {
+        format!("port {} with {} routes", self.port, self.routes.len())
+    }
+
+    fn rows(&self, _: Option<&Self>) -> Vec<Row> {
+        let Proxy {
+            name: _,
+            group,
+            addresses,
+            port,
+            certificates,
+            methods,
+            max_body,
+            max_url,
+            client_timeout,
+            remove_headers,
+            set_headers,
+            set_response_headers,
+            rewrite_location,
+            routes,
+        } = self;
+        // A header's value may be a secret.
+        let headers = |all: &[(String, String)]| {
+            format!("{} ({:08x})", each(all.iter().map(|(name, _)| name)), spec_hash(&all))
+        };
+        let rows = [
+            ("group", group.clone()),
+            ("address", each(addresses)),
+            ("port", port.to_string()),
+            ("certificates", each(certificates)),
+            ("methods", each(methods)),
+            ("max_body", or_none(max_body)),
+            ("max_url", or_none(max_url)),
+            ("client_timeout", time(*client_timeout)),
+            ("remove_headers", each(remove_headers)),
+            ("set_headers", headers(set_headers)),
+            ("set_response_headers", headers(set_response_headers)),
+            ("rewrite_location", rewrite_location.to_string()),
+            ("routes", each(routes.iter().map(route))),
+        ];
+        rows.map(|(key, value)| (key, Takes::Nothing, value)).into()
+    }
+}
+
+/// A route's conditions and servers, and a hash for all its other settings.
+fn route(route: &ProxyRoute) -> String {
+    let conditions = route.hosts.iter().chain(&route.path).chain(route.regexes());
+    let conditions: String = conditions.map(|it| format!("{} ", it.escape_debug())).collect();
+    let servers = route.servers.iter().map(|it| format!("{} weight {}", it.address, it.weight));
+    let to = route.redirect.as_ref().map_or_else(|| each(servers), |(url, _)| url.clone());
+    format!("[{conditions}to {to} ({:08x})]", spec_hash(route))
+}

@@ -1,0 +1,291 @@
+//! `[[proxy.route]]`: which requests go to which servers.
+
+use core::net::{IpAddr, SocketAddr};
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use toml::Spanned;
+
+use super::{Headers, LIST, duration, headers, text, token};
+use crate::check::{suggest, take, value};
+use crate::cluster::{Cluster, Member, NicRole};
+use crate::diagnostic::Sink;
+use crate::entry::Entry;
+use crate::kind::balancer::check::{self, Check, CheckKind, host_name};
+use crate::kind::balancer::endpoint::Endpoint;
+use crate::lists::{Unique, too_many};
+use crate::value::{Choice, Name, Text};
+
+/// HAProxy's highest weight.
+const WEIGHT: u16 = 256;
+
+/// `[[proxy.route]]` as it is in the file.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    host: Option<Spanned<Hosts>>,
+    path: Option<Spanned<String>>,
+    path_regex: Option<Spanned<String>>,
+    header_regex: Option<Headers>,
+    redirect: Option<Spanned<String>>,
+    status: Option<Spanned<u16>>,
+    timeout: Option<Text<Duration>>,
+    schedule: Option<Text<Schedule>>,
+    sticky: Option<Text<Duration>>,
+    sticky_by: Option<Spanned<String>>,
+    emergency: Option<Text<Endpoint>>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(untagged, expecting = "a host name in quotes, or a list of them")]
+enum Hosts {
+    One(String),
+    List(Vec<String>),
+}
+
+/// `[[proxy.route.server]]`
+#[derive(Debug, Deserialize)]
+pub(crate) struct ServerTable {
+    address: Option<Text<Endpoint>>,
+    service: Option<Text<Name>>,
+    weight: Option<Spanned<u16>>,
+    tls: Option<bool>,
+}
+
+/// A route's table with its sub-tables.
+#[derive(Debug)]
+pub(crate) struct Tables {
+    pub(crate) own: Entry<Table>,
+    pub(crate) probe: Option<Entry<check::Table>>,
+    pub(crate) servers: Vec<Entry<ServerTable>>,
+}
+
+/// A checked route.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct ProxyRoute {
+    pub(crate) hosts: Vec<String>,
+    pub(crate) path: Option<String>,
+    pub(crate) path_regex: Option<String>,
+    pub(crate) header_regex: Vec<(String, String)>,
+    /// `https` or a URL, and the status.
+    pub(crate) redirect: Option<(String, u16)>,
+    pub(crate) timeout: Duration,
+    pub(crate) schedule: Schedule,
+    pub(crate) sticky: Option<(Affinity, Duration)>,
+    pub(crate) check: Check,
+    /// Its servers, the emergency server last.
+    pub servers: Vec<Backend>,
+}
+
+/// A server of a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Backend {
+    /// Where it listens.
+    pub address: SocketAddr,
+    pub(crate) weight: u16,
+    pub(crate) tls: bool,
+    pub(crate) emergency: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub(crate) enum Schedule {
+    RoundRobin,
+    LeastConnections,
+}
+
+impl Choice for Schedule {
+    const WHAT: &'static str = "a scheduler of the proxy";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("wrr", Self::RoundRobin), ("wlc", Self::LeastConnections)];
+}
+
+/// What identifies a client.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) enum Affinity {
+    Address,
+    Cookie(String),
+    Header(String),
+    Parameter(String),
+    PathParameter,
+    Login,
+}
+
+impl ProxyRoute {
+    pub(super) fn matches_all(&self) -> bool {
+        self.hosts.is_empty() && self.path.is_none() && self.regexes().next().is_none()
+    }
+
+    /// Its regular expressions.
+    pub fn regexes(&self) -> impl Iterator<Item = &String> {
+        self.path_regex.iter().chain(self.header_regex.iter().map(|(_, regex)| regex))
+    }
+}
+
+pub(super) fn read(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<ProxyRoute> {
+    let Entry { span, value: raw, .. } = tables.own;
+    let hosts = raw.host.map_or_else(Vec::new, |hosts| {
+        let place = hosts.span();
+        match hosts.into_inner() {
+            Hosts::One(name) => vec![Spanned::new(place, name)],
+            Hosts::List(all) => all.into_iter().map(|it| Spanned::new(place.clone(), it)).collect(),
+        }
+    });
+    too_many(sink, "host names in this route", &hosts, LIST);
+    if let Some(path) = raw.path.as_ref().filter(|path| !path.get_ref().starts_with('/')) {
+        sink.error(path, "a path begins with a slash").help("write for example \"/api/\"");
+    }
+    if raw.redirect.is_some() != tables.servers.is_empty() {
+        sink.error(&span, "a route needs either `redirect` or servers")
+            .help("write `redirect`, or add `[[proxy.route.server]]`, but not both");
+    }
+    let mut seen = Unique::new();
+    let mut all = Vec::new();
+    for table in tables.servers {
+        let place = table.span.clone();
+        for server in servers(sink, table, cluster).unwrap_or_default() {
+            all.push(Spanned::new(place.clone(), server));
+        }
+    }
+    if let Some(written) = raw.emergency.and_then(|it| take(sink, it)) {
+        let spare = |address| Backend { address, weight: 1, tls: false, emergency: true };
+        all.extend(socket(sink, &written).map(|it| Spanned::new(written.span(), spare(it))));
+    }
+    for server in &all {
+        if let Some(first) = seen.insert(server.get_ref().address, server.span()) {
+            sink.error(server, "this server is listed twice")
+                .see(first, "the first time")
+                .help("list it once");
+        }
+    }
+    let check = check::Table::over(None, tables.probe.as_ref()).read(sink, false)?;
+    if let (Some(probe), CheckKind::Udp { .. } | CheckKind::Dns) = (&tables.probe, &check.kind) {
+        sink.error(probe, "a proxy cannot check servers by UDP")
+            .help("write kind = \"tcp\", \"http\", \"https\" or \"none\"");
+    }
+    if let Some(by) = raw.sticky_by.as_ref().filter(|_| raw.sticky.is_none()) {
+        sink.error(by, "`sticky_by` has no effect without `sticky`")
+            .help("add how long a client keeps its server: `sticky = \"20min\"`");
+    }
+    let by = raw.sticky_by.map_or(Some(Affinity::Address), |by| affinity(sink, &by));
+    let sticky = raw.sticky.and_then(|it| duration(sink, Some(it), "sticky", 0));
+    Some(ProxyRoute {
+        hosts: hosts.into_iter().map(|host| host_name(sink, host)).collect(),
+        path: raw.path.map(|path| text(sink, &path, false)),
+        path_regex: raw.path_regex.map(|regex| text(sink, &regex, true)),
+        header_regex: headers(sink, raw.header_regex, true),
+        redirect: redirect(sink, raw.redirect, raw.status),
+        timeout: duration(sink, raw.timeout, "timeout", 60_000)?,
+        schedule: value(sink, raw.schedule).unwrap_or(Schedule::RoundRobin),
+        sticky: by.zip(sticky),
+        check,
+        servers: all.into_iter().map(Spanned::into_inner).collect(),
+    })
+}
+
+fn redirect(
+    sink: &mut Sink<'_>,
+    url: Option<Spanned<String>>,
+    status: Option<Spanned<u16>>,
+) -> Option<(String, u16)> {
+    let fits = |status: &u16| url.is_some() && matches!(status, 301..=303 | 307 | 308);
+    if let Some(status) = status.as_ref().filter(|status| !fits(status.get_ref())) {
+        sink.error(status, "this is not the status of a redirect")
+            .help("write 301, 302, 303, 307 or 308 beside `redirect`; a health check's `status` belongs in `[proxy.route.probe]`");
+    }
+    let url = url?;
+    let begins = |start: &&str| url.get_ref().starts_with(start);
+    if url.get_ref() != "https" && !["http://", "https://", "/"].iter().any(begins) {
+        sink.error(&url, "this is not a URL")
+            .help("write \"https\", or a URL such as \"https://example.org\"");
+    }
+    Some((text(sink, &url, false), status.map_or(302, Spanned::into_inner)))
+}
+
+fn affinity(sink: &mut Sink<'_>, by: &Spanned<String>) -> Option<Affinity> {
+    Some(match by.get_ref().split_whitespace().collect::<Vec<_>>()[..] {
+        ["address"] => Affinity::Address,
+        ["login"] => Affinity::Login,
+        ["path-parameter"] => Affinity::PathParameter,
+        ["cookie", name] => Affinity::Cookie(token(sink, name, by)),
+        ["header", name] => Affinity::Header(token(sink, name, by)),
+        ["parameter", name] => Affinity::Parameter(token(sink, name, by)),
+        _ => {
+            sink.error(by, "this is not a kind of session affinity").help(
+                "write \"address\", \"cookie NAME\", \"header NAME\", \"parameter NAME\", \
+                 \"path-parameter\" or \"login\"",
+            );
+            return None;
+        }
+    })
+}
+
+fn socket(sink: &mut Sink<'_>, written: &Spanned<Endpoint>) -> Option<SocketAddr> {
+    let Endpoint { address, port } = *written.get_ref();
+    if port.is_none() {
+        sink.error(written, "this server has no port")
+            .help("write the address and the port")
+            .fix(format!("\"{}\"", SocketAddr::new(address, 80)));
+    }
+    Some(SocketAddr::new(address, port?))
+}
+
+/// The server of one table, or one for each instance of a service.
+fn servers(
+    sink: &mut Sink<'_>,
+    table: Entry<ServerTable>,
+    cluster: &Cluster,
+) -> Option<Vec<Backend>> {
+    let raw = table.value;
+    if let Some(weight) = raw.weight.as_ref().filter(|weight| *weight.get_ref() > WEIGHT) {
+        sink.error(weight, "this weight is too high").help(format!("write 0 to {WEIGHT}"));
+    }
+    let addresses = match (raw.address, raw.service) {
+        (Some(address), None) => {
+            let written = take(sink, address)?;
+            vec![socket(sink, &written)?]
+        }
+        (None, Some(service)) => {
+            let name = take(sink, service)?;
+            instances(sink, &name, cluster)?
+        }
+        _ => {
+            sink.error(table.span, "a server needs either `address` or `service`")
+                .help("write one of the two");
+            return None;
+        }
+    };
+    let (weight, tls) = (raw.weight.map_or(1, Spanned::into_inner), raw.tls.unwrap_or(false));
+    Some(
+        addresses
+            .into_iter()
+            .map(|address| Backend { address, weight, tls, emergency: false })
+            .collect(),
+    )
+}
+
+/// The service's port on the first LAN address of each node that may run it. A service that runs
+/// only with a proxy's own group is reached on loopback, so that no server is always down.
+fn instances(
+    sink: &mut Sink<'_>,
+    name: &Spanned<Name>,
+    cluster: &Cluster,
+) -> Option<Vec<SocketAddr>> {
+    let wanted = &name.get_ref().0;
+    let at = cluster.services.iter().position(|service| service.name == *wanted);
+    let group = at
+        .and_then(|at| cluster.groups.iter().find(|it| it.members.contains(&Member::Service(at))));
+    let (Some(at), Some(group)) = (at, group) else {
+        let own = cluster.services.iter().filter(|service| service.proxies_of.is_none());
+        let known: Vec<&str> = own.map(|service| service.name.as_str()).collect();
+        suggest(sink.error(name, format!("no group has a service `{wanted}`")), wanted, &known);
+        return None;
+    };
+    let port = cluster.services[at].port;
+    if cluster.services.iter().any(|it| it.proxies_of.as_ref() == Some(&group.name)) {
+        return Some(vec![SocketAddr::new(IpAddr::from([127, 0, 0, 1]), port)]);
+    }
+    let nodes = cluster.nodes.iter().enumerate().filter(|(at, _)| group.may_run(*at));
+    let addresses = nodes.filter_map(|(_, node)| {
+        Cluster::ports(node, NicRole::Lan).find_map(|(_, nic)| nic.addresses.first())
+    });
+    Some(addresses.map(|cidr| SocketAddr::new(cidr.address, port)).collect())
+}
