@@ -7,9 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
+use super::balancer::Balancer;
 use super::drbd::Resource;
 use super::fence::Fence;
 use super::network::{Medium, Route, Vip};
+use super::pound::Proxy;
 use super::storage::Mirror;
 use super::time::Time;
 pub(crate) use group::{Failback, Group, Member, Service};
@@ -32,7 +34,7 @@ const KEPT_MAX: usize = 256;
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
     pub(crate) file: String,
-    line: usize,
+    pub(crate) line: usize,
 }
 
 impl Place {
@@ -157,6 +159,8 @@ pub(crate) struct Draft {
     pub(crate) listed: Option<String>,
     pub(crate) groups: Vec<Group>,
     pub(crate) tables: Vec<Table>,
+    pub(crate) balancers: Vec<Balancer>,
+    pub(crate) proxies: Vec<Proxy>,
     pub(crate) timing: Option<Timing>,
     pub(crate) ping: Vec<(IpAddr, Place)>,
     pub(crate) media: Vec<Medium>,
@@ -184,6 +188,12 @@ impl Draft {
     pub(crate) fn vips(&self) -> impl Iterator<Item = &Vip> {
         let members = self.groups.iter().flat_map(|group| &group.members);
         members.filter_map(Member::vip)
+    }
+
+    /// The addresses of all servers of balancers and proxies.
+    pub(crate) fn servers(&self) -> impl Iterator<Item = IpAddr> {
+        let balanced = self.balancers.iter().flat_map(Balancer::addresses);
+        balanced.chain(self.proxies.iter().flat_map(Proxy::addresses))
     }
 
     /// Removes the VIPs for which `why` returns a reason, with a note.

@@ -5,7 +5,7 @@
 use super::agents::is_in;
 use super::draft::{Fault, Place, is_host};
 use super::text::numbered;
-use super::{cib, corosync, drbd, hacf, haresources, scripts};
+use super::{cib, corosync, drbd, hacf, haresources, ipvsadm, ldirectord, piranha, pound, scripts};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -21,6 +21,12 @@ pub(crate) enum Format {
     Corosync,
     /// `drbd.conf`, or a file that it includes.
     Drbd,
+    Ldirectord,
+    /// The output of `ipvsadm --save`.
+    Ipvsadm,
+    /// Piranha's `lvs.cf`.
+    Piranha,
+    Pound,
     /// An init script, or one of Heartbeat's resource scripts.
     Script,
 }
@@ -34,11 +40,10 @@ const HA_CF: &str = "node deadtime warntime initdead bcast ucast mcast ucast6 mc
                      auto_failback nice_failback stonith_host";
 
 const CIB: &str = "run `cibadmin -Q > cib.xml` on a node, and pass that file";
-const ADDRESSES: &str = "pass haresources, the CIB or keepalived.conf, which define the VIPs";
 
 /// Unsupported files: how their lines begin, what they are, and what to do. A beginning in lower
 /// case matches in any case.
-const OTHERS: [(&[&str], &str, &str); 8] = [
+const OTHERS: [(&[&str], &str, &str); 5] = [
     (
         &[
             "Cluster Name:",
@@ -70,20 +75,9 @@ const OTHERS: [(&[&str], &str, &str); 8] = [
     ),
     (&["pcs ", "crm configure ", "crm(live)"], "these are commands, not a configuration", CIB),
     (
-        &["virtual=", "virtual =", "checktimeout=", "checktimeout ="],
-        "this is ldirectord.cf: load balancing is not imported",
-        ADDRESSES,
-    ),
-    (&["listenhttp"], "this is Pound's configuration: reverse proxies are not imported", ADDRESSES),
-    (
-        &["serial_no =", "service = lvs"],
-        "this is Piranha's lvs.cf: load balancing is not imported",
-        ADDRESSES,
-    ),
-    (
-        &["-a -t ", "-a -u ", "-a -f "],
-        "this is the output of `ipvsadm --save`: load balancing is not imported",
-        ADDRESSES,
+        &["IP Virtual Server version"],
+        "this is the listing of `ipvsadm -L`, not its rules",
+        "run `ipvsadm --save -n > ipvsadm.rules` on the active director, and pass that file",
     ),
     (
         &["schema = ", "[cluster]", "[[node]]"],
@@ -110,7 +104,8 @@ impl Format {
                 }
             }
         }
-        let named = Self::named(path.rsplit('/').next().unwrap_or(path));
+        let name = path.rsplit('/').next().unwrap_or(path);
+        let named = Self::named(name);
         let lines = text.lines().map(|line| line.split_whitespace().collect());
         let mut lines: Vec<Vec<&str>> = lines.collect();
         lines.retain(|words| !words.is_empty() && !words[0].starts_with(['#', '!']));
@@ -139,6 +134,10 @@ impl Format {
                 || nodes.iter().any(|node| is_same_host(node, words[0]))
         };
         Ok(match named {
+            _ if pound::is_pound(name, text) => Self::Pound,
+            _ if piranha::is_piranha(text) => Self::Piranha,
+            _ if ldirectord::is_ldirectord(text) => Self::Ldirectord,
+            _ if ipvsadm::is_saved(text) => Self::Ipvsadm,
             _ if corosync::is_corosync(text) => Self::Corosync,
             _ if drbd::is_drbd(path, text) => Self::Drbd,
             _ if count(&|word| is_in(KEEPALIVED, word.trim_end_matches('{'))) > 0 => {
@@ -157,7 +156,8 @@ impl Format {
                 return refuse(
                     "the format of this file is not recognised",
                     "pass ha.cf and haresources under these names, cib.xml, the output of `crm \
-                     configure show`, DRBD's *.res, or every node's keepalived.conf",
+                     configure show`, DRBD's *.res, every node's keepalived.conf, ldirectord.cf, \
+                     lvs.cf, pound.cfg, or the output of `ipvsadm --save -n`",
                 );
             }
         })

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::agents::{DATABASE_START, database, is_in, no_place, recipe, setting};
+use super::balancer;
 use super::draft::{Draft, Failback, Fault, Group, Member, Place, Service, is_host, shorten};
 use super::network::{Interface, Vip};
 use super::scripts::Scripts;
@@ -107,6 +108,8 @@ fn group(
             )));
         } else if is_address {
             draft.lost(place, &shorten(word), NO_ADDRESS);
+        } else if balancer::replaces(draft, agent, place) {
+            continue;
         } else if storage::is_drbd(agent) {
             draft.mirror(Mirror {
                 id: shorten(agent),

@@ -1,13 +1,14 @@
-//! `keepalived.conf`: VRRP instances. A file describes one node, or several if it has lines for
-//! particular hosts.
+//! `keepalived.conf`: VRRP instances and virtual servers. A file describes one node, or several if it
+//! has lines for particular hosts.
 //!
 //! [`language`] parses the file, [`instance`] reads one node's part of a VRRP instance, [`shared`]
-//! combines the parts of all nodes.
+//! combines the parts of all nodes, and [`virtual_server`] reads the balancers.
 
 mod instance;
 mod language;
 mod routes;
 mod shared;
+mod virtual_server;
 
 use std::collections::BTreeSet;
 
@@ -94,8 +95,9 @@ pub(crate) fn read(
         return Ok(parts);
     }
     name(draft, &mut views)?;
-    let blocks = views.iter().flat_map(|view| &view.blocks);
-    blocks.for_each(|block| foreign(draft, block));
+    for View { blocks, .. } in &views {
+        blocks.iter().for_each(|block| foreign(draft, block, blocks));
+    }
     let forwarding = views.iter().find_map(|view| routes::forwarding(&view.blocks));
     draft.forwards = forwarding.map(|line| line.place.clone());
     let slowest = views.iter().flat_map(|view| &view.instances);
@@ -157,10 +159,10 @@ fn name(draft: &mut Draft, views: &mut [View]) -> Result<(), Fault> {
 }
 
 /// Reports a block or line outside of the instances.
-fn foreign(draft: &mut Draft, block: &Statement) {
+fn foreign(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
     match block.word(0) {
         // Read elsewhere.
-        "vrrp_instance" | "vrrp_sync_group" => {}
+        "vrrp_instance" | "vrrp_sync_group" | "virtual_server_group" => {}
         "static_routes" => routes::read(draft, block),
         "global_defs" => {
             let mut rest = block.clone();
@@ -171,10 +173,8 @@ fn foreign(draft: &mut Draft, block: &Statement) {
                 draft.note(&block.place, &shown(&rest), why);
             }
         }
-        "virtual_server" | "virtual_server_group" | "real_server" => {
-            let why = "load balancing (LVS) is not imported";
-            draft.lost(&block.place, &shown(block), why);
-        }
+        "virtual_server" => virtual_server::read(draft, block, blocks),
+        "real_server" => draft.lost(&block.place, &shown(block), "it is in no `virtual_server`"),
         other => {
             let why = reason("keepalived.conf", other).unwrap_or("this setting has no equivalent");
             draft.note(&block.place, &shown(block), why);

@@ -1,4 +1,4 @@
-//! Converts the files of Heartbeat, Pacemaker, keepalived and DRBD to a cluster file.
+//! Converts the files of Heartbeat, Pacemaker, keepalived, DRBD, LVS and Pound to a cluster file.
 //!
 //! [`format`] detects each file's format. One module for each format reads all files of it into a
 //! `Draft`, and `write` makes the cluster file from that. The order of the files
@@ -9,7 +9,9 @@
 //! This crate opens and writes no file. It runs on the operator's host, never on a node.
 
 mod agents;
+mod assignment;
 mod authkeys;
+mod balancer;
 mod cib;
 mod corosync;
 mod draft;
@@ -18,10 +20,16 @@ mod fence;
 mod format;
 mod hacf;
 mod haresources;
+mod ipvsadm;
 mod keepalived;
+mod ldirectord;
 mod network;
+mod pattern;
+mod piranha;
+mod pound;
 mod reasons;
 mod scripts;
+mod section;
 mod storage;
 mod text;
 mod time;
@@ -89,6 +97,10 @@ pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
         files.map(|(file, _)| *file).collect()
     };
     let mut draft = Draft::default();
+    // These come first: whether they were given decides what becomes of the resources that ran them.
+    of(Some(Format::Ldirectord)).into_iter().for_each(|file| ldirectord::read(&mut draft, file));
+    of(Some(Format::Ipvsadm)).into_iter().for_each(|file| ipvsadm::read(&mut draft, file));
+    let mut included = pound::read(&mut draft, &of(Some(Format::Pound)), &of(None))?;
     let mut scripts = Scripts::read(&mut draft, &of(Some(Format::Script)));
     let (hacf, haresources) = (of(Some(Format::HaCf)), of(Some(Format::HaResources)));
     let settings = match hacf.is_empty() && haresources.is_empty() {
@@ -138,7 +150,8 @@ pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
         }
     }
     let keepalived = of(Some(Format::Keepalived));
-    let included = keepalived::read(&mut draft, &keepalived, &of(None))?;
+    included.extend(keepalived::read(&mut draft, &keepalived, &of(None))?);
+    piranha::read(&mut draft, &of(Some(Format::Piranha)))?;
     drbd::read(&mut draft, &of(Some(Format::Drbd)))?;
     let authkeys = of(Some(Format::AuthKeys));
     for ((path, _), format) in files {

@@ -21,6 +21,8 @@ pub(crate) struct Vip {
     pub(crate) lan: usize,
     /// It lies outside the networks of the nodes' own addresses.
     pub(crate) outside: bool,
+    /// What the operator must put in place of this address, if it is a placeholder.
+    pub(crate) doubt: Option<&'static str>,
     /// Notes on how it is imported. They are reported only if it is in the cluster file in the end.
     pub(crate) remarks: Vec<Note>,
 }
@@ -32,7 +34,17 @@ impl Vip {
         place: &Place,
     ) -> Self {
         let (name, place) = ("vip".to_owned(), place.clone());
-        Self { name, address, prefix, interface, place, lan: 0, outside: false, remarks: vec![] }
+        Self {
+            name,
+            address,
+            prefix,
+            interface,
+            place,
+            lan: 0,
+            outside: false,
+            doubt: None,
+            remarks: vec![],
+        }
     }
 
     pub(crate) fn remark(&mut self, weight: Weight, place: &Place, why: String) {

@@ -44,6 +44,17 @@ pub(crate) fn lines<'a>(file: &str, text: &'a str) -> impl Iterator<Item = (Plac
     numbered(file, text).map(move |(place, line)| (place, bare(line)))
 }
 
+/// A line without its comment. A `#` in double quotes begins none.
+pub(crate) fn uncommented(line: &str) -> &str {
+    let (mut quoted, mut escaped) = (false, false);
+    let end = line.find(|c| {
+        quoted ^= c == '"' && !escaped;
+        escaped = c == '\\' && !escaped;
+        c == '#' && !quoted
+    });
+    line[..end.unwrap_or(line.len())].trim()
+}
+
 /// Each line with its place.
 pub(crate) fn numbered<'a>(file: &str, text: &'a str) -> impl Iterator<Item = (Place, &'a str)> {
     let place = move |number| Place::new(file, number);

@@ -2,13 +2,16 @@
 //!
 //! The checker accepts the result: settings that it refuses are left out, and noted with the
 //! checker's message. Placeholders are marked. [`network`] plans the ports, [`lists`]
-//! combines addresses, [`render`] writes the text, [`notes`] the comments at its end.
+//! combines addresses, [`render`] writes the text, [`notes`] the comments at its end. [`balancing`]
+//! and [`sections`] add balancers and proxies.
 
+mod balancing;
 mod lists;
 mod network;
 mod notes;
 mod refused;
 mod render;
+mod sections;
 mod timing;
 mod volumes;
 
@@ -23,7 +26,6 @@ use kodo_node::limits as node;
 use super::draft::{Draft, Fault, Group, Member, Note, Place, Weight};
 use network::Network;
 use refused::{refusal, validate};
-use render::render;
 
 /// Limit of addresses in `ping`.
 const PINGS: usize = kodo_netstack::limits::TARGETS;
@@ -75,9 +77,20 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
             "split the cluster into smaller ones",
         ));
     }
+    balancing::add_vips(&mut draft);
     drop_duplicates(&mut draft);
     drop_empty(&mut draft);
     if draft.nodes.is_empty() && draft.groups.is_empty() {
+        if let Some(Note { place, what, why, .. }) =
+            draft.notes.iter().find(|note| note.weight == Weight::Lost)
+        {
+            let what = format!("nothing can be imported: {what}: {why}");
+            return Err(Fault::new(
+                place,
+                what,
+                "correct the old files, or pass the cluster's other files too",
+            ));
+        }
         return Err(Fault::of_all(
             "the files define no node and no resource",
             "pass ha.cf with haresources, or cib.xml, or every node's keepalived.conf",
@@ -128,7 +141,8 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
     for Note { weight, place, what, why } in remarks {
         draft.say(weight, &place, &what, &why);
     }
-    let mut text = render(&draft, network);
+    let tables = balancing::sections(&mut draft);
+    let mut text = sections::with_accepted(&mut draft, network, tables);
     // Lost addresses and services come first. Notes of one kind follow the order of the files.
     let order = |note: &Note| (note.weight, note.place.clone());
     draft.notes.sort_by_cached_key(order);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::super::agents::{is_in, is_secret, is_word, no_place, recipe, setting};
+use super::super::balancer;
 use super::super::draft::{Failback, Group, Member, Service, Words, quoted};
 use super::super::haresources;
 use super::super::network::{Interface, Vip};
@@ -300,6 +301,9 @@ impl<'a> Reader<'a> {
         let class = node.attribute("class").unwrap_or("");
         if class == "stonith" {
             self.fence(node, id);
+            return None;
+        }
+        if balancer::replaces(self.draft, kind, &node.place) {
             return None;
         }
         if is_drbd(kind) {

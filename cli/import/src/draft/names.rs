@@ -31,7 +31,12 @@ pub(super) fn unused(name: &str, taken: impl Fn(&str) -> bool) -> String {
 
 /// A string in TOML.
 pub(crate) fn quoted(word: impl fmt::Display) -> String {
-    format!("\"{word}\"")
+    let escape = |c: char| match c {
+        '"' | '\\' => format!("\\{c}"),
+        c if c.is_control() => format!("\\u{:04x}", u32::from(c)),
+        c => c.to_string(),
+    };
+    format!("\"{}\"", word.to_string().chars().map(escape).collect::<String>())
 }
 
 /// A list of strings in TOML.

@@ -74,7 +74,8 @@ pub(super) fn table(out: &mut String, list: &[&Vip]) {
         }
     };
     let _ = writeln!(out, "\n[[vip]]   # {}\nname = \"{}\"", first.place, first.name);
-    let _ = writeln!(out, "address = {value}");
+    let mark = list.iter().find_map(|vip| vip.doubt).map(|doubt| format!("   # REPLACE: {doubt}"));
+    let _ = writeln!(out, "address = {value}{}", mark.unwrap_or_default());
     if first.outside {
         let why = "outside the networks of the nodes' own addresses";
         let _ = writeln!(out, "lan = {}   # {why}", first.lan + 1);

@@ -1,6 +1,6 @@
 //! Runs the checker on parts of a draft, and removes with a note what it refuses.
 
-use kodo_config::{Cluster, Secret, Severity};
+use kodo_config::{Cluster, Diagnostic, Secret, Severity};
 
 use super::super::draft::{Draft, Group, Place, Words};
 use super::super::time::Time;
@@ -13,17 +13,18 @@ const SHORTER: [Time; 4] = [Time(20_000), Time(15_000), Time(10_000), Time(5_000
 
 /// Runs the checker on the cluster file of a draft. Returns its first error.
 pub(super) fn validate(draft: &Draft, network: &Network) -> Result<(), String> {
+    first_error(&render(draft, network)).map_or(Ok(()), |error| Err(error.message))
+}
+
+/// The checker's first error in a cluster file.
+pub(super) fn first_error(text: &str) -> Option<Diagnostic> {
     // The operator writes the password files later.
     let load = |secret, name: &str| match secret {
         Secret::Password => Ok("placeholder".to_owned()),
         _ => Err(format!("{name} is not read")),
     };
-    let parsed = Cluster::parse("cluster.toml", &render(draft, network), &load);
-    parsed.map(drop).map_err(|items| {
-        let mut items = items.into_iter();
-        let error = items.find(|item| item.severity == Severity::Error);
-        error.map_or_else(String::new, |error| error.message)
-    })
+    let items = Cluster::parse("cluster.toml", text, &load).err()?;
+    items.into_iter().find(|item| item.severity == Severity::Error)
 }
 
 pub(super) fn refusal(why: &str) -> String {

@@ -18,6 +18,8 @@ use super::{lists, timing};
 /// Placeholders for keys. `kodo check` recognises them by their first words.
 const NO_KEY: &[u8; 32] = b"kodo import, not a key. Replace.";
 const NO_WITNESS_KEY: &[u8; 32] = b"kodo import, not a witness key. ";
+/// A placeholder for a token's hash. No token has it.
+const NO_TOKEN: &[u8; 32] = b"kodo import, no token. Replace. ";
 
 /// A network for documentation (RFC 5737). No real BMC answers at a placeholder in it.
 const UNROUTED: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
@@ -77,6 +79,14 @@ pub(super) fn render(draft: &Draft, network: &Network) -> String {
             hex(NO_WITNESS_KEY),
         );
     }
+    let _ = write!(
+        out,
+        "\n[admin]\ntls = \"required\"   # `kodo keygen --tls cluster.toml` creates the certificates\n\
+         \n[[admin.token]]\nname = \"operator\"\n\
+         # REPLACE: a placeholder. `kodo keygen --token operator` prints a token and its hash\n\
+         sha256 = \"{}\"\n",
+        hex(NO_TOKEN),
+    );
     if draft.watchdog {
         // PID 1 feeds the watchdog once per keepalive, so its timeout must outlast a few of them.
         let beat = draft.timing.as_ref().map(timing::keepalive);
@@ -94,7 +104,7 @@ pub(super) fn render(draft: &Draft, network: &Network) -> String {
         machine(&mut out, draft, network, index, node);
         fences(&mut out, draft, node, &mut taken);
     }
-    let mut ports = Vec::new();
+    let mut ports: Vec<u16> = draft.proxies.iter().map(|proxy| proxy.port).collect();
     for parts in draft.groups.iter().flat_map(|it| it.members.chunk_by(Member::is_listed_with)) {
         match &parts[0] {
             Member::Vip(_) => {

@@ -88,7 +88,7 @@ fn files_that_are_not_read_name_the_command_that_gives_the_right_one() {
         ),
         ("<cluster name=\"x\"><clusternodes/></cluster>", "cman", "cibadmin -Q"),
         ("<html/>", "not a CIB", "cibadmin -Q"),
-        ("virtual=10.0.0.9:80\n\treal=10.0.0.10:80 gate\n", "ldirectord", "haresources"),
+        ("IP Virtual Server version 1.2.1 (size=4096)\n", "ipvsadm -L", "--save -n"),
         ("schema = 1\n[cluster]\nname = \"x\"\n", "already a cluster file", "kodo check"),
         ("127.0.0.1 localhost\n10.0.0.1 ash\n", "not recognised", "ha.cf"),
         ("hello\n", "not recognised", "ha.cf"),

@@ -200,13 +200,13 @@ fn no_command_line_reaches_the_file() {
 #[test]
 fn each_line_of_a_block_that_has_no_place_is_named() {
     let conf =
-        "virtual_server 10.0.0.7 80 {\n lb_algo rr\n real_server 10.0.0.8 80 {\n weight 7\n }\n}\n"
+        "virtual_server fwmark 7 {\n lb_algo rr\n real_server 10.0.0.8 80 {\n weight 7\n }\n}\n"
             .to_owned()
             + &instance("track_script {\n chk_it\n }");
     has(
         &notes_of(&[("keepalived.conf", &conf)]).join("\n"),
         &[
-            "keepalived.conf:1: virtual_server 10.0.0.7 80: lb_algo rr; real_server 10.0.0.8 80 { weight 7; }",
+            "keepalived.conf:1: virtual_server fwmark 7: lb_algo rr; real_server 10.0.0.8 80 { weight 7; }",
             "keepalived.conf:10: track_script: chk_it",
         ],
     );

@@ -1,5 +1,6 @@
 //! Imports realistic files and checks the resulting cluster file.
 
+mod balancers;
 mod fences;
 mod formats;
 mod heartbeat;
@@ -8,6 +9,7 @@ mod lists;
 mod media;
 mod networks;
 mod pacemaker;
+mod pound;
 mod properties;
 mod recognition;
 mod samples;
@@ -78,6 +80,17 @@ fn nodes_of(files: Files<'_>) -> Vec<String> {
 
 fn cluster_of(files: Files<'_>) -> Cluster {
     made(&sources(files), &Known::default()).expect("a cluster file").1
+}
+
+/// The tables of one kind and those below them, each on one line, without quotes and comments.
+fn tables(text: &str, kind: &str) -> Vec<String> {
+    let table = |block: &str| {
+        let mut lines = block.lines().map(|line| line.split("   # ").next().unwrap_or(line));
+        let path: Vec<&str> = lines.next()?.trim_matches(['[', ']']).split('.').collect();
+        let keys = lines.map(|line| format!(" {}", line.replacen(" = ", "=", 1).replace('"', "")));
+        (path[0] == kind).then(|| format!("{}:{}", path[path.len() - 1], keys.collect::<String>()))
+    };
+    text.split("\n\n").filter_map(table).collect()
 }
 
 #[track_caller]

@@ -90,6 +90,8 @@ fn typed(file: &Source, ways: &[u8]) -> Vec<u8> {
         out += &match way {
             0 => format!("{line}  \t "),
             1 => format!("\t {line}"),
+            // Spaces in a balancer's strings are content.
+            2 if line.contains('"') && file.path.contains(".cf") => line.replacen(' ', " \t", 1),
             2 if !is_xml => line.replace('\t', "    ").replace(' ', " \t"),
             3 if !is_xml && !is_crm && !line.ends_with('\\') => {
                 format!("{line} # a word, {{ \" and 10.0.0.1")

@@ -7,14 +7,10 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
 use super::samples::{ours, sources};
-use super::{fault_of, has, made, nodes_of};
-
-const POUND: &str = "Alive 30\nListenHTTP\n Address 10.1.0.9\n Port 80\n Service\n  BackEnd\n   \
-                     Address 10.1.0.21\n   Port 8080\n  End\n End\nEnd\n";
+use super::{fault_of, has, made, nodes_of, tables};
 
 /// Files of other programs. Many have lines that are valid in a supported format.
 const FOREIGN: &[&str] = &[
-    POUND,
     "User \"proxy\"\nGroup \"proxy\"\nService\nBackEnd\nAddress 10.1.0.21\nPort 81\nEnd\nEnd\n",
     "nameserver 10.1.0.1\nnameserver fd00::1\nsearch example.org\n",
     "server 10.1.0.1 iburst\nallow 10.1.0.0/24\nrestrict ::1\n",
@@ -29,8 +25,24 @@ const FOREIGN: &[&str] = &[
     "/dev/sda1 / ext4 defaults 0 1\n/srv 10.1.0.0/24(rw)\n",
     "root:x:0:0::/root:/bin/sh\ndaemon:*:19000:0:99999:7:::\n",
     "<configuration><appender name=\"a\"/></configuration>\n",
-    "serial_no = 4\nprimary = 10.1.0.11\nvirtual web {\n address = 10.1.0.9 eth0:1\n}\n",
-    "-A -t 10.1.0.9:80 -s rr\n-a -t 10.1.0.9:80 -r 10.1.0.21:80 -g\n",
+    "*filter\n-A INPUT -p tcp -j ACCEPT\n-A OUTPUT -t nat -j DROP\nCOMMIT\n",
+    "virtual = hash:/etc/postfix/virtual\nrelayhost = 10.1.0.1\n",
+    "primary = 10.1.0.11\nbackup = 10.1.0.12\nservice = ldap\n",
+    "Listen 80\nInclude ports.conf\n<VirtualHost *:80>\n</VirtualHost>\n",
+    "HTTPListeners:\n  - Address: 10.1.0.9\n    Port: 80\n",
+];
+
+/// The usual file name of each format.
+const NAMES: &str = "ha.cf haresources authkeys keepalived.conf a.res cib.xml ldirectord.cf lvs.cf \
+                     pound.cfg ipvsadm.rules";
+
+/// The files of balancers among the samples, with the beginning of their virtual addresses.
+const BALANCERS: [(&str, &str); 5] = [
+    ("made-ldirectord-heartbeat/ldirectord.cf", "172.20.4.100/"),
+    ("made-ipvsadm/ipvsadm.rules", "172.21.0.3"),
+    ("made-piranha/lvs.cf", "172.22.9.200/"),
+    ("made-pound-2/pound.cfg", "172.24.1.20/"),
+    ("made-pound-4/pound.cfg", "172.25.2.40/"),
 ];
 
 /// A complete configuration, to which the foreign file is added.
@@ -45,15 +57,6 @@ fn is_refused(name: &str, bytes: &[u8]) -> bool {
         let fault = import(&files, &Known::default()).err();
         fault.is_some_and(|fault| fault.to_string().starts_with(&format!("{name}:")))
     })
-}
-
-#[test]
-fn load_balancers_are_refused_by_their_name() {
-    for name in ["pound.cfg", "haresources", "ha.cf"] {
-        has(&fault_of(&[(name, POUND)]), &[":2: this is Pound's configuration"]);
-    }
-    has(&fault_of(&[("lvs.cf", FOREIGN[15])]), &["Piranha"]);
-    has(&fault_of(&[("rules", FOREIGN[16])]), &["ipvsadm"]);
 }
 
 #[test]
@@ -75,7 +78,9 @@ fn the_files_in_etc_of_this_host_are_refused() {
         // A script is recognised, and then reported as unused.
         let bytes = std::fs::read(entry.path()).ok().filter(|bytes| !bytes.starts_with(b"#!"));
         if let Some(bytes) = bytes.filter(|_| name != "drbd.conf") {
-            assert!(is_refused(&name, &bytes), "/etc/{name}");
+            for given in [&name, "ldirectord.cf", "lvs.cf", "pound.cfg", "ipvsadm.rules"] {
+                assert!(is_refused(given, &bytes), "/etc/{name} as {given}");
+            }
             count += 1;
         }
     }
@@ -88,7 +93,7 @@ fn the_name_of_another_format_does_not_change_how_a_file_is_read() {
         let files = sources(&case);
         let hash = |files: &[Source]| made(files, &Known::default()).map(|it| it.1.file_hash());
         let expected = hash(&files);
-        for name in ["ha.cf", "haresources", "authkeys", "keepalived.conf", "a.res", "cib.xml"] {
+        for name in NAMES.split(' ') {
             let mut renamed = files.clone();
             renamed.iter_mut().zip(1..).for_each(|(file, at)| file.path = format!("{at}/{name}"));
             assert_eq!(hash(&renamed), expected, "{} as {name}", case.display());
@@ -108,5 +113,30 @@ proptest! {
         let picked: Vec<&str> = picks.iter().map(|pick| *pick.get(&lines)).collect();
         prop_assert!(is_refused("other.conf", text.as_bytes()));
         prop_assert!(is_refused("other.conf", picked.join("\n").as_bytes()));
+    }
+
+    /// Any part of a balancer's file is read as that format or refused: no word of it becomes a node,
+    /// and no server a VIP.
+    #[test]
+    fn no_other_reader_takes_a_part_of_a_balancers_file(
+        (case, vips) in select(&BALANCERS[..]),
+        name in select(&["other.conf", "ldirectord.cf", "lvs.cf", "pound.cfg", "ha.cf", "a.res"][..]),
+        kept in vec(prop::bool::weighted(0.8), 64),
+    ) {
+        let path = format!("{}/samples/{case}", env!("CARGO_MANIFEST_DIR"));
+        let text = std::fs::read_to_string(path).expect("a sample");
+        // Without the line that opens its block, a server's address is that of the outer block.
+        let opens = |line: &str| line.contains("server ") || line.to_lowercase().contains("backend");
+        let lines = text.lines().zip(kept).filter(|(line, is_kept)| *is_kept || opens(line));
+        let lines = lines.map(|(line, _)| line);
+        let text = lines.collect::<Vec<_>>().join("\n");
+        if let Ok((made, cluster)) = made(&super::sources(&[(name, &text)]), &Known::default()) {
+            let nodes: Vec<_> = cluster.nodes.iter().map(|node| node.name.as_str()).collect();
+            prop_assert_eq!(nodes, ["node1", "node2"]);
+            for vip in tables(&made.text, "vip") {
+                let is_placeholder = vip.contains("name=gateway") || vip.contains("192.0.2.100/");
+                prop_assert!(is_placeholder || vip.contains(vips), "{vip} from\n{text}");
+            }
+        }
     }
 }

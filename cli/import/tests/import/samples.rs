@@ -6,6 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use kodo_config::admin::TlsMode;
 use kodo_import::{Known, Source};
 
 use super::made;
@@ -37,6 +38,13 @@ pub(crate) fn sources(case: &Path) -> Vec<Source> {
         bytes: fs::read(&path).expect("its bytes"),
     };
     files.into_iter().map(source).collect()
+}
+
+/// The cluster file of one of our configurations, and its notes, one on each line.
+pub(crate) fn named(name: &str) -> (String, String) {
+    let case = ours().into_iter().find(|case| case.ends_with(name)).expect("a sample");
+    let (made, _) = made(&sources(&case), &Known::default()).expect("a cluster file");
+    (made.text, made.notes.iter().map(|note| format!("{note}\n")).collect())
 }
 
 #[test]
@@ -94,9 +102,20 @@ fn damaged_files_give_a_result_or_a_reason() {
 }
 
 #[test]
+fn every_import_requires_tls() {
+    for case in ours() {
+        let (_, cluster) = made(&sources(&case), &Known::default()).expect("a cluster file");
+        assert_eq!(cluster.admin.map(|admin| admin.tls.mode), Some(TlsMode::Required));
+    }
+}
+
+#[test]
 fn without_the_old_times_an_import_has_those_of_its_profile() {
     for case in ours() {
         let text = made(&sources(&case), &Known::default()).expect("a cluster file").0.text;
+        if !text.contains("\n[timing]") {
+            continue;
+        }
         let tables: Vec<_> = text.split("\n\n").filter(|it| !it.starts_with("[timing]")).collect();
         let cluster = kodo_config::Cluster::parse("", &tables.join("\n\n"), &super::passwords);
         assert_eq!(cluster.expect("a sound file").timing.deadtime.as_millis(), 215, "{text}");

@@ -26,6 +26,13 @@ pub const OLD: Target = Target {
         b"rule -inf: #uname ne a",
         b"virtual_ipaddress {",
         b"}",
+        b"virtual_server 10.0.0.9 80 {",
+        b"\n\treal=10.0.0.1->10.0.0.4:81 masq 0\n",
+        b"\n-a -t 10.0.0.9:80 -r [fd00::1]:80 -i\n",
+        b"\nService\n",
+        b"\nEnd\n",
+        b"\nURL \"(\"\n",
+        b"\nInclude \"pound.cfg\"\n",
         b" drbddisk Filesystem::/dev/drbd0::/srv ",
         b"stonith_host * external/ipmi a 10.0.0.8 u p lan",
         b"<primitive id=\"\" class=\"ocf\" type=\"IPaddr2\">",
@@ -42,8 +49,19 @@ pub const OLD: Target = Target {
     inputs: 400,
 };
 
-const NAMES: [&str; 7] =
-    ["authkeys", "cib.xml", "ha.cf", "haresources", "keepalived.conf", "crm.txt", "data.res"];
+const NAMES: [&str; 11] = [
+    "authkeys",
+    "cib.xml",
+    "ha.cf",
+    "haresources",
+    "keepalived.conf",
+    "crm.txt",
+    "data.res",
+    "ldirectord.cf",
+    "ipvsadm.rules",
+    "lvs.cf",
+    "pound.cfg",
+];
 
 /// An imported cluster file must pass the checker, and an error must contain a remedy.
 fn run(bytes: &[u8]) {

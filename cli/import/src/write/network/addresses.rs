@@ -20,7 +20,7 @@ pub(super) fn assign(network: &mut Network, draft: &mut Draft, gateway: Option<I
     let others = draft.vips().map(|vip| vip.address).chain(bmcs).chain(routers).chain(pings);
     let others: BTreeSet<IpAddr> = others.collect();
     let known = network.ports.iter().flat_map(|port| &port.known).map(|(own, _)| own.address);
-    network.taken = known.chain(others.iter().copied()).collect();
+    network.taken = known.chain(others.iter().copied()).chain(draft.servers()).collect();
     for at in 0..network.ports.len() {
         let mut used = network.nets();
         used.extend(network.taken.iter().copied().map(Net::host));

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use super::super::super::balancer::{Balancer, Forward};
 use super::super::super::draft::{Draft, Member, Weight};
 use super::super::super::network::{Interface, Vip};
 use super::subnet::is_unicast;
@@ -99,23 +100,44 @@ fn networks(
     used.extend(foreign.map(|vip| Net::host(vip.address)));
     let media = draft.media.iter().filter(|it| interface.is_some() && is_here(&it.interface));
     let own: Vec<IpAddr> = media.flat_map(|it| &it.addresses).map(|own| own.address).collect();
+    // Direct routing reaches only servers on the VIP's LAN.
+    let direct = draft.balancers.iter().filter(|it| it.forward() == Forward::Direct);
+    let direct = direct.filter(|it| new.iter().any(|vip| vip.address == it.address));
+    let servers: Vec<IpAddr> = direct.flat_map(Balancer::addresses).collect();
     for v4 in [true, false] {
         let is_bare = |address: &IpAddr| address.is_ipv4() == v4 && !is_in(&nets, *address);
         let bare: Vec<IpAddr> = new.iter().map(|vip| vip.address).filter(is_bare).collect();
         let with_own: Vec<IpAddr> = bare.iter().chain(&own).copied().filter(is_bare).collect();
+        let with_servers: Vec<IpAddr> =
+            with_own.iter().chain(&servers).copied().filter(is_bare).collect();
         for address in &bare {
             // More networks than ports cannot be used, and each guess takes time.
             if is_in(&nets, *address) || nets.len() > super::PORTS {
                 continue;
             }
-            let choices = [&with_own[..], &bare, &[*address]];
+            let choices = [&with_servers[..], &with_own, &bare, &[*address]];
             let net = choices.iter().find_map(|addresses| Net::around(addresses, &used));
             nets.extend(net);
             used.extend(net);
         }
     }
     nets.sort_by_cached_key(|net| (!net.is_v4(), new.iter().position(|it| net.holds(it.address))));
+    let is_near =
+        |server: &IpAddr| vips.iter().any(|it| Net::usual(it.address, it.prefix).holds(*server));
+    let far = servers.into_iter().filter(|server| !is_near(server) && !is_in(&nets, *server));
+    nets.extend(server_networks(far.collect(), used));
     nets
+}
+
+/// Guesses further networks of a LAN, for its real servers that are far from all VIPs.
+fn server_networks(mut servers: Vec<IpAddr>, mut used: Vec<Net>) -> Vec<Net> {
+    let known = used.len();
+    for _ in 0..super::PORTS {
+        servers.retain(|server| !used.iter().any(|net| net.holds(*server)));
+        let Some(first) = servers.first() else { break };
+        used.extend(Net::around(&servers, &used).or_else(|| Net::around(&[*first], &used)));
+    }
+    used.split_off(known)
 }
 
 /// Chooses a VIP's LAN. `complete`: no LAN was left out. Returns whether there is one.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use super::super::super::balancer::Forward;
 use super::super::super::draft::{Draft, Member, Place};
 use super::super::super::network::Route;
 use super::super::refused::{refusal, validate_nodes};
@@ -128,8 +129,20 @@ fn note_permanent(draft: &mut Draft, route: &Route) {
 }
 
 /// Turns forwarding on between the LANs of a group, if the files show that the old nodes forwarded.
-/// A guess could open an inside network.
+/// A guess could open an inside network. NAT needs it on the port to its servers.
 pub(crate) fn forward(network: &mut Network, draft: &mut Draft) {
+    let nat = draft.balancers.iter().filter(|balancer| balancer.forward() == Forward::Nat);
+    for balancer in nat {
+        for server in balancer.addresses() {
+            let reaches = |port: &Port| {
+                let mut routes = port.routes.iter().filter_map(|route| route.to);
+                port.holds(server) || routes.any(|to| to.contains(server))
+            };
+            if let Some(port) = network.ports.iter_mut().find(|port| reaches(port)) {
+                port.forward.get_or_insert_with(|| balancer.place.clone());
+            }
+        }
+    }
     for group in draft.groups.clone() {
         let vips = group.members.iter().filter_map(Member::vip);
         let lans: BTreeSet<usize> = vips.map(|vip| vip.lan).collect();
@@ -140,6 +153,10 @@ pub(crate) fn forward(network: &mut Network, draft: &mut Draft) {
         if let Some(place) = &draft.forwards {
             lans.iter().for_each(|lan| network.ports[*lan].forward = Some(place.clone()));
             let why = "it is turned on, without the old packet filter and NAT rules: kodo has none";
+            draft.guessed(&group.place, &what, why);
+        } else if lans.iter().any(|lan| network.ports[*lan].forward.is_some()) {
+            let why = "it is on only for packets from the servers' LAN, as a balancer's NAT \
+                       requires: kodo has no packet filter";
             draft.guessed(&group.place, &what, why);
         } else {
             let why = "it is off, because the files do not show it: if the old nodes were \

@@ -23,6 +23,13 @@ impl Net {
         Self::of(address, if address.is_ipv4() { 32 } else { 128 })
     }
 
+    /// The network with this prefix length, or with the usual one if that is unknown or a host's.
+    pub(crate) fn usual(address: IpAddr, prefix: Option<u8>) -> Self {
+        let usual = if address.is_ipv4() { 24 } else { 64 };
+        let is_network = |prefix: &u8| *prefix < Self::host(address).of.prefix;
+        Self::of(address, prefix.filter(is_network).unwrap_or(usual))
+    }
+
     /// Guesses a network that contains all of these addresses and overlaps none of `others`: one of
     /// the usual size, else a larger one, else a smaller one.
     pub(crate) fn around(addresses: &[IpAddr], others: &[Self]) -> Option<Self> {

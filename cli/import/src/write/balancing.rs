@@ -1,0 +1,123 @@
+//! Connects balancers and proxies to VIPs, and adds the VIPs that their files only imply.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use super::super::balancer::Forward;
+use super::super::draft::{Draft, Group, Member, Place, quoted};
+use super::super::network::Vip;
+use super::super::section::Section;
+use super::network::Net;
+
+/// The VIP of a listener on all addresses, in a network for documentation (RFC 5737).
+const PLACEHOLDER: [u8; 4] = [192, 0, 2, 100];
+
+const NO_VIP: &str = "no VIP that is imported has its address: add that to the cluster's old files";
+
+/// Makes a group of the services' addresses, unless other files define the VIPs. In that case, a
+/// service at another address never got clients, and is left out.
+pub(super) fn add_vips(draft: &mut Draft) {
+    if draft.vips().next().is_none() {
+        let balancers = draft.balancers.iter().map(|it| (it.address, &it.place));
+        let proxies = draft.proxies.iter().map(|it| (it.address, &it.section.place));
+        let (mut seen, mut vips) = (BTreeSet::new(), Vec::new());
+        for (address, place) in balancers.chain(proxies) {
+            if !address.is_unspecified() && seen.insert(address) {
+                vips.push(Vip::new((address, None), None, place));
+            }
+        }
+        if let Some(proxy) = draft.proxies.first().filter(|_| vips.is_empty()) {
+            let vip = Vip::new((PLACEHOLDER.into(), Some(24)), None, &proxy.section.place);
+            let doubt = Some("a placeholder; the old listener used all of its machine's addresses");
+            vips.push(Vip { doubt, ..vip });
+        }
+        if let Some(place) = vips.first().map(|vip| vip.place.clone()) {
+            let members = vips.into_iter().map(Member::Vip).collect();
+            let group = Group { name: draft.fresh("front"), place, members, ..Group::default() };
+            draft.group(group);
+        }
+    }
+    for balancer in std::mem::take(&mut draft.balancers) {
+        match group_of(draft, balancer.address) {
+            Some(_) => draft.balancers.push(balancer),
+            None => draft.lost(&balancer.place, &balancer.was(), NO_VIP),
+        }
+    }
+    add_gateways(draft);
+}
+
+fn group_of(draft: &Draft, address: IpAddr) -> Option<usize> {
+    let has = |member: &Member| member.vip().is_some_and(|vip| vip.address == address);
+    draft.groups.iter().position(|group| group.members.iter().any(has))
+}
+
+/// With NAT, the servers' answers must pass the active node. Adds a VIP as their gateway, if they
+/// are in a network that the files do not show.
+fn add_gateways(draft: &mut Draft) {
+    let taken: BTreeSet<IpAddr> = draft.servers().collect();
+    for balancer in draft.balancers.clone().iter().filter(|it| it.forward() == Forward::Nat) {
+        let Some(home) = group_of(draft, balancer.address) else { continue };
+        for server in &balancer.servers {
+            let address = server.at.address;
+            let near =
+                draft.vips().filter(|vip| Net::usual(vip.address, vip.prefix).holds(address));
+            let near: Vec<IpAddr> = near.map(|vip| vip.address).collect();
+            let is_routed =
+                draft.routes.iter().filter_map(|it| it.to).any(|to| to.contains(address));
+            let why = if near == [balancer.address] {
+                "its servers are in the VIP's own network: with NAT their gateway must be a VIP, \
+                 and clients in that network get no answers"
+            } else if is_routed || near.iter().any(|vip| group_of(draft, *vip) == Some(home)) {
+                continue;
+            } else if near.is_empty() {
+                let net = Net::usual(address, None);
+                let Some(gateway) = net.free(&taken).next() else { continue };
+                draft.groups[home].members.push(gateway_vip(gateway, net, &server.place));
+                "with NAT, its servers need a VIP as their gateway: one is added, marked REPLACE"
+            } else {
+                "the VIP in its servers' network is in another group: with NAT, both must move \
+                 together"
+            };
+            draft.guessed(&balancer.place, &balancer.was(), why);
+        }
+    }
+}
+
+fn gateway_vip(address: IpAddr, net: Net, place: &Place) -> Member {
+    let vip = Vip::new((address, Some(net.of.prefix)), None, place);
+    let doubt = Some("the real servers' default gateway, and its prefix length");
+    Member::Vip(Vip { name: "gateway".to_owned(), doubt, ..vip })
+}
+
+/// The tables of all balancers and proxies, each with its name and its VIP.
+pub(super) fn sections(draft: &mut Draft) -> Vec<Section> {
+    let vips: Vec<Vip> = draft.vips().cloned().collect();
+    let balancers = draft.balancers.iter().map(|it| {
+        let protocol = if it.udp { "udp" } else { "tcp" };
+        let name = it.name.clone().unwrap_or_else(|| format!("{protocol}-{}", it.port));
+        (it.address, name, it.section())
+    });
+    let proxies = draft
+        .proxies
+        .iter()
+        .map(|it| (it.address, format!("proxy-{}", it.port), it.section.clone()));
+    let mut sections = Vec::new();
+    for (address, name, section) in balancers.chain(proxies).collect::<Vec<_>>() {
+        let is_any = address.is_unspecified();
+        let mut homes: Vec<&Vip> =
+            vips.iter().filter(|vip| is_any || vip.address == address).collect();
+        homes.dedup_by_key(|vip| &vip.name);
+        if homes.is_empty() {
+            draft.lost(&section.place, &section.was, NO_VIP);
+        }
+        for home in homes {
+            let mut keys = vec![("name", quoted(draft.fresh(&name))), ("vip", quoted(&home.name))];
+            if !is_any && vips.iter().filter(|vip| vip.name == home.name).count() > 1 {
+                keys.push(("address", quoted(address)));
+            }
+            keys.extend_from_slice(&section.keys);
+            sections.push(Section { keys, ..section.clone() });
+        }
+    }
+    sections
+}
