@@ -53,7 +53,9 @@ pub(crate) fn is_saved(text: &str) -> bool {
     let lines = text::lines("", text).filter(|(_, line)| !line.is_empty());
     let lines: Vec<Options<'_>> = lines.map(|(_, line)| options(line)).collect();
     let count = |command: &str| {
-        let is_rule = |line: &&Options<'_>| line.len() > 1 && line[0] == (command, "") && is_in(SERVICES, line[1].0)
+        let is_rule = |line: &&Options<'_>| {
+            line.len() > 1 && line[0] == (command, "") && is_in(SERVICES, line[1].0)
+        };
         lines.iter().filter(is_rule).count()
     };
     count("-A") > 0 && 2 * (count("-A") + count("-a")) > lines.len()
