@@ -1,0 +1,85 @@
+//! An alert: the events of one incident, named after the most important one.
+
+use kodo_api::{Event, EventKind};
+
+use crate::{limits, text};
+
+/// How urgent an alert is. The numbers are those of `kodoAlertSeverity` in the MIB.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Severity {
+    Info = 1,
+    Warning = 2,
+    Critical = 3,
+}
+
+impl Severity {
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Severity::Info => "info",
+            Severity::Warning => "warning",
+            Severity::Critical => "critical",
+        }
+    }
+}
+
+/// The kinds of alerts, the most important first, each with the number of its notification in the
+/// MIB.
+pub(crate) const KINDS: [(EventKind, Severity, u32); 16] = [
+    (EventKind::SplitBrain, Severity::Critical, 1),
+    (EventKind::GroupDown, Severity::Critical, 2),
+    (EventKind::Failover, Severity::Critical, 3),
+    (EventKind::NoQuorum, Severity::Critical, 4),
+    (EventKind::NodeDead, Severity::Critical, 5),
+    (EventKind::NodeFenced, Severity::Critical, 6),
+    (EventKind::ServiceFailed, Severity::Warning, 7),
+    (EventKind::VolumeDegraded, Severity::Warning, 8),
+    (EventKind::ServerDown, Severity::Warning, 9),
+    (EventKind::PathDown, Severity::Warning, 10),
+    (EventKind::NodeLeft, Severity::Info, 11),
+    (EventKind::NodeUp, Severity::Info, 12),
+    (EventKind::ServiceRecovered, Severity::Info, 13),
+    (EventKind::ServerUp, Severity::Info, 14),
+    (EventKind::PathUp, Severity::Info, 15),
+    (EventKind::AlertTest, Severity::Info, 16),
+];
+
+/// The place of a kind in [`KINDS`], if it causes alerts.
+pub(crate) fn rank(kind: EventKind) -> Option<usize> {
+    KINDS.iter().position(|(known, ..)| *known == kind)
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Alert {
+    pub(crate) cluster: String,
+    /// The most important event.
+    pub(crate) event: Event,
+    pub(crate) severity: Severity,
+    /// The number of its SNMP notification.
+    pub(crate) notification: u32,
+    /// The first events of the incident, oldest first.
+    pub(crate) events: Vec<Event>,
+}
+
+impl Alert {
+    /// `None` if `event` is not of a kind that causes alerts.
+    pub(crate) fn new(cluster: &str, event: &Event, events: &[Event]) -> Option<Alert> {
+        let (_, severity, notification) = KINDS[rank(event.kind)?];
+        let events = events.iter().take(limits::LISTED).cloned().collect();
+        Some(Alert { cluster: cluster.into(), event: event.clone(), severity, notification, events })
+    }
+
+    /// The same for every try, so that a receiver can discard duplicates.
+    pub(crate) fn id(&self) -> String {
+        format!("{}-{}-{}", self.event.node, self.event.boot, self.event.seq)
+    }
+
+    pub(crate) fn kind(&self) -> String {
+        text::word(self.event.kind)
+    }
+
+    /// The alert in one line.
+    pub(crate) fn summary(&self) -> String {
+        let Event { node, text, .. } = &self.event;
+        text::line(&format!("[{}] {} ({node}): {text}", self.cluster, self.kind()))
+    }
+}

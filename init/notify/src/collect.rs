@@ -1,0 +1,149 @@
+//! Decides which events become an alert, and whether this node sends it. No I/O, and no clock.
+//!
+//! The cluster sends one alert for an incident, without a message between the nodes. An event that
+//! one node logs is sent by that node. What all survivors observe is sent by the first live member
+//! of the view. The end of a problem is sent by the node that sent the problem, so a boot causes no
+//! alert.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use kodo_api::{ClusterRole, Event, EventKind, PathState, Status};
+
+use crate::alert::{Alert, rank};
+use crate::limits;
+
+/// The rank of a problem's kind, its subject and its peer.
+type Problem = (Option<usize>, String, String);
+
+#[derive(Default)]
+pub(crate) struct Collector {
+    batch: Vec<Event>,
+    /// When the first and the last event that can cause an alert arrived.
+    arrived: Option<(Instant, Instant)>,
+    /// The problems that this node has sent. The cluster file bounds their number.
+    open: BTreeSet<Problem>,
+}
+
+impl Collector {
+    pub(crate) fn add(&mut self, event: Event, now: Instant) {
+        let is_cause = rank(event.kind).is_some();
+        let is_detail = matches!(
+            event.kind,
+            EventKind::CarrierLost | EventKind::GroupStarted | EventKind::GroupStopped
+        );
+        if is_cause {
+            self.arrived = Some((self.arrived.map_or(now, |(first, _)| first), now));
+        } else if !is_detail || self.arrived.is_none() {
+            return;
+        }
+        self.batch.push(event);
+        if self.batch.len() > limits::BATCH {
+            let importance = |at: &usize| rank(self.batch[*at].kind).unwrap_or(usize::MAX);
+            let least = (0..self.batch.len()).max_by_key(importance);
+            self.batch.remove(least.unwrap_or_default());
+        }
+    }
+
+    /// Whether [`Collector::close`] should be called.
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
+        self.arrived.is_some_and(|(first, last)| {
+            let quiet = now - last >= limits::QUIET;
+            // A node that has left is about to power off.
+            quiet || now - first >= limits::BUSY_WAIT || self.has(EventKind::NodeLeft)
+        })
+    }
+
+    pub(crate) fn has(&self, kind: EventKind) -> bool {
+        self.batch.iter().any(|event| event.kind == kind)
+    }
+
+    /// Ends the collection, unless a failover may be about to follow. `others` are recent events of
+    /// all nodes; they matter only for a split brain.
+    pub(crate) fn close(&mut self, status: &Status, others: &[Event], now: Instant) -> Option<Alert> {
+        let (first, _) = self.arrived?;
+        if now - first < limits::VERDICT_WAIT && self.awaits_verdict(status) {
+            return None;
+        }
+        self.arrived = None;
+        let batch = std::mem::take(&mut self.batch);
+        let mut causes = Vec::new();
+        for (at, event) in batch.iter().enumerate() {
+            let sends = match ended_by(event) {
+                // Servers of one balancer have the same subject, so theirs stays open.
+                Some(problem) if event.kind == EventKind::ServerUp => self.open.contains(&problem),
+                Some(problem) => self.open.remove(&problem),
+                // A path to a node that boots works one way for a moment.
+                None if event.kind == EventKind::PathDown
+                    && batch[at..].iter().any(|it| ended_by(it) == Some(problem(event))) =>
+                {
+                    false
+                }
+                None if rank(event.kind).is_some() && is_sender(event, status, others) => {
+                    self.open.insert(problem(event)) || event.kind != EventKind::PathDown
+                }
+                None => false,
+            };
+            causes.extend(sends.then_some(event));
+        }
+        let cause = causes.into_iter().min_by_key(|event| rank(event.kind))?;
+        Alert::new(&status.cluster, cause, &batch)
+    }
+
+    /// Whether only paths have failed so far, to a peer that is silent but not yet declared dead.
+    fn awaits_verdict(&self, status: &Status) -> bool {
+        let worst = self.batch.iter().filter_map(|event| rank(event.kind)).min();
+        let mut peers = status.nodes.iter().filter(|node| node.role != ClusterRole::Dead);
+        worst == rank(EventKind::PathDown)
+            && peers.any(|node| {
+                let cut_off = node.paths.iter().all(|path| path.state != PathState::Up);
+                self.batch.iter().any(|event| event.peer == node.name)
+                    && (cut_off || node.silent_ms >= Some(limits::SILENT_MS))
+            })
+    }
+}
+
+fn problem(event: &Event) -> Problem {
+    (rank(event.kind), event.subject.clone(), event.peer.clone())
+}
+
+/// The problem that an event ends.
+fn ended_by(event: &Event) -> Option<Problem> {
+    let kind = match event.kind {
+        EventKind::NodeUp => EventKind::NodeDead,
+        EventKind::PathUp => EventKind::PathDown,
+        EventKind::ServiceRecovered => EventKind::ServiceFailed,
+        EventKind::ServerUp => EventKind::ServerDown,
+        _ => return None,
+    };
+    Some((rank(kind), event.subject.clone(), event.peer.clone()))
+}
+
+/// Whether this node, and no other, sends an event that it has logged.
+fn is_sender(event: &Event, status: &Status, others: &[Event]) -> bool {
+    let me = &status.node;
+    let node = |name: &String| status.nodes.iter().find(|node| node.name == *name);
+    let is_alive = |name: &&String| node(name).is_some_and(|it| it.role != ClusterRole::Dead);
+    let mut members = status.view.iter().flat_map(|view| &view.members);
+    let speaker = members.find(is_alive).unwrap_or(me);
+    match event.kind {
+        EventKind::NodeDead | EventKind::GroupDown => speaker == me,
+        EventKind::PathDown => {
+            // The speaker does not see a cable between two other nodes.
+            let shared = |it: &kodo_api::Node| it.paths.iter().any(|path| path.name == event.subject);
+            speaker == me || (!node(speaker).is_some_and(shared) && *me < event.peer)
+        }
+        EventKind::ServerDown => {
+            let balancer = status.balancers.iter().find(|it| it.name == event.subject);
+            let group = balancer.and_then(|it| status.groups.iter().find(|g| g.name == it.group));
+            group.and_then(|group| group.holder.as_ref()).unwrap_or(speaker) == me
+        }
+        // Sometimes only one of the two nodes notices. Without proof of the other's report, send.
+        EventKind::SplitBrain => !others.iter().any(|other| {
+            (other.kind, &other.node, &other.subject) == (event.kind, &event.peer, &event.subject)
+                && other.node < *me
+                && other.time_ms.abs_diff(event.time_ms) < limits::SAME_SPLIT_MS
+        }),
+        _ => true,
+    }
+}

@@ -1,0 +1,67 @@
+//! Every bound and interval of this program.
+
+use std::time::Duration;
+
+/// Between two requests for new events.
+pub(crate) const POLL: Duration = Duration::from_millis(500);
+/// For one request to the node's API.
+pub(crate) const API_TIMEOUT: Duration = Duration::from_secs(3);
+/// For a connection to a server, and for each of its answers.
+pub(crate) const NETWORK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An alert is sent when no event has joined it for this long.
+pub(crate) const QUIET: Duration = Duration::from_secs(2);
+/// Events that keep coming delay an alert by this at most.
+pub(crate) const BUSY_WAIT: Duration = Duration::from_secs(10);
+/// A peer that is silent for this long may be about to be declared dead.
+pub(crate) const SILENT_MS: u64 = 1_500;
+/// The longest wait for the verdict on such a peer.
+pub(crate) const VERDICT_WAIT: Duration = Duration::from_secs(30);
+/// Events that are collected for one alert: 32 nodes with four paths each fit.
+pub(crate) const BATCH: usize = 256;
+/// Events that one alert lists.
+pub(crate) const LISTED: usize = 32;
+/// Reports of a split brain by two nodes within this time are about the same one.
+pub(crate) const SAME_SPLIT_MS: u64 = 30_000;
+/// The newest events of all nodes that are searched for the other report.
+pub(crate) const SEARCHED: usize = 100;
+
+/// Messages that wait for one channel. The oldest is dropped for a new one.
+pub(crate) const QUEUE: usize = 64;
+/// The pause after a first failed try. It doubles with each further one.
+pub(crate) const FIRST_RETRY: Duration = Duration::from_secs(1);
+/// The longest pause between two tries.
+pub(crate) const LAST_RETRY: Duration = Duration::from_secs(60);
+/// An older message is not tried again.
+pub(crate) const GIVE_UP: Duration = Duration::from_secs(3600);
+/// Characters of a report to PID 1, which makes one log line of it.
+pub(crate) const REPORT: usize = 200;
+
+/// Bytes of a web server's status line and headers.
+pub(crate) const HTTP_HEAD: usize = 16 * 1024;
+/// Characters of a mail's subject.
+pub(crate) const SUBJECT: usize = 160;
+
+/// Bytes of a syslog message: what every receiver should accept (RFC 5424, section 6.1).
+pub(crate) const SYSLOG_MESSAGE: usize = 2048;
+/// Between two syslog datagrams, so that a backlog does not overflow the receiver's socket.
+pub(crate) const DATAGRAM_PACE: Duration = Duration::from_millis(1);
+/// Between two connections to a syslog server that fails.
+pub(crate) const RECONNECT: Duration = Duration::from_secs(2);
+
+/// SNMP values are fetched again after this time, so a walk costs one request to the API.
+pub(crate) const SNMP_CACHE: Duration = Duration::from_secs(2);
+/// SNMP requests in progress. Each holds a datagram.
+pub(crate) const SNMP_REQUESTS: usize = 16;
+/// Bytes of a DisplayString (RFC 2579).
+pub(crate) const SNMP_STRING: usize = 255;
+/// The wait for an inform's acknowledgement. A retry can arrive as a duplicate, so it is long.
+pub(crate) const INFORM_TIMEOUT: Duration = Duration::from_secs(3);
+/// The processors' load is the average since a sample of at least this age (RFC 2790).
+pub(crate) const LOAD_PERIOD: Duration = Duration::from_secs(60);
+/// A forward step of the clock by more seconds than this renews the SNMP engine.
+pub(crate) const CLOCK_STEP: u32 = 5;
+/// Between two tries to listen on an address that the node does not have yet.
+pub(crate) const REBIND: Duration = Duration::from_secs(1);
+/// Failed tries to listen before that is reported. An IPv6 address is unusable for its first seconds.
+pub(crate) const SILENT_BINDS: u32 = 5;

@@ -1,0 +1,96 @@
+//! The agent on one address: who may read, and the socket's life.
+
+use std::error::Error;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use async_snmp::{Agent, AuthoritativeEngine, SecurityLevel, SecurityModel, VacmBuilder, oid};
+use kodo_config::monitoring::{Setup, Snmp};
+
+use super::engine::Engine;
+use super::objects::Cache;
+use super::{authentication, privacy};
+use crate::limits;
+use crate::parent::Reporter;
+
+pub(super) fn addresses(setup: &Setup, port: u16) -> Vec<SocketAddr> {
+    match &setup.addresses[..] {
+        [] => vec![(Ipv4Addr::UNSPECIFIED, port).into()],
+        addresses => addresses.iter().map(|address| (*address, port).into()).collect(),
+    }
+}
+
+pub(super) async fn serve(
+    address: SocketAddr,
+    config: Snmp,
+    mut engine: Engine,
+    objects: Arc<Cache>,
+    reporter: Reporter,
+) {
+    let mut failures = 0u32;
+    loop {
+        let current = engine.borrow_and_update().clone();
+        let result = match build(address, &config, current, objects.clone()).await {
+            Ok(agent) => tokio::select! {
+                result = agent.run() => result.map_err(|error| error.to_string()),
+                _ = engine.changed() => Ok(()),
+            },
+            Err(error) => Err(error.to_string()),
+        };
+        if let Err(why) = result {
+            failures = failures.saturating_add(1);
+            if failures == limits::SILENT_BINDS {
+                reporter.report(false, &format!("cannot listen on {address}, will retry: {why}"));
+            }
+            tokio::time::sleep(limits::REBIND).await;
+        }
+    }
+}
+
+async fn build(
+    address: SocketAddr,
+    config: &Snmp,
+    engine: AuthoritativeEngine,
+    objects: Arc<Cache>,
+) -> Result<Agent, Box<dyn Error + Send + Sync>> {
+    let mut builder = Agent::builder()
+        .bind(address.to_string())
+        .authoritative_engine(engine)
+        .max_concurrent_requests(Some(limits::SNMP_REQUESTS))
+        .recv_buffer_size(None)
+        .handler(oid!(1, 3, 6, 1), objects)
+        .vacm(|rules| access(rules, config));
+    if let Some(community) = &config.community {
+        builder = builder.community(community.0.as_str());
+    }
+    for user in &config.users {
+        let (protocol, password) = (authentication(user.authentication), &user.password.0);
+        builder = builder.usm_user(user.name.clone(), |it| match &user.privacy {
+            Some((cipher, secret)) => it.auth_priv(protocol, password, privacy(*cipher), &secret.0),
+            None => it.auth(protocol, password),
+        })?;
+    }
+    Ok(builder.build().await?)
+}
+
+/// Nobody may write. A user must use all the protection that the cluster file gives it.
+fn access(mut rules: VacmBuilder, config: &Snmp) -> VacmBuilder {
+    let groups = [
+        ("v1", SecurityModel::V1, SecurityLevel::NoAuthNoPriv),
+        ("v2c", SecurityModel::V2c, SecurityLevel::NoAuthNoPriv),
+        ("signed", SecurityModel::Usm, SecurityLevel::AuthNoPriv),
+        ("encrypted", SecurityModel::Usm, SecurityLevel::AuthPriv),
+    ];
+    for (group, model, level) in groups {
+        rules = rules.access(group, model, level, |entry| entry.read_view("all"));
+    }
+    if let Some(community) = &config.community {
+        rules = rules.group(community.0.clone(), SecurityModel::V1, "v1");
+        rules = rules.group(community.0.clone(), SecurityModel::V2c, "v2c");
+    }
+    for user in &config.users {
+        let group = if user.privacy.is_some() { "encrypted" } else { "signed" };
+        rules = rules.group(user.name.clone(), SecurityModel::Usm, group);
+    }
+    rules.view("all", |view| view.include(oid!(1, 3, 6, 1)))
+}

@@ -1,0 +1,73 @@
+//! SNMP v1, v2c and v3: a read-only agent, and notifications.
+
+mod agent;
+mod engine;
+mod kodo_mib;
+pub(crate) mod linux_ha;
+mod objects;
+mod standard;
+mod trap;
+
+use std::sync::Arc;
+
+use async_snmp::{AuthProtocol, PrivProtocol};
+use kodo_config::monitoring::{Authentication, Privacy, Setup, Snmp};
+
+pub(crate) use trap::Notification;
+
+use crate::api::Api;
+use crate::outbox::Outbox;
+use crate::parent::Parent;
+use crate::watch::Channels;
+
+/// Starts the agent, and adds a channel for each receiver of notifications.
+pub(crate) fn start(
+    config: &Snmp,
+    setup: &Arc<Setup>,
+    api: &Api,
+    parent: &Parent,
+    channels: &mut Channels,
+) -> Result<(), String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("cannot start SNMP: {error}"))?;
+    let (renew, engine) = engine::start(setup).map_err(|error| format!("SNMP engine: {error}"))?;
+    for target in &config.traps {
+        let sender = Arc::new(trap::Sender {
+            target: target.clone(),
+            engine: engine.clone(),
+            api: api.clone(),
+            runtime: runtime.handle().clone(),
+        });
+        if target.linux_ha {
+            let sender = sender.clone();
+            channels.linux_ha.push(Outbox::start(None, move |trap| sender.send(trap)));
+        }
+        let send = move |alert: &_| sender.send(&kodo_mib::notification(alert));
+        channels.alerts.push(Outbox::start(Some(parent.reporter(&target.name)), send));
+    }
+    if config.community.is_some() || !config.users.is_empty() {
+        let objects = Arc::new(objects::Cache::new(config, api));
+        for address in agent::addresses(setup, config.port) {
+            let reporter = parent.reporter("snmp");
+            runtime.spawn(agent::serve(address, config.clone(), engine.clone(), objects.clone(), reporter));
+        }
+    }
+    std::thread::spawn(move || runtime.block_on(renew));
+    Ok(())
+}
+
+fn authentication(protocol: Authentication) -> AuthProtocol {
+    match protocol {
+        Authentication::Md5 => AuthProtocol::Md5,
+        Authentication::Sha1 => AuthProtocol::Sha1,
+        Authentication::Sha256 => AuthProtocol::Sha256,
+        Authentication::Sha512 => AuthProtocol::Sha512,
+    }
+}
+
+fn privacy(protocol: Privacy) -> PrivProtocol {
+    match protocol {
+        Privacy::Aes128 => PrivProtocol::Aes128,
+        Privacy::Aes256 => PrivProtocol::Aes256Blumenthal,
+    }
+}

@@ -1,0 +1,73 @@
+//! Sends notifications to one receiver, as traps or informs.
+
+use std::error::Error;
+use std::net::SocketAddr;
+
+use async_snmp::{Auth, ClientBuilder, Oid, Retry, UsmConfig, VarBind};
+use kodo_config::monitoring::{Trap, TrapSecurity};
+
+use super::engine::Engine;
+use super::objects::ticks;
+use super::{authentication, privacy};
+use crate::api::Api;
+use crate::outbox::{Failure, Sent};
+use crate::{limits, net};
+
+#[derive(Clone)]
+pub(crate) struct Notification {
+    pub(super) oid: Oid,
+    pub(super) variables: Vec<VarBind>,
+}
+
+pub(super) struct Sender {
+    pub(super) target: Trap,
+    pub(super) engine: Engine,
+    pub(super) api: Api,
+    pub(super) runtime: tokio::runtime::Handle,
+}
+
+impl Sender {
+    pub(super) fn send(&self, notification: &Notification) -> Result<Sent, Failure> {
+        let server = &self.target.server;
+        let address = net::resolve(server).map_err(|it| Failure::temporary(net::describe(server, &it)))?;
+        let uptime = self.api.status().map_or(0, |status| ticks(status.uptime_ms));
+        let sent = self.runtime.block_on(self.exchange(address[0], uptime, notification.clone()));
+        sent.map_err(|error| Failure::temporary(format!("{server}: {error}")))
+    }
+
+    async fn exchange(
+        &self,
+        address: SocketAddr,
+        uptime: u32,
+        Notification { oid, variables }: Notification,
+    ) -> Result<Sent, Box<dyn Error>> {
+        let engine = self.engine.borrow().clone();
+        let client = ClientBuilder::new(self.credentials()?)
+            .local_authoritative_engine(engine)
+            .request_timeout(limits::INFORM_TIMEOUT)
+            .retry(Retry::none())
+            .target(address)
+            .connect()
+            .await?;
+        if self.target.inform {
+            client.send_inform(&oid, uptime, variables).await?;
+            return Ok(Sent::Accepted);
+        }
+        client.send_trap(&oid, uptime, variables).await?;
+        Ok(Sent::Unconfirmed)
+    }
+
+    fn credentials(&self) -> Result<Auth, Box<dyn Error>> {
+        let user = match &self.target.security {
+            TrapSecurity::V1(community) => return Ok(Auth::v1(community.0.as_str())),
+            TrapSecurity::V2c(community) => return Ok(Auth::v2c(community.0.as_str())),
+            TrapSecurity::V3(user) => user,
+        };
+        let (protocol, password) = (authentication(user.authentication), &user.password.0);
+        let config = UsmConfig::new(user.name.clone());
+        Ok(Auth::from(match &user.privacy {
+            Some((cipher, secret)) => config.auth_priv(protocol, password, privacy(*cipher), &secret.0)?,
+            None => config.auth(protocol, password)?,
+        }))
+    }
+}

@@ -1,0 +1,198 @@
+//! Events and services' output as RFC 5424 messages, by UDP (RFC 5426), TCP (RFC 6587) or TLS
+//! (RFC 5425).
+//!
+//! There is no queue here. Each server has its own position in the node's buffers, which advances
+//! with what was sent. So output never displaces an event, and a gap shows how much was lost.
+
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kodo_api::Level;
+use kodo_config::monitoring::{Setup, Syslog, SyslogTransport};
+
+use crate::api::Api;
+use crate::net::{self, Stream};
+use crate::outbox::Sent;
+use crate::parent::Reporter;
+use crate::{limits, text};
+
+const CRITICAL: u8 = 2;
+const WARNING: u8 = 4;
+const INFORMATIONAL: u8 = 6;
+
+/// Starts the sender. Setting the flag makes it report the result of its next try.
+pub(crate) fn start(config: &Syslog, setup: &Setup, api: &Api, to: Reporter) -> Arc<AtomicBool> {
+    let test = Arc::new(AtomicBool::new(false));
+    let sender = Sender {
+        config: config.clone(),
+        node: setup.node.clone(),
+        api: api.clone(),
+        link: None,
+        next_event: 0,
+        next_line: 0,
+    };
+    let flag = test.clone();
+    std::thread::spawn(move || sender.run(&flag, &to));
+    test
+}
+
+enum Link {
+    Datagrams(UdpSocket),
+    Stream(Stream),
+}
+
+struct Record<'a> {
+    severity: u8,
+    time_ms: u64,
+    app: &'a str,
+    kind: &'a str,
+    seq: u64,
+    text: &'a str,
+}
+
+struct Sender {
+    config: Syslog,
+    node: String,
+    api: Api,
+    link: Option<Link>,
+    next_event: u64,
+    next_line: u64,
+}
+
+impl Sender {
+    fn run(mut self, test: &AtomicBool, reporter: &Reporter) {
+        let mut is_failing = false;
+        loop {
+            let is_test = test.swap(false, Ordering::Relaxed);
+            match self.forward(is_test) {
+                Ok(any) => {
+                    if is_test {
+                        reporter.report(true, &Sent::Unconfirmed.describe("test alert"));
+                    }
+                    is_failing &= !any;
+                    std::thread::sleep(limits::POLL);
+                }
+                Err(error) => {
+                    if is_test || !is_failing {
+                        let why = net::describe(&self.config.server, &error);
+                        reporter.report(false, &format!("syslog failed, will retry: {why}"));
+                    }
+                    (self.link, is_failing) = (None, true);
+                    std::thread::sleep(limits::RECONNECT);
+                }
+            }
+        }
+    }
+
+    /// Sends what is new, and returns whether there was anything. A test also checks an idle link,
+    /// because the test's own event may have left just before.
+    fn forward(&mut self, is_test: bool) -> io::Result<bool> {
+        let events = self.api.events(self.next_event).unwrap_or_default();
+        let output = self.config.output.then(|| self.api.output(self.next_line)).flatten();
+        if output.as_ref().is_some_and(|output| output.next < self.next_line) {
+            self.next_line = 0;
+            return self.forward(is_test);
+        }
+        let lines = output.map_or_else(Vec::new, |output| output.lines);
+        if events.is_empty() && lines.is_empty() {
+            return if is_test { self.connect().map(|()| false) } else { Ok(false) };
+        }
+        self.connect()?;
+        let synchronized = self.api.status().and_then(|status| status.clock?.synchronized);
+        for event in &events {
+            self.send_gap(event.seq - self.next_event, "events", synchronized)?;
+            let severity = match event.level {
+                Level::Info => INFORMATIONAL,
+                Level::Warn => WARNING,
+                Level::Alert => CRITICAL,
+            };
+            let (time_ms, seq, kind) = (event.time_ms, event.seq, &text::word(event.kind));
+            let record = Record { severity, time_ms, app: "kodo", kind, seq, text: &event.text };
+            self.send(&record, synchronized)?;
+            self.next_event = seq + 1;
+        }
+        for line in &lines {
+            self.send_gap(line.seq.saturating_sub(self.next_line), "lines of output", synchronized)?;
+            let (time_ms, seq, app, text) = (line.time_ms, line.seq, &line.service, &line.text);
+            let record = Record { severity: INFORMATIONAL, time_ms, app, kind: "output", seq, text };
+            self.send(&record, synchronized)?;
+            self.next_line = seq + 1;
+        }
+        // After a datagram, this shows a closed port.
+        self.connect().map(|()| true)
+    }
+
+    fn send_gap(&mut self, count: u64, what: &str, synchronized: Option<bool>) -> io::Result<()> {
+        if count == 0 {
+            return Ok(());
+        }
+        let text = &format!("{count} {what} were overwritten before they could be sent");
+        let time_ms = text::now_ms();
+        let record = Record { severity: WARNING, time_ms, app: "kodo", kind: "lost", seq: 0, text };
+        self.send(&record, synchronized)
+    }
+
+    /// Makes sure that there is a link without a known error.
+    fn connect(&mut self) -> io::Result<()> {
+        match &mut self.link {
+            Some(Link::Datagrams(socket)) => return socket.take_error()?.map_or(Ok(()), Err),
+            Some(Link::Stream(stream)) => {
+                if stream.is_open() {
+                    return Ok(());
+                }
+            }
+            None => {}
+        }
+        let server = &self.config.server;
+        self.link = Some(match &self.config.transport {
+            SyslogTransport::Udp => {
+                let address = net::resolve(server)?[0];
+                let socket = match address.is_ipv4() {
+                    true => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?,
+                    false => UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?,
+                };
+                socket.connect(address)?;
+                Link::Datagrams(socket)
+            }
+            SyslogTransport::Tcp => Link::Stream(Stream::connect(server, None)?),
+            SyslogTransport::Tls(trust) => Link::Stream(Stream::connect(server, Some(trust))?),
+        });
+        Ok(())
+    }
+
+    fn send(&mut self, record: &Record<'_>, synchronized: Option<bool>) -> io::Result<()> {
+        let message = record.format(self.config.facility, &self.node, synchronized);
+        match self.link.as_mut().ok_or(io::ErrorKind::NotConnected)? {
+            Link::Datagrams(socket) => {
+                socket.send(message.as_bytes())?;
+                std::thread::sleep(limits::DATAGRAM_PACE);
+                socket.take_error()?.map_or(Ok(()), Err)
+            }
+            Link::Stream(stream) => stream.send(format!("{} {message}", message.len()).as_bytes()),
+        }
+    }
+}
+
+impl Record<'_> {
+    fn format(&self, facility: u8, node: &str, synchronized: Option<bool>) -> String {
+        // Without a timestamp the server uses the time of arrival, which is better than a wrong one.
+        let time = match synchronized {
+            Some(false) => "-".to_owned(),
+            _ => text::timestamp(self.time_ms),
+        };
+        let app: String = self.app.chars().filter(char::is_ascii_graphic).take(48).collect();
+        let message = format!(
+            "<{}>1 {time} {node} {} - {} [timeQuality tzKnown=\"1\" isSynced=\"{}\"]\
+             [meta sequenceId=\"{}\"] {}",
+            facility * 8 + self.severity,
+            if app.is_empty() { "-" } else { &app },
+            self.kind,
+            u8::from(synchronized == Some(true)),
+            self.seq % u64::from(i32::MAX.unsigned_abs()) + 1,
+            text::line(self.text),
+        );
+        text::cut(&message, limits::SYSLOG_MESSAGE).to_owned()
+    }
+}

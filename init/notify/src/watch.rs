@@ -1,0 +1,76 @@
+//! Follows the node's events, and hands alerts and traps to the channels.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use kodo_api::{Event, EventKind};
+use kodo_config::monitoring::Setup;
+
+use crate::alert::Alert;
+use crate::api::Api;
+use crate::collect::Collector;
+use crate::outbox::Outbox;
+use crate::snmp::{Notification, linux_ha};
+use crate::{limits, text};
+
+#[derive(Default)]
+pub(crate) struct Channels {
+    pub(crate) alerts: Vec<Outbox<Alert>>,
+    /// Receivers of LINUX-HA-MIB's traps.
+    pub(crate) linux_ha: Vec<Outbox<Notification>>,
+    /// Set to make the sender to a syslog server report its next try.
+    pub(crate) syslog: Vec<Arc<AtomicBool>>,
+}
+
+impl Channels {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.alerts.is_empty() && self.syslog.is_empty()
+    }
+
+    fn trap(&self, trap: &Notification) {
+        self.linux_ha.iter().for_each(|outbox| outbox.push("trap", trap.clone()));
+    }
+
+    fn test(&self, cluster: &str, event: &Event) {
+        if let Some(alert) = Alert::new(cluster, event, std::slice::from_ref(event)) {
+            self.alerts.iter().for_each(|outbox| outbox.test(alert.clone()));
+        }
+        self.syslog.iter().for_each(|test| test.store(true, Ordering::Relaxed));
+    }
+}
+
+pub(crate) fn run(api: &Api, setup: &Setup, channels: &Channels) -> ! {
+    let started = Instant::now();
+    let (mut next, mut collector) = (0, Collector::default());
+    // The API may need several pages for the events from before this process.
+    let mut is_past = true;
+    channels.trap(&linux_ha::agent_online(&setup.node));
+    loop {
+        for event in api.events(next).unwrap_or_default() {
+            next = event.seq + 1;
+            let age = Duration::from_millis(text::now_ms().saturating_sub(event.time_ms));
+            is_past &= age > started.elapsed();
+            if is_past {
+                continue;
+            }
+            linux_ha::traps(&event).iter().for_each(|trap| channels.trap(trap));
+            match event.kind {
+                EventKind::AlertTest => channels.test(&setup.cluster, &event),
+                _ if channels.alerts.is_empty() => {}
+                _ => collector.add(event, Instant::now()),
+            }
+        }
+        if let Some(alert) = due(&mut collector, api) {
+            let what = format!("{} alert", alert.kind());
+            channels.alerts.iter().for_each(|outbox| outbox.push(&what, alert.clone()));
+        }
+        std::thread::sleep(limits::POLL);
+    }
+}
+
+fn due(collector: &mut Collector, api: &Api) -> Option<Alert> {
+    let status = collector.is_due(Instant::now()).then(|| api.status())??;
+    let others = collector.has(EventKind::SplitBrain).then(|| api.cluster_events());
+    collector.close(&status, &others.unwrap_or_default(), Instant::now())
+}
