@@ -1,5 +1,5 @@
-//! Puts the node's program into release builds of `kodo`, which build images without a checkout. A
-//! debug build has a checkout, and is built too often to wait for that program.
+//! Puts the node's programs into release builds of `kodo`, which build images without a checkout. A
+//! debug build has a checkout, and is built too often to wait for those programs.
 //! Also embeds the examples and recipes.
 
 #[path = "build/embed.rs"]
@@ -7,7 +7,7 @@ mod embed;
 
 use std::path::{Path, PathBuf};
 
-use kodo_program::{Effort, NODE, NODE_PROGRAM, compile, compiled};
+use kodo_program::{Effort, NODE, NODE_PROGRAM, NOTIFY, Program, compile, compiled};
 
 fn main() {
     let variable = |name| PathBuf::from(std::env::var_os(name).expect("cargo sets it"));
@@ -18,25 +18,32 @@ fn main() {
         embed::directory(&workspace.join("image").join(name), &out.join(format!("{name}.rs")));
     }
     println!("cargo::rerun-if-env-changed={NODE_PROGRAM}");
-    let program = if let Some(program) = std::env::var_os(NODE_PROGRAM) {
-        if program.is_empty() {
-            Vec::new()
-        } else {
-            let program = PathBuf::from(program);
-            println!("cargo::rerun-if-changed={}", program.display());
-            std::fs::read(program).expect("the node's program")
-        }
-    } else if variable("PROFILE") == Path::new("release") {
-        let target = out.join("target");
-        let status = compile(workspace, &NODE, Effort::Release, &target).status();
-        assert!(
-            status.expect("cargo runs").success(),
-            "the node's program does not compile: see above. It needs the static C library (Debian: \
-             libc6-dev); with {NODE_PROGRAM}= a kodo is built that builds no images"
-        );
-        std::fs::read(compiled(&NODE, Effort::Release, &target)).expect("what was compiled")
-    } else {
-        Vec::new()
+    let is_release = variable("PROFILE") == Path::new("release");
+    let [node, notify] = match std::env::var_os(NODE_PROGRAM) {
+        Some(path) if !path.is_empty() => given(Path::new(&path)),
+        None if is_release => [NODE, NOTIFY].map(|it| build(workspace, &it, &out.join("target"))),
+        _ => Default::default(),
     };
-    std::fs::write(out.join("node"), program).expect("room for it");
+    std::fs::write(out.join("node"), node).expect("room for it");
+    std::fs::write(out.join("notify"), notify).expect("room for it");
+}
+
+/// The programs that are compiled already. Without the second, only some images can be built.
+fn given(node: &Path) -> [Vec<u8>; 2] {
+    let notify = node.with_file_name(NOTIFY.file_name());
+    for path in [node, &notify] {
+        println!("cargo::rerun-if-changed={}", path.display());
+    }
+    [std::fs::read(node).expect("the node's program"), std::fs::read(notify).unwrap_or_default()]
+}
+
+fn build(workspace: &Path, program: &Program, target: &Path) -> Vec<u8> {
+    let status = compile(workspace, program, Effort::Release, target).status();
+    assert!(
+        status.expect("cargo runs").success(),
+        "{} does not compile: see above. It needs the static C library (Debian: libc6-dev); with \
+         {NODE_PROGRAM}= a kodo is built that builds no images",
+        program.what
+    );
+    std::fs::read(compiled(program, Effort::Release, target)).expect("what was compiled")
 }

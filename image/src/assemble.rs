@@ -34,6 +34,9 @@ const NODE_LEVEL: i32 = 12;
 /// Size limit of the image without kernel modules, in bytes.
 const NODE_BUDGET: u64 = 8_000_000;
 
+/// Where PID 1 finds the program for SNMP, syslog and alerts.
+const NOTIFY_PATH: &str = "lib/notify";
+
 const UNPACKED: &str = "  unpacked, in the node's RAM";
 
 /// Memory that the kernel and PID 1 use, in bytes.
@@ -148,7 +151,12 @@ fn assemble(
     let tools = volumes::tools(&request.plan.volumes, repository, progress)?;
     let program = request.programs.node(progress)?.into_owned();
     let program_size = program.len() as u64;
-    let node = node_tree(&request.plan, &roots, program);
+    let mut node = node_tree(&request.plan, &roots, program);
+    let notify = request.plan.notifies.then(|| request.programs.notify(progress)).transpose()?;
+    let notify_size = notify.as_ref().map(|program| program.len() as u64);
+    if let Some(program) = notify {
+        node.file(NOTIFY_PATH, 0o755, program.into_owned(), "notify");
+    }
     let services: Vec<Tree> = roots.iter().map(service_tree).collect();
     let boot = match request.plan.starts_others {
         true => Some(boot_tree(&request.plan, &kernel, repository, progress)?),
@@ -227,6 +235,7 @@ fn assemble(
         Line::new(UNPACKED, node.size()),
         Line::new("  of that, the program", program_size),
     ];
+    report.extend(notify_size.map(|size| Line::new("  and that for SNMP and alerts", size)));
     for ((root, tree), packed) in roots.iter().zip(&services).zip(&packed[2..]) {
         let what = format!("service {}, packed", root.name);
         report.push(Line::new(&what, bytes(packed)));

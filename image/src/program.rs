@@ -5,7 +5,7 @@ use crate::cache::read;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 use crate::watched::watched;
-use kodo_program::{COMMAND, Effort, NODE, NODE_PROGRAM, Program, compile, compiled};
+use kodo_program::{COMMAND, Effort, NODE, NODE_PROGRAM, NOTIFY, Program, compile, compiled};
 use serde::Deserialize;
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 pub enum Programs {
     /// Compile them from the checkout at this path; the node's program with this effort.
     Checkout(PathBuf, Effort),
-    /// The node's program is embedded, and this process is the command.
-    Carried(Cow<'static, [u8]>),
+    /// The node's program and that for SNMP and alerts are embedded, and this process is the command.
+    Carried(Cow<'static, [u8]>, Cow<'static, [u8]>),
 }
 
 impl Programs {
@@ -30,8 +30,22 @@ impl Programs {
     pub fn node(&self, progress: &mut dyn Progress) -> Result<Cow<'static, [u8]>> {
         Ok(match self {
             Self::Checkout(workspace, effort) => read(&node(workspace, *effort, progress)?)?.into(),
-            Self::Carried(program) => program.clone(),
+            Self::Carried(program, _) => program.clone(),
         })
+    }
+
+    /// The program for SNMP, syslog and alerts.
+    pub fn notify(&self, progress: &mut dyn Progress) -> Result<Cow<'static, [u8]>> {
+        match self {
+            Self::Checkout(workspace, effort) => {
+                Ok(read(&build(workspace, &NOTIFY, *effort, Path::new(""), progress)?)?.into())
+            }
+            Self::Carried(_, program) if program.is_empty() => {
+                Err(Error::new(format!("this kodo was built without {}", NOTIFY.what))
+                    .next("use a released kodo, or remove SNMP, syslog and alerts from the file"))
+            }
+            Self::Carried(_, program) => Ok(program.clone()),
+        }
     }
 
     /// The command for operators and witnesses.
@@ -40,15 +54,16 @@ impl Programs {
             Self::Checkout(workspace, _) => {
                 build(workspace, &COMMAND, Effort::Quick, Path::new(""), progress)
             }
-            Self::Carried(_) => std::env::current_exe()
+            Self::Carried(..) => std::env::current_exe()
                 .map_err(|error| Error::new("cannot find this program's file").because(error)),
         }
     }
 }
 
-/// Compiles the command with the node's program embedded, for hosts without a checkout.
+/// Compiles the command with the node's programs embedded, for hosts without a checkout.
 pub fn release(workspace: &Path, progress: &mut dyn Progress) -> Result<PathBuf> {
     let node = node(workspace, Effort::Release, progress)?;
+    build(workspace, &NOTIFY, Effort::Release, Path::new(""), progress)?;
     build(workspace, &COMMAND, Effort::Release, &node, progress)
 }
 

@@ -23,6 +23,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     ("kodo-channel", &["kodo-sys"]),
     ("kodo-probe", &["kodo-node", "kodo-config", "kodo-channel", "kodo-tls"]),
+    ("kodo-notify", &["kodo-config", "kodo-api", "kodo-sys", "kodo-channel"]),
     ("kodo-web-server", &[]),
     ("kodo-boot-server", &["kodo-web-server"]),
     (

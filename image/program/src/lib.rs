@@ -1,6 +1,6 @@
 //! Compiles the product's programs. They are statically linked: the image needs no library, and the
 //! command runs on any Linux host. The image builder uses this crate, and so does the build script
-//! that embeds the node's program in a released `kodo`. So it has few dependencies.
+//! that embeds the node's programs in a released `kodo`. So it has few dependencies.
 
 pub mod release;
 
@@ -16,7 +16,7 @@ const TARGET: &str = "x86_64-unknown-linux-gnu";
 const FLAGS: &str = "-Ctarget-feature=+crt-static";
 
 /// Variable with the path of the node's program, set while a released `kodo` is compiled. If it is
-/// empty, `kodo` embeds none.
+/// empty, `kodo` embeds none. [`NOTIFY`] is taken from the same directory.
 pub const NODE_PROGRAM: &str = "KODO_NODE_PROGRAM";
 
 /// Variable with the path of a `kodo` that is compiled already, for the lab's scenarios.
@@ -43,6 +43,10 @@ pub struct Program {
 /// The program that runs on a node.
 pub const NODE: Program = Program { package: "kodo-init", bin: "init", what: "the node's program" };
 
+/// The second program of a node, for SNMP, syslog and alerts.
+pub const NOTIFY: Program =
+    Program { package: "kodo-notify", bin: "notify", what: "the program for SNMP and alerts" };
+
 /// The command for operators and witnesses.
 pub const COMMAND: Program = Program { package: "kodo", bin: "kodo", what: "the kodo command" };
 
@@ -68,6 +72,14 @@ pub fn compile(workspace: &Path, program: &Program, effort: Effort, target: &Pat
 #[must_use]
 pub fn compiled(program: &Program, effort: Effort, target: &Path) -> PathBuf {
     target.join(TARGET).join(effort.profile()).join(program.bin)
+}
+
+impl Program {
+    /// The name of its file.
+    #[must_use]
+    pub fn file_name(&self) -> &'static str {
+        self.bin
+    }
 }
 
 impl Effort {

@@ -64,7 +64,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
         origin: "cluster.key".into(),
     };
     Request {
-        programs: Programs::Carried(b"elf".into()),
+        programs: Programs::Carried(b"elf".into(), b"second".into()),
         kernel: kernel::Source::Deb(package(dir)),
         disk: None,
         lock: None,
@@ -226,4 +226,17 @@ fn the_bill_of_materials_is_whole() {
     assert_eq!(relations.len(), packages.len(), "each is described or contained");
     let distinct: std::collections::BTreeSet<_> = ids.iter().collect();
     assert_eq!(distinct.len(), ids.len(), "ids differ");
+}
+
+#[test]
+fn notify_program_is_only_in_images_that_use_it() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let cache = Cache::at(dir.path().join("cache"));
+    for notifies in [false, true] {
+        let mut request = request(dir.path(), "out", &["node1"]);
+        request.plan.notifies = notifies;
+        build(&request, &cache, &mut Silent).expect("an image");
+        let manifest = std::fs::read_to_string(request.out.join(name::MANIFEST)).expect("manifest");
+        assert_eq!(manifest.contains("\"/lib/notify\""), notifies);
+    }
 }
