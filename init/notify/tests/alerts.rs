@@ -1,0 +1,156 @@
+//! Which node sends which alert, and the channels webhook and mail.
+
+use kodo_tests_receivers::{SMTP_LOGIN, Server, Site};
+use serde_json::{Value, json};
+
+use crate::node::{AWKWARD, ESCAPED, Node, site};
+
+const HOOK: &str = "[[webhook]]\nurl_file = 'url'\n";
+
+fn web(site: &Site, scheme: &str, statuses: &[&str]) -> Server {
+    let server = site.web(site.free_port(), scheme, statuses);
+    site.write("url", &format!("{scheme}://127.0.0.1:{}/hook?key=s3cret", server.port));
+    server
+}
+
+/// The node and the kind of all alerts, once there are `count`. Sorted.
+fn alerts(server: &Server, count: usize) -> Vec<String> {
+    let describe = |line: &String| {
+        let body = &serde_json::from_str::<Value>(line).expect("JSON")["body"];
+        format!("{} {}", body["node"], body["kind"]).replace('"', "")
+    };
+    let mut alerts: Vec<String> = server.wait("", count).iter().map(describe).collect();
+    alerts.sort();
+    alerts
+}
+
+#[test]
+fn power_loss_and_return_give_one_alert_each_and_a_restart_none() {
+    let Some(site) = site() else { return };
+    let server = web(&site, "http", &[]);
+    let [mut b, c] = ["b", "c"].map(|name| Node::start(name, &site, HOOK));
+    for node in [&b, &c] {
+        node.lose_a();
+    }
+    b.log("failover", "www", "a", "starting www");
+    b.log("failover", "db", "a", "starting db");
+    b.log("alert-failed", "mail-1", "", "not a cause of alerts");
+    assert_eq!(server.json("")["body"]["events"].as_array().map(Vec::len), Some(4));
+    c.polled(2);
+    for node in [&b, &c] {
+        node.state().status["nodes"][0]["role"] = json!("standby");
+        node.log("path-up", "lan", "a", "path lan to a is up");
+        node.log("node-up", "", "a", "a is back");
+    }
+    server.wait("node-up", 1);
+    b.restart();
+    b.decided();
+    assert_eq!(alerts(&server, 2), ["b failover", "b node-up"]);
+}
+
+#[test]
+fn alert_waits_for_the_verdict_on_a_silent_node() {
+    let Some(site) = site() else { return };
+    let server = web(&site, "http", &[]);
+    let a = Node::start("a", &site, HOOK);
+    a.state().status["nodes"][1]["paths"][0]["state"] = json!("down");
+    a.log("path-down", "lan", "b", "path lan to b is down");
+    a.decided();
+    a.log("node-dead", "", "b", "b is dead");
+    assert_eq!(alerts(&server, 1), ["a node-dead"]);
+}
+
+#[test]
+fn one_node_reports_what_several_observe() {
+    let Some(site) = site() else { return };
+    let server = web(&site, "http", &[]);
+    let start = |name| Node::start(name, &site, HOOK);
+    let [b, c, split_b, split_c, alone, booted] = ["b", "c", "b", "c", "c", "a"].map(start);
+    b.log("path-down", "crossover", "c", "a does not see this cable");
+    c.log("path-down", "crossover", "b", "a does not see this cable");
+    c.log("server-down", "shop", "", "a holds the balancer");
+    split_b.log("split-brain", "www", "c", "both held www");
+    split_c.state().others = split_b.state().events.clone();
+    split_c.log("split-brain", "www", "b", "both held www");
+    alone.state().status["view"] = Value::Null;
+    alone.log("node-dead", "", "a", "a is dead");
+    for kind in ["node-up", "path-down", "path-up"] {
+        booted.log(kind, "lan", "b", "usual at a boot");
+    }
+    booted.decided();
+    assert_eq!(alerts(&server, 3), ["b path-down", "b split-brain", "c node-dead"]);
+}
+
+#[test]
+fn webhook_is_retried_with_the_same_id_and_text_stays_text() {
+    let Some(site) = site() else { return };
+    let server = web(&site, "https", &["503", "200", "404"]);
+    site.write("token", "t0ken");
+    let node = Node::start("b", &site, &format!("{HOOK}ca_file = 'ca.pem'\ntoken_file = 'token'"));
+    node.log("service-failed", "web", "", AWKWARD);
+    let (first, second) = (node.delivery(), node.delivery());
+    assert!(!first.sent && first.text.contains("will retry") && second.sent, "{first:?} {second:?}");
+    assert!(!first.text.contains("s3cret"));
+    let post = server.json("\"status\": 200");
+    assert_eq!(post["body"], server.json("\"status\": 503")["body"]);
+    assert_eq!(post["path"], "/hook?key=s3cret");
+    assert_eq!(post["authorization"], "Bearer t0ken");
+    assert_eq!(post["body"]["id"], "b-00c0ffee-0");
+    assert_eq!(post["body"]["text"], format!("[web] service-failed (b): {ESCAPED}"));
+    assert_eq!(post["body"]["events"][0]["text"], AWKWARD);
+    node.log("node-left", "", "", "left");
+    assert!(node.delivery().text.ends_with(&format!("giving up: 127.0.0.1:{}: HTTP status 404", server.port)));
+}
+
+#[test]
+fn slack_gets_no_mention_and_an_unknown_authority_nothing() {
+    let Some(site) = site() else { return };
+    let server = web(&site, "https", &[]);
+    let node = Node::start("b", &site, &format!("{HOOK}ca_file = 'ca.pem'\nformat = 'slack'\n{HOOK}"));
+    let results = node.test_alert();
+    assert!(results[0].sent && results[1].text.contains("UnknownIssuer"), "{results:?}");
+    node.log("node-left", "", "", AWKWARD);
+    assert!(server.wait("node-left", 1)[0].contains("&lt;!here&gt;"));
+    assert_eq!(server.lines("").len(), 2);
+}
+
+fn mail(server: &Server, tls: &str, more: &str) -> String {
+    format!(
+        "[[mail]]\nhost = '127.0.0.1'\nport = {}\ntls = '{tls}'\nfrom = 'kodo@example.org'\n\
+         to = ['ops@example.org', 'duty@example.org']\n{more}\n",
+        server.port
+    )
+}
+
+#[test]
+fn mail_arrives_with_each_kind_of_tls_or_is_reported() {
+    let Some(site) = site() else { return };
+    site.write("right", SMTP_LOGIN.1);
+    site.write("wrong", "not the password");
+    let login = |file| format!("user = '{}'\npassword_file = '{file}'\n", SMTP_LOGIN.0);
+    let trusting = |file| login(file) + "ca_file = 'ca.pem'";
+    let servers = ["none", "starttls", "implicit"].map(|tls| site.smtp(site.free_port(), tls));
+    let [plain, starttls, implicit] = &servers;
+
+    let tables = mail(plain, "none", "")
+        + &mail(starttls, "starttls", &trusting("right"))
+        + &mail(implicit, "implicit", &trusting("right"));
+    let node = Node::start("b", &site, &tables);
+    node.log("failover", "www", "a", AWKWARD);
+    for server in &servers {
+        let mail = server.json("failover");
+        assert_eq!(mail["to"], json!(["ops@example.org", "duty@example.org"]));
+        assert_eq!(mail["headers"]["Subject"], format!("[web] failover (b): {ESCAPED}"));
+        assert_eq!(mail["headers"]["Bcc"], Value::Null);
+        assert!(mail["body"].as_str().is_some_and(|body| body.starts_with(ESCAPED)), "{mail}");
+    }
+
+    let tables = mail(plain, "starttls", &trusting("right"))
+        + &mail(starttls, "starttls", &trusting("wrong"))
+        + &mail(implicit, "implicit", &login("right"));
+    let results = Node::start("b", &site, &tables).test_alert();
+    for (result, why) in results.iter().zip(["STARTTLS", "535", "UnknownIssuer"]) {
+        assert!(!result.sent && result.text.contains(why), "{result:?}");
+    }
+    assert!(servers.iter().all(|server| server.lines("").len() == 1));
+}

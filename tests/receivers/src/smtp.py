@@ -1,0 +1,48 @@
+"""Runs aiosmtpd, and appends each mail to a file as one line of JSON."""
+
+import asyncio
+import email
+import email.policy
+import json
+import ssl
+import sys
+
+from aiosmtpd.smtp import SMTP, AuthResult
+
+address, port, path, tls, user, password = sys.argv[1:]
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain("server.pem", "server.key")
+
+
+class Recorder:
+    async def handle_DATA(self, server, session, envelope):
+        mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
+        headers = {name: str(value) for name, value in mail.items()}
+        record = {"to": envelope.rcpt_tos, "headers": headers, "body": mail.get_content()}
+        with open(path, "a") as file:
+            print(json.dumps(record), file=file)
+        return "250 recorded"
+
+
+def check(server, session, envelope, mechanism, login):
+    return AuthResult(success=tuple(login) == (user.encode(), password.encode()), handled=False)
+
+
+def session():
+    return SMTP(
+        Recorder(),
+        hostname="mail.example.org",
+        tls_context=context if tls == "starttls" else None,
+        authenticator=check,
+        auth_required=tls != "none",
+        auth_require_tls=tls != "implicit",
+    )
+
+
+async def main():
+    wrapper = context if tls == "implicit" else None
+    server = await asyncio.get_running_loop().create_server(session, address, port, ssl=wrapper)
+    await server.serve_forever()
+
+
+asyncio.run(main())
