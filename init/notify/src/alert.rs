@@ -65,7 +65,13 @@ impl Alert {
     pub(crate) fn new(cluster: &str, event: &Event, events: &[Event]) -> Option<Alert> {
         let (_, severity, notification) = KINDS[rank(event.kind)?];
         let events = events.iter().take(limits::LISTED).cloned().collect();
-        Some(Alert { cluster: cluster.into(), event: event.clone(), severity, notification, events })
+        Some(Alert {
+            cluster: cluster.into(),
+            event: event.clone(),
+            severity,
+            notification,
+            events,
+        })
     }
 
     /// The same for every try, so that a receiver can discard duplicates.

@@ -60,7 +60,12 @@ impl Collector {
 
     /// Ends the collection, unless a failover may be about to follow. `others` are recent events of
     /// all nodes; they matter only for a split brain.
-    pub(crate) fn close(&mut self, status: &Status, others: &[Event], now: Instant) -> Option<Alert> {
+    pub(crate) fn close(
+        &mut self,
+        status: &Status,
+        others: &[Event],
+        now: Instant,
+    ) -> Option<Alert> {
         let (first, _) = self.arrived?;
         if now - first < limits::VERDICT_WAIT && self.awaits_verdict(status) {
             return None;
@@ -130,7 +135,8 @@ fn is_sender(event: &Event, status: &Status, others: &[Event]) -> bool {
         EventKind::NodeDead | EventKind::GroupDown => speaker == me,
         EventKind::PathDown => {
             // The speaker does not see a cable between two other nodes.
-            let shared = |it: &kodo_api::Node| it.paths.iter().any(|path| path.name == event.subject);
+            let shared =
+                |it: &kodo_api::Node| it.paths.iter().any(|path| path.name == event.subject);
             speaker == me || (!node(speaker).is_some_and(shared) && *me < event.peer)
         }
         EventKind::ServerDown => {

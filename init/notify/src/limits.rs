@@ -34,12 +34,14 @@ pub(crate) const FIRST_RETRY: Duration = Duration::from_secs(1);
 pub(crate) const LAST_RETRY: Duration = Duration::from_secs(60);
 /// An older message is not tried again.
 pub(crate) const GIVE_UP: Duration = Duration::from_secs(3600);
-/// Characters of a report to PID 1, which makes one log line of it.
+/// Bytes of a report to PID 1, which makes one log line of it.
 pub(crate) const REPORT: usize = 200;
 
 /// Bytes of a web server's status line and headers.
 pub(crate) const HTTP_HEAD: usize = 16 * 1024;
-/// Characters of a mail's subject.
+/// For each answer of a mail server. Some delay their greeting by seconds on purpose.
+pub(crate) const SMTP_TIMEOUT: Duration = Duration::from_secs(15);
+/// Bytes of a mail's subject.
 pub(crate) const SUBJECT: usize = 160;
 
 /// Bytes of a syslog message: what every receiver should accept (RFC 5424, section 6.1).

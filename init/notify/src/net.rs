@@ -98,8 +98,10 @@ fn config(trust: &Trust) -> io::Result<Arc<ClientConfig>> {
             }
         }
     }
+    #[expect(deprecated, reason = "the other provider needs a large C library")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let builder =
+        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.map_err(io::Error::other)?;
     Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
 }

@@ -58,7 +58,8 @@ impl<T: Send + 'static> Outbox<T> {
         let queue = Queue { waiting: VecDeque::new(), test: None, dropped: 0 };
         let shared = Arc::new((Mutex::new(queue), Condvar::new()));
         let worker = Outbox(shared.clone());
-        let report = move |sent, text: String| reporter.iter().for_each(|it| it.report(sent, &text));
+        let report =
+            move |sent, text: String| reporter.iter().for_each(|it| it.report(sent, &text));
         std::thread::spawn(move || worker.deliver(send, report));
         Outbox(shared)
     }
@@ -114,14 +115,17 @@ impl<T: Send + 'static> Outbox<T> {
             let what = &waiting.what;
             match send(&waiting.message) {
                 Ok(sent) => report(true, sent.describe(what)),
-                Err(failure) if failure.permanent || waiting.queued_at.elapsed() > limits::GIVE_UP => {
+                Err(failure)
+                    if failure.permanent || waiting.queued_at.elapsed() > limits::GIVE_UP =>
+                {
                     report(false, format!("{what} failed, giving up: {}", failure.why));
                 }
                 Err(failure) => {
                     if waiting.tries == 0 {
                         report(false, format!("{what} failed, will retry: {}", failure.why));
                     }
-                    let pause = limits::FIRST_RETRY.saturating_mul(2u32.saturating_pow(waiting.tries));
+                    let pause =
+                        limits::FIRST_RETRY.saturating_mul(2u32.saturating_pow(waiting.tries));
                     waiting.tries += 1;
                     retry = Some((waiting, Instant::now() + pause.min(limits::LAST_RETRY)));
                 }

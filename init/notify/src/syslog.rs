@@ -114,9 +114,14 @@ impl Sender {
             self.next_event = seq + 1;
         }
         for line in &lines {
-            self.send_gap(line.seq.saturating_sub(self.next_line), "lines of output", synchronized)?;
+            self.send_gap(
+                line.seq.saturating_sub(self.next_line),
+                "lines of output",
+                synchronized,
+            )?;
             let (time_ms, seq, app, text) = (line.time_ms, line.seq, &line.service, &line.text);
-            let record = Record { severity: INFORMATIONAL, time_ms, app, kind: "output", seq, text };
+            let record =
+                Record { severity: INFORMATIONAL, time_ms, app, kind: "output", seq, text };
             self.send(&record, synchronized)?;
             self.next_line = seq + 1;
         }

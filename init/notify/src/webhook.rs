@@ -28,9 +28,7 @@ pub(crate) fn send(hook: &Webhook, alert: &Alert) -> Result<Sent, Failure> {
 }
 
 fn document(alert: &Alert) -> Value {
-    let listed = |event: &Event| {
-        json!({ "time": text::timestamp(event.time_ms), "kind": event.kind, "text": event.text })
-    };
+    let listed = |event: &Event| json!({ "time": text::timestamp(event.time_ms), "kind": event.kind, "text": event.text });
     json!({
         "id": alert.id(),
         "time": text::timestamp(alert.event.time_ms),

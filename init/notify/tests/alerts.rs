@@ -89,7 +89,10 @@ fn webhook_is_retried_with_the_same_id_and_text_stays_text() {
     let node = Node::start("b", &site, &format!("{HOOK}ca_file = 'ca.pem'\ntoken_file = 'token'"));
     node.log("service-failed", "web", "", AWKWARD);
     let (first, second) = (node.delivery(), node.delivery());
-    assert!(!first.sent && first.text.contains("will retry") && second.sent, "{first:?} {second:?}");
+    assert!(
+        !first.sent && first.text.contains("will retry") && second.sent,
+        "{first:?} {second:?}"
+    );
     assert!(!first.text.contains("s3cret"));
     let post = server.json("\"status\": 200");
     assert_eq!(post["body"], server.json("\"status\": 503")["body"]);
@@ -99,14 +102,19 @@ fn webhook_is_retried_with_the_same_id_and_text_stays_text() {
     assert_eq!(post["body"]["text"], format!("[web] service-failed (b): {ESCAPED}"));
     assert_eq!(post["body"]["events"][0]["text"], AWKWARD);
     node.log("node-left", "", "", "left");
-    assert!(node.delivery().text.ends_with(&format!("giving up: 127.0.0.1:{}: HTTP status 404", server.port)));
+    assert!(
+        node.delivery()
+            .text
+            .ends_with(&format!("giving up: 127.0.0.1:{}: HTTP status 404", server.port))
+    );
 }
 
 #[test]
 fn slack_gets_no_mention_and_an_unknown_authority_nothing() {
     let Some(site) = site() else { return };
     let server = web(&site, "https", &[]);
-    let node = Node::start("b", &site, &format!("{HOOK}ca_file = 'ca.pem'\nformat = 'slack'\n{HOOK}"));
+    let node =
+        Node::start("b", &site, &format!("{HOOK}ca_file = 'ca.pem'\nformat = 'slack'\n{HOOK}"));
     let results = node.test_alert();
     assert!(results[0].sent && results[1].text.contains("UnknownIssuer"), "{results:?}");
     node.log("node-left", "", "", AWKWARD);

@@ -73,7 +73,9 @@ impl Node {
             monitoring,
         };
         let shared = state.clone();
-        std::thread::spawn(move || listener.incoming().flatten().for_each(|it| answer(&it, &shared)));
+        std::thread::spawn(move || {
+            listener.incoming().flatten().for_each(|it| answer(&it, &shared))
+        });
         let (child, channel) = spawn(&setup);
         let node = Node { setup, state, child, channel };
         node.polled(1);
@@ -98,7 +100,8 @@ impl Node {
 
     /// Waits for more requests for events, if the program has a channel.
     pub(crate) fn polled(&self, times: usize) {
-        let count = || self.state().requests.iter().filter(|it| it.contains("events?after")).count();
+        let count =
+            || self.state().requests.iter().filter(|it| it.contains("events?after")).count();
         let wanted = count() + times;
         if !self.setup.monitoring.channels().is_empty() {
             until(|| (count() >= wanted).then_some(()).ok_or("it does not poll".to_owned()));
@@ -119,7 +122,8 @@ impl Node {
     }
 
     pub(crate) fn print(&self, seq: u64, text: &str) {
-        let line = json!({ "seq": seq, "time_ms": 1_800_000_000_123u64, "service": "web", "text": text });
+        let line =
+            json!({ "seq": seq, "time_ms": 1_800_000_000_123u64, "service": "web", "text": text });
         self.state().output.push(line);
     }
 
@@ -142,7 +146,10 @@ impl Node {
         let channels = self.setup.monitoring.channels();
         let mut results: Vec<Delivery> = channels.iter().map(|_| self.delivery()).collect();
         results.sort_by(|a, b| a.channel.cmp(&b.channel));
-        assert!(channels.iter().all(|name| results.iter().any(|it| it.channel == *name)), "{results:?}");
+        assert!(
+            channels.iter().all(|name| results.iter().any(|it| it.channel == *name)),
+            "{results:?}"
+        );
         results
     }
 
@@ -197,7 +204,8 @@ fn answer(mut stream: &TcpStream, state: &Mutex<State>) {
         "/v1/machine" => machine(),
         _ => panic!("unexpected request: {target}"),
     };
-    let _ = stream.write_all(format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{body}").as_bytes());
+    let _ =
+        stream.write_all(format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{body}").as_bytes());
 }
 
 fn status(me: &str) -> Value {

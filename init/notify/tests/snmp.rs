@@ -28,7 +28,8 @@ fn agent(site: &Site) -> (Node, u16) {
     let port = site.free_port();
     let old = USER.replace("nms", "old") + "authentication = 'md5'\nprivacy = 'none'\n";
     let wide = USER.replace("nms", "wide") + "authentication = 'sha1'\nprivacy = 'aes256'\n";
-    let tables = format!("[snmp]\nport = {port}\ncommunity_file = 'community'\nlocation = 'rack 4'\n");
+    let tables =
+        format!("[snmp]\nport = {port}\ncommunity_file = 'community'\nlocation = 'rack 4'\n");
     let node = Node::start("b", site, &(tables + USER + &old + &wide));
     until(|| listens(node.process(), port).then_some(()).ok_or("no agent".to_owned()));
     (node, port)
@@ -77,7 +78,8 @@ fn every_version_walks_the_objects() {
 
     node.lose_a();
     until(|| {
-        let answer = ask(&site, port, "snmpget -v1 -c readers -Oqv", &format!("{HA}.1.2.0 {HA}.2.1.4.1"));
+        let answer =
+            ask(&site, port, "snmpget -v1 -c readers -Oqv", &format!("{HA}.1.2.0 {HA}.2.1.4.1"));
         if answer == "2\n4\n" { Ok(()) } else { Err(answer) }
     });
 }
@@ -107,13 +109,16 @@ fn mrtg_configures_itself_and_reads_the_counters() {
     let (_node, port) = agent(&site);
     let mut cfgmaker = Command::new("cfgmaker");
     cfgmaker.args(["--global", &format!("WorkDir: {}", site.path().display())]);
-    cfgmaker.args(["--ifref=name", "--zero-speed=1000000000", "--output=mrtg.cfg"]);
+    cfgmaker.args(["--ifref=name", "--output=mrtg.cfg"]);
     let made = run(cfgmaker.arg(format!("readers@127.0.0.1:{port}::::2")).current_dir(site.path()));
     let mut mrtg = Command::new("mrtg");
     mrtg.args(["mrtg.cfg", "--lock-file=lock", "--confcache-file=cache"]).env("LANG", "C");
     let ran = run(mrtg.current_dir(site.path()));
     let log = std::fs::read_to_string(site.path().join("127.0.0.1_eth0.log")).unwrap_or_default();
-    assert!(log.lines().next().is_some_and(|it| it.ends_with(" 4294968407 2222")), "{made}{ran}{log}");
+    assert!(
+        log.lines().next().is_some_and(|it| it.ends_with(" 4294968407 2222")),
+        "{made}{ran}{log}"
+    );
 }
 
 #[test]
@@ -123,7 +128,9 @@ fn every_version_gets_one_notification_and_heartbeats_traps() {
     let config = "authCommunity log readers\nauthUser log nms priv\n\
                   createUser nms SHA-256 passphrase AES passphrase\n";
     let receiver = site.snmptrapd(site.free_port(), config);
-    let trap = |keys: &str| format!("[[snmp.trap]]\nhost = '127.0.0.1'\nport = {}\n{keys}\n", receiver.port);
+    let trap = |keys: &str| {
+        format!("[[snmp.trap]]\nhost = '127.0.0.1'\nport = {}\n{keys}\n", receiver.port)
+    };
     let tables = format!("[snmp]\nport = {}\n{USER}", site.free_port())
         + &trap("version = '1'\ncommunity_file = 'community'\nlinux_ha = false")
         + &trap("community_file = 'community'")
@@ -134,7 +141,8 @@ fn every_version_gets_one_notification_and_heartbeats_traps() {
     node.log("failover", "www", "a", "starting www");
     node.log("group-started", "www", "", "www runs");
     let alerts = receiver.wait("starting www", 3);
-    let of = |security: &str| alerts.iter().find(|line| line.starts_with(security)).expect(security);
+    let of =
+        |security: &str| alerts.iter().find(|line| line.starts_with(security)).expect(security);
     assert!(of("TRAP, SNMP v1").contains(&format!("| {KODO} .3 |")), "{alerts:#?}");
     for security in ["INFORM, SNMP v2c", "INFORM, SNMP v3, user nms"] {
         assert!(of(security).contains(&format!("OID: {KODO}.0.3\t")), "{alerts:#?}");
@@ -143,9 +151,13 @@ fn every_version_gets_one_notification_and_heartbeats_traps() {
     for trap in [
         format!("{HA}.900.7\t{HA}.2.1.2 = STRING: \"b\""),
         format!("{HA}.900.1\t{HA}.2.1.2 = STRING: \"a\"\t{HA}.2.1.4 = INTEGER: 4"),
-        format!("{HA}.900.3\t{HA}.2.1.2 = STRING: \"a\"\t{HA}.3.1.2 = STRING: \"lan\"\t{HA}.3.1.3 = INTEGER: 2"),
+        format!(
+            "{HA}.900.3\t{HA}.2.1.2 = STRING: \"a\"\t{HA}.3.1.2 = STRING: \"lan\"\t{HA}.3.1.3 = INTEGER: 2"
+        ),
         format!("{HA}.900.5\t{HA}.2.1.2 = STRING: \"a\"\t{HA}.6.1.6 = INTEGER: 3"),
-        format!("{HA}.900.11\t{HA}.8.1.2 = STRING: \"www\"\t{HA}.8.1.4 = STRING: \"b\"\t{HA}.8.1.5 = INTEGER: 2"),
+        format!(
+            "{HA}.900.11\t{HA}.8.1.2 = STRING: \"www\"\t{HA}.8.1.4 = STRING: \"b\"\t{HA}.8.1.5 = INTEGER: 2"
+        ),
     ] {
         assert_eq!(receiver.wait(&trap, 1).len(), 1);
     }
@@ -186,16 +198,25 @@ fn v3_trap_has_a_fixed_engine_id_and_a_growing_boot_counter() {
 
 /// Debian does not ship the IETF's modules. These declare the names that ours imports.
 const BASE_MODULES: [(&str, &str); 3] = [
-    ("SNMPv2-SMI", "enterprises OBJECT IDENTIFIER ::= { iso 3 6 1 4 1 }
+    (
+        "SNMPv2-SMI",
+        "enterprises OBJECT IDENTIFIER ::= { iso 3 6 1 4 1 }
         MODULE-IDENTITY MACRO ::= BEGIN END OBJECT-TYPE MACRO ::= BEGIN END
         NOTIFICATION-TYPE MACRO ::= BEGIN END
         Integer32 ::= INTEGER (-2147483648..2147483647)
         Counter32 ::= [APPLICATION 1] IMPLICIT INTEGER (0..4294967295)
-        Gauge32 ::= [APPLICATION 2] IMPLICIT INTEGER (0..4294967295)"),
-    ("SNMPv2-TC", "TEXTUAL-CONVENTION MACRO ::= BEGIN END
-        TruthValue ::= INTEGER { true(1), false(2) }"),
-    ("SNMPv2-CONF", "OBJECT-GROUP MACRO ::= BEGIN END NOTIFICATION-GROUP MACRO ::= BEGIN END
-        MODULE-COMPLIANCE MACRO ::= BEGIN END"),
+        Gauge32 ::= [APPLICATION 2] IMPLICIT INTEGER (0..4294967295)",
+    ),
+    (
+        "SNMPv2-TC",
+        "TEXTUAL-CONVENTION MACRO ::= BEGIN END
+        TruthValue ::= INTEGER { true(1), false(2) }",
+    ),
+    (
+        "SNMPv2-CONF",
+        "OBJECT-GROUP MACRO ::= BEGIN END NOTIFICATION-GROUP MACRO ::= BEGIN END
+        MODULE-COMPLIANCE MACRO ::= BEGIN END",
+    ),
 ];
 
 #[test]
@@ -204,7 +225,9 @@ fn mib_is_valid_and_lists_the_objects_of_the_agent() {
     for (name, body) in BASE_MODULES {
         site.write(name, &format!("{name} DEFINITIONS ::= BEGIN\n{body}\nEND\n"));
     }
-    let smi = |program, options: &[&str]| run(Command::new(program).env("SMIPATH", site.path()).args(options).arg(MIB));
+    let smi = |program, options: &[&str]| {
+        run(Command::new(program).env("SMIPATH", site.path()).args(options).arg(MIB))
+    };
     let findings = smi("smilint", &["-l", "6"]);
     assert!(findings.is_empty(), "{findings}");
 
@@ -213,7 +236,9 @@ fn mib_is_valid_and_lists_the_objects_of_the_agent() {
     let identifiers = smi("smidump", &["-f", "identifiers"]);
     let objects: Vec<String> = identifiers
         .lines()
-        .filter(|line| (line.contains(" scalar ") || line.contains(" column ")) && !line.contains("Index "))
+        .filter(|line| {
+            (line.contains(" scalar ") || line.contains(" column ")) && !line.contains("Index ")
+        })
         .filter_map(|line| Some(format!(".{}.", line.split_whitespace().last()?)))
         .filter(|oid| oid.starts_with(&format!("{KODO}.1.")))
         .collect();

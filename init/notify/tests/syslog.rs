@@ -19,7 +19,8 @@ const TRANSPORTS: [&str; 3] = ["udp", "tcp", "tls"];
 fn each_transport_carries_events_and_output() {
     let Some(site) = site() else { return };
     let servers = TRANSPORTS.map(|transport| site.rsyslog(site.free_port(), transport));
-    let tables: String = servers.iter().zip(TRANSPORTS).map(|(it, how)| table(it.port, how)).collect();
+    let tables: String =
+        servers.iter().zip(TRANSPORTS).map(|(it, how)| table(it.port, how)).collect();
     let mut node = Node::start("b", &site, &tables);
     node.log("failover", "www", "a", AWKWARD);
     node.print(0, "first line");
@@ -27,7 +28,10 @@ fn each_transport_carries_events_and_output() {
     for server in &servers {
         let event = server.json("failover");
         assert_eq!(event["msg"], ESCAPED);
-        assert_eq!([&event["hostname"], &event["app-name"], &event["msgid"]], ["b", "kodo", "failover"]);
+        assert_eq!(
+            [&event["hostname"], &event["app-name"], &event["msgid"]],
+            ["b", "kodo", "failover"]
+        );
         assert_eq!([&event["syslogfacility"], &event["syslogseverity"]], ["19", "2"]);
         let line = server.json("first line");
         assert_eq!([&line["app-name"], &line["timereported"]], ["web", "2027-01-15T08:00:00.123Z"]);
@@ -49,7 +53,8 @@ fn each_transport_carries_events_and_output() {
 fn events_wait_for_a_server_that_is_down() {
     let Some(site) = site() else { return };
     let ports = TRANSPORTS.map(|transport| (site.free_port(), transport));
-    let start = || -> Vec<Server> { ports.iter().map(|(port, how)| site.rsyslog(*port, how)).collect() };
+    let start =
+        || -> Vec<Server> { ports.iter().map(|(port, how)| site.rsyslog(*port, how)).collect() };
     let tables: String = ports.iter().map(|(port, how)| table(*port, how)).collect();
     let servers = start();
     let node = Node::start("b", &site, &tables);

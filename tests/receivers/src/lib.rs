@@ -146,7 +146,10 @@ impl Site {
         let (module, driver) = match transport {
             "udp" => ("imudp", ""),
             "tcp" => ("imtcp", ""),
-            _ => ("imtcp", r#"StreamDriver.Name="gtls" StreamDriver.Mode="1" StreamDriver.AuthMode="anon""#),
+            _ => (
+                "imtcp",
+                r#"StreamDriver.Name="gtls" StreamDriver.Mode="1" StreamDriver.AuthMode="anon""#,
+            ),
         };
         let config = format!(
             r#"global(DefaultNetstreamDriverCAFile="{directory}/ca.pem"
@@ -206,7 +209,8 @@ impl Site {
         let errors = self.path().join(format!("{port}.errors"));
         command.current_dir(self.path()).stdin(Stdio::null()).stdout(Stdio::null());
         let child = command.stderr(File::create(&errors).expect("a file")).spawn();
-        let server = Server { port, child: child.expect("it starts"), received: self.received(port) };
+        let server =
+            Server { port, child: child.expect("it starts"), received: self.received(port) };
         let why = || std::fs::read_to_string(&errors).unwrap_or_default();
         until(|| match listens(server.child.id(), port) {
             true => Ok(()),
@@ -228,7 +232,8 @@ impl Server {
     /// The complete lines so far that contain `text`.
     #[must_use]
     pub fn lines(&self, text: &str) -> Vec<String> {
-        let all = String::from_utf8_lossy(&std::fs::read(&self.received).unwrap_or_default()).into_owned();
+        let all = String::from_utf8_lossy(&std::fs::read(&self.received).unwrap_or_default())
+            .into_owned();
         let lines = all.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n'));
         lines.filter(|line| line.contains(text)).map(str::to_owned).collect()
     }

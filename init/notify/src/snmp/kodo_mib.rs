@@ -33,24 +33,31 @@ pub(super) fn notification(alert: &Alert) -> Notification {
 pub(super) fn tables(objects: &mut Objects, overview: &Overview) {
     let status = &overview.status;
     let down = status.groups.iter().filter(|group| group.nodes.is_empty()).count();
-    objects.scalars(&below(&[1, 1]), [
-        (1, string(&status.cluster)),
-        (2, truth(status.health == Health::Healthy)),
-        (3, string(status.concerns.first().map_or("", String::as_str))),
-        (4, truth(status.view.is_some())),
-        (5, truth(status.maintenance)),
-        (6, gauge(down)),
-        (7, counter(status.alerts.into())),
-        (8, gauge(overview.failovers.first().and_then(|it| it.duration_ms).unwrap_or(0))),
-    ]);
+    objects.scalars(
+        &below(&[1, 1]),
+        [
+            (1, string(&status.cluster)),
+            (2, truth(status.health == Health::Healthy)),
+            (3, string(status.concerns.first().map_or("", String::as_str))),
+            (4, truth(status.view.is_some())),
+            (5, truth(status.maintenance)),
+            (6, gauge(down)),
+            (7, counter(status.alerts.into())),
+            (8, gauge(overview.failovers.first().and_then(|it| it.duration_ms).unwrap_or(0))),
+        ],
+    );
     nodes(objects, status);
     for (index, group) in (1..).zip(&status.groups) {
-        objects.row(&below(&[1, 3, 1]), &[index], [
-            (2, string(&group.name)),
-            (3, string(&group.nodes.join(" "))),
-            (4, gauge(group.nodes.len())),
-            (5, gauge(group.clones.unwrap_or(1))),
-        ]);
+        objects.row(
+            &below(&[1, 3, 1]),
+            &[index],
+            [
+                (2, string(&group.name)),
+                (3, string(&group.nodes.join(" "))),
+                (4, gauge(group.nodes.len())),
+                (5, gauge(group.clones.unwrap_or(1))),
+            ],
+        );
     }
     for (index, volume) in (1..).zip(&status.volumes) {
         let replica = match volume.copy {
@@ -59,12 +66,16 @@ pub(super) fn tables(objects: &mut Objects, overview: &Overview) {
             CopyState::Unsure => 3,
             CopyState::Unusable | CopyState::Unknown => 4,
         };
-        objects.row(&below(&[1, 4, 1]), &[index], [
-            (2, string(&volume.name)),
-            (3, integer(replica)),
-            (4, truth(volume.mounted)),
-            (5, truth(volume.diverged)),
-        ]);
+        objects.row(
+            &below(&[1, 4, 1]),
+            &[index],
+            [
+                (2, string(&volume.name)),
+                (3, integer(replica)),
+                (4, truth(volume.mounted)),
+                (5, truth(volume.diverged)),
+            ],
+        );
     }
     servers(objects, status);
 }
@@ -79,13 +90,17 @@ fn nodes(objects: &mut Objects, status: &Status) {
             ClusterRole::Dead => 5,
         };
         let up = node.paths.iter().filter(|path| path.state == PathState::Up).count();
-        objects.row(&below(&[1, 2, 1]), &[index], [
-            (2, string(&node.name)),
-            (3, integer(role)),
-            (4, truth(node.standby)),
-            (5, gauge(node.paths.len())),
-            (6, gauge(up)),
-        ]);
+        objects.row(
+            &below(&[1, 2, 1]),
+            &[index],
+            [
+                (2, string(&node.name)),
+                (3, integer(role)),
+                (4, truth(node.standby)),
+                (5, gauge(node.paths.len())),
+                (6, gauge(up)),
+            ],
+        );
     }
 }
 
@@ -99,12 +114,16 @@ fn servers(objects: &mut Objects, status: &Status) {
                 ServerState::Spare => 4,
                 ServerState::Unknown => 5,
             };
-            objects.row(&below(&[1, 5, 1]), &[index, number], [
-                (3, string(&balancer.name)),
-                (4, string(&server.address)),
-                (5, integer(state)),
-                (6, gauge(server.connections)),
-            ]);
+            objects.row(
+                &below(&[1, 5, 1]),
+                &[index, number],
+                [
+                    (3, string(&balancer.name)),
+                    (4, string(&server.address)),
+                    (5, integer(state)),
+                    (6, gauge(server.connections)),
+                ],
+            );
         }
     }
 }

@@ -52,7 +52,11 @@ pub(super) fn tables(objects: &mut Objects, overview: &Overview) {
         }
         let is_member = status.view.as_ref().is_some_and(|view| view.members.contains(&node.name));
         let (member, change) = if is_member { (2, JOINED) } else { (1, LEFT) };
-        objects.row(&entry(MEMBERS), &[index], [name(), (5, integer(member)), (6, integer(change))]);
+        objects.row(
+            &entry(MEMBERS),
+            &[index],
+            [name(), (5, integer(member)), (6, integer(change))],
+        );
     }
     let mut index = 0;
     for group in &status.groups {
@@ -67,7 +71,13 @@ pub(super) fn tables(objects: &mut Objects, overview: &Overview) {
 }
 
 /// Adds the rows of a group on one node, and of its members.
-fn resources(objects: &mut Objects, index: &mut u32, overview: &Overview, group: &Group, node: &String) {
+fn resources(
+    objects: &mut Objects,
+    index: &mut u32,
+    overview: &Overview,
+    group: &Group,
+    node: &String,
+) {
     const PRIMITIVE: i32 = 1;
     const GROUP: i32 = 2;
     const CLONE: i32 = 3;
@@ -83,15 +93,19 @@ fn resources(objects: &mut Objects, index: &mut u32, overview: &Overview, group:
     let failures = report.and_then(|it| it.failures.get(&group.name)).copied().unwrap_or(0);
     let mut row = |name: &str, kind: i32, runs: bool, parent: &str| {
         *index += 1;
-        objects.row(&entry(RESOURCES), &[*index], [
-            (2, string(name)),
-            (3, integer(kind)),
-            (4, string(node)),
-            (5, integer(if runs { running } else { STOPPED })),
-            (6, integer(group.managed)),
-            (7, integer(failures)),
-            (8, string(parent)),
-        ]);
+        objects.row(
+            &entry(RESOURCES),
+            &[*index],
+            [
+                (2, string(name)),
+                (3, integer(kind)),
+                (4, string(node)),
+                (5, integer(if runs { running } else { STOPPED })),
+                (6, integer(group.managed)),
+                (7, integer(failures)),
+                (8, string(parent)),
+            ],
+        );
     };
     let runs = group.nodes.contains(node);
     row(&group.name, kind, runs, "");
@@ -103,8 +117,12 @@ fn resources(objects: &mut Objects, index: &mut u32, overview: &Overview, group:
 
 /// `variables` are tables, columns and values.
 fn trap<const N: usize>(number: u32, variables: [(u32, u32, Value); N]) -> Notification {
-    let bind = |(table, column, value)| VarBind::new([ROOT, &[table, 1, column]].concat().into(), value);
-    Notification { oid: [ROOT, &[900, number]].concat().into(), variables: variables.map(bind).into() }
+    let bind =
+        |(table, column, value)| VarBind::new([ROOT, &[table, 1, column]].concat().into(), value);
+    Notification {
+        oid: [ROOT, &[900, number]].concat().into(),
+        variables: variables.map(bind).into(),
+    }
 }
 
 pub(crate) fn agent_online(node: &str) -> Notification {
@@ -115,7 +133,10 @@ pub(crate) fn agent_online(node: &str) -> Notification {
 pub(crate) fn traps(event: &Event) -> Vec<Notification> {
     let peer = || (NODES, 2, string(&event.peer));
     let node = |state: i32, change: i32| {
-        vec![trap(1, [peer(), (NODES, 4, integer(state))]), trap(5, [peer(), (MEMBERS, 6, integer(change))])]
+        vec![
+            trap(1, [peer(), (NODES, 4, integer(state))]),
+            trap(5, [peer(), (MEMBERS, 6, integer(change))]),
+        ]
     };
     let path = |state: i32| {
         vec![trap(3, [peer(), (PATHS, 2, string(&event.subject)), (PATHS, 3, integer(state))])]
@@ -129,7 +150,9 @@ pub(crate) fn traps(event: &Event) -> Vec<Notification> {
         EventKind::NodeDead => node(NODE_DEAD, LEFT),
         EventKind::PathUp => path(PATH_UP),
         EventKind::PathDown => path(PATH_DOWN),
-        EventKind::GroupStarted | EventKind::MemberStarted | EventKind::ServiceRecovered => resource(STARTED),
+        EventKind::GroupStarted | EventKind::MemberStarted | EventKind::ServiceRecovered => {
+            resource(STARTED)
+        }
         EventKind::GroupStopped | EventKind::ServiceFailed => resource(STOPPED),
         EventKind::NodeLeft => vec![trap(9, [(NODES, 2, string(&event.node))])],
         _ => Vec::new(),

@@ -49,7 +49,13 @@ pub(crate) fn start(
         let objects = Arc::new(objects::Cache::new(config, api));
         for address in agent::addresses(setup, config.port) {
             let reporter = parent.reporter("snmp");
-            runtime.spawn(agent::serve(address, config.clone(), engine.clone(), objects.clone(), reporter));
+            runtime.spawn(agent::serve(
+                address,
+                config.clone(),
+                engine.clone(),
+                objects.clone(),
+                reporter,
+            ));
         }
     }
     std::thread::spawn(move || runtime.block_on(renew));

@@ -22,7 +22,12 @@ pub(super) struct Objects(BTreeMap<Oid, Value>);
 
 impl Objects {
     /// Adds a row of the table whose entry is `entry`, from columns' numbers and values.
-    pub(super) fn row<const N: usize>(&mut self, entry: &[u32], index: &[u32], cells: [(u32, Value); N]) {
+    pub(super) fn row<const N: usize>(
+        &mut self,
+        entry: &[u32],
+        index: &[u32],
+        cells: [(u32, Value); N],
+    ) {
         for (column, value) in cells {
             self.0.insert([entry, &[column], index].concat().into(), value);
         }
@@ -83,7 +88,6 @@ struct State {
 
 impl Cache {
     pub(super) fn new(config: &Snmp, api: &Api) -> Cache {
-        
         Cache { config: config.clone(), api: api.clone(), state: Mutex::default() }
     }
 
@@ -94,7 +98,8 @@ impl Cache {
             let api = self.api.clone();
             let fetch = move || Some((api.get(kodo_api::OVERVIEW)?, api.get(kodo_api::MACHINE)?));
             let answers = tokio::task::spawn_blocking(fetch).await.ok().flatten();
-            let objects = answers.map(|(it, machine)| Arc::new(self.make(&mut state, &it, &machine)));
+            let objects =
+                answers.map(|(it, machine)| Arc::new(self.make(&mut state, &it, &machine)));
             state.fetched = Some((Instant::now(), objects));
         }
         let objects = state.fetched.as_ref().and_then(|(_, objects)| objects.clone());
@@ -118,7 +123,11 @@ impl Cache {
 }
 
 impl MibHandler for Cache {
-    fn get<'a>(&'a self, _: &'a RequestContext, oid: &'a Oid) -> BoxFuture<'a, HandlerResult<GetResult>> {
+    fn get<'a>(
+        &'a self,
+        _: &'a RequestContext,
+        oid: &'a Oid,
+    ) -> BoxFuture<'a, HandlerResult<GetResult>> {
         Box::pin(async move {
             let value = self.objects().await?.0.get(oid).cloned();
             Ok(value.map_or(GetResult::NoSuchObject, GetResult::Value))

@@ -28,15 +28,18 @@ pub(super) fn system(objects: &mut Objects, config: &Snmp, status: &Status) {
     const HOST_WITH_APPLICATIONS: i32 = 72;
     let Status { release, node, cluster, .. } = status;
     let uptime = Value::TimeTicks(ticks(status.uptime_ms));
-    objects.scalars(SYSTEM, [
-        (1, string(&format!("kodo {release} on Linux, node {node} of cluster {cluster}"))),
-        (2, Value::ObjectIdentifier(Oid::from_slice(kodo_mib::ROOT))),
-        (3, uptime.clone()),
-        (4, string(&config.contact)),
-        (5, string(node)),
-        (6, string(&config.location)),
-        (7, integer(HOST_WITH_APPLICATIONS)),
-    ]);
+    objects.scalars(
+        SYSTEM,
+        [
+            (1, string(&format!("kodo {release} on Linux, node {node} of cluster {cluster}"))),
+            (2, Value::ObjectIdentifier(Oid::from_slice(kodo_mib::ROOT))),
+            (3, uptime.clone()),
+            (4, string(&config.contact)),
+            (5, string(node)),
+            (6, string(&config.location)),
+            (7, integer(HOST_WITH_APPLICATIONS)),
+        ],
+    );
     objects.scalars(HR_SYSTEM, [(1, uptime)]);
 }
 
@@ -47,35 +50,42 @@ pub(super) fn interfaces(objects: &mut Objects, machine: &Machine) {
     for it in &machine.interfaces {
         let is_loopback = it.name == "lo";
         let mac = if is_loopback { Vec::new() } else { it.mac.to_vec() };
-        let speed_mbps = 0u32;
-        objects.row(IF_ENTRY, &[it.index], [
-            (1, integer(it.index)),
-            (2, string(&it.name)),
-            (3, integer(if is_loopback { LOOPBACK } else { ETHERNET })),
-            (4, integer(it.mtu)),
-            (5, gauge(u64::from(speed_mbps) * 1_000_000)),
-            (6, Value::OctetString(mac.into())),
-            (7, truth(true)),
-            (8, truth(it.carrier)),
-            (10, counter(it.received.bytes)),
-            (11, counter(it.received.packets)),
-            (13, counter(it.received.dropped)),
-            (14, counter(it.received.errors)),
-            (16, counter(it.sent.bytes)),
-            (17, counter(it.sent.packets)),
-            (19, counter(it.sent.dropped)),
-            (20, counter(it.sent.errors)),
-        ]);
-        objects.row(IF_X_ENTRY, &[it.index], [
-            (1, string(&it.name)),
-            (6, Value::Counter64(it.received.bytes)),
-            (7, Value::Counter64(it.received.packets)),
-            (10, Value::Counter64(it.sent.bytes)),
-            (11, Value::Counter64(it.sent.packets)),
-            (15, gauge(speed_mbps)),
-            (17, truth(it.physical)),
-            (18, string(&it.port)),
-        ]);
+        objects.row(
+            IF_ENTRY,
+            &[it.index],
+            [
+                (1, integer(it.index)),
+                (2, string(&it.name)),
+                (3, integer(if is_loopback { LOOPBACK } else { ETHERNET })),
+                (4, integer(it.mtu)),
+                (5, gauge(u64::from(it.speed_mbps) * 1_000_000)),
+                (6, Value::OctetString(mac.into())),
+                (7, truth(true)),
+                (8, truth(it.carrier)),
+                (10, counter(it.received.bytes)),
+                (11, counter(it.received.packets)),
+                (13, counter(it.received.dropped)),
+                (14, counter(it.received.errors)),
+                (16, counter(it.sent.bytes)),
+                (17, counter(it.sent.packets)),
+                (19, counter(it.sent.dropped)),
+                (20, counter(it.sent.errors)),
+            ],
+        );
+        objects.row(
+            IF_X_ENTRY,
+            &[it.index],
+            [
+                (1, string(&it.name)),
+                (6, Value::Counter64(it.received.bytes)),
+                (7, Value::Counter64(it.received.packets)),
+                (10, Value::Counter64(it.sent.bytes)),
+                (11, Value::Counter64(it.sent.packets)),
+                (15, gauge(it.speed_mbps)),
+                (17, truth(it.physical)),
+                (18, string(&it.port)),
+            ],
+        );
     }
 }
 
@@ -85,27 +95,34 @@ pub(super) fn storage(objects: &mut Objects, machine: &Machine, status: &Status)
     const FIXED_DISK: u32 = 4;
     let kilobytes = |bytes: u64| integer(bytes / 1024);
     objects.scalars(HR_STORAGE, [(2, kilobytes(machine.memory_total))]);
-    objects.scalars(UCD_MEMORY, [
-        (3, integer(0)),
-        (4, integer(0)),
-        (5, kilobytes(machine.memory_total)),
-        (6, kilobytes(machine.memory_free)),
-        (11, kilobytes(machine.memory_free)),
-        (14, integer(0)),
-        (15, kilobytes(machine.memory_cached)),
-        (27, Value::Counter64(machine.memory_available / 1024)),
-    ]);
+    objects.scalars(
+        UCD_MEMORY,
+        [
+            (3, integer(0)),
+            (4, integer(0)),
+            (5, kilobytes(machine.memory_total)),
+            (6, kilobytes(machine.memory_free)),
+            (11, kilobytes(machine.memory_free)),
+            (14, integer(0)),
+            (15, kilobytes(machine.memory_cached)),
+            (27, Value::Counter64(machine.memory_available / 1024)),
+        ],
+    );
     let mut row = |index: u32, kind, name: &str, size: u64, free: u64| {
         // The size must fit 31 bits.
         let unit = ((size >> 31) + 1).next_power_of_two().max(1024);
-        objects.row(HR_STORAGE_ENTRY, &[index], [
-            (1, integer(index)),
-            (2, Value::ObjectIdentifier(oid!(1, 3, 6, 1, 2, 1, 25, 2, 1).child(kind))),
-            (3, string(name)),
-            (4, integer(unit)),
-            (5, integer(size / unit)),
-            (6, integer(size.saturating_sub(free) / unit)),
-        ]);
+        objects.row(
+            HR_STORAGE_ENTRY,
+            &[index],
+            [
+                (1, integer(index)),
+                (2, Value::ObjectIdentifier(oid!(1, 3, 6, 1, 2, 1, 25, 2, 1).child(kind))),
+                (3, string(name)),
+                (4, integer(unit)),
+                (5, integer(size / unit)),
+                (6, integer(size.saturating_sub(free) / unit)),
+            ],
+        );
     };
     row(1, RAM, "Physical memory", machine.memory_total, machine.memory_free);
     row(7, OTHER, "Cached memory", machine.memory_cached, 0);
@@ -119,27 +136,35 @@ pub(super) fn storage(objects: &mut Objects, machine: &Machine, status: &Status)
 /// `earlier` is a sample of the processors; without one, their load is the average since the boot.
 pub(super) fn load(objects: &mut Objects, machine: &Machine, earlier: &[Cpu]) {
     for ((index, minutes), load) in (1..).zip([1, 5, 15]).zip(machine.load) {
-        objects.row(UCD_LOAD_ENTRY, &[index], [
-            (1, integer(index)),
-            (2, string(&format!("Load-{minutes}"))),
-            (3, string(&format!("{}.{:02}", load / 100, load % 100))),
-            (5, integer(load)),
-        ]);
+        objects.row(
+            UCD_LOAD_ENTRY,
+            &[index],
+            [
+                (1, integer(index)),
+                (2, string(&format!("Load-{minutes}"))),
+                (3, string(&format!("{}.{:02}", load / 100, load % 100))),
+                (5, integer(load)),
+            ],
+        );
     }
     let earlier = earlier.iter().copied().chain(std::iter::repeat(Cpu::default()));
     for ((index, now), then) in (FIRST_PROCESSOR..).zip(&machine.cpus).zip(earlier) {
         let busy = (now.user + now.system).saturating_sub(then.user + then.system);
         let all = busy + now.idle.saturating_sub(then.idle);
-        objects.row(HR_PROCESSOR_ENTRY, &[index], [
-            (1, Value::ObjectIdentifier(oid!(0, 0))),
-            (2, integer(busy * 100 / all.max(1))),
-        ]);
+        objects.row(
+            HR_PROCESSOR_ENTRY,
+            &[index],
+            [(1, Value::ObjectIdentifier(oid!(0, 0))), (2, integer(busy * 100 / all.max(1)))],
+        );
     }
     let sum = |part: fn(&Cpu) -> u64| counter(machine.cpus.iter().map(part).sum());
-    objects.scalars(UCD_SYSTEM_STATS, [
-        (50, sum(|cpu| cpu.user)),
-        (51, counter(0)),
-        (52, sum(|cpu| cpu.system)),
-        (53, sum(|cpu| cpu.idle)),
-    ]);
+    objects.scalars(
+        UCD_SYSTEM_STATS,
+        [
+            (50, sum(|cpu| cpu.user)),
+            (51, counter(0)),
+            (52, sum(|cpu| cpu.system)),
+            (53, sum(|cpu| cpu.idle)),
+        ],
+    );
 }

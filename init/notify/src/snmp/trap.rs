@@ -29,7 +29,8 @@ pub(super) struct Sender {
 impl Sender {
     pub(super) fn send(&self, notification: &Notification) -> Result<Sent, Failure> {
         let server = &self.target.server;
-        let address = net::resolve(server).map_err(|it| Failure::temporary(net::describe(server, &it)))?;
+        let address =
+            net::resolve(server).map_err(|it| Failure::temporary(net::describe(server, &it)))?;
         let uptime = self.api.status().map_or(0, |status| ticks(status.uptime_ms));
         let sent = self.runtime.block_on(self.exchange(address[0], uptime, notification.clone()));
         sent.map_err(|error| Failure::temporary(format!("{server}: {error}")))
@@ -66,7 +67,9 @@ impl Sender {
         let (protocol, password) = (authentication(user.authentication), &user.password.0);
         let config = UsmConfig::new(user.name.clone());
         Ok(Auth::from(match &user.privacy {
-            Some((cipher, secret)) => config.auth_priv(protocol, password, privacy(*cipher), &secret.0)?,
+            Some((cipher, secret)) => {
+                config.auth_priv(protocol, password, privacy(*cipher), &secret.0)?
+            }
             None => config.auth(protocol, password)?,
         }))
     }

@@ -1,0 +1,124 @@
+//! `[[webhook]]`: a URL that gets alerts. It is read from a file, because its path is often the
+//! only credential.
+
+use serde::{Deserialize, Serialize};
+use toml::Spanned;
+
+use super::Hidden;
+use super::reader::Reader;
+use super::server::{Host, Server, Trust};
+use crate::check::value;
+use crate::entry::Entry;
+use crate::value::{Choice, Name, Parse as _, Text};
+
+/// Bytes of a URL, and of a bearer token.
+const TEXT: usize = 2048;
+
+/// A web server that gets alerts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Webhook {
+    /// The channel's name.
+    pub name: String,
+    /// The URL's host and port.
+    pub server: Server,
+    /// Set for `https`.
+    pub tls: Option<Trust>,
+    /// The URL's path and query: printable ASCII without spaces.
+    pub path: Hidden,
+    /// A bearer token, of the same characters.
+    pub token: Option<Hidden>,
+    /// The form of the body.
+    pub format: WebhookFormat,
+}
+
+/// The body of a webhook's request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WebhookFormat {
+    /// The whole alert.
+    Json,
+    /// One line, for Slack's incoming webhooks and those that imitate them.
+    Slack,
+}
+
+impl Choice for WebhookFormat {
+    const WHAT: &'static str = "a format of webhooks";
+    const WORDS: &'static [(&'static str, Self)] = &[("json", Self::Json), ("slack", Self::Slack)];
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Table {
+    name: Option<Text<Name>>,
+    url_file: Spanned<String>,
+    token_file: Option<Spanned<String>>,
+    ca_file: Option<Spanned<String>>,
+    format: Option<Text<WebhookFormat>>,
+}
+
+pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<Webhook> {
+    let table = &entry.value;
+    let name = reader.channel(&entry.span, &table.name);
+    let format = value(reader.sink, table.format.clone()).unwrap_or(WebhookFormat::Json);
+    let token = table.token_file.as_ref().and_then(|file| {
+        let token = reader.secret(file, "a token", 1..=TEXT)?;
+        if !is_printable(&token.0) {
+            let message = "the token contains a space, or a character that is not ASCII";
+            reader.sink.error(file, message).help("write only the token, without `Bearer`");
+        }
+        Some(token)
+    });
+    let file = &table.url_file;
+    let url = parse(&reader.secret(file, "a URL", 1..=TEXT)?.0).map_err(|why| {
+        reader
+            .sink
+            .error(file, format!("{:?} does not contain a URL: {why}", file.get_ref()))
+            .help("write `https://HOST[:PORT]/PATH`; a credential for the header goes into `token_file`");
+    });
+    let Url { has_tls, host, port, path } = url.ok()?;
+    reader.resolvable(file.span(), &host);
+    let trust = reader.trust(&table.ca_file, has_tls)?;
+    let server = Server { host: host.0, port };
+    Some(Webhook { name, server, tls: has_tls.then_some(trust), path, token, format })
+}
+
+fn is_printable(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+struct Url {
+    has_tls: bool,
+    host: Host,
+    port: u16,
+    path: Hidden,
+}
+
+/// An error never quotes the text.
+fn parse(text: &str) -> Result<Url, &'static str> {
+    let text = text.trim();
+    if !is_printable(text) {
+        return Err("it contains a space, or a character that is not ASCII");
+    }
+    let (has_tls, rest) = match text.split_once("://") {
+        Some(("https", rest)) => (true, rest),
+        Some(("http", rest)) => (false, rest),
+        _ => return Err("it does not begin with `https://` or `http://`"),
+    };
+    let rest = rest.split('#').next().unwrap_or_default();
+    let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    if authority.contains('@') {
+        return Err("a user name in it is not supported");
+    }
+    let (host, port) = match authority.rsplit_once(':').filter(|(_, port)| !port.contains(']')) {
+        Some((host, port)) => (host, port.parse().ok().filter(|port| *port != 0)),
+        None => (authority, Some(if has_tls { 443 } else { 80 })),
+    };
+    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+    if bare.is_some() != host.contains(':') {
+        return Err("an IPv6 address, and nothing else, must be in brackets");
+    }
+    Ok(Url {
+        has_tls,
+        host: Host::parse(bare.unwrap_or(host)).map_err(|_| "its host is not valid")?,
+        port: port.ok_or("its port is not a number from 1 to 65535")?,
+        path: Hidden(format!("/{}", path.strip_prefix('/').unwrap_or(path))),
+    })
+}
