@@ -48,6 +48,8 @@ pub(crate) const SUBJECT: usize = 160;
 pub(crate) const SYSLOG_MESSAGE: usize = 2048;
 /// Between two syslog datagrams, so that a backlog does not overflow the receiver's socket.
 pub(crate) const DATAGRAM_PACE: Duration = Duration::from_millis(1);
+/// Between two reports of a syslog server's failure. Each is an event, whose sending fails again.
+pub(crate) const SYSLOG_REPORT: Duration = Duration::from_secs(600);
 /// Between two connections to a syslog server that fails.
 pub(crate) const RECONNECT: Duration = Duration::from_secs(2);
 

@@ -8,6 +8,7 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use kodo_api::Level;
 use kodo_config::monitoring::{Setup, Syslog, SyslogTransport};
@@ -63,32 +64,33 @@ struct Sender {
 
 impl Sender {
     fn run(mut self, test: &AtomicBool, reporter: &Reporter) {
-        let mut is_failing = false;
+        let mut reported_at: Option<Instant> = None;
         loop {
             let is_test = test.swap(false, Ordering::Relaxed);
             match self.forward(is_test) {
-                Ok(any) => {
+                Ok(()) => {
                     if is_test {
                         reporter.report(true, &Sent::Unconfirmed.describe("test alert"));
                     }
-                    is_failing &= !any;
                     std::thread::sleep(limits::POLL);
                 }
                 Err(error) => {
-                    if is_test || !is_failing {
+                    if is_test || reported_at.is_none_or(|at| at.elapsed() > limits::SYSLOG_REPORT)
+                    {
+                        reported_at = Some(Instant::now());
                         let why = net::describe(&self.config.server, &error);
                         reporter.report(false, &format!("syslog failed, will retry: {why}"));
                     }
-                    (self.link, is_failing) = (None, true);
+                    self.link = None;
                     std::thread::sleep(limits::RECONNECT);
                 }
             }
         }
     }
 
-    /// Sends what is new, and returns whether there was anything. A test also checks an idle link,
-    /// because the test's own event may have left just before.
-    fn forward(&mut self, is_test: bool) -> io::Result<bool> {
+    /// Sends what is new. A test also checks an idle link, because the test's own event may have
+    /// left just before.
+    fn forward(&mut self, is_test: bool) -> io::Result<()> {
         let events = self.api.events(self.next_event).unwrap_or_default();
         let output = self.config.output.then(|| self.api.output(self.next_line)).flatten();
         if output.as_ref().is_some_and(|output| output.next < self.next_line) {
@@ -97,7 +99,7 @@ impl Sender {
         }
         let lines = output.map_or_else(Vec::new, |output| output.lines);
         if events.is_empty() && lines.is_empty() {
-            return if is_test { self.connect().map(|()| false) } else { Ok(false) };
+            return if is_test { self.connect() } else { Ok(()) };
         }
         self.connect()?;
         let synchronized = self.api.status().and_then(|status| status.clock?.synchronized);
@@ -126,7 +128,7 @@ impl Sender {
             self.next_line = seq + 1;
         }
         // After a datagram, this shows a closed port.
-        self.connect().map(|()| true)
+        self.connect()
     }
 
     fn send_gap(&mut self, count: u64, what: &str, synchronized: Option<bool>) -> io::Result<()> {
@@ -141,14 +143,13 @@ impl Sender {
 
     /// Makes sure that there is a link without a known error.
     fn connect(&mut self) -> io::Result<()> {
-        match &mut self.link {
-            Some(Link::Datagrams(socket)) => return socket.take_error()?.map_or(Ok(()), Err),
-            Some(Link::Stream(stream)) => {
-                if stream.is_open() {
-                    return Ok(());
-                }
-            }
-            None => {}
+        if let Some(Link::Datagrams(socket)) = &self.link {
+            return socket.take_error()?.map_or(Ok(()), Err);
+        }
+        if let Some(Link::Stream(stream)) = &mut self.link
+            && stream.is_open()
+        {
+            return Ok(());
         }
         let server = &self.config.server;
         self.link = Some(match &self.config.transport {

@@ -74,7 +74,7 @@ impl Node {
         };
         let shared = state.clone();
         std::thread::spawn(move || {
-            listener.incoming().flatten().for_each(|it| answer(&it, &shared))
+            listener.incoming().flatten().for_each(|it| answer(&it, &shared));
         });
         let (child, channel) = spawn(&setup);
         let node = Node { setup, state, child, channel };
