@@ -258,6 +258,11 @@ pub(crate) enum Command {
     /// Show a volume on all nodes; compare, grow or repair it; export or import its files.
     #[command(after_help = crate::volume::EXAMPLES)]
     Volume(crate::volume::Asked),
+    /// Show the real servers of balancers and proxies; drain or enable one.
+    ///
+    /// Shows each server's state, weight and connections, and why it was removed. A drain survives
+    /// a failover, like `standby`.
+    Balancer(crate::balancer::Asked),
     /// Clear a group's failure counts and bans, so that all nodes may run it again.
     ///
     /// If the group could not be stopped and the cluster file says `on_stop_failure = "block"`, its

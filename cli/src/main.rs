@@ -6,6 +6,7 @@
 //! cluster key, only an operator's token.
 
 mod apply;
+mod balancer;
 mod boot_server;
 mod cable;
 mod cli;
@@ -23,7 +24,6 @@ mod restart;
 mod run;
 mod show;
 mod simulate;
-mod simulation;
 mod table;
 mod terminal;
 mod update;

@@ -15,8 +15,8 @@ use crate::client::{Authority, Client, Failure};
 use crate::exit::{DONE, Error, REFUSED};
 use crate::terminal::{agrees, print};
 use crate::{
-    apply, boot_server, cable, drain, fence, hardware, kept, net, offline, show, update, volume,
-    witness,
+    apply, balancer, boot_server, cable, drain, fence, hardware, kept, net, offline, show, update,
+    volume, witness,
 };
 
 /// The environment variable with the operator's token.
@@ -81,6 +81,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         }
         Command::Reload { group } => reload(access, &group),
         Command::Restart(asked) => crate::restart::run(&asked, each(access)?),
+        Command::Balancer(asked) => balancer(access, asked.action),
         Command::Volume(asked) => volume::run(&asked, each(access)?),
         Command::Drill { kind } => {
             let client = connect_to_one(access)?;
@@ -218,6 +219,35 @@ fn read_log(client: &Client, from: &mut u64) -> Result<Vec<LogLine>, Failure> {
 fn print_lines(lines: &[LogLine]) -> Result<(), Error> {
     let mut lines = lines.iter();
     lines.try_for_each(|line| print(&format!("{}\n", show::log_line(line))))
+}
+
+fn balancer(access: &Access, action: Option<balancer::Action>) -> Result<(), Error> {
+    let client = connect(access)?;
+    let (server, on) = match action {
+        Some(balancer::Action::Drain { server }) => (server, true),
+        Some(balancer::Action::Enable { server }) => (server, false),
+        None => {
+            // Only the active node counts a proxy's connections.
+            let first = client.status()?;
+            let holds = |status: &kodo_api::Status| {
+                let mut held =
+                    status.groups.iter().filter(|it| it.holder.as_ref() == Some(&status.node));
+                held.any(|group| status.balancers.iter().any(|it| it.group == group.name))
+            };
+            if first.balancers.is_empty() {
+                return print("The cluster file has no balancer and no proxy with servers.\n");
+            }
+            let active = each(access)?
+                .filter(|_| !holds(&first))
+                .filter_map(|(node, _)| node.status().ok())
+                .find(holds);
+            let status = active.unwrap_or(first);
+            return print(&format!("BALANCERS on {}\n{}", status.node, balancer::show(&status)));
+        }
+    };
+    let said = format!("{server} is {}", if on { "drained" } else { "enabled" });
+    order(&client, &Order::Drain { server: server.clone(), on }, &said)?;
+    balancer::confirm(&client, &server, on)
 }
 
 fn standby(client: &Client, node: String) -> Result<(), Error> {

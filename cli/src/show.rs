@@ -38,6 +38,9 @@ pub(crate) fn status(status: &Status) -> String {
     if !volumes.is_empty() {
         let _ = write!(out, "\nVOLUMES on {}\n{volumes}", status.node);
     }
+    if !status.balancers.is_empty() {
+        let _ = write!(out, "\nBALANCERS on {}\n{}", status.node, crate::balancer::show(status));
+    }
     let facts = facts(status);
     if !facts.is_empty() {
         let _ = write!(out, "\n{facts}");

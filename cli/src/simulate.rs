@@ -14,7 +14,7 @@ use kodo_config::words::and;
 use kodo_engine::config::Config;
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
 
-use crate::simulation::{self, Event, Future, action, judged};
+use kodo_simulation::{self as simulation, Event, Future, action, judged};
 
 /// Arguments of `kodo simulate`.
 #[derive(Clone, Debug)]

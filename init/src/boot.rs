@@ -22,6 +22,7 @@ use kodo_sys::clock;
 use kodo_sys::filter::DHCP_CLIENT;
 use kodo_sys::signal::{Signal, SignalFd};
 
+use crate::helpers::balancer::messages::ToBalancer;
 use crate::helpers::dev::messages::{FromDev, ToDev};
 use crate::helpers::net::messages::ToNet;
 use crate::helpers::svc::messages::ToSvc;
@@ -101,6 +102,8 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Result<(Pid1, Early
         true => Some(helper("volume")?),
         false => None,
     };
+    let balancers = &plan.duties.balancers;
+    let balancer = (!balancers.balancers.is_empty()).then(|| helper("balancer")).transpose()?;
     let slack = config.engine.timing.keepalive.min(SLACK);
     let dev_setup = ToDev::Setup {
         lines: plan.lines.clone(),
@@ -111,6 +114,9 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Result<(Pid1, Early
     dev.send(&dev_setup)
         .and_then(|()| net.send(&ToNet::Gate(plan.duties.vips.clone())))
         .and_then(|()| svc.send(&ToSvc::Setup(plan.duties.services.clone())))
+        .and_then(|()| {
+            balancer.iter().try_for_each(|it| it.send(&ToBalancer::Setup(balancers.clone())))
+        })
         .map_err(|error| format!("a helper did not accept its setup: {error}"))?;
     let running = Running { bundle, config: config.clone(), starts };
     let running = reader::memory(&running)
@@ -153,6 +159,7 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Result<(Pid1, Early
         disk,
         slots,
         volume,
+        balancer,
         notes,
         active,
         running,

@@ -12,19 +12,26 @@ use kodo_admin::admin;
 use kodo_boot_server as boot_server;
 use kodo_web_server as web;
 
-use crate::child::messages::AdminSetup;
 use crate::helpers::{CHANNEL, Link};
 use crate::{Outcome, kernel};
+
+/// The descriptor on which the admin child reads the kernel's log.
+pub(crate) const KERNEL_LOG: i32 = 4;
 
 /// Runs the child `name` until it fails or PID 1 is gone.
 pub(crate) fn run(name: &str) -> Outcome {
     let mut link = Link::inherit(&format!("kodo-{name}"))?;
     match name {
         "admin" => {
-            let setup: AdminSetup = first(&mut link)?;
-            match admin::run(link.into_fd(), admin_config(setup)?)? {}
+            let config = first(&mut link)?;
+            match admin::run(link.into_fd(), config, kodo_sys::process::inherited(KERNEL_LOG).ok())? {}
         }
         "fence" => crate::fence::run(link),
+        "checker" => {
+            let balancers: Vec<_> = first(&mut link)?;
+            match kodo_probe::servers::run(link.into_fd(), &balancers)? {}
+        }
+        "time" => crate::sntp::run(&first::<Vec<String>>(&mut link)?, &mut link),
         "dhcp" => crate::dhcp::run(link),
         "boot" => {
             let setup = first(&mut link)?;
@@ -42,23 +49,6 @@ fn first<T: serde::de::DeserializeOwned>(link: &mut Link) -> Outcome<T> {
     let received = link.receive().map_err(|error| format!("setup: {error}"))?;
     let (setup, _) = received.ok_or("PID 1 is gone")?;
     Ok(setup)
-}
-
-fn admin_config(setup: AdminSetup) -> Result<admin::AdminConfig, String> {
-    let token = |(name, sha256): (String, [u8; 32])| {
-        let name = admin::Name::try_from(name.as_str())
-            .map_err(|_| format!("token name {name} is too long"))?;
-        Ok(admin::Token { name, sha256 })
-    };
-    Ok(admin::AdminConfig {
-        others: admin::Others { nodes: setup.others, tokens: setup.member_tokens },
-        release: crate::RELEASE.to_owned(),
-        port: setup.port,
-        addresses: setup.addresses,
-        tokens: setup.tokens.into_iter().map(token).collect::<Result<_, String>>()?,
-        nodes: setup.nodes,
-        groups: setup.groups,
-    })
 }
 
 /// Tells the built-in web service its role, over the inherited channel.

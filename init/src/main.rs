@@ -18,6 +18,7 @@ mod last_words;
 mod pid1;
 mod reader;
 mod setup;
+mod sntp;
 mod start;
 mod wire;
 
@@ -68,6 +69,7 @@ fn main() -> ExitCode {
     let result = match name {
         "net" => helpers::net::run().map_err(Into::into),
         "svc" => helpers::svc::run().map_err(Into::into),
+        "balancer" => helpers::balancer::run().map_err(Into::into),
         "disk" => helpers::disk::run().map_err(Into::into),
         "files" => helpers::files::run().map_err(Into::into),
         "slots" => helpers::slots::run().map_err(Into::into),
@@ -77,7 +79,7 @@ fn main() -> ExitCode {
         "dev" => helpers::dev::run().map_err(Into::into),
         helpers::feeder::NAME => helpers::feeder::run().map_err(Into::into),
         "console" => console::run().map_err(Into::into),
-        "admin" | "probe" | "boot" | "fence" | "dhcp" => child::run(name),
+        "admin" | "probe" | "checker" | "time" | "boot" | "fence" | "dhcp" => child::run(name),
         "reader" => reader::run(),
         "web" => child::web(&arguments[1..]),
         "web-role" => child::web_role(&arguments[1..]),

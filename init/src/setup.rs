@@ -4,6 +4,7 @@
 //! [`Duties`] are the part that another cluster file may change while the machine runs.
 //! `kodo-config` makes the configuration of the engine and the other deciding parts.
 
+mod admin;
 pub(crate) mod network;
 mod volumes;
 
@@ -11,23 +12,22 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use kodo_admin::admin::AdminConfig;
 use kodo_boot_server::BootServer;
 use kodo_config::cluster::{
     self, Agent, Cluster, NicId, Node, ProbeKind, Root, Service, ServiceKind,
 };
 use kodo_config::start::{BOOT, COMMON_FILTER, Identity, Start};
-use kodo_config::update::member_token;
 use kodo_config::update::slot::{Signer, signer};
 use kodo_node::ServiceSlots;
-use kodo_node::io::{Line, ServiceId};
-use kodo_node::status::Name;
+use kodo_node::io::{Line, Port, ServiceId};
 use kodo_probe::{ProbeConfig, Target};
 use kodo_web_server::role::InstanceRole;
 use serde::{Deserialize, Serialize};
 
-use crate::child::messages::AdminSetup;
 use crate::fence::messages::FencedNode;
 use crate::helpers::SELF;
+use crate::helpers::balancer::messages::BalancerSetup;
 use crate::helpers::dev::messages::LineSetup;
 use crate::helpers::net::messages::{PortSetup, Prefixed};
 use crate::helpers::svc::messages::{RootSetup, ServiceSetup};
@@ -36,6 +36,8 @@ use crate::start;
 
 /// The state partition of every `kodo.img`.
 const STATE_PARTITION: &str = "kodo-state";
+/// Open files of a service's process.
+const OPEN_FILES: u64 = 4096;
 /// User id of the first service. The children's ids are lower.
 const FIRST_SERVICE_ID: u32 = 200;
 
@@ -44,6 +46,8 @@ pub(crate) struct Plan {
     pub(crate) node: String,
     /// NICs and bonds, with their ports.
     pub(crate) wires: Vec<network::WirePlan>,
+    /// The first crossover.
+    pub(crate) crossover: Option<Port>,
     /// Serial lines, by [`Line`].
     pub(crate) lines: Vec<LineSetup>,
     /// The partition that keeps operators' orders, if any.
@@ -67,7 +71,11 @@ pub(crate) struct Duties {
     /// Services by `ServiceId`. `None` for one that the file no longer has.
     pub(crate) services: Vec<Option<ServiceSetup>>,
     /// Setup of the admin child. `None` if the file has no API.
-    pub(crate) admin: Option<AdminSetup>,
+    pub(crate) admin: Option<AdminConfig>,
+    /// Setup of the notify process. `None` without SNMP, syslog and alerts.
+    pub(crate) notify: Option<kodo_config::monitoring::Setup>,
+    /// The NTP servers.
+    pub(crate) ntp: Vec<String>,
     pub(crate) probe: ProbeConfig,
     /// Signers whose images this node accepts.
     pub(crate) signers: Vec<Signer>,
@@ -75,6 +83,7 @@ pub(crate) struct Duties {
     pub(crate) boot: Option<BootServer>,
     /// Controllers of the other nodes, by `NodeId`.
     pub(crate) fences: Vec<FencedNode>,
+    pub(crate) balancers: BalancerSetup,
     /// The secrets of the volume helper.
     pub(crate) secrets: Secrets,
 }
@@ -131,6 +140,9 @@ pub(crate) fn plan(
     Ok(Plan {
         node: node.name.clone(),
         wires: network::wires(cluster, node),
+        crossover: Cluster::ports(node, cluster::NicRole::Crossover)
+            .next()
+            .map(|(at, _)| Port(id(at))),
         lines: lines(node),
         state_partition: node
             .state_partition
@@ -171,11 +183,14 @@ pub(crate) fn duties(
     Ok(Duties {
         vips: network::vips(cluster, node, config),
         services: setups.collect::<Result<_, _>>()?,
-        admin: admin(cluster, node, &config.engine.nodes),
+        admin: admin::admin(cluster, position),
+        notify: admin::notify(cluster, node),
+        ntp: cluster.ntp.clone(),
         probe: ProbeConfig { services: services.map(|known| known.map(target)).collect() },
         signers: cluster.keys.iter().map(signer).collect(),
         boot: boot(cluster, node),
         fences: fences(cluster, node),
+        balancers: balancers(cluster, node),
         secrets: volumes::secrets(cluster),
     })
 }
@@ -208,7 +223,11 @@ fn service(
         agent: false,
         identity: Identity::alone(id),
         filter: Some(COMMON_FILTER.to_owned()),
-        low_port: service.port < 1024,
+        low_port: service.port < 1024 || service.proxies_of.is_some(),
+        open_files: service
+            .proxies_of
+            .as_ref()
+            .map_or(OPEN_FILES, |_| kodo_config::haproxy::OPEN_FILES),
         node: node.name.clone(),
         bounds: service.bounds,
         stop_signal: service.stop_signal,
@@ -313,33 +332,6 @@ fn runner(cluster: &Cluster, service: &Service, agent: &Agent) -> Vec<String> {
     arguments
 }
 
-/// `names` are those of all nodes, in the order of the cluster file.
-fn admin(cluster: &Cluster, node: &Node, names: &[Name]) -> Option<AdminSetup> {
-    let admin = cluster.admin.as_ref()?;
-    let lan = |node| {
-        let ports = Cluster::ports(node, cluster::NicRole::Lan);
-        let addresses = ports.flat_map(|(_, nic)| &nic.addresses);
-        addresses.map(|cidr| cidr.address).collect()
-    };
-    Some(AdminSetup {
-        port: admin.port,
-        addresses: (node.nics.iter().filter(|nic| nic.role != cluster::NicRole::Crossover))
-            .flat_map(|nic| &nic.addresses)
-            .map(|cidr| cidr.address)
-            .collect(),
-        tokens: admin.tokens.iter().map(|token| (token.name.clone(), token.sha256)).collect(),
-        others: names
-            .iter()
-            .zip(&cluster.nodes)
-            .filter(|(_, other)| other.name != node.name)
-            .map(|(name, other)| (name.clone(), lan(other)))
-            .collect(),
-        member_tokens: cluster.keys.iter().map(member_token).collect(),
-        nodes: cluster.nodes.iter().map(|node| node.name.clone()).collect(),
-        groups: cluster.groups.iter().map(|group| group.name.clone()).collect(),
-    })
-}
-
 /// The setup for booting other machines. A machine gets the same address from every node.
 fn boot(cluster: &Cluster, node: &Node) -> Option<BootServer> {
     let range = cluster.boot_range?;
@@ -386,6 +378,18 @@ fn fences(cluster: &Cluster, node: &Node) -> Vec<FencedNode> {
         },
     });
     fenced.collect()
+}
+
+/// The balancers, and the nodes with which this one shares their connections.
+fn balancers(cluster: &Cluster, node: &Node) -> BalancerSetup {
+    let shares = |node: &&Node| Cluster::ports(node, cluster::NicRole::Crossover).next().is_some();
+    let peers = cluster.runners().filter(|other| other.name != node.name && shares(&node));
+    BalancerSetup {
+        cluster: cluster.cluster_id(),
+        node: node.name.clone(),
+        peers: peers.filter(shares).map(|other| other.name.clone()).collect(),
+        balancers: if node.voter { Vec::new() } else { cluster.balancers.clone() },
+    }
 }
 
 /// How a service is checked.

@@ -40,8 +40,8 @@ use crate::cli::Apply;
 use crate::client::{Authority, Failure, NOBODY_ANSWERS};
 use crate::exit::Error;
 use crate::offline::{loaded, random};
-use crate::simulation::{self, Future, action};
 use crate::terminal::{agrees, say};
+use kodo_simulation::{self as simulation, Future, action};
 
 /// Pause between two status requests.
 const LOOK: Duration = Duration::from_millis(500);

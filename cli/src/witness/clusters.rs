@@ -101,9 +101,10 @@ fn listed(file: &Path, entry: Entry) -> Result<Served, String> {
 fn cluster_file(file: &Path, text: &str) -> Result<Served, String> {
     let here = secrets::beside(file);
     let load = |secret: Secret, path: &str| match secret {
-        Secret::Witness | Secret::Recipe | Secret::Sealed => here(secret, path),
+        Secret::Witness | Secret::Recipe => here(secret, path),
         // Placeholders of the right form. Nothing here uses them.
         Secret::Key => Ok((0..32).map(|byte| format!("{byte:02x}")).collect()),
+        Secret::Sealed => Ok("https://127.0.0.1/nothing".to_owned()),
         Secret::Password => Ok("nothing".to_owned()),
         Secret::Tokens => Ok(secrets::token_line("nobody", "nothing")),
     };

@@ -70,6 +70,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
         lock: None,
         out: dir.join(out),
         plan: Plan {
+            notifies: false,
             cluster: "web".into(),
             vips: vec!["192.168.0.33/24".into()],
             vip_lans: Vec::new(),
@@ -100,6 +101,7 @@ fn service(dir: &Path) -> root::Wanted {
     let ServiceKind::Root(root) = &cluster.services[0].kind else { panic!("a root") };
     write(&dir.join("run"), b"static").expect("program");
     root::Wanted {
+        generated: Vec::new(),
         name: "web".into(),
         port: 80,
         root: (**root).clone(),

@@ -76,6 +76,14 @@ pub enum ToNode {
     },
     /// The answer to [`FromNode::Ping`].
     Pong,
+    /// A line for the log.
+    Note(
+        kodo_engine::surface::Level,
+        kodo_api::EventKind,
+        heapless::String<{ kodo_node::limits::LOG_TEXT }>,
+    ),
+    /// Events for the state partition are attached, as memory.
+    Journal,
 }
 
 /// A step of a rolling upgrade, answered by [`FromNode::Done`].
@@ -132,9 +140,30 @@ pub enum FromNode {
     /// New active configuration of this node. The sealed update for other nodes comes with it, once
     /// there is one.
     Active(Active),
+    /// A new [`Balancing`] is attached, as memory.
+    Balancing,
     /// Asks the child to show that it still works.
     Ping,
+    /// A [`Setup`] is attached, as memory.
+    Setup,
+    /// A service wrote a line.
+    Output {
+        /// The service.
+        service: String,
+        /// The line.
+        line: String,
+    },
+    /// There is a state partition. The events that it has are attached, if any.
+    Journal,
+    /// An NTP server has answered.
+    Synchronized,
 }
+
+/// The child's settings, and the engine's configuration without its keys.
+pub type Setup = (crate::admin::AdminConfig, Box<kodo_engine::Config>);
+
+/// Bytes of the events on the state partition.
+pub const JOURNAL: usize = 116 * 1024;
 
 /// The active configuration of a node: its cluster file, and the files that its services serve.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,6 +178,38 @@ pub struct Active {
     pub files: BTreeMap<String, u64>,
     /// Whether the configuration is installed and stored.
     pub applied: kodo_api::Applied,
+}
+
+/// The state of the balancers on this node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Balancing {
+    /// All balancers.
+    pub balancers: Vec<kodo_api::Balancer>,
+    /// The connection table of each node that shares it, by the node's name.
+    pub tables: BTreeMap<String, kodo_api::ConnectionTable>,
+    /// The hardware address and the address of each real server that answers for a VIP.
+    pub conflicts: Vec<(String, String)>,
+    /// Why the kernel does not have the rules.
+    pub failure: Option<String>,
+}
+
+impl Balancing {
+    /// Adds it to a status.
+    pub(crate) fn complete(self, status: &mut kodo_api::Status) {
+        for node in &mut status.nodes {
+            node.table = self.tables.get(&node.name).copied();
+        }
+        for conflict in &mut status.address_conflicts {
+            let found = self.conflicts.iter().find(|(mac, _)| *mac == conflict.mac);
+            conflict.server = found.map(|(_, server)| server.clone());
+        }
+        status.balancers = self.balancers;
+        for server in status.balancers.iter_mut().flat_map(|it| &mut it.servers) {
+            if let Some(why) = &self.failure {
+                (server.state, server.reason) = (kodo_api::ServerState::Unknown, why.clone());
+            }
+        }
+    }
 }
 
 /// A cluster file that this node can run.

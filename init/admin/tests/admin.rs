@@ -42,7 +42,13 @@ fn log_pages() {
             return None;
         };
         let text = "booted".try_into().unwrap();
-        let line = LogLine { seq: from, at: Now::from_millis(1), level: Level::Info, text };
+        let line = LogLine {
+            fact: Default::default(),
+            seq: from,
+            at: Now::from_millis(1),
+            level: Level::Info,
+            text,
+        };
         Some(Reply::Log { lines: [line].into_iter().collect(), next: from + 1 })
     });
     let (status, body) = child.get("/v1/log?from=41");
@@ -418,12 +424,9 @@ fn an_address_that_is_not_there_yet_is_waited_for() {
         release: "0.2.0+test".to_owned(),
         port: PORT,
         addresses: vec!["192.0.2.1".parse().unwrap(), "127.255.0.1".parse().unwrap()],
-        tokens: Vec::new(),
-        nodes: Vec::new(),
-        groups: Vec::new(),
-        others: admin::Others::default(),
+        ..AdminConfig::default()
     };
-    let runner = thread::spawn(move || admin::run(child, config));
+    let runner = thread::spawn(move || admin::run(child, config, None));
     eventually("the other one is served", || TcpStream::connect(("127.255.0.1", PORT)).ok());
     drop(pid1);
     assert!(matches!(runner.join().unwrap(), Err(admin::Error::Orphaned)));
@@ -539,14 +542,12 @@ fn an_update_that_a_node_missed_comes_from_another_one() {
         applied: kodo_api::Applied::default(),
     };
     let tokens = vec!["of the cluster".to_owned()];
-    let alone = || admin::Others { nodes: Vec::new(), tokens: tokens.clone() };
+    let alone = || admin::Others { tokens: tokens.clone(), ..admin::Others::default() };
     let update = vec![7; 300_000];
     let (ahead, _) = teller(active(5, 50), Some(update.clone()), alone());
     let name = |name: &str| name.try_into().unwrap();
-    let others = admin::Others {
-        nodes: vec![(name("node2"), vec![ahead.address.ip()])],
-        tokens: tokens.clone(),
-    };
+    let others =
+        admin::Others { nodes: vec![(name("node2"), vec![ahead.address.ip()])], ..alone() };
     let (_behind, kept) = teller(active(4, 40), None, others);
     assert_eq!(kept.recv().unwrap(), ("node2".to_owned(), update));
     // An operator's token is not valid for a node, nor the other way round.

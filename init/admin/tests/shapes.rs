@@ -422,6 +422,7 @@ fn a_newer_reader_survives_an_older_node() {
 #[test]
 fn log_lines() {
     let line = LogLine {
+        fact: Default::default(),
         seq: 41,
         at: Now::from_micros(12_345_678),
         level: Level::Alert,
@@ -602,7 +603,13 @@ fn the_largest_answers_fit_one_datagram() {
 
     let text = "t".repeat(kodo_node::limits::LOG_TEXT);
     let text = text.as_str().try_into().unwrap();
-    let line = LogLine { seq: u64::MAX, at: Now::MAX, level: Level::Alert, text };
+    let line = LogLine {
+        fact: Default::default(),
+        seq: u64::MAX,
+        at: Now::MAX,
+        level: Level::Alert,
+        text,
+    };
     let mut lines = heapless::Vec::new();
     while lines.push(line.clone()).is_ok() {}
     let log =

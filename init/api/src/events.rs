@@ -12,7 +12,8 @@ pub const EVENTS: &str = "/v1/events";
 pub const OUTPUT: &str = "/v1/output";
 /// `GET`: the kernel's log, as [`Output`].
 pub const KERNEL_LOG: &str = "/v1/kernel";
-/// `POST`: logs an event of the kind `alert-test`, which is sent to every channel.
+/// `POST`: logs an event of the kind `alert-test`, which is sent to every channel. Answers with the
+/// channels' names.
 pub const ALERT_TEST: &str = "/v1/alert/test";
 
 /// Events, oldest first.
@@ -91,4 +92,99 @@ pub struct Failover {
     pub duration_ms: Option<u64>,
     /// The events of both nodes from then on that belong to it.
     pub events: Vec<Event>,
+}
+
+/// The longest time from a cause to the failover that it explains. Fencing can take a minute.
+const CAUSE_MS: u64 = 120_000;
+/// Events of one failover.
+const EVIDENCE: usize = 80;
+
+impl Failover {
+    /// The failovers among events that are in the order of their times, newest first.
+    pub fn all(events: &[Event]) -> impl Iterator<Item = Failover> {
+        let starts =
+            events.iter().enumerate().rev().filter(|(_, it)| it.kind == EventKind::Failover);
+        starts.map(|(at, start)| Failover::of(&events[..at], start, &events[at + 1..]))
+    }
+
+    fn of(before: &[Event], start: &Event, after: &[Event]) -> Failover {
+        let (group, from, to) = (&start.subject, &start.peer, &start.node);
+        let ran = |it: &Event| it.kind == EventKind::GroupStarted && it.subject == *group;
+        let recent =
+            before.iter().rev().take_while(|it| it.time_ms + CAUSE_MS >= start.time_ms && !ran(it));
+        let mut seen = recent.clone().filter(|it| it.node == *to && it.peer == *from);
+        let fate = seen.find(|it| matches!(it.kind, EventKind::NodeDead | EventKind::NodeUp));
+        let death = fate.filter(|it| it.kind == EventKind::NodeDead);
+        let last_heartbeat = death.map(|it| it.time_ms.saturating_sub(it.duration_ms.unwrap_or(0)));
+        let mut own = recent.filter(|it| it.node == *from);
+        let failure = own
+            .clone()
+            .find(|it| matches!(it.kind, EventKind::ServiceFailed | EventKind::CarrierLost));
+        let failure = failure
+            .or_else(|| own.find(|it| it.kind == EventKind::GroupStopped && it.subject == *group));
+        let time_ms = last_heartbeat.or(failure.map(|it| it.time_ms)).unwrap_or(start.time_ms);
+        let ends = |it: &Event| {
+            (&it.node, &it.boot, &it.subject) == (to, &start.boot, group)
+                && matches!(it.kind, EventKind::GroupStarted | EventKind::GroupStopped)
+        };
+        let end = after.iter().position(ends);
+        let until = end.map_or(after, |end| &after[..=end]);
+        let all = before.iter().filter(|it| it.time_ms >= time_ms).chain([start]).chain(until);
+        Failover {
+            group: group.clone(),
+            from: from.clone(),
+            to: to.clone(),
+            time_ms,
+            duration_ms: end
+                .map(|end| &after[end])
+                .filter(|it| ran(it))
+                .map(|it| it.time_ms.saturating_sub(time_ms)),
+            events: all
+                .filter(|it| [from, to].contains(&&it.node))
+                .take(EVIDENCE)
+                .cloned()
+                .collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event(time_ms: u64, node: &str, kind: EventKind, peer: &str) -> Event {
+        let (boot, text, subject) = (String::new(), String::new(), "www".to_owned());
+        let (node, peer) = (node.to_owned(), peer.to_owned());
+        Event {
+            node,
+            boot,
+            seq: 0,
+            time_ms,
+            level: Level::Info,
+            kind,
+            subject,
+            peer,
+            duration_ms: Some(200),
+            text,
+        }
+    }
+
+    #[test]
+    fn a_failover_counts_from_its_own_cause() {
+        let events = [
+            event(1_000, "a", EventKind::GroupStarted, ""),
+            event(5_200, "b", EventKind::NodeDead, "a"),
+            event(5_210, "b", EventKind::Failover, "a"),
+            event(5_300, "b", EventKind::GroupStarted, ""),
+            event(9_000, "b", EventKind::ServiceFailed, ""),
+            event(9_050, "b", EventKind::GroupStopped, ""),
+            event(9_100, "a", EventKind::Failover, "b"),
+        ];
+        let all =
+            Failover::all(&events).map(|it| (it.to, it.time_ms, it.duration_ms, it.events.len()));
+        assert_eq!(
+            all.collect::<Vec<_>>(),
+            [("a".into(), 9_000, None, 3), ("b".into(), 5_000, Some(300), 3)]
+        );
+    }
 }

@@ -105,6 +105,7 @@ pub struct Resync {
 #[serde(deny_unknown_fields)]
 pub struct VolumeOrder {
     /// The volume's name.
+    #[cfg_attr(feature = "schema", schemars(with = "String"))]
     pub volume: kodo_node::status::Name,
     /// The action for the node that answers.
     pub action: VolumeAction,
@@ -119,6 +120,7 @@ pub const VOLUME_ARCHIVE: &str = "/v1/volume/archive";
 #[serde(deny_unknown_fields)]
 pub struct ArchiveStep {
     /// The volume's name.
+    #[cfg_attr(feature = "schema", schemars(with = "String"))]
     pub volume: kodo_node::status::Name,
     /// Export or import.
     pub direction: Direction,

@@ -8,7 +8,7 @@ use core::fmt;
 use crate::value::{Parse, ParseError};
 
 /// A password. Never shown.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Password(pub String);
 
 impl fmt::Debug for Password {

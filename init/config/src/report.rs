@@ -104,7 +104,9 @@ pub fn load(path: &Path, style: Style) -> Result<(Cluster, String), String> {
 fn missing_files(cluster: &Cluster, path: &Path, text: &str) -> Vec<Diagnostic> {
     let name = path.display().to_string();
     let mut sink = Sink::new(&name, text);
-    for files in cluster.services.iter().filter_map(|service| service.files.as_ref()) {
+    // A proxy's files are generated.
+    let written = cluster.services.iter().filter(|service| service.proxies_of.is_none());
+    for files in written.filter_map(|service| service.files.as_ref()) {
         let directory = path.parent().unwrap_or(Path::new("")).join(files.get_ref());
         if !directory.is_dir() {
             sink.error(files, format!("there is no directory {}", directory.display()))

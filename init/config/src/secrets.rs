@@ -196,8 +196,12 @@ mod tests {
 
     #[test]
     fn secrets_are_not_shown() {
-        let token = Token { name: "ada".into(), sha256: [7; 32] };
-        assert_eq!(format!("{token:?}"), "Token { name: \"ada\", .. }");
+        let token =
+            Token { role: crate::admin::TokenRole::Operator, name: "ada".into(), sha256: [7; 32] };
+        assert_eq!(
+            format!("{token:?}"),
+            "Token { role: crate::admin::TokenRole::Operator, name: \"ada\", .. }"
+        );
         assert_eq!(format!("{:?}", parse_key(NEW).unwrap()), "Key(secret)");
     }
 }

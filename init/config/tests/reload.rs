@@ -27,7 +27,7 @@ fn load(secret: Secret, path: &str) -> Result<String, String> {
             Ok(of("ada") + &of("bob"))
         }
         (Secret::Witness, _) => Err("not found".into()),
-        (Secret::Password, password) => Ok(format!("{password}\n")),
+        (Secret::Password | Secret::Sealed, password) => Ok(format!("{password}\n")),
         (Secret::Recipe, path) => {
             Ok(format!("debian = [\"a1\"]\ncommand = \"/bin/a\"\narguments = [\"{path}\"]\n"))
         }

@@ -61,6 +61,18 @@ impl Node {
         }
     }
 
+    /// This node's boot id.
+    #[must_use]
+    pub fn boot(&self) -> u64 {
+        self.engine.boot_of(self.config.engine.me).map_or(0, |boot| boot.0)
+    }
+
+    /// The engine's active configuration.
+    #[must_use]
+    pub fn engine_config(&self) -> &kodo_engine::Config {
+        &self.config.engine
+    }
+
     fn strangers(&self) -> Vec<Stranger, { limits::VIPS }> {
         let groups = &self.config.engine.groups;
         let targets = (0..).map(ResourceId).zip(&self.config.resources);

@@ -12,6 +12,7 @@
 //! the socket, and PID 1's own timeout applies to them.
 
 pub mod messages;
+pub mod servers;
 mod tls;
 
 use std::convert::Infallible;
@@ -164,25 +165,25 @@ async fn exchange(
         ProbeKind::Http { secure, path, status, body } => {
             let (status, body) = (*status, body.as_deref());
             if !secure {
-                return page(stream, path, status, body).await;
+                return page(stream, ("localhost", path), status, body).await;
             }
             let shaken = tls.connect(stream).await;
             let stream = shaken.map_err(|_| ProbeError::Tls)?;
             *days = tls::days_left(&stream);
-            page(stream, path, status, body).await
+            page(stream, ("localhost", path), status, body).await
         }
     }
 }
 
 async fn page(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    path: &str,
+    (host, path): (&str, &str),
     status: Option<u16>,
     body: Option<&str>,
 ) -> Result<i16, ProbeError> {
     let minor = u8::from(body.is_none());
     let request = format!(
-        "GET {path} HTTP/1.{minor}\r\nHost: localhost\r\nUser-Agent: kodo-probe\r\nConnection: close\r\n\r\n"
+        "GET {path} HTTP/1.{minor}\r\nHost: {host}\r\nUser-Agent: kodo-probe\r\nConnection: close\r\n\r\n"
     );
     // A service that closes the connection during the request does not speak HTTP.
     stream.write_all(request.as_bytes()).await.map_err(|_| ProbeError::Garbage)?;

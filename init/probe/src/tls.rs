@@ -30,7 +30,15 @@ impl Client {
 
     pub(crate) async fn connect(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         // The same name as in the request's `Host`.
-        let name = ServerName::try_from("localhost").map_err(io::Error::other)?;
+        self.connect_to(stream, "localhost").await
+    }
+
+    pub(crate) async fn connect_to(
+        &self,
+        stream: TcpStream,
+        name: &str,
+    ) -> io::Result<TlsStream<TcpStream>> {
+        let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
         self.0.connect(name, stream).await
     }
 }

@@ -1,8 +1,6 @@
-//! The unprivileged processes of a node, and the setup of the admin process.
+//! The unprivileged processes of a node.
 
-use kodo_node::status::Name;
 use serde::{Deserialize, Serialize};
-use std::net::IpAddr;
 
 /// One of the node's own unprivileged processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,10 +19,16 @@ pub(crate) enum Child {
     Fence,
     /// Leases the address of a management port.
     Dhcp,
+    /// Checks the health of the balancers' real servers.
+    Checker,
+    /// Asks NTP servers for the time.
+    Time,
+    /// SNMP, syslog and alerts: a program of its own.
+    Notify,
 }
 
 impl Child {
-    pub(crate) const ALL: [Child; 7] = [
+    pub(crate) const ALL: [Child; 10] = [
         Child::Admin,
         Child::Probe,
         Child::Console,
@@ -32,6 +36,9 @@ impl Child {
         Child::Boot,
         Child::Fence,
         Child::Dhcp,
+        Child::Checker,
+        Child::Time,
+        Child::Notify,
     ];
 
     /// Its name: the argument of this binary, its cgroup, and its name in the log.
@@ -44,6 +51,18 @@ impl Child {
             Child::Boot => "boot",
             Child::Fence => "fence",
             Child::Dhcp => "dhcp",
+            Child::Checker => "checker",
+            Child::Time => "time",
+            Child::Notify => "notify",
+        }
+    }
+
+    /// The most files that it may have open.
+    pub(crate) fn files(self) -> u64 {
+        match self {
+            // One for each server.
+            Child::Checker => 4096,
+            _ => 256,
         }
     }
 
@@ -55,22 +74,4 @@ impl Child {
             _ => 32,
         }
     }
-}
-
-/// The first message to the admin child.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct AdminSetup {
-    pub(crate) port: u16,
-    /// The node's own addresses on its LAN and management ports.
-    pub(crate) addresses: Vec<IpAddr>,
-    /// Names and SHA-256 of the operators' tokens.
-    pub(crate) tokens: Vec<(String, [u8; 32])>,
-    /// Names and LAN addresses of the other nodes.
-    pub(crate) others: Vec<(Name, Vec<IpAddr>)>,
-    /// Tokens that nodes use among each other. This node sends the first one.
-    pub(crate) member_tokens: Vec<String>,
-    /// All nodes, in the order of the cluster file.
-    pub(crate) nodes: Vec<String>,
-    /// All groups, in the order of the cluster file.
-    pub(crate) groups: Vec<String>,
 }

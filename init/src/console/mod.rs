@@ -85,7 +85,7 @@ mod tests {
 
     fn line(at: Duration, level: Level, text: &str) -> String {
         let text = heapless::String::try_from(text).unwrap();
-        render(&LogLine { seq: 7, at, level, text })
+        render(&LogLine { fact: Default::default(), seq: 7, at, level, text })
     }
 
     #[test]

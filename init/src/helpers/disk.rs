@@ -8,15 +8,18 @@
 //! The partition starts with two slots: pages 0 and 2, and pages 1 and 3. Only a table for many
 //! groups reaches into the second page. The lowest bit of a table's serial number
 //! selects its slot, so the newest table that is certainly on the disk is never overwritten.
+//! Pages 4 to 63 have the newest events ([`journal`]).
 //! Further on is the latest applied update ([`record`]). This helper reads it at boot; the files
 //! helper writes it.
 
+mod journal;
 pub(crate) mod messages;
 pub(crate) mod record;
 
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::Path;
 
+use kodo_admin::relay::JOURNAL;
 use kodo_node::limits::SLOT;
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE, Page};
@@ -25,7 +28,7 @@ use self::record::Record;
 use super::Link;
 use super::storage::{Change, Next, Partition, Storage, find};
 use crate::helpers::disk::messages::{FromDisk, ToDisk};
-use crate::reader::share;
+use crate::reader::{content, share};
 
 const _: () = assert!(SLOT == 2 * PAGE, "a slot has two pages");
 
@@ -41,6 +44,13 @@ pub(crate) fn run() -> Result<()> {
     while let Some(next) = helper.storage.next(&mut helper.pid1)? {
         match next {
             Next::Asked(ToDisk::Write { serial, table }, _) => helper.write(serial, &table)?,
+            Next::Asked(ToDisk::Journal, events) => {
+                if let (Some((_, disk)), Some(events)) = (&helper.open, events) {
+                    // The next write of a table reports a disk that fails.
+                    let _ =
+                        content(events, JOURNAL).and_then(|events| journal::write(disk, &events));
+                }
+            }
             Next::Asked(ToDisk::Find(_), _) => {}
             Next::Changed(Change::Came) => helper.look()?,
             Next::Changed(Change::Gone(name)) => {
@@ -93,8 +103,10 @@ impl Helper {
                         None
                     }
                 };
+                self.pid1.send_with(&found, kept.as_ref().map(OwnedFd::as_fd))?;
+                let events = journal::read(&disk).and_then(|events| share(&events).ok());
                 self.open = Some((device.clone(), disk));
-                self.pid1.send_with(&found, kept.as_ref().map(OwnedFd::as_fd))
+                self.pid1.send_with(&FromDisk::Journal, events.as_ref().map(OwnedFd::as_fd))
             }
             Err(error) => {
                 let text = format!("state partition {} ({device}): {error}", self.name);

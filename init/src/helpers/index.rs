@@ -40,6 +40,8 @@ pub(crate) struct Index {
     seen: HashSet<String>,
     /// Modules that were loaded, or failed to load.
     tried: HashSet<String>,
+    /// Parameters that depend on the cluster file, by module.
+    parameters: HashMap<&'static str, String>,
     /// Why no module can be loaded.
     pub(crate) trouble: Option<String>,
 }
@@ -114,6 +116,11 @@ impl Index {
         aliases.flat_map(|alias| self.modules_for_new(alias.trim())).chain(always).collect()
     }
 
+    /// Sets the parameters with which a module will be loaded.
+    pub(crate) fn set_parameters(&mut self, module: &'static str, parameters: String) {
+        self.parameters.insert(module, parameters);
+    }
+
     pub(crate) fn has(&self, module: &str) -> bool {
         self.files.contains_key(module)
     }
@@ -157,7 +164,8 @@ impl Index {
         if !self.tried.insert(module.to_owned()) {
             return Ok(false);
         }
-        kodo_sys::module::load(&self.directory.join(file), parameters(module))?;
+        let parameters = self.parameters.get(module).map_or(parameters(module), String::as_str);
+        kodo_sys::module::load(&self.directory.join(file), parameters)?;
         Ok(true)
     }
 }

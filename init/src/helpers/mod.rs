@@ -5,6 +5,7 @@
 //! ends, because nothing could be stopped without it. The helpers for the state partition, for
 //! images and for services' files are the exception: nothing depends on them.
 
+pub(crate) mod balancer;
 pub(crate) mod dev;
 pub(crate) mod disk;
 pub(crate) mod feeder;

@@ -172,7 +172,16 @@ impl Children {
 impl Pid1 {
     /// Starts all children for the first time, the console first.
     pub(super) fn start_children(&mut self) {
-        for child in [Child::Console, Child::Probe, Child::Admin, Child::Boot, Child::Fence] {
+        for child in [
+            Child::Console,
+            Child::Probe,
+            Child::Admin,
+            Child::Boot,
+            Child::Fence,
+            Child::Checker,
+            Child::Time,
+            Child::Notify,
+        ] {
             self.start_child(child);
         }
     }
@@ -214,6 +223,9 @@ impl Pid1 {
             Child::Boot => self.plan.duties.boot.is_some() && Path::new(BOOTED).exists(),
             Child::Fence => self.plan.duties.can_fence(),
             Child::Dhcp => self.ports.dhcp().is_some(),
+            Child::Time => !self.plan.duties.ntp.is_empty(),
+            Child::Notify => self.plan.duties.notify.is_some(),
+            Child::Checker => !self.plan.duties.balancers.balancers.is_empty(),
             Child::Probe | Child::Console | Child::Reader => true,
         };
         if !wanted {
@@ -229,6 +241,9 @@ impl Pid1 {
                     self.tell_slots();
                     self.tell_devices();
                     self.tell_bonds();
+                    self.tell_balancing();
+                    self.tell_setup();
+                    self.tell_journal();
                 }
             }
             Err(error) => self.child_ended(child, &format!("not started: {error}")),
@@ -239,8 +254,7 @@ impl Pid1 {
         let (ours, theirs) = seqpacket::pair()?;
         match child {
             Child::Admin => {
-                if let Some(mut setup) = self.plan.duties.admin.clone() {
-                    setup.addresses.extend(self.ports.leased);
+                if let Some(setup) = self.admin_config() {
                     helper::send(&ours, &setup)?;
                 }
             }
@@ -260,11 +274,27 @@ impl Pid1 {
                     helper::send_with(&ours, &(&self.plan.node, mac), Some(socket.as_fd()))?;
                 }
             }
+            Child::Checker => helper::send(&ours, &self.plan.duties.balancers.balancers)?,
+            Child::Time => helper::send(&ours, &self.plan.duties.ntp)?,
+            Child::Notify => {
+                if let Some(mut setup) = self.plan.duties.notify.clone() {
+                    setup.addresses.extend(self.ports.leased);
+                    helper::send(&ours, &setup)?;
+                }
+            }
             Child::Console | Child::Reader => {}
         }
         self.listen(&ours, Key::Child(child))?;
         self.svc.send_with(&ToSvc::Child(child), Some(theirs.as_fd()))?;
         Ok(ours)
+    }
+
+    /// Starts a child with the present setup, in place of the one that runs, if any.
+    pub(super) fn restart_child(&mut self, child: Child) {
+        match self.children.is_started(child) {
+            true => self.renew_child(child),
+            false => self.start_child(child),
+        }
     }
 
     /// Restarts a child with the present setup.
@@ -346,6 +376,9 @@ impl Pid1 {
                 }
             }
             Child::Fence => self.fence_event(),
+            Child::Checker => self.checker_event(),
+            Child::Time => self.time_event(),
+            Child::Notify => self.notify_event(),
             Child::Dhcp => self.lease_event(),
             // It sends no messages. The svc helper reports its end.
             Child::Console => {
@@ -372,6 +405,10 @@ impl Pid1 {
             relay::ToNode::Archive { token, operator, step } => {
                 self.archive_step(token, operator, step, memory.as_ref());
             }
+            relay::ToNode::Note(level, kind, text) => {
+                self.give(Input::Event(level, &kodo_node::fact::Fact::of(kind, ""), &text));
+            }
+            relay::ToNode::Journal => self.journal_changed(memory),
             relay::ToNode::Enrol(token) => self.enrol(token),
             relay::ToNode::Offer { token, operator } => {
                 self.read_update(Asked::announced(token, operator), memory);

@@ -101,6 +101,7 @@ impl Pid1 {
             FromDisk::Written { serial, result } => {
                 self.give(Input::StateWritten(serial, result));
             }
+            FromDisk::Journal => self.journal_found(kept),
             FromDisk::Gone => self.partition_gone(),
             FromDisk::Trouble(text) => self.note(Level::Alert, &text),
         }

@@ -87,6 +87,7 @@ impl Pid1 {
                     self.note(Level::Alert, &format!("{role} port: {detail}"));
                 }
                 self.port_ready(port, index, mac, carrier);
+                self.balancer_port(port, index);
             }
             FromNet::Unusable(why) => {
                 self.note(Level::Alert, &format!("{why}: it cannot be used"));
@@ -159,12 +160,7 @@ impl Pid1 {
             FromSvc::Said { service, line, dropped } => {
                 let setup = self.plan.duties.service(service);
                 let name = setup.map_or("?", |setup| setup.name.as_str());
-                let text = match dropped {
-                    0 => format!("{name} says: {line}"),
-                    _ => format!("{name} says ({dropped} earlier lines dropped): {line}"),
-                };
-                self.quote_service(&text);
-                self.note(Level::Info, &text);
+                self.service_output(name.to_owned(), line, dropped);
             }
             FromSvc::Pong => self.helper_works(|pid1| &mut pid1.svc),
             FromSvc::Trouble(text) => self.note(Level::Alert, &text),

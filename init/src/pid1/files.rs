@@ -207,8 +207,7 @@ impl Pid1 {
             self.send_held(|_| true);
         }
         if before.is_some() != until.is_some() {
-            self.node.files_loading(clock::boottime(), until.is_some());
-            self.drain();
+            self.tell_loading();
         }
     }
 

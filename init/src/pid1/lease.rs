@@ -11,10 +11,7 @@ use crate::helpers::net::messages::{Lease, Prefixed, Socket, ToNet};
 impl Pid1 {
     /// The port has got its carrier. It may be on another network now.
     pub(super) fn find_lease(&mut self) {
-        match self.children.is_started(Child::Dhcp) {
-            true => self.renew_child(Child::Dhcp),
-            false => self.start_child(Child::Dhcp),
-        }
+        self.restart_child(Child::Dhcp);
     }
 
     /// Handles a message of the DHCP client.
@@ -42,6 +39,7 @@ impl Pid1 {
             && self.ports.leased.replace(address) != Some(address)
         {
             self.renew_child(Child::Admin);
+            self.renew_child(Child::Notify);
         }
     }
 }

@@ -8,6 +8,7 @@
 //! Each source gives at most one input per turn, so a flood on one of them cannot starve the
 //! others. A turn handles at most [`kodo_sys::poll::EVENTS`] sources before it runs the timers.
 
+mod balancer;
 mod children;
 mod disk;
 mod events;
@@ -19,6 +20,7 @@ mod key;
 mod lease;
 mod lines;
 mod nics;
+mod observers;
 mod perform;
 mod ports;
 mod reload;
@@ -77,6 +79,8 @@ pub(crate) struct Parts {
     pub(crate) slots: Option<(Helper, String)>,
     /// Helper for volumes, if this node has any, or a disk for heartbeats.
     pub(crate) volume: Option<Helper>,
+    /// Helper for balancers, if the image has any.
+    pub(crate) balancer: Option<Helper>,
     /// The image's name there, if this node started over the network.
     pub(crate) served: Option<String>,
     /// First lines of the log.
@@ -107,7 +111,9 @@ pub(crate) struct Pid1 {
     /// The state of the image as the admin child knows it.
     told_slots: Option<kodo_api::Slots>,
     volumes: Option<volume::Volumes>,
+    balancers: Option<balancer::Balancers>,
     served: Option<String>,
+    observers: observers::Observers,
     children: Children,
     /// Devices of this machine.
     devices: Vec<Device>,
@@ -149,6 +155,9 @@ impl Pid1 {
         if let Some(volume) = &parts.volume {
             watch(volume.as_fd(), Key::Volume)?;
         }
+        if let Some(balancer) = &parts.balancer {
+            watch(balancer.as_fd(), Key::Balancer)?;
+        }
         let mut pid1 = Pid1 {
             start: parts.start,
             ports: Ports::new(&parts.plan),
@@ -167,7 +176,9 @@ impl Pid1 {
             slots: parts.slots.map(slots::Disk::new),
             told_slots: None,
             volumes: parts.volume.map(volume::Volumes::new),
+            balancers: parts.balancer.map(balancer::Balancers::new),
             served: parts.served,
+            observers: observers::Observers::default(),
             children: Children::new(),
             devices: Vec::new(),
             unfenceable: NodeSet::EMPTY,
@@ -180,6 +191,9 @@ impl Pid1 {
         };
         pid1.reload.partition.optional = pid1.plan.state_is_optional;
         pid1.start_children();
+        if pid1.balancers.is_some() {
+            pid1.tell_loading();
+        }
         for (level, text) in &parts.notes {
             pid1.give(Input::Note(*level, text));
         }
@@ -204,6 +218,7 @@ impl Pid1 {
             .min(self.children.deadline())
             .min(self.lines.deadline())
             .min(self.ports.deadline())
+            .min(self.balancers.as_ref().map_or(Duration::MAX, balancer::Balancers::deadline))
             .min(self.panel_due);
         self.timer.arm(due)?;
         self.poller.wait(ready, None)?;
@@ -218,6 +233,7 @@ impl Pid1 {
                 Some(Key::Disk) => self.disk_event(),
                 Some(Key::Slots) => self.slots_event(),
                 Some(Key::Volume) => self.volume_event(),
+                Some(Key::Balancer) => self.balancer_event(),
                 Some(Key::Files) => self.files_event(),
                 Some(Key::Child(child)) => self.child_event(child),
                 Some(Key::Port(port, socket)) => self.packet(port, socket),
@@ -231,6 +247,7 @@ impl Pid1 {
             self.give(Input::Timer);
         }
         self.start_due_children(now);
+        self.end_balancer_waits(now);
         self.hurry_links(now);
         if now >= self.panel_due {
             self.panel_due = now + PANEL;
@@ -260,6 +277,13 @@ impl Pid1 {
         self.give(Input::Note(level, text));
     }
 
+    /// Tells the node whether it must wait for files or for the connection table before it joins.
+    fn tell_loading(&mut self) {
+        let table = self.balancers.as_ref().is_some_and(balancer::Balancers::delays_join);
+        self.node.files_loading(clock::boottime(), table || self.loads_files());
+        self.drain();
+    }
+
     fn signal(&mut self) {
         match self.signals.take() {
             Some(Signal::Child) => self.reap(),
@@ -279,6 +303,7 @@ impl Pid1 {
             let slots = self.slots.as_ref().map(|disk| &disk.helper);
             let volumes = self.volumes.as_ref().map(|volumes| &volumes.helper);
             let disks = self.disk.iter().chain(slots).chain(volumes);
+            let disks = disks.chain(self.balancers.as_ref().map(|it| &it.helper));
             let mut all = [&self.net, &self.svc, &self.dev].into_iter().chain(disks);
             let ended = all.find_map(|helper| helper.is(pid).then(|| helper.name()));
             drop(all);

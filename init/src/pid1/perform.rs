@@ -140,6 +140,7 @@ impl Pid1 {
                 self.binding = Some(token);
                 self.net.send(&ToNet::Bind(token, vip, link, addresses))
             }
+            Action::Unbind(vip) if self.hold_for_table(token, vip) => Ok(()),
             // The helper knows where the addresses are.
             Action::Unbind(vip) => self.net.send(&ToNet::Bind(token, vip, 0, Vec::new())),
             action @ (Action::Mount(..) | Action::Unmount(_)) => {
@@ -158,6 +159,8 @@ impl Pid1 {
             Reply::Status(status) if Pid1::is_own(token) => {
                 self.judge_image(&status);
                 self.watch_partners(&status);
+                self.watch_balancers(&status);
+                self.watch_journal(&status);
                 self.children.send(Child::Console, &ToConsole::Status(status, self.machine()));
             }
             _ if Pid1::is_own(token) => {}

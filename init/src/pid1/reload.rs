@@ -389,19 +389,38 @@ impl Pid1 {
             panic!("a file that nobody kept was adopted: {hash:016x}");
         };
         core::mem::swap(&mut self.plan.duties, &mut staged.duties);
-        let Duties { services, admin, probe, fences, vips: _, signers: _, boot: _, secrets: _ } =
-            &self.plan.duties;
+        let Duties {
+            services,
+            admin: _,
+            notify,
+            ntp,
+            probe,
+            fences,
+            vips: _,
+            signers: _,
+            boot: _,
+            secrets: _,
+            balancers: _,
+        } = &self.plan.duties;
         // If the helper takes no requests it is stuck, and its overdue answers show that.
         let _ = self.svc.send(&ToSvc::Setup(services.clone()));
         self.children.send(Child::Probe, &ToProbe::Setup(probe.clone()));
         let has_new_fences = *fences != staged.duties.fences;
-        if *admin != staged.duties.admin {
-            // The restart also ends the connections that use a token which is no longer valid.
+        let changed = [
+            (Child::Notify, *notify != staged.duties.notify),
+            (Child::Time, *ntp != staged.duties.ntp),
+        ];
+        for (child, _) in changed.into_iter().filter(|(_, changed)| *changed) {
+            self.restart_child(child);
+        }
+        // A token that was removed must not go on working.
+        if !self.tell_setup() {
             self.renew_child(Child::Admin);
         }
         if has_new_fences {
             self.renew_fences();
         }
+        self.renew_balancers(&staged.duties.balancers);
         self.renew_gate();
         self.renew_secrets();
         self.activate(staged);

@@ -112,6 +112,7 @@ impl Bench {
         let ((net, net_end), (svc, svc_end), (dev, dev_end)) =
             (pair("net"), pair("svc"), pair("dev"));
         let parts = Parts {
+            balancer: None,
             start: clock::boottime(),
             plan,
             node: Box::new(node),

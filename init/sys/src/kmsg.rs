@@ -47,6 +47,11 @@ impl Kmsg {
     }
 }
 
+/// Opens the kernel's log for reading. Each read returns one record, and none waits.
+pub fn reader() -> Result<File> {
+    OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open("/dev/kmsg")
+}
+
 /// The records that the kernel logs from now on. Iteration ends when there is none at present.
 #[derive(Debug)]
 pub struct Records(File);
@@ -54,8 +59,7 @@ pub struct Records(File);
 impl Records {
     /// Opens `/dev/kmsg`.
     pub fn open() -> Result<Records> {
-        let mut file =
-            OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open("/dev/kmsg")?;
+        let mut file = reader()?;
         file.seek(SeekFrom::End(0))?;
         Ok(Records(file))
     }

@@ -134,7 +134,12 @@ pub struct Route {
 impl Route {
     /// Opens the socket. An answer that takes longer than `patience` is an error.
     pub fn open(patience: Duration) -> Result<Route> {
-        let fd = open(ROUTE, 0, SocketFlags::empty())?;
+        Route::of(ROUTE, patience)
+    }
+
+    /// The same for another netlink protocol.
+    pub(crate) fn of(protocol: Option<rustix::net::Protocol>, patience: Duration) -> Result<Route> {
+        let fd = open(protocol, 0, SocketFlags::empty())?;
         set_socket_timeout(&fd, Timeout::Recv, Some(patience))?;
         Ok(Route { fd, sequence: 0, datagram: vec![0; DATAGRAM] })
     }
@@ -176,6 +181,22 @@ impl Route {
             }
         }
         Ok(())
+    }
+
+    /// Sends requests in one datagram, as nftables wants a transaction. The kernel acknowledges
+    /// neither the first nor the last. Returns the first error.
+    pub(crate) fn transaction(&mut self, requests: &[Request]) -> Result<()> {
+        let (before, mut datagram) = (self.sequence, Vec::new());
+        for (at, Request { kind, flags, payload }) in requests.iter().enumerate() {
+            let ack = if at + 2 == requests.len() { NLM_F_ACK } else { 0 };
+            datagram.extend(self.frame(*kind, flags | ack, payload)?);
+        }
+        self.transmit(&datagram)?;
+        loop {
+            if let Some(answer) = self.receive(self.sequence.wrapping_sub(before))?.next() {
+                return verdict(&answer);
+            }
+        }
     }
 
     /// Requests one object and returns the kernel's answer.

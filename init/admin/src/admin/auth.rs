@@ -9,21 +9,26 @@ use sha2::{Digest, Sha256};
 use super::Name;
 
 /// An operator's token, as the node stores it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Token {
     /// Name of the operator, for the log.
     pub name: Name,
     /// SHA-256 of the token's bytes.
     pub sha256: [u8; 32],
+    /// What it may do.
+    pub role: kodo_config::admin::TokenRole,
 }
 
-/// The name that belongs to a token, if any. The time that this takes depends neither on the token
+/// The stored form of a token, if there is one. The time that this takes depends neither on the token
 /// nor on the position of the match.
-pub(super) fn identify<'t>(tokens: &'t [Token], presented: &str) -> Option<&'t Name> {
+pub(super) fn identify<'t>(tokens: &'t [Token], presented: &str) -> Option<&'t Token> {
     let hash: [u8; 32] = Sha256::digest(presented.as_bytes()).into();
-    tokens.iter().fold(None, |found, token| {
-        if token.sha256.ct_eq(&hash).to_bool() { Some(&token.name) } else { found }
-    })
+    tokens.iter().fold(
+        None,
+        |found, token| {
+            if token.sha256.ct_eq(&hash).to_bool() { Some(token) } else { found }
+        },
+    )
 }
 
 /// The token of an `Authorization` header. The scheme's case does not matter (RFC 9110, 11.1).
@@ -39,14 +44,18 @@ mod tests {
 
     fn token(name: &str, secret: &str) -> Token {
         let sha256 = Sha256::digest(secret.as_bytes()).into();
-        Token { name: name.try_into().unwrap(), sha256 }
+        Token {
+            name: name.try_into().unwrap(),
+            sha256,
+            role: kodo_config::admin::TokenRole::Operator,
+        }
     }
 
     #[test]
     fn knows_each_by_its_own() {
         let tokens = [token("anna", "one"), token("ben", "two")];
-        assert_eq!(identify(&tokens, "one"), Some(&tokens[0].name));
-        assert_eq!(identify(&tokens, "two"), Some(&tokens[1].name));
+        assert_eq!(identify(&tokens, "one"), Some(&tokens[0]));
+        assert_eq!(identify(&tokens, "two"), Some(&tokens[1]));
         assert_eq!(identify(&tokens, "three"), None);
         assert_eq!(identify(&tokens, ""), None);
         assert_eq!(identify(&[], "one"), None);

@@ -6,9 +6,12 @@
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use kodo_api::EventKind;
+use kodo_engine::surface::Level;
 use tokio::time::sleep;
 
 use super::limits;
+use super::node::Node;
 
 /// Events that clients cause and that an administrator should know about.
 #[derive(Clone, Copy, Debug)]
@@ -52,10 +55,14 @@ struct Since {
 }
 
 /// All events, by kind.
-#[derive(Debug, Default)]
-pub(super) struct Events([Mutex<Since>; 2]);
+#[derive(Debug)]
+pub(super) struct Events([Mutex<Since>; 2], Arc<Node>);
 
 impl Events {
+    pub(super) fn new(node: Arc<Node>) -> Events {
+        Events(Default::default(), node)
+    }
+
     /// Counts an event that a client caused.
     pub(super) fn happened(self: &Arc<Self>, what: Nuisance, from: IpAddr) {
         let mut since = self.since(what);
@@ -69,15 +76,16 @@ impl Events {
     /// Logs the events, until a pause passes without any.
     async fn sum_up(self: Arc<Self>, what: Nuisance) {
         loop {
-            {
+            let text = {
                 let mut since = self.since(what);
                 let count = std::mem::take(&mut since.count);
                 let Some(last) = since.last.take() else {
                     since.told = false;
                     return;
                 };
-                tell(&what.text(count, last));
-            }
+                what.text(count, last)
+            };
+            self.1.note(Level::Warn, EventKind::Other, &format!("admin: {text}")).await;
             sleep(limits::LOG_PAUSE).await;
         }
     }

@@ -49,13 +49,14 @@ async fn exchange(
 
 /// Fetches content from the other nodes whenever this node lacks some.
 pub(super) async fn fetch_missing(app: Arc<App>) {
-    let others = &app.config.others;
+    let config = app.config();
+    let others = &config.others;
     let Some(token) = others.tokens.first() else {
         return;
     };
     loop {
         for address in others.nodes.iter().flat_map(|(_, addresses)| addresses) {
-            fetch_from(&app, SocketAddr::new(*address, app.config.port), token).await;
+            fetch_from(&app, SocketAddr::new(*address, config.port), token).await;
         }
         sleep(limits::FIRST_LOOK).await;
     }

@@ -118,7 +118,8 @@ impl Rollbacks {
 
 /// Polls the other nodes for their rollbacks for ever, if this node can be updated itself.
 pub(super) async fn listen(app: Arc<App>) {
-    let Some(token) = app.config.others.tokens.first() else {
+    let config = app.config();
+    let Some(token) = config.others.tokens.first() else {
         return;
     };
     loop {
@@ -126,10 +127,10 @@ pub(super) async fn listen(app: Arc<App>) {
         if app.node.told().slots.is_none() {
             continue;
         }
-        for (name, addresses) in &app.config.others.nodes {
+        for (name, addresses) in &config.others.nodes {
             let mut found = None;
             for address in addresses {
-                let address = SocketAddr::new(*address, app.config.port);
+                let address = SocketAddr::new(*address, config.port);
                 let query =
                     others::request(address, api::ACTIVE_ROLLBACK, token, None, limits::ACTIVE);
                 if let Ok(Some(body)) = timeout(limits::OTHER_TIMEOUT, query).await {

@@ -69,3 +69,30 @@ const _: () = assert!(
     REQUEST_TIMEOUT.as_nanos() < CONNECTION_LIFE.as_nanos(),
     "a connection outlives its first request"
 );
+
+/// Time between two requests for a node's report and events, in a pair. It grows with the cluster.
+pub const REPORT: Duration = Duration::from_secs(2);
+/// Bytes of a report with the events of two nodes.
+pub const REPORT_BYTES: usize = 2 << 20;
+/// Events that are kept of each node in a cluster of up to four, and in a larger one.
+pub const EVENTS: [usize; 2] = [1024, 256];
+/// The newest events that are kept on the state partition.
+pub const STORED_EVENTS: usize = 400;
+/// Time between two writes of those.
+pub const STORE: Duration = Duration::from_secs(6);
+/// Lines that are kept of each service's output.
+pub const OUTPUT: usize = 500;
+/// Lines of output in one answer.
+pub const OUTPUT_PAGE: usize = 2_000;
+/// Time between two samples of the load.
+pub const SAMPLE: Duration = Duration::from_secs(30);
+/// Samples that are kept: one hour.
+pub const SAMPLES: usize = 120;
+/// Real servers whose connections are sampled.
+pub const SAMPLED_SERVERS: usize = 64;
+/// Failovers in an overview.
+pub const FAILOVERS: usize = 10;
+/// How long a clock counts as synchronized after an answer of an NTP server.
+pub const SYNCHRONIZED: Duration = Duration::from_secs(3600);
+/// Time for HAProxy to list its servers.
+pub const PROXY_TIMEOUT: Duration = Duration::from_secs(1);

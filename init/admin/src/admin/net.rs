@@ -18,12 +18,17 @@ use super::routes::Operator;
 static READER: Semaphore = Semaphore::const_new(1);
 
 pub(super) async fn show(_: Operator) -> Result<Json<Net>, Failure> {
+    blocking(read).await.map(Json)
+}
+
+/// Runs a function that asks the kernel about links.
+pub(super) async fn blocking<T: Send + 'static>(read: fn() -> io::Result<T>) -> Result<T, Failure> {
     let read = async {
         let permit = READER.acquire().await.map_err(io::Error::other)?;
         tokio::task::spawn_blocking(move || (read(), permit).0).await?
     };
-    let net = timeout(limits::FILE_TIMEOUT, read).await.unwrap_or_else(|it| Err(it.into()));
-    net.map(Json).map_err(|error| {
+    let result = timeout(limits::FILE_TIMEOUT, read).await.unwrap_or_else(|it| Err(it.into()));
+    result.map_err(|error| {
         let why = format!("the kernel's links cannot be read: {error}");
         Failure::new(StatusCode::SERVICE_UNAVAILABLE, why, "a NIC may be resetting: try again")
     })

@@ -7,15 +7,18 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
-use kodo_api::{self as api, Device, FileRefused, Slots};
+use kodo_api::{self as api, Device, EventKind, FileRefused, Slots};
+use kodo_engine::surface::Level;
 use kodo_node::io::{Reply, Request, Token};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::{Error, limits};
+use super::app::lock;
+use super::output::Outputs;
+use super::{AdminConfig, Error, limits};
 use crate::relay::{self, DATAGRAM, FileRead, FromNode, ToNode};
 use kodo_channel::Channel;
 
@@ -25,6 +28,11 @@ pub(super) struct Node {
     channel: Channel,
     pending: Mutex<Pending>,
     told: Mutex<Told>,
+    /// The engine's configuration without its keys, for predictions.
+    pub(super) engine: Mutex<Option<Box<kodo_engine::Config>>>,
+    pub(super) output: Mutex<Outputs>,
+    /// The events on the state partition, until the journal takes them. Empty if it has none.
+    pub(super) stored: Mutex<Option<Bytes>>,
 }
 
 /// The newest facts that PID 1 has reported about this node.
@@ -38,6 +46,10 @@ pub(super) struct Told {
     pub(super) slots: Option<Slots>,
     /// Network cards and disk controllers of this machine.
     pub(super) devices: Vec<Device>,
+    /// When an NTP server answered last.
+    pub(super) synchronized: Option<Instant>,
+    /// The state of the balancers.
+    pub(super) balancing: relay::Balancing,
     /// The bonds that have lost members.
     pub(super) bonds: Vec<api::DegradedBond>,
 }
@@ -57,8 +69,28 @@ pub(super) enum NoAnswer {
 }
 
 impl Node {
-    pub(super) fn new(fd: OwnedFd) -> io::Result<Node> {
-        Ok(Node { channel: Channel::new(fd)?, pending: Mutex::default(), told: Mutex::default() })
+    pub(super) fn new(fd: OwnedFd, kernel_log: Option<OwnedFd>) -> io::Result<Node> {
+        let (pending, told, engine, stored) = Default::default();
+        let output = Mutex::new(Outputs::new(kernel_log));
+        Ok(Node { channel: Channel::new(fd)?, pending, told, engine, output, stored })
+    }
+
+    /// Adds a line to the node's log. If PID 1 is gone, [`Node::pump`] notices.
+    pub(super) async fn note(&self, level: Level, kind: EventKind, text: &str) {
+        if let Ok(text) = text.try_into()
+            && let Ok(datagram) = relay::encode(&ToNode::Note(level, kind, text), &mut [0; 1024])
+        {
+            let _ = self.channel.send(datagram).await;
+        }
+    }
+
+    /// Has these events written to the state partition.
+    pub(super) async fn store(&self, events: &[u8]) {
+        if let (Ok(memory), Ok(datagram)) =
+            (memory(events), relay::encode(&ToNode::Journal, &mut [0; 8]))
+        {
+            let _ = self.channel.send_with(datagram, &memory).await;
+        }
     }
 
     /// Sends a request and waits for the answer.
@@ -149,14 +181,14 @@ impl Node {
         timeout(limit, asked).await.unwrap_or(Err(NoAnswer::Silent))
     }
 
-    /// Passes answers on to the waiting requests, until PID 1 closes the socket.
-    pub(super) async fn pump(&self) -> Error {
+    /// Passes answers on to the waiting requests, until PID 1 sends other settings or closes the socket.
+    pub(super) async fn pump(&self, current: &AdminConfig) -> Result<AdminConfig, Error> {
         let mut buffer = vec![0; DATAGRAM + 1];
         loop {
             let (datagram, memory) = match self.channel.recv(&mut buffer).await {
                 Ok(Some(received)) => received,
-                Ok(None) => return Error::Orphaned,
-                Err(error) => return Error::Io(error),
+                Ok(None) => return Err(Error::Orphaned),
+                Err(error) => return Err(Error::Io(error)),
             };
             // PID 1 is the same binary: it does not write anything else.
             let Ok(answer) = relay::decode::<FromNode>(datagram) else {
@@ -184,11 +216,44 @@ impl Node {
                     told.update = memory.and_then(|memory| content(memory).ok());
                     continue;
                 }
+                FromNode::Balancing => {
+                    let bytes = memory.and_then(|memory| content(memory).ok());
+                    let report = bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+                    self.told().balancing = report.unwrap_or_default();
+                    continue;
+                }
+                FromNode::Setup => {
+                    let bytes = memory.and_then(|memory| content(memory).ok());
+                    match bytes.and_then(|bytes| postcard::from_bytes::<relay::Setup>(&bytes).ok())
+                    {
+                        Some((config, engine)) => {
+                            *lock(&self.engine) = Some(engine);
+                            if config != *current {
+                                return Ok(config);
+                            }
+                        }
+                        None => return Err(Error::Io(io::ErrorKind::InvalidData.into())),
+                    }
+                    continue;
+                }
+                FromNode::Output { service, line } => {
+                    lock(&self.output).add(service, line);
+                    continue;
+                }
+                FromNode::Journal => {
+                    *lock(&self.stored) =
+                        Some(memory.and_then(|it| content(it).ok()).unwrap_or_default());
+                    continue;
+                }
+                FromNode::Synchronized => {
+                    self.told().synchronized = Some(Instant::now());
+                    continue;
+                }
                 FromNode::Ping => {
                     if let Ok(pong) = relay::encode(&ToNode::Pong, &mut [0; 8])
                         && let Err(error) = self.channel.send(pong).await
                     {
-                        return Error::Io(error);
+                        return Err(Error::Io(error));
                     }
                     continue;
                 }

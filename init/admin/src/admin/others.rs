@@ -4,7 +4,7 @@
 //! are sealed: this child passes them on unread, and PID 1 alone decides on them.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::body::Bytes;
@@ -19,15 +19,6 @@ use tokio::time::{sleep, timeout};
 use super::routes::App;
 use super::{AdminConfig, Name, limits};
 use crate::relay::ToNode;
-
-/// Addresses of the other nodes, and the tokens that nodes use among themselves.
-#[derive(Clone, Debug, Default)]
-pub struct Others {
-    /// Names and LAN addresses.
-    pub nodes: Vec<(Name, Vec<IpAddr>)>,
-    /// One token for each accepted cluster key. This node presents the first.
-    pub tokens: Vec<String>,
-}
 
 /// For each other node that answers: this node's active configuration when it asked, and the other
 /// node's report.
@@ -81,7 +72,8 @@ impl Heard {
 
 /// Polls the other nodes for ever, and passes missed updates on to PID 1.
 pub(super) async fn listen(app: Arc<App>) {
-    let AdminConfig { others, port, .. } = &app.config;
+    let config = app.config();
+    let AdminConfig { others, port, .. } = &*config;
     let (node, heard) = (&app.node, &app.heard);
     let Some(token) = others.tokens.first() else {
         return;

@@ -5,57 +5,29 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::rejection::{BytesRejection, QueryRejection};
-use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, Query, Request, State};
-use axum::http::request::Parts;
+use axum::extract::{DefaultBodyLimit, FromRequest, Query, Request, State};
 use axum::http::{StatusCode, Uri, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use kodo_api::{self as api, Order};
+use kodo_config::admin::TlsMode;
+use kodo_config::cluster::Endpoint;
 use kodo_engine::surface::{Command, Refusal};
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::io::{Refused, Reply, Request as Ask};
 use serde::Deserialize;
-use sha2::{Digest as _, Sha256};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use super::events::{Events, Nuisance};
-use super::gate::Peer;
-use super::node::{NoAnswer, Node};
-use super::others::Heard;
+pub(super) use super::access::{Member, Operator, OperatorOrMember};
+pub(super) use super::app::App;
+use super::node::NoAnswer;
 use super::reply::{Failure, Json};
-use super::{AdminConfig, Name, auth, image, limits, page};
+use super::serve::Transport;
+use super::{Name, image, limits, page};
 use crate::relay::ToNode;
 
-/// State that all requests share.
-#[derive(Debug)]
-pub(super) struct App {
-    pub(super) config: AdminConfig,
-    pub(super) node: Arc<Node>,
-    pub(super) events: Arc<Events>,
-    /// Answers of the other nodes.
-    pub(super) heard: Heard,
-    pub(super) rollbacks: image::Rollbacks,
-    /// Tokens of the other nodes.
-    members: Vec<auth::Token>,
-}
-
 impl App {
-    pub(super) fn new(config: AdminConfig, node: Arc<Node>) -> App {
-        let token = |secret: &String| auth::Token {
-            name: Name::new(),
-            sha256: Sha256::digest(secret).into(),
-        };
-        App {
-            members: config.others.tokens.iter().map(token).collect(),
-            events: Arc::default(),
-            heard: Heard::default(),
-            rollbacks: image::Rollbacks::default(),
-            config,
-            node,
-        }
-    }
-
     async fn obey(&self, order: Order, operator: Name) -> Answer<api::Done> {
         let command = match order {
             Order::Standby { node, on } => Command::Standby(self.node_id(&node)?, on),
@@ -65,7 +37,7 @@ impl App {
             Order::Maintenance { on } => Command::Maintenance(on),
             Order::Manage { group, on } => Command::Manage(self.group_id(&group)?, on),
             Order::Cleanup { group } => Command::Cleanup(self.group_id(&group)?),
-            Order::Drain { server, on } => Command::Mark(kodo_engine::operator::tag(&server), on),
+            Order::Drain { server, on } => Command::Mark(self.real_server(&server, on)?.mark(), on),
             Order::TakeoverAnyway => Command::TakeoverAnyway,
             Order::Adopt { hash } => Command::Adopt(file_hash(&hash)?),
             Order::Reload { group } => {
@@ -104,14 +76,14 @@ impl App {
             Reply::Open { nodes, disks, why } => (nodes, disks, why.as_str().to_owned()),
             Reply::Refused(refused @ Refused::Engine(Refusal::NotStaged(node))) => {
                 let mut failure = Failure::from(refused);
-                if let Some(name) = self.config.nodes.get(node.index()) {
+                if let Some(name) = self.config().nodes.get(node.index()) {
                     failure.body = api::Error::not_staged(name);
                 }
                 return Err(failure);
             }
             other => return Err(other.into()),
         };
-        let names = &self.config.nodes;
+        let names = &self.config().nodes;
         let disks = disks.iter().filter_map(|node| names.get(node.index()));
         let kept_on: Vec<String> = disks.cloned().collect();
         Ok(Json(api::Done {
@@ -126,12 +98,32 @@ impl App {
         }))
     }
 
+    /// The real server with this address. One that the file no longer has can still be enabled.
+    fn real_server(&self, text: &str, must_exist: bool) -> Result<Endpoint, Failure> {
+        let told = self.node.told();
+        let servers = told.balancing.balancers.iter().flat_map(|it| &it.servers);
+        let mut known =
+            servers.filter(|it| !it.emergency).filter_map(|it| Endpoint::read(&it.address));
+        let exists = |it: &Endpoint| {
+            !must_exist
+                || known
+                    .any(|known| known == *it || (it.port.is_none() && known.address == it.address))
+        };
+        Endpoint::read(text).filter(exists).ok_or_else(|| {
+            Failure::new(
+                StatusCode::NOT_FOUND,
+                format!("no balancer has the real server {text:?}"),
+                "`kodo balancer` lists them; drain a proxy's server by applying `weight = 0`",
+            )
+        })
+    }
+
     fn node_id(&self, name: &str) -> Result<NodeId, Failure> {
-        position("node", &self.config.nodes, name).map(NodeId)
+        position("node", &self.config().nodes, name).map(NodeId)
     }
 
     fn group_id(&self, name: &str) -> Result<GroupId, Failure> {
-        position("group", &self.config.groups, name).map(GroupId)
+        position("group", &self.config().groups, name).map(GroupId)
     }
 }
 
@@ -157,14 +149,16 @@ fn position(kind: &str, names: &[String], name: &str) -> Result<u8, Failure> {
     })
 }
 
-type Answer<T> = Result<Json<T>, Failure>;
-type Shared = State<Arc<App>>;
+/// Routes that stay on plain HTTP: a node that missed the change to TLS gets it there. What they
+/// carry is sealed, or no secret.
+const BETWEEN_NODES: [&str; 5] =
+    [api::ACTIVE, api::ACTIVE_UPDATE, api::ACTIVE_ROLLBACK, api::FILES, super::reports::PATH];
+
+pub(super) type Answer<T> = Result<Json<T>, Failure>;
+pub(super) type Shared = State<Arc<App>>;
 
 pub(super) fn router(app: Arc<App>) -> Router {
-    let mut router = Router::new()
-        .route("/", get(page::html))
-        .route("/page.js", get(page::script))
-        .route("/page.css", get(page::style))
+    let mut router = page::routes()
         .route(api::STATUS, get(status))
         .route(api::LOG, get(log))
         .route(api::ACTIVE, get(active))
@@ -180,18 +174,27 @@ pub(super) fn router(app: Arc<App>) -> Router {
         .route(api::FILE, post(file).layer(large(limits::FILE)))
         .route(api::FILE_DIFF, post(file).layer(large(limits::FILE)))
         .merge(image::routes())
+        .merge(super::observe::routes())
         .route(api::NET, get(super::net::show))
         .merge(super::files::routes())
         .merge(super::archive::routes())
         .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
         .layer(DefaultBodyLimit::max(limits::BODY))
-        .layer(middleware::from_fn(frame))
+        .layer(middleware::from_fn_with_state(Arc::clone(&app), frame))
         .with_state(app)
 }
 
 /// Applies to every answer: a time limit, no caching, and no guessing of the content type.
-async fn frame(request: Request, next: Next) -> Response {
+async fn frame(State(app): Shared, request: Request, next: Next) -> Response {
+    let is_plain = request.extensions().get() == Some(&Transport::Plain);
+    if is_plain
+        && app.config().tls == TlsMode::Required
+        && !BETWEEN_NODES.contains(&request.uri().path())
+    {
+        let hint = "use https://, or `kodo --ca tls/authority.crt`; replace a token that was sent without it";
+        return Failure::new(StatusCode::FORBIDDEN, "this node requires TLS", hint).into_response();
+    }
     let late = || {
         Failure::new(
             StatusCode::REQUEST_TIMEOUT,
@@ -214,28 +217,13 @@ async fn frame(request: Request, next: Next) -> Response {
 }
 
 async fn status(State(app): Shared, _: Operator) -> Answer<api::Status> {
-    match app.node.ask(Ask::Status).await? {
-        Reply::Status(status) => {
-            let mut status = api::Status::from(&status);
-            app.heard.add_releases(&mut status, &app.config.release);
-            let told = app.node.told().clone();
-            if let Some(active) = told.active {
-                app.heard.complete(&mut status, active);
-            }
-            app.heard.add_bonds(&mut status, &told.bonds);
-            (status.image, status.devices) = (told.slots, told.devices);
-            app.rollbacks.complete(&mut status);
-            api::judge(&mut status);
-            Ok(Json(status))
-        }
-        other => Err(other.into()),
-    }
+    app.status().await.map(Json)
 }
 
 async fn active(State(app): Shared, _: Member) -> Answer<api::PeerReport> {
     let active = app.node.told().active.clone().ok_or(NoAnswer::Silent)?;
     let degraded_bonds = app.node.told().bonds.clone();
-    Ok(Json(api::PeerReport { active, release: app.config.release.clone(), degraded_bonds }))
+    Ok(Json(api::PeerReport { active, release: app.config().release.clone(), degraded_bonds }))
 }
 
 async fn update(State(app): Shared, _: Member) -> Result<Bytes, Failure> {
@@ -339,12 +327,7 @@ fn done(result: Result<(), String>, hint: &str) -> Answer<()> {
 }
 
 async fn not_found() -> Failure {
-    Failure::new(
-        StatusCode::NOT_FOUND,
-        "no such endpoint",
-        "the API is under /v1: status, log, standby, move, maintenance, manage, takeover-anyway, \
-         cleanup, reload, restart, drill, halt, file, file/diff, file/adopt, files, files/offer, image, image/start, enrol, volume, volume/archive",
-    )
+    Failure::new(StatusCode::NOT_FOUND, "no such endpoint", "docs/openapi.json lists the routes")
 }
 
 async fn wrong_method() -> Failure {
@@ -353,69 +336,6 @@ async fn wrong_method() -> Failure {
         "this endpoint does not support this method",
         "use GET for status and log, and POST for commands",
     )
-}
-
-/// An operator with a valid token. The token is checked before the body is read.
-pub(super) struct Operator(pub(super) Name);
-
-impl FromRequestParts<Arc<App>> for Operator {
-    type Rejection = Failure;
-
-    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Operator, Failure> {
-        app.identify(parts, &app.config.tokens).await.map(Operator)
-    }
-}
-
-/// Another node of this cluster.
-pub(super) struct Member;
-
-impl FromRequestParts<Arc<App>> for Member {
-    type Rejection = Failure;
-
-    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Member, Failure> {
-        app.identify(parts, &app.members).await.map(|_| Member)
-    }
-}
-
-/// An operator, or another node of this cluster.
-pub(super) struct OperatorOrMember;
-
-impl FromRequestParts<Arc<App>> for OperatorOrMember {
-    type Rejection = Failure;
-
-    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Failure> {
-        let tokens = [&app.config.tokens[..], &app.members].concat();
-        app.identify(parts, &tokens).await.map(|_| OperatorOrMember)
-    }
-}
-
-impl App {
-    /// The owner of the token in a request.
-    async fn identify(&self, parts: &Parts, tokens: &[auth::Token]) -> Result<Name, Failure> {
-        // The code that accepts connections puts it there.
-        let peer = parts.extensions.get::<Peer>();
-        let peer = peer.ok_or_else(Failure::mismatched)?;
-        let presented = parts.headers.get(header::AUTHORIZATION);
-        let Some(presented) = presented.and_then(|header| auth::bearer(header.to_str().ok()?))
-        else {
-            return Err(Failure::new(
-                StatusCode::UNAUTHORIZED,
-                "no token was presented",
-                "send Authorization: Bearer TOKEN; `kodo --token-file FILE` or KODO_TOKEN does it",
-            ));
-        };
-        if let Some(name) = auth::identify(tokens, presented) {
-            peer.is_operator();
-            return Ok(name.clone());
-        }
-        self.events.happened(Nuisance::WrongToken, peer.address);
-        sleep(limits::WRONG_TOKEN).await;
-        Err(Failure::new(
-            StatusCode::UNAUTHORIZED,
-            "this token is not known to this node",
-            "a node accepts the tokens of the cluster file that it runs",
-        ))
-    }
 }
 
 /// A body of any bytes.

@@ -3,39 +3,59 @@
 //! Owns the sockets and their limits. If an address does not exist yet, because its NIC still
 //! negotiates or IPv6 still looks for duplicates, the child tries it again until it does.
 
-use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use hyper::server::conn::http1;
 use hyper::service::Service as _;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use super::events::{Events, Nuisance, tell};
+use super::app::{Tls, lock};
+use super::events::{Nuisance, tell};
 use super::gate::{Connections, Peer};
 use super::limits;
 use super::routes::{self, App};
 
+/// The first byte of a TLS handshake (RFC 8446, 5.1). No HTTP request begins with it.
+const HANDSHAKE: u8 = 22;
+
+/// How a request arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Transport {
+    Plain,
+    Tls,
+    /// From the notify process, on loopback.
+    Local,
+}
+
 /// Starts to serve every address, in the background.
 pub(super) fn start(app: &Arc<App>) {
-    let router = routes::router(Arc::clone(app));
+    let (router, config) = (routes::router(Arc::clone(app)), app.config());
     let connections = Arc::new(Mutex::new(Connections::default()));
-    for address in &app.config.addresses {
-        let address = SocketAddr::new(*address, app.config.port);
-        let (connections, events) = (Arc::clone(&connections), Arc::clone(&app.events));
-        tokio::spawn(listen(address, router.clone(), connections, events));
+    let local = config.local_token.as_ref().map(|_| (Ipv4Addr::LOCALHOST.into(), Transport::Local));
+    for (address, transport) in
+        config.addresses.iter().map(|it| (*it, Transport::Plain)).chain(local)
+    {
+        let address = SocketAddr::new(address, config.port);
+        tokio::spawn(listen(
+            (address, transport),
+            router.clone(),
+            Arc::clone(&connections),
+            Arc::clone(app),
+        ));
     }
 }
 
 async fn listen(
-    address: SocketAddr,
+    (address, transport): (SocketAddr, Transport),
     router: Router,
     connections: Arc<Mutex<Connections>>,
-    events: Arc<Events>,
+    app: Arc<App>,
 ) {
     let listener = bind(address).await;
     loop {
@@ -44,14 +64,18 @@ async fn listen(
             sleep(limits::BIND_RETRY).await;
             continue;
         };
-        let (peer, place, gone) = {
-            let mut connections = connections.lock().unwrap_or_else(PoisonError::into_inner);
-            connections.enter(from.ip())
-        };
+        let (peer, place, gone) = lock(&connections).enter(from.ip());
         if let Some(gone) = gone {
-            events.happened(Nuisance::Crowd, gone);
+            app.events.happened(Nuisance::Crowd, gone);
         }
-        tokio::spawn(converse(stream, peer, place, router.clone()));
+        let connection = negotiate(stream, app.tls(), transport, peer, router.clone());
+        // No client is left to be told why the connection ended.
+        tokio::spawn(async {
+            tokio::select! {
+                _ = timeout(limits::CONNECTION_LIFE, connection) => {}
+                _ = place => {}
+            }
+        });
     }
 }
 
@@ -83,10 +107,29 @@ fn try_bind(address: SocketAddr) -> std::io::Result<TcpListener> {
     socket.listen(16)
 }
 
-async fn converse(stream: TcpStream, peer: Peer, place: oneshot::Receiver<()>, router: Router) {
+/// Serves HTTP or HTTPS, as the client's first byte says.
+async fn negotiate(
+    stream: TcpStream,
+    tls: Option<Arc<Tls>>,
+    transport: Transport,
+    peer: Peer,
+    router: Router,
+) -> Option<()> {
+    // TLS sends head and body of an answer in several writes.
+    stream.set_nodelay(true).ok()?;
+    let mut first = [0];
+    timeout(limits::HEAD_TIMEOUT, stream.peek(&mut first)).await.ok()?.ok()?;
+    let (stream, transport): (Box<dyn Stream>, _) = match tls.filter(|_| first == [HANDSHAKE]) {
+        Some(tls) => (
+            Box::new(timeout(limits::HEAD_TIMEOUT, tls.acceptor.accept(stream)).await.ok()?.ok()?),
+            Transport::Tls,
+        ),
+        None => (Box::new(stream), transport),
+    };
     let inner = TowerToHyperService::new(router);
     let service = hyper::service::service_fn(move |mut request: hyper::Request<_>| {
         request.extensions_mut().insert(peer.clone());
+        request.extensions_mut().insert(transport);
         inner.call(request)
     });
     let connection = http1::Builder::new()
@@ -95,9 +138,10 @@ async fn converse(stream: TcpStream, peer: Peer, place: oneshot::Receiver<()>, r
         .max_buf_size(limits::HEAD)
         .max_headers(limits::HEADERS)
         .serve_connection(TokioIo::new(stream), service);
-    // No client is left to be told why the connection ended.
-    tokio::select! {
-        _ = timeout(limits::CONNECTION_LIFE, connection) => {}
-        _ = place => {}
-    }
+    connection.await.ok()
 }
+
+/// Either kind of connection. One type keeps the server's code in the program once.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}

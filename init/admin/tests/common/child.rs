@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use kodo_admin::admin::{self, AdminConfig, Token};
 use kodo_admin::relay::{self, DATAGRAM, FromNode, ToNode};
+use kodo_config::admin::TokenRole;
 use kodo_engine::NodeSet;
 use kodo_node::io::{Reply, Request};
 use serde_json::Value;
@@ -18,6 +19,7 @@ use sha2::{Digest, Sha256};
 use super::{eventually, pair};
 
 pub(crate) const PORT: u16 = 5580;
+pub(crate) const VIEWER: &str = "a viewer's token";
 pub(crate) const SECRET: &str = "a token of the tests";
 
 /// An admin child on a loopback address of its own.
@@ -45,6 +47,14 @@ impl Child {
         others: admin::Others,
         pid1_does: impl FnOnce(UnixDatagram, mpsc::Sender<Request>) + Send + 'static,
     ) -> Child {
+        Child::configured(|config| config.others = others, pid1_does)
+    }
+
+    /// The same, with any settings.
+    pub(crate) fn configured(
+        change: impl FnOnce(&mut AdminConfig),
+        pid1_does: impl FnOnce(UnixDatagram, mpsc::Sender<Request>) + Send + 'static,
+    ) -> Child {
         static NEXT: AtomicU8 = AtomicU8::new(1);
         let [_, _, high, low] = std::process::id().to_be_bytes();
         let next = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -52,18 +62,25 @@ impl Child {
         let token = |name: &str, secret: &str| Token {
             name: name.try_into().unwrap(),
             sha256: Sha256::digest(secret).into(),
+            role: if secret == VIEWER { TokenRole::Viewer } else { TokenRole::Operator },
         };
-        let config = AdminConfig {
+        let mut config = AdminConfig {
             release: "0.2.0+test".to_owned(),
             port: PORT,
             addresses: vec![IpAddr::V4(ip)],
-            tokens: vec![token("anna", "another token"), token("ben", SECRET)],
+            tokens: vec![
+                token("anna", "another token"),
+                token("ben", SECRET),
+                token("monitor", VIEWER),
+            ],
             nodes: vec!["node1".to_owned(), "node2".to_owned()],
             groups: vec!["www".to_owned()],
-            others,
+            node: "node1".to_owned(),
+            ..AdminConfig::default()
         };
+        change(&mut config);
         let (child, pid1) = pair();
-        thread::spawn(move || admin::run(child, config));
+        thread::spawn(move || admin::run(child, config, None));
         let (asks, asked) = mpsc::channel();
         thread::spawn(move || pid1_does(pid1, asks));
         let address = SocketAddr::from((ip, PORT));
@@ -133,7 +150,7 @@ pub(crate) fn call(
 }
 
 /// PID 1's side, until the child ends.
-fn serve(
+pub(crate) fn serve(
     pid1: &UnixDatagram,
     asks: &mpsc::Sender<Request>,
     mut answer: impl FnMut(&Request) -> Option<Reply>,

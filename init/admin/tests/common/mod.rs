@@ -46,6 +46,7 @@ pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) 
 pub(crate) fn healthy() -> Status {
     let name = |text: &str| text.try_into().unwrap();
     let mut status = Status {
+        marks: Default::default(),
         cluster: name("web"),
         node: name("node1"),
         uptime: Now::from_millis(754_321),

@@ -154,3 +154,9 @@ pub fn seal_report(
 pub fn open_report(keys: &[Key], request: u64, sealed: Vec<u8>) -> Option<String> {
     REPORT.open(keys, request, sealed).ok()
 }
+
+/// The token with which a node's notify process reads its API on loopback.
+#[must_use]
+pub fn local_token(key: &Key) -> String {
+    hex(&derive(key, b"kodo notify"))
+}

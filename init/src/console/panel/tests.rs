@@ -40,6 +40,7 @@ fn status() -> Status {
         once: false,
     };
     Status {
+        marks: Default::default(),
         cluster: name("web"),
         node: name("node1"),
         uptime: Duration::from_secs(3700),

@@ -16,6 +16,8 @@ pub(crate) enum ToDev {
     Enrol(Token),
     /// Answer with `Pong`, as a sign that the helper still works.
     Ping,
+    /// Add this to the time of day, at once or gradually.
+    Clock { micros: i64, step: bool },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use kodo_sys::netlink::Events;
 use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::time_of_day;
 use kodo_sys::{AsFd, Result, clock};
 
 use self::button::Buttons;
@@ -137,6 +138,14 @@ impl Helper {
                         Some((ToDev::Enrol(token), running)) => {
                             let done = enrolled::keep(running).map_err(|why| why.to_string());
                             self.pid1.send(&FromDev::Enrolled(token, done))?;
+                        }
+                        Some((ToDev::Clock { micros, step }, _)) => {
+                            let correct = if step { time_of_day::step } else { time_of_day::slew };
+                            if let Err(error) = correct(micros) {
+                                self.pid1.send(&FromDev::Trouble(format!(
+                                    "cannot set the clock: {error}"
+                                )))?;
+                            }
                         }
                         Some((ToDev::Ping, _)) => self.pid1.send(&FromDev::Pong)?,
                         None => return Ok(()),

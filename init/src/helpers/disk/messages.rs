@@ -7,6 +7,8 @@ pub(crate) enum ToDisk {
     /// Look for the partition with this name, now and whenever a disk appears. The first message,
     /// sent when all other drivers are loaded.
     Find(String),
+    /// Write the events that are attached, as memory. Not answered.
+    Journal,
     /// Write a table. Answered by `Written` when it is on the disk.
     Write {
         /// Serial number, which selects the slot.
@@ -29,6 +31,8 @@ pub(crate) enum FromDisk {
         serial: u64,
         result: Result<(), i32>,
     },
+    /// Follows `Found`. The events on the partition are attached, if it has any.
+    Journal,
     Gone,
     Trouble(String),
 }

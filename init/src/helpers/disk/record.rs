@@ -152,7 +152,7 @@ impl Record {
     }
 }
 
-fn read(disk: &Disk, mut page: u32, length: usize) -> Result<Vec<u8>> {
+pub(super) fn read(disk: &Disk, mut page: u32, length: usize) -> Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(length.next_multiple_of(PAGE));
     while bytes.len() < length {
         let mut batch = vec![Page::new(); (length - bytes.len()).div_ceil(PAGE).min(BATCH)];

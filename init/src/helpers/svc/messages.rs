@@ -60,6 +60,8 @@ pub(crate) struct ServiceSetup {
     pub(crate) agent: bool,
     /// Whether it binds a port below 1024.
     pub(crate) low_port: bool,
+    /// The most files that each of its processes may have open.
+    pub(crate) open_files: u64,
     /// This node's name, for the service's environment variables.
     pub(crate) node: String,
     /// Limits for all its processes together.

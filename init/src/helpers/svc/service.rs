@@ -29,11 +29,13 @@ use super::talk::Talk;
 use crate::child::messages::Child;
 use crate::helpers::svc::messages::ServiceSetup;
 use crate::helpers::volume::MOUNTED;
-use crate::helpers::{CHANNEL, give, own_process};
+use crate::helpers::{CHANNEL, SELF, give, own_process};
 
 const EBUSY: i32 = 16;
 /// The initramfs from which this node booted. The kernel keeps it with `retain_initrd`.
 pub(crate) const BOOTED: &str = "/sys/firmware/initrd";
+/// The program for SNMP, syslog and alerts. Only images that use them have it.
+const NOTIFY: &str = "/lib/notify";
 /// Bytes of each writable directory of a service. They also count as the service's memory.
 const ROOM: u64 = 16 << 20;
 /// Bytes of its `/dev/shm`, the same as in container engines. They also count as its memory.
@@ -233,7 +235,7 @@ impl Service {
                     (None, None) => Files::Nothing,
                 },
                 network: true,
-                files: 4096,
+                files: self.setup.open_files,
                 // The same as its cgroup allows. No other service has this user.
                 processes: u64::from(self.setup.bounds.pids),
                 filter: self.setup.filter.as_deref().map(filter).transpose()?,
@@ -451,22 +453,29 @@ impl OwnChild {
         descriptors.extend(console.iter().map(|console| give(1, console)));
         // Its error messages go to the kernel's log.
         descriptors.extend(kernel_log.iter().map(|log| give(2, log)));
+        let records =
+            (self.which == Child::Admin).then(kodo_sys::kmsg::reader).and_then(Result::ok);
+        descriptors.extend(records.iter().map(|log| give(crate::child::KERNEL_LOG, log)));
         let reach = match self.which {
             Child::Boot => {
                 kodo_sys::mount::show(Path::new(BOOTED), &Path::new(BOOT).join("initrd"))?;
                 Files::Below(process::open_directory(BOOT)?)
             }
+            Child::Admin => Files::Below(process::open_directory("/proc")?),
+            // For resolv.conf. Only root can enter /etc/kodo.
+            Child::Time | Child::Notify => Files::Below(process::open_directory("/etc")?),
             _ => Files::Nothing,
         };
         let arguments = ["init".to_owned(), self.which.name().to_owned()];
         let main = Spawn {
+            program: Path::new(if self.which == Child::Notify { NOTIFY } else { SELF }),
             cgroup: Some(cgroup.directory.as_fd()),
             confinement: Some(Confinement {
                 identity: Identity::alone(identity(self.which)),
-                low_ports: self.which == Child::Boot,
+                low_ports: matches!(self.which, Child::Boot | Child::Notify),
                 reach,
                 network: self.which != Child::Reader,
-                files: 256,
+                files: self.which.files(),
                 processes: self.which.processes().into(),
                 filter: Some(filter(COMMON_FILTER)?),
             }),

@@ -54,6 +54,7 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
         std::thread::spawn(move || Helper::new(Link::new(theirs), Tree::at(at)).unwrap().serve());
     let mut bench = Bench { link: Link::new(ours), tree };
     let mut setup = ServiceSetup {
+        open_files: 4096,
         name: "web".into(),
         program: "/bin/sh".into(),
         arguments: vec!["sh".into(), "-c".into(), format!("PATH=/usr/bin:/bin; {script}")],

@@ -83,16 +83,16 @@ fn a_file_passes_through_unread_and_everybody_goes_over_to_it_at_once() {
 
     bench.pid1.adopted(hash);
     assert!(matches!(next(&bench.svc), Some((ToSvc::Setup(list), None)) if list.is_empty()));
-    // The restart closes connections that use a token which was removed.
-    assert!(matches!(next(&bench.svc), Some((ToSvc::KillChild(Child::Admin), None))));
-    let ended = FromSvc::ChildEnded(Child::Admin, "signal 9".into());
-    helper::send(&bench.svc, &ended).unwrap();
-    bench.turn();
-    let admin = bench.child(Child::Admin);
-    let (setup, _) = next::<crate::child::messages::AdminSetup>(&admin).unwrap();
-    assert_eq!(setup.tokens[0].0, "bob");
+    let admin = &sent.admin;
+    let Some((relay::FromNode::Setup, Some(setup))) = next(admin) else {
+        panic!("no new settings")
+    };
+    let (config, engine): relay::Setup =
+        postcard::from_bytes(&crate::reader::content(setup, 1 << 20).unwrap()).unwrap();
+    assert_eq!(config.tokens[0].name, "bob");
+    assert_eq!((engine.file_hash, engine.keys.len()), (hash, 0), "the child gets no key");
     // Other nodes of this image get the update from the admin child.
-    let Some((relay::FromNode::Active(active), Some(kept))) = next(&admin) else {
+    let Some((relay::FromNode::Active(active), Some(kept))) = next(admin) else {
         panic!("no update for others");
     };
     assert_eq!((active.file, active.number), (hash, 1));

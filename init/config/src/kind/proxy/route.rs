@@ -81,9 +81,11 @@ pub struct ProxyRoute {
 pub struct Backend {
     /// Where it listens.
     pub address: SocketAddr,
-    pub(crate) weight: u16,
+    /// Its share of the requests.
+    pub weight: u16,
     pub(crate) tls: bool,
-    pub(crate) emergency: bool,
+    /// Whether it is used only while all others are down.
+    pub emergency: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

@@ -21,11 +21,11 @@ use kodo_engine::placement::{
 use kodo_engine::surface::{Cause, Health};
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
 
-pub(crate) use words::{Event, action, group, judged, node, pair};
+pub use words::{Event, action, group, judged, node, pair};
 
 /// State of a cluster after all actions.
 #[derive(Clone, Debug)]
-pub(crate) struct Future {
+pub struct Future {
     config: Config,
     /// The nodes as placement sees them, without quarantine and differences between files.
     nodes: Nodes,
@@ -59,8 +59,10 @@ pub(crate) struct Future {
 
 /// An action of a node on a group, or a report about the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Action {
+pub enum Action {
+    /// The node stops the group.
     Stop(GroupId, NodeId),
+    /// The node starts the group.
     Start(GroupId, NodeId, Why),
     /// The group stays where it may not run, because there is no better place.
     Keep(GroupId, NodeId),
@@ -74,7 +76,7 @@ pub(crate) enum Action {
 
 impl Action {
     /// The group that this action starts.
-    pub(crate) fn starts(self) -> Option<GroupId> {
+    pub fn starts(self) -> Option<GroupId> {
         match self {
             Action::Start(group, ..) => Some(group),
             _ => None,
@@ -84,7 +86,7 @@ impl Action {
 
 /// Why a group starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Why {
+pub enum Why {
     /// Placement decided so.
     Placed(Cause),
     /// The other group, which it needs, was started before it.
@@ -98,7 +100,7 @@ pub(crate) enum Why {
 ///
 /// # Errors
 /// When the file has no node.
-pub(crate) fn config(file: &Cluster) -> Result<Config, String> {
+pub fn config(file: &Cluster) -> Result<Config, String> {
     let first = file.nodes.first().ok_or("the file has no node")?;
     let node = file.node(&first.name).map_err(|error| error.to_string())?;
     Ok(node.engine)
@@ -106,7 +108,7 @@ pub(crate) fn config(file: &Cluster) -> Result<Config, String> {
 
 impl Future {
     /// A healthy cluster in which nothing runs yet, without the nodes in `down`.
-    pub(crate) fn new(config: Config, down: NodeSet) -> Future {
+    pub fn new(config: Config, down: NodeSet) -> Future {
         let members = NodeSet::first(config.nodes.len()).minus(down);
         let groups = config.groups.len();
         let state = State { first: true, ..State::default() };
@@ -131,17 +133,18 @@ impl Future {
         }
     }
 
-    pub(crate) fn config(&self) -> &Config {
+    /// The simulated cluster's configuration.
+    pub fn config(&self) -> &Config {
         &self.config
     }
 
     /// The nodes that run a group.
-    pub(crate) fn runs(&self, group: GroupId) -> NodeSet {
+    pub fn runs(&self, group: GroupId) -> NodeSet {
         self.states[group.index()].holders
     }
 
     /// Sets the nodes that run these groups, without placement.
-    pub(crate) fn put(&mut self, runs: &[(GroupId, NodeId)]) {
+    pub fn put(&mut self, runs: &[(GroupId, NodeId)]) {
         for (group, _) in runs {
             self.states[group.index()].holders = NodeSet::EMPTY;
         }
@@ -155,7 +158,7 @@ impl Future {
     }
 
     /// Placement's verdict on each node for a group, in the present state.
-    pub(crate) fn why(&self, group: GroupId) -> Vec<(NodeId, Verdict)> {
+    pub fn why(&self, group: GroupId) -> Vec<(NodeId, Verdict)> {
         let (nodes, states) = self.seen();
         let scene = self.scene(nodes, &states);
         let all = NodeSet::first(self.config.nodes.len());
@@ -163,7 +166,7 @@ impl Future {
     }
 
     /// Why a group was placed on this node and not on another, in the words of the cluster's log.
-    pub(crate) fn because(&self, group: GroupId) -> Option<String> {
+    pub fn because(&self, group: GroupId) -> Option<String> {
         let reasons = self.reasons.get(group.index())?;
         let mut text = String::new();
         // writing to a String cannot fail
@@ -177,7 +180,7 @@ impl Future {
     ///
     /// # Errors
     /// When the cluster file does not have what `value` names.
-    pub(crate) fn happen(&mut self, event: Event, value: &str) -> Result<Option<String>, String> {
+    pub fn happen(&mut self, event: Event, value: &str) -> Result<Option<String>, String> {
         let refused = |why: &str| Ok(Some(format!("refused: {why}")));
         // Each event needs one of these.
         let (node, group) = (node(&self.config, value), group(&self.config, value));
@@ -425,7 +428,7 @@ impl Future {
 
     /// Returns the actions that follow from the present state, in order, and carries them out at
     /// once.
-    pub(crate) fn settle(&mut self) -> Vec<Action> {
+    pub fn settle(&mut self) -> Vec<Action> {
         let staying = self.nodes.members.minus(self.nodes.leaving);
         let decides = self.config.decides(staying, self.written_off);
         let news = (decides != self.decided).then_some(Action::Quorum(decides));

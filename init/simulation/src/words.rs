@@ -1,6 +1,5 @@
 //! The names of events, actions and verdicts, the same on the command line and in test cases.
 
-use clap::ValueEnum;
 use kodo_engine::config::Config;
 use kodo_engine::placement::Verdict;
 use kodo_engine::surface::Cause;
@@ -9,8 +8,10 @@ use kodo_engine::types::{GroupId, NodeId, ResourceId};
 use super::{Action, Why};
 
 /// An event in a simulated cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Event {
+/// Something that happens to the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
+pub enum Event {
     /// The node loses power, and the others know that it is gone
     Fail,
     /// The node joins or rejoins as a healthy member that clients can reach
@@ -72,13 +73,14 @@ pub(crate) enum Event {
 
 impl Event {
     /// The event's name on the command line.
-    pub(crate) fn name(self) -> String {
-        let word = self.to_possible_value();
+    #[cfg(feature = "clap")]
+    pub fn name(self) -> String {
+        let word = clap::ValueEnum::to_possible_value(&self);
         word.map_or_else(String::new, |word| word.get_name().to_owned())
     }
 
     /// Placeholder for its value in the help text; `None` if it takes no value.
-    pub(crate) fn value_name(self) -> Option<&'static str> {
+    pub fn value_name(self) -> Option<&'static str> {
         Some(match self {
             Event::Cleanup | Event::Manage | Event::Unmanage => "GROUP",
             Event::Stop => "NAME",
@@ -94,13 +96,15 @@ impl Event {
     }
 }
 
-pub(crate) fn node(config: &Config, name: &str) -> Result<NodeId, String> {
+/// The node with this name.
+pub fn node(config: &Config, name: &str) -> Result<NodeId, String> {
     let found = config.nodes.iter().position(|node| node == name);
     let found = found.map(NodeId::from_index);
     found.ok_or_else(|| format!("there is no node `{name}` in the file"))
 }
 
-pub(crate) fn group(config: &Config, name: &str) -> Result<GroupId, String> {
+/// The group with this name.
+pub fn group(config: &Config, name: &str) -> Result<GroupId, String> {
     let found = config.groups.iter().position(|group| group.name == name);
     let found = found.map(GroupId::from_index);
     found.ok_or_else(|| format!("there is no group `{name}` in the file"))
@@ -117,7 +121,7 @@ pub(crate) fn group_with(config: &Config, name: &str) -> Result<GroupId, String>
 }
 
 /// Parses `GROUP=NODE`.
-pub(crate) fn pair(config: &Config, text: &str) -> Result<(GroupId, NodeId), String> {
+pub fn pair(config: &Config, text: &str) -> Result<(GroupId, NodeId), String> {
     let (one, other) = text.split_once('=').ok_or_else(|| format!("`{text}` is not GROUP=NODE"))?;
     Ok((group(config, one)?, node(config, other)?))
 }
@@ -142,7 +146,7 @@ fn cause(cause: Cause) -> &'static str {
 }
 
 /// The text for an action.
-pub(crate) fn action(config: &Config, action: Action) -> String {
+pub fn action(config: &Config, action: Action) -> String {
     let group = |id: GroupId| config.groups[id.index()].name.as_str();
     let node = |id: NodeId| config.nodes[id.index()].as_str();
     match action {
@@ -165,7 +169,7 @@ pub(crate) fn action(config: &Config, action: Action) -> String {
 }
 
 /// The text for placement's verdict on a node.
-pub(crate) fn judged(config: &Config, at: NodeId, verdict: Verdict) -> String {
+pub fn judged(config: &Config, at: NodeId, verdict: Verdict) -> String {
     let mut text = format!("{}: ", config.nodes[at.index()]);
     // writing to a String cannot fail
     let _ = verdict.text(config, &mut text);

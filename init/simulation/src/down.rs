@@ -18,7 +18,7 @@ impl Future {
     }
 
     /// What happens next to a group that is down, if it does not just wait for a node.
-    pub(crate) fn outlook(&self, group: GroupId) -> Option<String> {
+    pub fn outlook(&self, group: GroupId) -> Option<String> {
         if self.maintenance {
             return Some("it stays down because maintenance is on".to_owned());
         }

@@ -22,7 +22,7 @@ impl Future {
     /// # Errors
     /// When a group would have to stop that is unmanaged or in maintenance. Then the old file
     /// stays.
-    pub(crate) fn apply(&mut self, old: &Cluster, new: &Cluster) -> Result<Vec<String>, String> {
+    pub fn apply(&mut self, old: &Cluster, new: &Cluster) -> Result<Vec<String>, String> {
         let next = super::config(new)?;
         let (refused, parts) = match new.parting(old) {
             Ok(parts) => (None, parts),

@@ -21,7 +21,7 @@ impl Future {
     /// # Errors
     /// When that node cannot know the state: it is not a member of a view, does not hear all
     /// members, runs another file, or is too old to report it.
-    pub(crate) fn running(config: Config, status: &Status) -> Result<Future, String> {
+    pub fn running(config: Config, status: &Status) -> Result<Future, String> {
         view(status)?;
         if status.file.is_empty() {
             return Err(OLD.to_owned());
@@ -41,7 +41,7 @@ impl Future {
     ///
     /// # Errors
     /// When the answering node cannot know the state, see [`Future::running`].
-    pub(crate) fn under(config: Config, status: &Status) -> Result<Future, String> {
+    pub fn under(config: Config, status: &Status) -> Result<Future, String> {
         let mut future = Future::told(config, status)?;
         future.other_file = NodeSet::EMPTY;
         Ok(future)

@@ -1,0 +1,125 @@
+//! The state that all requests and background tasks share, and the status that is made from it.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+use kodo_api::{self as api, Clock};
+use kodo_config::admin::TlsMode;
+use kodo_node::io::{Reply, Request};
+use kodo_tls::Identity;
+use tokio_rustls::TlsAcceptor;
+
+use super::events::{Events, tell};
+use super::journal::Journal;
+use super::load::Histories;
+use super::node::Node;
+use super::others::Heard;
+use super::reply::Failure;
+use super::reports::Reports;
+use super::{AdminConfig, image, limits, proxies};
+
+/// State that all requests share.
+pub(super) struct App {
+    settings: Mutex<(Arc<AdminConfig>, Option<Arc<Tls>>)>,
+    pub(super) node: Arc<Node>,
+    pub(super) events: Arc<Events>,
+    /// Answers of the other nodes.
+    pub(super) heard: Heard,
+    pub(super) rollbacks: image::Rollbacks,
+    pub(super) journal: Mutex<Journal>,
+    pub(super) reports: Mutex<Reports>,
+    pub(super) history: Mutex<Histories>,
+}
+
+/// This node's certificate.
+pub(super) struct Tls {
+    identity: Identity,
+    pub(super) acceptor: TlsAcceptor,
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The time of day, in milliseconds since 1970.
+pub(super) fn now_ms() -> u64 {
+    let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    since.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+/// Milliseconds since the boot.
+pub(super) fn uptime_ms() -> u64 {
+    kodo_sys::clock::boottime().as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+impl App {
+    pub(super) fn new(config: AdminConfig, node: Arc<Node>) -> App {
+        let app = App {
+            settings: Mutex::default(),
+            events: Arc::new(Events::new(Arc::clone(&node))),
+            heard: Heard::default(),
+            rollbacks: image::Rollbacks::default(),
+            journal: Mutex::new(Journal::new(&config)),
+            reports: Mutex::default(),
+            history: Mutex::default(),
+            node,
+        };
+        app.configure(config);
+        app
+    }
+
+    /// Takes new settings. Each request is checked against the newest, so a removed token stops
+    /// working at once, also on open connections.
+    pub(super) fn configure(&self, config: AdminConfig) {
+        let tls = |pem: &str| {
+            let identity = Identity::read(pem)?;
+            let server = identity.server().map_err(|error| error.to_string())?;
+            Ok::<_, String>(Arc::new(Tls { identity, acceptor: Arc::new(server).into() }))
+        };
+        let pem = config.certificate.as_ref().filter(|_| config.tls != TlsMode::Off);
+        let tls = pem.and_then(|pem| {
+            tls(&pem.0).inspect_err(|why| tell(&format!("its certificate is unusable: {why}"))).ok()
+        });
+        *lock(&self.settings) = (Arc::new(config), tls);
+    }
+
+    pub(super) fn config(&self) -> Arc<AdminConfig> {
+        Arc::clone(&lock(&self.settings).0)
+    }
+
+    pub(super) fn tls(&self) -> Option<Arc<Tls>> {
+        lock(&self.settings).1.clone()
+    }
+
+    /// The node's own status, without what this process adds.
+    pub(super) async fn bare_status(&self) -> Result<api::Status, Failure> {
+        match self.node.ask(Request::Status).await? {
+            Reply::Status(status) => Ok(api::Status::from(&status)),
+            other => Err(other.into()),
+        }
+    }
+
+    /// The complete status.
+    pub(super) async fn status(&self) -> Result<api::Status, Failure> {
+        let (mut status, config) = (self.bare_status().await?, self.config());
+        self.heard.add_releases(&mut status, &config.release);
+        let told = self.node.told().clone();
+        if let Some(active) = told.active {
+            self.heard.complete(&mut status, active);
+        }
+        self.heard.add_bonds(&mut status, &told.bonds);
+        (status.image, status.devices) = (told.slots, told.devices);
+        told.balancing.complete(&mut status);
+        for proxy in &config.proxies {
+            status.balancers.extend(proxies::routes(proxy).await);
+        }
+        self.rollbacks.complete(&mut status);
+        lock(&self.reports).complete(&mut status);
+        let synchronized = told.synchronized.is_some_and(|at| at.elapsed() < limits::SYNCHRONIZED);
+        status.clock =
+            Some(Clock { time_ms: now_ms(), synchronized: config.ntp.then_some(synchronized) });
+        status.certificate_days = self.tls().map(|tls| tls.identity.days_left());
+        api::judge(&mut status);
+        Ok(status)
+    }
+}

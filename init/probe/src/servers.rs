@@ -1,0 +1,261 @@
+//! The checker process: checks the real servers of all balancers, each at its own interval.
+//!
+//! Owns the counting of good and bad checks. Servers that several balancers check in the same way
+//! are checked once.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::io::{self, ErrorKind};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kodo_channel::{Channel, DATAGRAM};
+use kodo_config::cluster::{Balancer, Check, CheckKind, RealServer};
+use kodo_node::io::ProbeError;
+use serde::{Deserialize, Serialize};
+use tokio::io::Interest;
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::sync::watch;
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+
+use crate::{Error, holds, page, tls};
+
+/// Time in which further changes are collected for one message.
+const COLLECT: Duration = Duration::from_millis(20);
+/// Time between the first checks of two servers, so that they do not all come at once.
+const STAGGER: Duration = Duration::from_millis(2);
+/// Interval of messages without a change, by which PID 1 notices a hang.
+pub const ALIVE: Duration = Duration::from_secs(5);
+/// How long a datagram without an expected answer waits for an error. ARP gives up after 3 s.
+const UNREACHABLE: Duration = Duration::from_millis(3_500);
+
+/// One check of one server.
+pub type Target = (SocketAddr, Check);
+/// The state of a server; `None` while it is unknown.
+pub type Verdict = Option<Result<(), Failure>>;
+
+/// Why a real server failed its check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Failure {
+    /// There is no route, or the host does not answer ARP.
+    Unreachable,
+    /// The name server answered with this error code.
+    Dns(u8),
+    /// As for a service.
+    Probe(ProbeError),
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Failure::Unreachable => f.write_str("host unreachable"),
+            Failure::Dns(code) => write!(f, "DNS response code {code}"),
+            Failure::Probe(error) => error.fmt(f),
+        }
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Failure {
+        match error.kind() {
+            ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset => {
+                Failure::Probe(ProbeError::Refused)
+            }
+            _ => Failure::Unreachable,
+        }
+    }
+}
+
+/// The check of one server of a balancer.
+#[must_use]
+pub fn target(balancer: &Balancer, server: &RealServer) -> Target {
+    let check = balancer.checks[server.check].clone();
+    let port = check.port.or(server.endpoint.port).unwrap_or(balancer.ports[0]);
+    (SocketAddr::new(server.endpoint.address, port), check)
+}
+
+/// All different checks. Verdicts are sent in this order.
+#[must_use]
+pub fn targets(balancers: &[Balancer]) -> BTreeSet<Target> {
+    balancers.iter().flat_map(|it| it.servers.iter().map(|server| target(it, server))).collect()
+}
+
+/// Checks for ever, and sends all [`Verdict`]s on `fd` whenever one changes.
+///
+/// # Errors
+/// When the socket fails or PID 1 closes it.
+pub fn run(fd: OwnedFd, balancers: &[Balancer]) -> Result<Infallible, Error> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        let (channel, tls, targets) =
+            (Channel::new(fd)?, Arc::new(tls::Client::new()?), targets(balancers));
+        let (verdicts, mut changed) = watch::channel(vec![None; targets.len()]);
+        let mut start = Duration::ZERO;
+        for (at, target) in targets.into_iter().enumerate() {
+            let (verdicts, tls) = (verdicts.clone(), Arc::clone(&tls));
+            start += STAGGER;
+            tokio::spawn(async move {
+                sleep(start).await;
+                watch_over(&target, &tls, |new| verdicts.send_modify(|all| all[at] = new)).await;
+            });
+        }
+        let mut buffer = vec![0; DATAGRAM];
+        loop {
+            let _ = timeout(ALIVE, changed.changed()).await;
+            sleep(COLLECT).await;
+            let all: Vec<Verdict> = changed.borrow_and_update().clone();
+            let message = kodo_channel::encode(&all, &mut buffer).map_err(|_| Error::Orphaned)?;
+            channel.send(message).await?;
+        }
+    })
+}
+
+async fn watch_over(target: &Target, tls: &tls::Client, tell: impl Fn(Verdict)) {
+    let check = &target.1;
+    let mut ticks = interval(check.interval);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut count = Count::default();
+    loop {
+        ticks.tick().await;
+        let result = match check.kind {
+            CheckKind::Udp { send: None, .. } => {
+                timeout(UNREACHABLE, ask(target, tls)).await.unwrap_or(Ok(()))
+            }
+            _ => timeout(check.timeout, ask(target, tls))
+                .await
+                .unwrap_or(Err(Failure::Probe(ProbeError::Timeout))),
+        };
+        if count.changes(check, result) {
+            tell(count.verdict);
+        }
+    }
+}
+
+/// A server's state, and the checks in a row that contradict it.
+#[derive(Debug, Default)]
+struct Count {
+    verdict: Verdict,
+    against: u8,
+}
+
+impl Count {
+    /// Takes a result. True if it changes the verdict.
+    fn changes(&mut self, check: &Check, result: Result<(), Failure>) -> bool {
+        let needed = match (self.verdict, result) {
+            (None | Some(Ok(())), Ok(())) | (Some(Err(_)), Err(_)) => 1,
+            (Some(Err(_)), Ok(())) => check.rise,
+            (_, Err(_)) => check.fall,
+        };
+        self.against += 1;
+        if self.against < needed {
+            return false;
+        }
+        self.against = 0;
+        self.verdict.replace(result) != Some(result)
+    }
+}
+
+async fn ask((address, check): &Target, tls: &tls::Client) -> Result<(), Failure> {
+    match &check.kind {
+        CheckKind::None => Ok(()),
+        CheckKind::Tcp => Ok(TcpStream::connect(address).await.map(drop)?),
+        CheckKind::Http { secure, path, status, body } => {
+            let stream = TcpStream::connect(address).await?;
+            let host = check.host.clone().unwrap_or_else(|| address.to_string());
+            let answer = match secure {
+                false => page(stream, (&host, path), *status, body.as_deref()).await,
+                true => {
+                    match tls.connect_to(stream, check.host.as_deref().unwrap_or("localhost")).await
+                    {
+                        Ok(stream) => page(stream, (&host, path), *status, body.as_deref()).await,
+                        Err(_) => Err(ProbeError::Tls),
+                    }
+                }
+            };
+            answer.map(drop).map_err(Failure::Probe)
+        }
+        CheckKind::Udp { send, body } => {
+            let answer = exchange(*address, send.as_deref().unwrap_or_default().as_bytes()).await?;
+            let found = holds(&answer, body.as_deref().unwrap_or_default().as_bytes());
+            found.then_some(()).ok_or(Failure::Probe(ProbeError::Text))
+        }
+        CheckKind::Dns => match exchange(*address, &query(check.host.as_deref())).await?[..] {
+            // Without a name, any answer shows that the server works.
+            [_, _, 0x80..=0xff, flags, ..] if flags & 0xf == 0 || check.host.is_none() => Ok(()),
+            [_, _, 0x80..=0xff, flags, ..] => Err(Failure::Dns(flags & 0xf)),
+            _ => Err(Failure::Probe(ProbeError::Text)),
+        },
+    }
+}
+
+/// Sends a datagram, and returns the answer or the ICMP error.
+async fn exchange(address: SocketAddr, datagram: &[u8]) -> io::Result<Vec<u8>> {
+    let socket = match address {
+        SocketAddr::V4(_) => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?,
+        SocketAddr::V6(_) => UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).await?,
+    };
+    kodo_sys::icmp::report_all(&socket, address.is_ipv6())?;
+    socket.connect(address).await?;
+    socket.send(datagram).await?;
+    let mut answer = Vec::with_capacity(2048);
+    if socket.ready(Interest::READABLE | Interest::ERROR).await?.is_error() {
+        return Err(socket.take_error()?.unwrap_or(ErrorKind::HostUnreachable.into()));
+    }
+    socket.recv_buf(&mut answer).await?;
+    Ok(answer)
+}
+
+/// A recursive query for the address of a name, or of the root (RFC 1035, 4.1).
+fn query(name: Option<&str>) -> Vec<u8> {
+    let mut query = vec![b'k', b'o', 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    for label in name.unwrap_or_default().split_terminator('.') {
+        query.push(u8::try_from(label.len()).unwrap_or(0));
+        query.extend(label.as_bytes());
+    }
+    query.extend([0, 0, 1, 0, 1]);
+    query
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(kind: CheckKind) -> Check {
+        let time = Duration::from_secs(1);
+        Check { kind, port: None, host: None, interval: time, timeout: time, rise: 2, fall: 3 }
+    }
+
+    #[test]
+    fn only_results_in_a_row_change_a_server() {
+        let (check, mut count) = (check(CheckKind::Tcp), Count::default());
+        let states = "-+--+---+-++".chars().map(|result| {
+            count.changes(&check, if result == '+' { Ok(()) } else { Err(Failure::Unreachable) });
+            count.verdict.map_or('?', |verdict| if verdict.is_ok() { 'u' } else { 'd' })
+        });
+        assert_eq!(states.collect::<String>(), "?uuuuuuddddu");
+    }
+
+    #[test]
+    fn udp_check_needs_the_answer_and_notices_a_closed_port() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let server = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let address = server.local_addr().unwrap();
+        let echo = std::thread::spawn(move || {
+            for _ in 0..2 {
+                let (_, client) = server.recv_from(&mut [0; 64]).unwrap();
+                server.send_to(b"pong", client).unwrap();
+            }
+        });
+        let tls = tls::Client::new().unwrap();
+        let ask = |send: Option<&str>, body: Option<&str>| {
+            let kind = CheckKind::Udp { send: send.map(Into::into), body: body.map(Into::into) };
+            runtime.block_on(ask(&(address, check(kind)), &tls))
+        };
+        assert_eq!(ask(Some("ping"), Some("pong")), Ok(()));
+        assert_eq!(ask(Some("ping"), Some("other")), Err(Failure::Probe(ProbeError::Text)));
+        echo.join().unwrap();
+        assert_eq!(ask(None, None), Err(Failure::Probe(ProbeError::Refused)));
+    }
+}

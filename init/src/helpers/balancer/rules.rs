@@ -1,0 +1,147 @@
+//! The rules that the kernel should have, and how it gets from its present ones to those.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use kodo_api::{Server, ServerState};
+use kodo_config::cluster::{Balancer, Endpoint, Forward, Protocol};
+use kodo_probe::servers::{Failure, Target, target};
+use kodo_sys::ipvs::{Destination, Ipvs, Match, Method, Service};
+use kodo_sys::{Result, nftables};
+
+pub(super) const TCP: u8 = 6;
+pub(super) const UDP: u8 = 17;
+
+/// The results of the servers that were checked.
+pub(super) type Health = BTreeMap<Target, std::result::Result<(), Failure>>;
+type Servers = BTreeMap<SocketAddr, Destination>;
+
+pub(super) fn protocol(balancer: &Balancer) -> u8 {
+    if balancer.protocol == Protocol::Udp { UDP } else { TCP }
+}
+
+pub(super) fn key(balancer: &Balancer) -> Match {
+    match balancer.mark() {
+        Some(mark) => Match::Mark(mark, balancer.address.is_ipv6()),
+        None => Match::Port(protocol(balancer), (balancer.address, balancer.ports[0]).into()),
+    }
+}
+
+/// How packets reach a server. The node's own service is reached by NAT, whatever the others use.
+pub(super) fn method(balancer: &Balancer, server: SocketAddr) -> Method {
+    match balancer.forward {
+        Forward::Direct if server.ip() != balancer.address => Method::Route,
+        Forward::Tunnel if server.ip() != balancer.address => Method::Tunnel,
+        _ => Method::Masquerade,
+    }
+}
+
+/// A balancer's servers with their states, and their addresses in the kernel.
+pub(super) fn servers(
+    balancer: &Balancer,
+    health: &Health,
+    marks: &[u32],
+) -> Vec<(SocketAddr, Server)> {
+    let entry = |endpoint: Endpoint, state, weight: u16, reason| {
+        let (address, weight) = (endpoint.to_string(), weight.into());
+        let server = Server { address, state, emergency: false, weight, connections: 0, reason };
+        (SocketAddr::new(endpoint.address, endpoint.port.unwrap_or(0)), server)
+    };
+    let mut all = Vec::new();
+    for server in &balancer.servers {
+        let is_drained = server.weight == 0 || server.endpoint.is_drained(marks);
+        let (state, reason) = match health.get(&target(balancer, server)) {
+            None => (ServerState::Unknown, String::new()),
+            Some(Err(why)) => (ServerState::Down, why.to_string()),
+            Some(Ok(())) if is_drained => (ServerState::Drained, String::new()),
+            Some(Ok(())) => (ServerState::Up, String::new()),
+        };
+        all.push(entry(server.endpoint, state, server.weight, reason));
+    }
+    if let Some(endpoint) = balancer.emergency {
+        let is_spare = all.iter().any(|(_, server)| server.state == ServerState::Up);
+        let state = if is_spare { ServerState::Spare } else { ServerState::Up };
+        let (address, server) = entry(endpoint, state, 1, String::new());
+        all.push((address, Server { emergency: true, ..server }));
+    }
+    all
+}
+
+/// The rules in the kernel.
+#[derive(Debug, Default)]
+pub(super) struct Rules {
+    services: BTreeMap<Match, (Service, Servers)>,
+    marks: Vec<nftables::Rule>,
+}
+
+impl Rules {
+    /// Changes what differs, and nothing else. Returns whether a server was added. After an error,
+    /// the next call goes on where this one ended.
+    pub(super) fn update(
+        &mut self,
+        ipvs: &mut Ipvs,
+        balancers: &[Balancer],
+        health: &Health,
+        drained: &[u32],
+    ) -> Result<bool> {
+        let mut added = false;
+        for balancer in balancers {
+            let persistence =
+                balancer.sticky.map_or(0, |time| time.as_secs().try_into().unwrap_or(u32::MAX));
+            let (key, service) =
+                (key(balancer), Service { scheduler: balancer.schedule.clone(), persistence });
+            if self.services.get(&key).is_none_or(|(known, _)| *known != service) {
+                ipvs.set_service(key, Some(&service))?;
+            }
+            let (known, present) =
+                self.services.entry(key).or_insert((service.clone(), Servers::new()));
+            *known = service;
+            let mut wanted = Servers::new();
+            for (address, server) in servers(balancer, health, drained) {
+                let weight = match server.state {
+                    ServerState::Up => server.weight,
+                    ServerState::Drained => 0,
+                    ServerState::Down | ServerState::Unknown | ServerState::Spare => continue,
+                };
+                wanted.insert(address, Destination { method: method(balancer, address), weight });
+            }
+            // New servers come first, so that the service is never without one.
+            for (address, settings) in &wanted {
+                if present.get(address) != Some(settings) {
+                    ipvs.set_server(key, *address, Some(*settings))?;
+                    added |= present.insert(*address, *settings).is_none();
+                }
+            }
+            for address in
+                present.keys().filter(|it| !wanted.contains_key(it)).copied().collect::<Vec<_>>()
+            {
+                ipvs.set_server(key, address, None)?;
+                present.remove(&address);
+            }
+        }
+        self.update_marks(balancers)?;
+        let is_gone = |known: &Match| balancers.iter().all(|balancer| key(balancer) != *known);
+        for key in self.services.keys().copied().filter(is_gone).collect::<Vec<_>>() {
+            ipvs.set_service(key, None)?;
+            self.services.remove(&key);
+        }
+        Ok(added)
+    }
+
+    fn update_marks(&mut self, balancers: &[Balancer]) -> Result<()> {
+        let mut wanted = Vec::new();
+        for (balancer, mark) in balancers.iter().filter_map(|it| Some((it, it.mark()?))) {
+            let rule = |port: &u16| nftables::Rule {
+                protocol: protocol(balancer),
+                to: (balancer.address, *port).into(),
+                mark,
+            };
+            wanted.extend(balancer.ports.iter().map(rule));
+        }
+        if wanted != self.marks {
+            nftables::mark(&wanted, super::PATIENCE)?;
+            self.marks = wanted;
+        }
+        Ok(())
+    }
+}

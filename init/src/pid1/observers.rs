@@ -1,0 +1,146 @@
+//! PID 1's side of what operators see: the admin child's settings, services' output, stored events,
+//! the time of day and alerts. No decision depends on any of it.
+
+use std::os::fd::{AsFd as _, OwnedFd};
+
+use kodo_admin::admin::AdminConfig;
+use kodo_admin::relay::FromNode;
+use kodo_config::monitoring::Delivery;
+use kodo_node::fact::{EventKind, Fact};
+use kodo_node::io::{Input, LogLine};
+use kodo_node::status::{DiskStatus, Status};
+use kodo_sys::clock;
+
+use super::{Level, Pid1};
+use crate::child::messages::Child;
+use crate::helpers::dev::messages::ToDev;
+use crate::helpers::disk::messages::ToDisk;
+use crate::reader::share;
+
+/// A larger offset is corrected at once, in microseconds. Slewing it would take five hours.
+const STEP: u64 = 10_000_000;
+
+const _: () = assert!(
+    kodo_sys::time_of_day::SLEW_PPM * 20 <= 10_000,
+    "slewing uses at most a twentieth of the 1 % by which the clocks of a lease may differ"
+);
+
+#[derive(Debug, Default)]
+pub(super) struct Observers {
+    /// Whether the state partition was read, and the newest events for it or from it.
+    journal: Option<Option<OwnedFd>>,
+    /// Whether those are still to be written.
+    unstored: bool,
+    /// Whether an NTP server has set the clock since the boot.
+    clock_is_set: bool,
+}
+
+impl Pid1 {
+    /// The settings of the admin child, if there is one.
+    pub(super) fn admin_config(&self) -> Option<AdminConfig> {
+        let mut config = self.plan.duties.admin.clone()?;
+        config.addresses.extend(self.ports.leased);
+        config.boot = self.node.boot();
+        Some(config)
+    }
+
+    /// Sends the admin child its present settings. False if it does not take them.
+    pub(super) fn tell_setup(&self) -> bool {
+        let mut engine = Box::new(self.node.engine_config().clone());
+        (engine.keys, engine.witness_key) = Default::default();
+        let bytes =
+            self.admin_config().and_then(|config| postcard::to_allocvec(&(config, engine)).ok());
+        let memory = bytes.and_then(|bytes| share(&bytes).ok());
+        memory.is_some_and(|it| {
+            self.children.send_with(Child::Admin, &FromNode::Setup, Some(it.as_fd()))
+        })
+    }
+
+    /// Passes on a line of a service. It is no event, so it displaces none.
+    pub(super) fn service_output(&mut self, service: String, line: String, dropped: u32) {
+        let lost = match dropped {
+            0 => String::new(),
+            _ => format!(" ({dropped} earlier lines dropped)"),
+        };
+        let whole = format!("{service} says{lost}: {line}");
+        self.quote_service(&whole);
+        let text = whole[..whole.floor_char_boundary(kodo_node::limits::LOG_TEXT)]
+            .try_into()
+            .unwrap_or_default();
+        self.children.log(LogLine {
+            seq: 0,
+            at: clock::boottime(),
+            level: Level::Info,
+            text,
+            fact: Fact::default(),
+        });
+        self.children.send(Child::Admin, &FromNode::Output { service, line: line + &lost });
+    }
+
+    /// The disk helper has read the events on the state partition.
+    pub(super) fn journal_found(&mut self, events: Option<OwnedFd>) {
+        self.observers.journal = Some(events);
+        self.tell_journal();
+    }
+
+    pub(super) fn tell_journal(&self) {
+        if let Some(events) = &self.observers.journal {
+            self.children.send_with(
+                Child::Admin,
+                &FromNode::Journal,
+                events.as_ref().map(OwnedFd::as_fd),
+            );
+        }
+    }
+
+    /// The admin child has new events for the state partition. They are not read here.
+    pub(super) fn journal_changed(&mut self, events: Option<OwnedFd>) {
+        if let Some(known) = &mut self.observers.journal {
+            (*known, self.observers.unstored) = (events, true);
+        }
+    }
+
+    /// Has them written, once the engine has found that the partition is not another program's.
+    /// Called regularly.
+    pub(super) fn watch_journal(&mut self, status: &Status) {
+        let own = status.nodes.iter().find(|node| node.name == status.node);
+        if let (Some(disk), Some(Some(events))) = (&self.disk, &self.observers.journal)
+            && self.observers.unstored
+            && own.is_some_and(|node| node.disk == DiskStatus::Kept)
+            && disk.is_idle()
+        {
+            self.observers.unstored =
+                disk.send_with(&ToDisk::Journal, Some(events.as_fd())).is_err();
+        }
+    }
+
+    /// Handles a measurement of the time process.
+    pub(super) fn time_event(&mut self) {
+        let Some((micros, _)) = self.hear::<i64>(Child::Time) else { return };
+        let step = !self.observers.clock_is_set || micros.unsigned_abs() > STEP;
+        if self.dev.send(&ToDev::Clock { micros, step }).is_ok() {
+            self.observers.clock_is_set = true;
+            self.children.send(Child::Admin, &FromNode::Synchronized);
+            if step {
+                self.note(Level::Info, &format!("the clock is set by NTP: {:+} ms", micros / 1000));
+            }
+        }
+    }
+
+    /// Logs the result of an alert.
+    pub(super) fn notify_event(&mut self) {
+        if let Some((Delivery { channel, sent, text }, _)) = self.hear(Child::Notify) {
+            let (level, kind) = if sent {
+                (Level::Info, EventKind::AlertSent)
+            } else {
+                (Level::Warn, EventKind::AlertFailed)
+            };
+            // It may quote a remote server.
+            self.give(Input::Event(
+                level,
+                &Fact::of(kind, &channel),
+                &text.replace(char::is_control, " "),
+            ));
+        }
+    }
+}

@@ -1,0 +1,258 @@
+//! The kernel's IP Virtual Server: its generic netlink family (`linux/ip_vs.h`), and a socket for
+//! the multicast group of its sync daemon.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use rustix::net::netlink::GENERIC;
+use rustix::net::sockopt;
+
+use crate::netlink::{Route, attribute, find, number};
+use crate::{Error, Result};
+
+/// The multicast group of the sync daemon.
+pub const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 81);
+/// Its port.
+pub const SYNC_PORT: u16 = 8848;
+
+const AF_INET: u16 = 2;
+const AF_INET6: u16 = 10;
+/// Bytes of the header of a generic netlink message.
+const HEADER: usize = 4;
+/// The attributes of a command.
+const SERVICE: u16 = 1;
+const DESTINATION: u16 = 2;
+const DAEMON: u16 = 3;
+
+#[derive(Clone, Copy)]
+enum Command {
+    NewService = 1,
+    SetService,
+    DeleteService,
+    NewDestination = 5,
+    SetDestination,
+    DeleteDestination,
+    GetDestinations,
+    NewDaemon,
+    DeleteDaemon,
+}
+
+/// Which packets belong to a virtual service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Match {
+    /// Those of an IP protocol to an address and port.
+    Port(u8, SocketAddr),
+    /// Those with a firewall mark, of IPv6 if true.
+    Mark(u32, bool),
+}
+
+/// The settings of a virtual service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Service {
+    /// The name of its scheduler.
+    pub scheduler: String,
+    /// Seconds for which a client keeps its server; 0 for not at all.
+    pub persistence: u32,
+}
+
+/// How packets reach a real server. The values are the kernel's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    /// NAT.
+    Masquerade = 0,
+    /// IP in IP.
+    Tunnel = 2,
+    /// Direct routing.
+    Route = 3,
+}
+
+/// The settings of a real server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Destination {
+    /// How packets reach it.
+    pub method: Method,
+    /// Its share of new connections.
+    pub weight: u32,
+}
+
+/// A real server with its connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Load {
+    /// The server; port 0 keeps the client's port.
+    pub address: SocketAddr,
+    /// Established TCP connections.
+    pub active: u32,
+    /// All others, and UDP flows.
+    pub inactive: u32,
+}
+
+/// A connection to IPVS. Its module must be loaded.
+#[derive(Debug)]
+pub struct Ipvs {
+    socket: Route,
+    family: u16,
+}
+
+fn family(ipv6: bool) -> [u8; 2] {
+    if ipv6 { AF_INET6 } else { AF_INET }.to_ne_bytes()
+}
+
+/// `union nf_inet_addr`
+fn padded(address: IpAddr) -> [u8; 16] {
+    match address {
+        IpAddr::V4(address) => (u128::from(address.to_bits()) << 96).to_be_bytes(),
+        IpAddr::V6(address) => address.octets(),
+    }
+}
+
+fn name(text: &str) -> Vec<u8> {
+    [text.as_bytes(), &[0]].concat()
+}
+
+impl Match {
+    fn is_ipv6(self) -> bool {
+        match self {
+            Match::Port(_, address) => address.is_ipv6(),
+            Match::Mark(_, ipv6) => ipv6,
+        }
+    }
+
+    fn encode(self, settings: Option<&Service>) -> Vec<u8> {
+        const PERSISTENT: u32 = 1;
+        /// With `sh` and `mh`, the clients of a server with weight 0 go to another one.
+        const FALLBACK: u32 = 8;
+        let mut all = vec![attribute(1, &family(self.is_ipv6()))];
+        match self {
+            Match::Port(protocol, address) => all.extend([
+                attribute(2, &u16::from(protocol).to_ne_bytes()),
+                attribute(3, &padded(address.ip())),
+                attribute(4, &address.port().to_be_bytes()),
+            ]),
+            Match::Mark(mark, _) => all.push(attribute(5, &mark.to_ne_bytes())),
+        }
+        if let Some(Service { scheduler, persistence }) = settings {
+            let flags = FALLBACK | if *persistence > 0 { PERSISTENT } else { 0 };
+            let one_client: u32 = if self.is_ipv6() { 128 } else { u32::MAX };
+            all.extend([
+                attribute(6, &name(scheduler)),
+                attribute(7, &[flags.to_ne_bytes(), [0xff; 4]].concat()),
+                attribute(8, &persistence.to_ne_bytes()),
+                attribute(9, &one_client.to_ne_bytes()),
+            ]);
+        }
+        attribute(SERVICE, &all.concat())
+    }
+}
+
+fn message(command: Command, attributes: &[u8]) -> Vec<u8> {
+    [&[command as u8, 1, 0, 0], attributes].concat()
+}
+
+impl Ipvs {
+    /// Connects. An answer that takes longer than `patience` is an error.
+    pub fn open(patience: Duration) -> Result<Ipvs> {
+        const CONTROLLER: u16 = 0x10;
+        const GET_FAMILY: u8 = 3;
+        let mut socket = Route::of(Some(GENERIC), patience)?;
+        let request = [&[GET_FAMILY, 1, 0, 0][..], &attribute(2, &name("IPVS"))].concat();
+        let answer = socket.get(CONTROLLER, &request)?;
+        let id = answer.message().payload.get(HEADER..).and_then(|all| find(all, 1)?.first_chunk());
+        let family = u16::from_ne_bytes(*id.ok_or(Error::from_raw_os_error(libc::EBADMSG))?);
+        Ok(Ipvs { socket, family })
+    }
+
+    fn request(&mut self, command: Command, attributes: &[u8]) -> Result<()> {
+        self.socket.request(self.family, 0, &message(command, attributes))
+    }
+
+    /// Adds or changes an object.
+    fn put(&mut self, [add, change]: [Command; 2], attributes: &[u8]) -> Result<()> {
+        match self.request(add, attributes) {
+            Err(error) if crate::errno(&error) == libc::EEXIST => self.request(change, attributes),
+            result => result,
+        }
+    }
+
+    /// Adds or changes a virtual service. Without settings, removes it and its servers.
+    pub fn set_service(&mut self, service: Match, settings: Option<&Service>) -> Result<()> {
+        match settings {
+            Some(_) => {
+                self.put([Command::NewService, Command::SetService], &service.encode(settings))
+            }
+            None => self.request(Command::DeleteService, &service.encode(None)),
+        }
+    }
+
+    /// Adds or changes a real server. Without settings, removes it.
+    pub fn set_server(
+        &mut self,
+        service: Match,
+        server: SocketAddr,
+        settings: Option<Destination>,
+    ) -> Result<()> {
+        let mut all = vec![
+            attribute(1, &padded(server.ip())),
+            attribute(2, &server.port().to_be_bytes()),
+            attribute(11, &family(server.is_ipv6())),
+        ];
+        if let Some(Destination { method, weight }) = settings {
+            // The last two are limits of connections; 0 is none.
+            let values = [(3, method as u32), (4, weight), (5, 0), (6, 0)];
+            all.extend(values.map(|(kind, value)| attribute(kind, &value.to_ne_bytes())));
+        }
+        let attributes = [service.encode(None), attribute(DESTINATION, &all.concat())].concat();
+        match settings {
+            Some(_) => self.put([Command::NewDestination, Command::SetDestination], &attributes),
+            None => self.request(Command::DeleteDestination, &attributes),
+        }
+    }
+
+    /// The real servers of a virtual service.
+    pub fn servers(&mut self, service: Match) -> Result<Vec<Load>> {
+        let read = |payload: &[u8]| {
+            let server = find(payload.get(HEADER..)?, DESTINATION)?;
+            let address = match service.is_ipv6() {
+                true => IpAddr::from(*find(server, 1)?.first_chunk::<16>()?),
+                false => IpAddr::from(*find(server, 1)?.first_chunk::<4>()?),
+            };
+            let port = u16::from_be_bytes(*find(server, 2)?.first_chunk()?);
+            let (active, inactive) = (number(server, 7)?, number(server, 8)?);
+            Some(Load { address: SocketAddr::new(address, port), active, inactive })
+        };
+        let mut all = Vec::new();
+        let request = message(Command::GetDestinations, &service.encode(None));
+        self.socket.dump(self.family, &request, |payload| all.extend(read(payload)))?;
+        Ok(all)
+    }
+
+    /// Starts both sync daemons on a link, in place of those that run: one sends the connections of
+    /// this node, the other receives those of other nodes.
+    pub fn synchronize(&mut self, link: &str, id: u8) -> Result<()> {
+        for state in [1_u32, 2] {
+            let id = u32::from(id).to_ne_bytes();
+            let all =
+                [attribute(1, &state.to_ne_bytes()), attribute(2, &name(link)), attribute(3, &id)];
+            let daemon = attribute(DAEMON, &all.concat());
+            // This fails if none runs.
+            let _ = self.request(Command::DeleteDaemon, &daemon);
+            self.request(Command::NewDaemon, &daemon)?;
+        }
+        Ok(())
+    }
+}
+
+/// A socket that receives [`GROUP`] at a port, and sends to it, on one link only. The link needs no
+/// address. It does not receive what it sends, and neither does this node's sync daemon.
+pub fn multicast(link: u32, port: u16) -> Result<UdpSocket> {
+    use std::os::fd::AsRawFd as _;
+    let socket = UdpSocket::bind((GROUP, port))?;
+    let index = i32::try_from(link).map_err(Error::other)?;
+    let (fd, value) = (socket.as_raw_fd(), (&raw const index).cast());
+    // SAFETY: the option's value is one int, which the call only reads.
+    crate::check(unsafe {
+        libc::setsockopt(fd, libc::SOL_SOCKET, libc::SO_BINDTOIFINDEX, value, 4)
+    })?;
+    sockopt::set_ip_add_membership_with_ifindex(&socket, &GROUP, &Ipv4Addr::UNSPECIFIED, link)?;
+    socket.set_multicast_loop_v4(false)?;
+    Ok(socket)
+}

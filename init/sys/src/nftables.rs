@@ -1,0 +1,107 @@
+//! Firewall marks for incoming packets, in a table of nftables (`linux/netfilter/nf_tables.h`).
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use rustix::net::netlink::NETFILTER;
+
+use crate::Result;
+use crate::netlink::{CREATE, Request, Route, attribute};
+
+const SUBSYSTEM: u16 = 10;
+const NEW_TABLE: u16 = 0;
+const DELETE_TABLE: u16 = 2;
+const NEW_CHAIN: u16 = 3;
+const NEW_RULE: u16 = 6;
+const NESTED: u16 = 0x8000;
+/// The name of the table and of its chain.
+const NAME: &[u8] = b"kodo\0";
+/// The register in which all values are compared.
+const REGISTER: u32 = 1;
+/// Rules in one transaction, which must fit into a socket's buffer.
+const BATCH: usize = 256;
+
+/// Marks the packets of an IP protocol to an address and port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rule {
+    /// The IP protocol.
+    pub protocol: u8,
+    /// The destination.
+    pub to: SocketAddr,
+    /// The mark.
+    pub mark: u32,
+}
+
+fn number(kind: u16, value: u32) -> Vec<u8> {
+    attribute(kind, &value.to_be_bytes())
+}
+
+fn nested(kind: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
+    attribute(kind | NESTED, &attributes.concat())
+}
+
+fn expression(name: &str, attributes: &[Vec<u8>]) -> Vec<u8> {
+    nested(1, &[attribute(1, &[name.as_bytes(), &[0]].concat()), nested(2, attributes)])
+}
+
+fn request(command: u16, attributes: &[Vec<u8>]) -> Request {
+    const INET: u8 = 1;
+    let flags = if command == DELETE_TABLE { 0 } else { CREATE };
+    let payload = [&[INET, 0, 0, 0][..], &attribute(1, NAME), &attributes.concat()].concat();
+    Request { kind: SUBSYSTEM << 8 | command, flags, payload }
+}
+
+fn rule(&Rule { protocol, to, mark }: &Rule) -> Request {
+    const MARK: u32 = 3;
+    const FAMILY: u32 = 15;
+    const PROTOCOL: u32 = 16;
+    const NETWORK_HEADER: u32 = 1;
+    const TRANSPORT_HEADER: u32 = 2;
+    let meta = |key| expression("meta", &[number(1, REGISTER), number(2, key)]);
+    let payload = |base, offset, length| {
+        let all = [number(1, REGISTER), number(2, base), number(3, offset), number(4, length)];
+        expression("payload", &all)
+    };
+    let data = |kind, value: &[u8]| nested(kind, &[attribute(1, value)]);
+    let equals =
+        |value: &[u8]| expression("cmp", &[number(1, REGISTER), number(2, 0), data(3, value)]);
+    let (family, destination, address) = match to.ip() {
+        IpAddr::V4(address) => (2, payload(NETWORK_HEADER, 16, 4), address.octets().to_vec()),
+        IpAddr::V6(address) => (10, payload(NETWORK_HEADER, 24, 16), address.octets().to_vec()),
+    };
+    let expressions = [
+        meta(FAMILY),
+        equals(&[family]),
+        destination,
+        equals(&address),
+        meta(PROTOCOL),
+        equals(&[protocol]),
+        payload(TRANSPORT_HEADER, 2, 2),
+        equals(&to.port().to_be_bytes()),
+        expression("immediate", &[number(1, REGISTER), data(2, &mark.to_ne_bytes())]),
+        expression("meta", &[number(2, MARK), number(3, REGISTER)]),
+    ];
+    request(NEW_RULE, &[attribute(2, NAME), nested(4, &expressions)])
+}
+
+/// Replaces all rules. Up to 250 change at one instant.
+pub fn mark(rules: &[Rule], patience: Duration) -> Result<()> {
+    const LOCAL_INPUT: u32 = 1;
+    /// Before IPVS.
+    const PRIORITY: i32 = -150;
+    let hook = nested(4, &[number(1, LOCAL_INPUT), number(2, PRIORITY.cast_unsigned())]);
+    let mut requests = vec![
+        // Only a table that exists can be deleted.
+        request(NEW_TABLE, &[]),
+        request(DELETE_TABLE, &[]),
+        request(NEW_TABLE, &[]),
+        request(NEW_CHAIN, &[attribute(3, NAME), hook, attribute(7, b"filter\0")]),
+    ];
+    requests.extend(rules.iter().map(rule));
+    let bracket =
+        |kind| [Request { kind, flags: 0, payload: [[0, 0], SUBSYSTEM.to_be_bytes()].concat() }];
+    let mut socket = Route::of(Some(NETFILTER), patience)?;
+    requests
+        .chunks(BATCH)
+        .try_for_each(|batch| socket.transaction(&[&bracket(16), batch, &bracket(17)].concat()))
+}
