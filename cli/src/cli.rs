@@ -6,10 +6,12 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use kodo_api::DrillKind;
 use kodo_host_tools::{image, lab};
 
+use crate::access::Access;
 use crate::boot_server::BootServer;
 use crate::cable::Cable;
 use crate::fence::Fence;
 use crate::init::Init;
+use crate::observe;
 use crate::simulate::Simulate;
 
 const AFTER: &str = "\
@@ -21,6 +23,7 @@ Set up a cluster:
   kodo import ha.cf haresources -o cluster.toml   convert Heartbeat, Pacemaker or keepalived
   kodo keygen cluster.key        create the key that signs heartbeats
   kodo keygen --token admin      create a token for an operator
+  kodo keygen --tls cluster.toml create the certificates for HTTPS
   kodo check cluster.toml        validate the cluster file
   kodo explain timing cluster.toml   show how long each kind of failover takes
   kodo simulate cluster.toml --fail node1   show what a failure would cause
@@ -31,8 +34,10 @@ Set up a cluster:
 Inspect a running cluster:
   export KODO_NODE=192.168.0.18,192.168.0.19   all nodes; the first that answers is used
   export KODO_TOKEN=...                        your operator token, or --token-file FILE
+  export KODO_CA=tls/authority.crt             if the cluster uses TLS
   kodo status                                  show what runs where, and any problems
-  kodo --node 192.168.0.19 log                 show that node's events and decisions
+  kodo log --follow                            show the events of all nodes
+  kodo timeline                                explain the last failover
   kodo simulate cluster.toml --running --standby node1   preview a command
 
 Change the configuration, or upgrade:
@@ -72,6 +77,10 @@ With DRBD, add its files for the disks and replication addresses:
 
 From keepalived, with the file of each node and what it includes:
   kodo import node1/keepalived.conf node2/keepalived.conf -o cluster.toml
+
+From LVS directors (ldirectord, Piranha, or `ipvsadm --save -n > ipvs.txt`), or from Pound:
+  kodo import ha.cf haresources ldirectord.cf -o cluster.toml
+  kodo import /etc/pound/pound.cfg -o cluster.toml
 
 With the values that the old files lack, so that fewer are marked REPLACE:
   kodo import ha.cf haresources -o cluster.toml --gateway 192.168.0.1 \\
@@ -123,8 +132,7 @@ convenient, and before step 3 of a new key.";
 
 /// Builds, tests and operates kodo clusters.
 ///
-/// Talks to the admin API of one node over HTTP. All nodes know the same state, but each has its
-/// own log.
+/// Talks to the nodes' admin API, over HTTPS with --ca, and otherwise over HTTP.
 #[derive(Debug, Parser)]
 #[command(name = "kodo", version = env!("KODO_RELEASE"), after_help = AFTER, max_term_width = 100, propagate_version = true)]
 pub(crate) struct Cli {
@@ -134,48 +142,28 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// How to reach a node.
-#[derive(Debug, Args)]
-pub(crate) struct Access {
-    /// Address of a node, such as 192.168.0.18; with a port if it is not 5580. Several addresses,
-    /// separated by commas, are tried in turn.
-    #[arg(
-        long = "node",
-        global = true,
-        id = "address",
-        env = "KODO_NODE",
-        value_name = "ADDR",
-        value_delimiter = ','
-    )]
-    pub(crate) node: Vec<String>,
-    /// File with your operator token on its first line. Without it, the token is read from
-    /// KODO_TOKEN. There is no option for the token itself, because other users can see the command
-    /// line.
-    #[arg(long, global = true, value_name = "FILE")]
-    pub(crate) token_file: Option<PathBuf>,
-}
-
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Show groups, nodes, paths and problems.
     ///
     /// Exits with 0 when the cluster is healthy, 1 when it is degraded, and 2 when no node could be
     /// asked. A monitoring system can run it as it is.
-    Status {
-        /// Print the API's JSON instead.
-        #[arg(long)]
-        json: bool,
-    },
-    /// Show a node's log: events, decisions and their reasons.
+    Status(observe::status::Asked),
+    /// Show the events of all nodes, a service's output, or the kernel's log.
     ///
-    /// A node keeps the newest 1,024 lines since its boot. Times are seconds since the boot.
-    Log {
-        /// Show only this many of the newest lines.
-        #[arg(short = 'n', long, value_name = "LINES")]
-        lines: Option<usize>,
-        /// Keep showing new lines until interrupted.
-        #[arg(short, long)]
-        follow: bool,
+    /// Times are UTC. Each node keeps its newest 1,024 events, and 256 of each other node and
+    /// earlier boot, so the events of a dead or rebooted node are included.
+    Log(observe::log::Log),
+    /// Show the last failover: its cause and each step, from the events of all nodes.
+    Timeline(observe::timeline::Timeline),
+    /// Write the status, events, kernel log and counters of all nodes to one archive.
+    ///
+    /// For a bug report. It contains names and addresses, but no key, token or password.
+    Support(observe::support::Support),
+    /// Test the alerts by mail, webhook, syslog and SNMP.
+    Alert {
+        #[command(subcommand)]
+        what: Alert,
     },
     /// Take a node out of service: its groups move away, and it takes none until `online`.
     ///
@@ -394,10 +382,11 @@ pub(crate) enum Command {
     /// Creates the cluster key, an operator's token (operator.token) and the other secret files
     /// beside the cluster file. If any of the files exists, nothing is written.
     Init(Init),
-    /// Convert the configuration of Heartbeat, Pacemaker or keepalived to a cluster file.
+    /// Convert the configuration of Heartbeat, Pacemaker, keepalived, LVS or Pound to a cluster file.
     ///
     /// Recognises each file by its content: ha.cf, haresources, authkeys, cib.xml, crm.txt,
-    /// keepalived.conf, DRBD's *.res. Values that the old files lack are marked REPLACE. Comments at
+    /// keepalived.conf, ldirectord.cf, lvs.cf, the output of `ipvsadm --save -n`, pound.cfg, and
+    /// DRBD's *.res. Values that the old files lack are marked REPLACE. Comments at
     /// the end list everything that was not converted, with the line and the reason.
     #[command(after_help = IMPORT)]
     Import(Import),
@@ -408,19 +397,33 @@ pub(crate) enum Command {
     /// its heartbeats there, only that direction is. Exits with 0 when the link is good, 1 when it
     /// is not, and 2 when nothing arrives.
     Cable(Cable),
-    /// Create a cluster key, or an operator's token. Needs no node.
+    /// Create a cluster key, a token, or the API's TLS certificates. Needs no node.
     ///
     /// `kodo keygen FILE` writes a new cluster key to a file that does not exist yet.
+    ///
     /// `kodo keygen --token NAME` shows a new token once, and the table for the cluster file that
     /// makes nodes accept it. With FILE, the token's hash is added to that tokens file instead.
-    Keygen {
-        /// Create a token for this operator instead of a key.
-        #[arg(long, value_name = "NAME")]
-        token: Option<String>,
-        /// Output: a new file for a key, a tokens file for a token.
-        #[arg(required_unless_present = "token")]
-        file: Option<PathBuf>,
+    ///
+    /// `kodo keygen --tls cluster.toml` creates a certificate authority and a certificate for each
+    /// node, in tls/ beside the cluster file. Run it again after adding a node or an address.
+    Keygen(crate::keygen::Keygen),
+    /// Print the completions for a shell: `source <(kodo completions bash)`.
+    Completions {
+        /// The shell.
+        shell: clap_complete::Shell,
     },
+    /// Write man pages: `kodo man ~/.local/share/man/man1`.
+    Man {
+        /// The directory for the pages.
+        directory: PathBuf,
+    },
+}
+
+/// Commands of `kodo alert`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Alert {
+    /// Make each node named by --node send a test to every channel, and show each result.
+    Test,
 }
 
 /// Arguments of `kodo apply`.

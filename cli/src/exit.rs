@@ -39,6 +39,16 @@ impl From<Failure> for Error {
 }
 
 impl Error {
+    pub(crate) fn text(&self) -> &str {
+        match self {
+            Error::Usage(text)
+            | Error::Refused(text)
+            | Error::Unknown(text)
+            | Error::Drawn(text) => text,
+            Error::Closed => "",
+        }
+    }
+
     /// Prints the error on standard error and returns the exit code.
     pub(crate) fn report(self) -> u8 {
         let (why, code) = match self {

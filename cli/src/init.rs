@@ -25,6 +25,9 @@ const RECIPES: Embedded = include!(concat!(env!("OUT_DIR"), "/recipes.rs"));
 const TOKENS_FILE: &str = "operators.tokens";
 /// The file with the token itself, for `--token-file`.
 const TOKEN_FILE: &str = "operator.token";
+/// Outside the lab, tokens are encrypted.
+const TLS: &str =
+    "tls = \"required\"                # `kodo keygen --tls FILE` creates the certificates";
 /// The password of services in the examples.
 const EXAMPLE_PASSWORD: &str = "kodo-example";
 /// Random bytes of a service's password.
@@ -129,6 +132,11 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
     let text = with_secret_files(find(&examples(), "example", name)?);
     let files = example_files(&text, path).map_err(|why| format!("nothing was written: {why}"))?;
     create_all(&files)?;
+    // The certificates name the nodes' addresses, which the user has yet to enter.
+    let certificates = match text.contains(TLS) {
+        true => format!("kodo keygen --tls {}, and ", path.display()),
+        false => String::new(),
+    };
     let secrets = files[1..].iter().map(|file| file.path.display()).join(", ");
     let token = files.iter().find(|file| file.path.ends_with(TOKEN_FILE));
     let token =
@@ -136,7 +144,7 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
     Ok(format!(
         "Wrote {path} from the example {name}, and new secrets: {secrets}.\n\
          Keep the secrets out of version control.\n\
-         Enter the MAC and IP addresses of your machines, then run: kodo check {path}\n{}",
+         Enter the MAC and IP addresses of your machines, then run: {certificates}kodo check {path}\n{}",
         token.unwrap_or_default(),
         path = path.display(),
     ))
@@ -183,6 +191,7 @@ fn with_secret_files(example: &str) -> String {
             _ if is_key => {
                 lines.push(format!("key_file = \"{}.key\"", header.trim_matches(['[', ']'])));
             }
+            "[admin]" if line.starts_with("tls = ") => lines.push(TLS.to_owned()),
             "[[admin.token]]" if line.is_empty() => header = "",
             "[[admin.token]]" => {}
             "[admin]" if has_token && line.starts_with('[') => {

@@ -5,10 +5,12 @@
 //! decides nothing: when a node refuses, it prints the node's reason. It needs no privileges and no
 //! cluster key, only an operator's token.
 
+mod access;
 mod apply;
 mod balancer;
 mod boot_server;
 mod cable;
+mod certificates;
 mod cli;
 mod client;
 mod drain;
@@ -17,8 +19,11 @@ mod fence;
 mod hardware;
 mod init;
 mod kept;
+mod keygen;
+mod manual;
 mod many_groups;
 mod net;
+mod observe;
 mod offline;
 mod restart;
 mod run;

@@ -137,16 +137,17 @@ pub(crate) fn keygen(path: &Path) -> Result<(), Error> {
 
 /// `kodo keygen --token NAME [FILE]`: creates an operator's token and shows it once. Appends its
 /// hash to the tokens file, or prints it as a table for the cluster file.
-pub(crate) fn keygen_token(name: &str, file: Option<&Path>) -> Result<(), Error> {
-    let made = make_token(name, file);
+pub(crate) fn keygen_token(name: &str, viewer: bool, file: Option<&Path>) -> Result<(), Error> {
+    let made = make_token(name, viewer, file);
     say(&made.map_err(|why| Error::Refused(format!("no token was created: {why}")))?);
     Ok(())
 }
 
-fn make_token(name: &str, file: Option<&Path>) -> Result<String, String> {
+fn make_token(name: &str, viewer: bool, file: Option<&Path>) -> Result<String, String> {
     let token = random::<TOKEN_BYTES>().map_err(|error| error.to_string())?;
     let token = secrets::hex(&token);
-    let line = secrets::token_line(name, &token);
+    let (word, key) = if viewer { (" viewer", "    role = \"viewer\"\n") } else { ("", "") };
+    let line = format!("{}{word}\n", secrets::token_line(name, &token).trim_end());
     // The same parser as on a node checks the name.
     secrets::parse_tokens(&line)?;
     let shown = if let Some(file) = file {
@@ -158,7 +159,7 @@ fn make_token(name: &str, file: Option<&Path>) -> Result<String, String> {
     } else {
         let hash = secrets::hex(&secrets::sha256(&token));
         format!(
-            "The token of {name} is shown only once:\n\n    {token}\n\nAdd to the cluster file, below `[admin]`:\n\n    [[admin.token]]\n    name = \"{name}\"\n    sha256 = \"{hash}\"\n"
+            "The token of {name} is shown only once:\n\n    {token}\n\nAdd to the cluster file, below `[admin]`:\n\n    [[admin.token]]\n    name = \"{name}\"\n    sha256 = \"{hash}\"\n{key}"
         )
     };
     let when = "Nodes accept the token after `kodo apply`, or with an image built from that file.";
@@ -265,25 +266,25 @@ mod tests {
     fn a_token_is_shown_once_and_kept_as_a_hash() {
         let directory = scratch("token");
         let file = directory.join("operators.tokens");
-        let shown = make_token("ada", Some(&file)).unwrap();
+        let shown = make_token("ada", false, Some(&file)).unwrap();
         fs::write(&file, fs::read_to_string(&file).unwrap().trim_end()).unwrap();
-        make_token("bob", Some(&file)).unwrap();
+        make_token("bob", false, Some(&file)).unwrap();
         let kept = fs::read_to_string(&file).unwrap();
         let tokens = secrets::parse_tokens(&kept).unwrap();
         let token = shown.lines().find(|line| line.starts_with("    ")).unwrap().trim();
         assert_eq!(tokens[0].sha256, secrets::sha256(token));
         assert_eq!((tokens.len(), tokens[1].name.as_str()), (2, "bob"));
         assert!(!kept.contains(token));
-        assert!(make_token("ada", Some(&file)).unwrap_err().contains("already"));
+        assert!(make_token("ada", false, Some(&file)).unwrap_err().contains("already"));
         assert_eq!(fs::read_to_string(&file).unwrap(), kept);
         fs::remove_dir_all(directory).unwrap();
     }
 
     #[test]
     fn a_token_can_go_into_the_cluster_file() {
-        let shown = make_token("ada", None).unwrap();
+        let shown = make_token("ada", false, None).unwrap();
         assert!(shown.contains("[[admin.token]]\n    name = \"ada\"\n    sha256 = \""));
-        assert!(make_token("a b", None).is_err());
+        assert!(make_token("a b", false, None).is_err());
     }
 
     #[test]

@@ -8,8 +8,8 @@ use std::fmt::{Display, Write as _};
 
 use itertools::Itertools as _;
 use kodo_api::{
-    ClusterRole, Disk, Gate, Group, GroupState, Health, LogLine, Node, NodeHealth, Path, PathState,
-    Status, Witness, WitnessWord,
+    Clock, ClusterRole, Disk, Gate, Group, GroupState, Health, LogLine, Node, NodeHealth, Path,
+    PathState, Status, Witness, WitnessWord,
 };
 
 use crate::table::table;
@@ -57,6 +57,9 @@ pub(crate) fn status(status: &Status) -> String {
 fn facts(status: &Status) -> String {
     let mut out = String::new();
     let _ = writeln!(out, "release: {}", status.release);
+    if let Some(time) = &status.clock {
+        let _ = writeln!(out, "time: {}", clock(status, time));
+    }
     if let Some(view) = &status.view {
         let _ = writeln!(out, "view {}: {}", view.epoch, view.members.join(", "));
     }
@@ -271,6 +274,31 @@ pub(crate) fn log_line(line: &LogLine) -> String {
     let (seconds, micros) = (line.at_us / 1_000_000, line.at_us % 1_000_000);
     let level = line.level.word();
     format!("[{seconds:>5}.{micros:06}] {level:<5} {}", line.text)
+}
+
+/// Milliseconds since 1970 in the format of RFC 3339.
+pub(crate) fn time_of_day(ms: u64) -> String {
+    let time = time::OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
+    let time = time.unwrap_or(time::OffsetDateTime::UNIX_EPOCH);
+    let (hour, minute, second, milli) = time.to_hms_milli();
+    format!("{}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z", time.date())
+}
+
+/// `2026-03-01T12:00:00.000Z, set by NTP; node2 is 3 ms ahead`
+fn clock(status: &Status, clock: &Clock) -> String {
+    let source = match clock.synchronized {
+        Some(true) => ", set by NTP",
+        Some(false) => ", NO ANSWER FROM NTP",
+        None => "",
+    };
+    let others = status.nodes.iter().filter(|node| node.name != status.node);
+    let differences = others.filter_map(|node| Some((node, node.clock_ahead_ms?)));
+    let farthest = differences.max_by_key(|(_, ms)| ms.unsigned_abs());
+    let difference = farthest.map(|(node, ms)| {
+        let side = if ms < 0 { "behind" } else { "ahead" };
+        format!("; {} is {} {side}", node.name, span(ms.unsigned_abs()))
+    });
+    format!("{}{source}{}", time_of_day(clock.time_ms), difference.unwrap_or_default())
 }
 
 /// A duration in one unit, rounded for reading.

@@ -132,6 +132,9 @@ fn serve(mut stream: TcpStream, state: &mut State) {
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
         let length = length.map_or(0, |length| length.parse::<usize>().unwrap());
         if request.len() >= end + 4 + length {
+            if head.starts_with("options ") {
+                return stream.write_all(b"HTTP/1.1 405 X\r\nContent-Length: 0\r\n\r\n").unwrap();
+            }
             let path = head.split(' ').nth(1).unwrap().to_owned();
             let mut lines = head.lines();
             let token = lines.find_map(|line| line.strip_prefix("authorization: bearer "));

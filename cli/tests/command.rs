@@ -26,8 +26,8 @@ impl Node {
         let (asks, asked) = mpsc::channel();
         thread::spawn(move || {
             for (status, body) in answers {
-                let (stream, _) = listener.accept().unwrap();
-                let _ = asks.send(answer(stream, status, &body));
+                let mut all = listener.incoming().map(|it| answer(it.unwrap(), status, &body));
+                let _ = asks.send(all.find(|request| !request.starts_with("OPTIONS ")).unwrap());
             }
         });
         Node { address, asked }
@@ -57,6 +57,8 @@ fn answer(mut stream: TcpStream, status: u16, body: &str) -> String {
         let read = stream.read(&mut chunk).unwrap();
         request.extend_from_slice(&chunk[..read]);
     }
+    // The client's question whether the node requires TLS.
+    let (status, body) = if request.starts_with(b"OPTIONS ") { (405, "") } else { (status, body) };
     let length = body.len();
     write!(
         stream,
@@ -360,7 +362,7 @@ fn takeover_wants_a_person_or_yes() {
 }
 
 #[test]
-fn the_log_is_read_to_its_end() {
+fn the_log_of_a_release_without_events_is_read_to_its_end() {
     let line = |seq: u64| {
         let at_us = seq * 1_000_000;
         format!(r#"{{"seq": {seq}, "at_us": {at_us}, "level": "info", "text": "line {seq}"}}"#)
@@ -370,10 +372,12 @@ fn the_log_is_read_to_its_end() {
         format!(r#"{{"lines": [{}], "next": 3}}"#, line(2)),
         r#"{"lines": [], "next": 3}"#.to_owned(),
     ];
-    let answers: Vec<(u16, &str)> = pages.iter().map(|page| (200, page.as_str())).collect();
+    let pages = pages.iter().map(|page| (200, page.as_str()));
+    let answers: Vec<_> = [(404, "{}")].into_iter().chain(pages).collect();
     let node = Node::new(&answers);
     let output = kodo(&node.address, &["log", "-n", "2"]);
     assert_eq!(out(&output), "[    1.000000] info  line 1\n[    2.000000] info  line 2\n");
+    assert_eq!(node.was_asked().0, "GET /v1/events HTTP/1.1");
     for from in [0, 2, 3] {
         assert_eq!(node.was_asked().0, format!("GET /v1/log?from={from} HTTP/1.1"));
     }

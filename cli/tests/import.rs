@@ -94,7 +94,7 @@ fn what_only_the_operator_knows_leaves_less_to_replace() {
     ]);
     let (out, _) = said(&output);
     let left: Vec<&str> = out.lines().filter(|line| line.contains("REPLACE:")).collect();
-    assert_eq!(left.len(), 3, "the key, ha.cf's times and what to ping: {left:#?}");
+    assert_eq!(left.len(), 4, "the key, the token, ha.cf's times and what to ping: {left:#?}");
     let output = kodo(&["import", &resources, "--machine", "alpha"]);
     assert_eq!(output.status.code(), Some(64));
 }

@@ -128,6 +128,9 @@ fn serve(stream: &TcpStream, node: &Mutex<Node>) {
     };
     let mut body = vec![0; header("content-length").map_or(0, |it| it.parse().unwrap())];
     reader.read_exact(&mut body).unwrap();
+    if head[0].starts_with("OPTIONS ") {
+        return reader.get_mut().write_all(b"HTTP/1.1 405 X\r\nContent-Length: 0\r\n\r\n").unwrap();
+    }
     let (path, token) = (head[0].split(' ').nth(1).unwrap(), header("authorization").unwrap());
     let (status, body) = node.lock().unwrap().answer(path, token, body);
     let body = body.to_string();

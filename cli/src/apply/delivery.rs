@@ -165,7 +165,7 @@ impl Delivery<'_> {
     fn exchange(&self, node: &Node, message: &Message) -> Result<Message, Error> {
         let nonce = random().map_err(|error| Error::Refused(error.to_string()))?;
         let sealed = message.seal(self.key, nonce).map_err(|_| unexpected(node))?;
-        let answer = patiently(|| node.client.post_for_bytes(api::FILES, &sealed));
+        let answer = patiently(|| node.client.bytes("POST", api::FILES, &sealed));
         Message::open(answer.map_err(|it| failed(node, it))?, self.key)
             .ok_or_else(|| unexpected(node))
     }

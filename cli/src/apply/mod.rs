@@ -26,6 +26,7 @@ use std::time::{Duration, Instant};
 
 use itertools::Itertools as _;
 use kodo_api::{self as api, FileRead, Install, KeyStep, Order, Status};
+use kodo_config::admin::TlsMode;
 use kodo_config::update::bundle::NONCE;
 use kodo_config::update::manifest::{AnyUpdate, Manifest};
 use kodo_config::words::and;
@@ -36,8 +37,10 @@ use self::delivery::Delivery;
 use self::nodes::{Node, Nodes};
 use self::served::Served;
 use self::storage::{Stored, applied};
+use crate::access::Access;
+use crate::certificates::Certificates;
 use crate::cli::Apply;
-use crate::client::{Authority, Failure, NOBODY_ANSWERS};
+use crate::client::{Failure, NOBODY_ANSWERS};
 use crate::exit::Error;
 use crate::offline::{loaded, random};
 use crate::terminal::{agrees, say};
@@ -55,16 +58,14 @@ const TRIES: usize = 5;
 ///
 /// # Errors
 /// When this host or a node refuses the file, or no node could answer.
-pub(crate) fn run(
-    asked: &Apply,
-    look_only: bool,
-    named: &[Authority],
-    token: &str,
-) -> Result<(), Error> {
-    let (cluster, bundle) = read(&asked.file).map_err(Error::Refused)?;
+pub(crate) fn run(asked: &Apply, look_only: bool, access: &Access) -> Result<(), Error> {
+    let (cluster, bundle) = read(&asked.file, !look_only).map_err(Error::Refused)?;
+    let certificates = Certificates::of(&cluster, &asked.file);
+    let required = certificates.filter(|it| it.mode() == TlsMode::Required);
+    let login = access.login_or(required.map(|it| it.authority()).as_deref())?;
     let served = Served::read(&asked.file, &cluster).map_err(Error::Refused)?;
-    let places = nodes::places(&cluster, named).map_err(Error::Refused)?;
-    let nodes = nodes::find(&cluster, places, token)?;
+    let places = nodes::places(&cluster, &access.addresses()?).map_err(Error::Refused)?;
+    let nodes = nodes::find(&cluster, places, &login)?;
     check_missing(asked, &nodes)?;
     let statuses: Vec<_> = nodes.found.iter().map(|node| &node.status).collect();
     crate::many_groups::allow(cluster.groups.len(), &statuses, true).map_err(Error::Refused)?;
@@ -94,7 +95,7 @@ pub(crate) fn run(
     }
     say(&differences(&nodes.found, &read));
     say(&moves(&cluster, &nodes));
-    let known = knows(&cluster, token);
+    let known = knows(&cluster, &login.token);
     if !known {
         say("Your token is not in this file: the nodes refuse it once they run the file.\n");
     }
@@ -166,9 +167,12 @@ fn unchanged(error: Error) -> Error {
     }
 }
 
-fn read(path: &Path) -> Result<(Cluster, Bundle), String> {
+fn read(path: &Path, renew: bool) -> Result<(Cluster, Bundle), String> {
     // Prints errors with their lines, and makes the checks that only this host can make.
-    loaded(path)?;
+    let cluster = loaded(path)?;
+    if let Some(certificates) = Certificates::of(&cluster, path).filter(|_| renew) {
+        say(&certificates.renew()?);
+    }
     let name = path.display().to_string();
     let text = kodo_config::text::read(path).map_err(|error| format!("{name}: {error}"))?;
     let read = Bundle::gather(&name, &text, &secrets::beside(path));

@@ -8,7 +8,7 @@ use kodo_api::Status;
 use kodo_config::Cluster;
 use kodo_config::cluster::NicRole;
 
-use crate::client::{Authority, Client, Failure};
+use crate::client::{Authority, Client, Failure, Login};
 
 /// A node that answers.
 pub(crate) struct Node {
@@ -61,12 +61,12 @@ pub(crate) fn places(
 pub(crate) fn find(
     cluster: &Cluster,
     places: Vec<Vec<Authority>>,
-    token: &str,
+    login: &Login,
 ) -> Result<Nodes, Failure> {
     let mut found: Vec<Node> = Vec::new();
     let mut silent = Vec::new();
     for addresses in places {
-        let client = Client::new(addresses.clone(), token.to_owned());
+        let client = Client::new(addresses.clone(), login);
         match client.status() {
             Ok(status) if status.cluster != cluster.name => {
                 let what = format!("it is a node of cluster {}", status.cluster);

@@ -21,7 +21,7 @@ use self::machine::{Action, Goal, Machine, Outcome, Request};
 use self::report::Report;
 use self::served::Server;
 use crate::cli::Update;
-use crate::client::{Authority, Client, Failure};
+use crate::client::{Authority, Client, Failure, Login};
 use crate::exit::Error;
 use crate::terminal::{Progress, say};
 
@@ -32,14 +32,14 @@ const LOOK: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// The node at which the update ended, and why.
-pub(crate) fn run(asked: &Update, nodes: Vec<Authority>, token: &str) -> Result<(), Error> {
+pub(crate) fn run(asked: &Update, nodes: Vec<Authority>, login: &Login) -> Result<(), Error> {
     let peer = |address: Authority| Peer { address, moved: None, status: None };
     let mut peers: Vec<Peer> = nodes.into_iter().map(peer).collect();
     let Some(path) = &asked.image else {
-        return peers.iter().try_for_each(|peer| clear(peer, token));
+        return peers.iter().try_for_each(|peer| clear(peer, login));
     };
     let server = asked.served.as_ref().map(|served| Server::new(served, path)).transpose()?;
-    let upgrade = Upgrade { image: Image::read(path)?, server, token };
+    let upgrade = Upgrade { image: Image::read(path)?, server, login };
     let mut machine = Machine::new(Goal {
         image: upgrade.image.name.clone(),
         nodes: peers.iter().map(|peer| peer.address.to_string()).collect(),
@@ -50,7 +50,7 @@ pub(crate) fn run(asked: &Update, nodes: Vec<Authority>, token: &str) -> Result<
     let mut reports = upgrade.poll(&mut peers)?;
     if reports.iter().all(Option::is_none) {
         let all = peers.iter().map(|peer| peer.address.clone()).collect();
-        Client::new(all, token.to_owned()).status()?;
+        Client::new(all, login).status()?;
     }
     let statuses: Vec<_> = peers.iter().filter_map(|peer| peer.status.as_ref()).collect();
     match upgrade.image.groups {
@@ -82,8 +82,8 @@ pub(crate) fn run(asked: &Update, nodes: Vec<Authority>, token: &str) -> Result<
     }
 }
 
-fn clear(peer: &Peer, token: &str) -> Result<(), Error> {
-    let client = peer.client(token);
+fn clear(peer: &Peer, login: &Login) -> Result<(), Error> {
+    let client = peer.client(login);
     let Status { node, image, .. } = client.status()?;
     match image {
         Some(slots) if slots.slot == NETWORK => {}
@@ -110,15 +110,15 @@ struct Peer {
 }
 
 impl Peer {
-    fn client(&self, token: &str) -> Client {
-        Client::new(vec![self.address.clone()], token.to_owned())
+    fn client(&self, login: &Login) -> Client {
+        Client::new(vec![self.address.clone()], login)
     }
 }
 
 struct Upgrade<'a> {
     image: Image,
     server: Option<Server>,
-    token: &'a str,
+    login: &'a Login,
 }
 
 impl Upgrade<'_> {
@@ -136,7 +136,7 @@ impl Upgrade<'_> {
 
     fn report(&self, peer: &mut Peer) -> Result<Option<Report>, Error> {
         let known = peer.status.as_ref().map(|status| (&status.cluster, &status.node));
-        let status = match peer.client(self.token).status() {
+        let status = match peer.client(self.login).status() {
             Ok(status) if known.is_none_or(|it| it == (&status.cluster, &status.node)) => status,
             Ok(_) | Err(Failure::Unreachable(_)) => {
                 if let Some(other) = &mut peer.moved {
@@ -178,7 +178,7 @@ impl Upgrade<'_> {
         let Some(status) = &peer.status else {
             return Outcome::Lost("it never answered".to_owned());
         };
-        let client = peer.client(self.token);
+        let client = peer.client(self.login);
         let guarded = status.image.as_ref().is_some_and(|slots| slots.guarded);
         let local =
             |done: Result<(), String>| done.map_or_else(Outcome::Refused, |()| Outcome::Done);
@@ -198,7 +198,7 @@ impl Upgrade<'_> {
     }
 
     fn upload(&self, peer: &Peer, name: &str, sealed: bool) -> Result<(), Outcome> {
-        let client = peer.client(self.token);
+        let client = peer.client(self.login);
         if !sealed {
             self.check_key(peer)?;
             eprintln!(
@@ -225,7 +225,9 @@ impl Upgrade<'_> {
     /// An older node overwrites its rollback slot before it checks the signature. So this tests
     /// first whether it accepts the token that nodes derive from the image's key.
     fn check_key(&self, peer: &Peer) -> Result<(), Outcome> {
-        match peer.client(&member_token(&self.image.key)).get::<api::Active>(api::ACTIVE) {
+        let mut member = self.login.clone();
+        member.token = member_token(&self.image.key);
+        match peer.client(&member).get::<api::Active>(api::ACTIVE) {
             Err(Failure::Unauthorised(..)) => Err(Outcome::Refused(
                 "the image belongs to another cluster: this node does not have its key".to_owned(),
             )),

@@ -207,7 +207,7 @@ impl Session<'_> {
             format!("{VOLUME_ARCHIVE}?volume={volume}&direction={direction}&number={number}");
         let begun = Instant::now();
         let answer = loop {
-            match self.client.post_for_bytes(&path, &sealed) {
+            match self.client.bytes("POST", &path, &sealed) {
                 Err(Failure::Uncertain(..) | Failure::Unreachable(_))
                     if begun.elapsed() < SILENCE =>
                 {

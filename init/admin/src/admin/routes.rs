@@ -192,7 +192,7 @@ async fn frame(State(app): Shared, request: Request, next: Next) -> Response {
         && app.config().tls == TlsMode::Required
         && !BETWEEN_NODES.contains(&request.uri().path())
     {
-        let hint = "use https://, or `kodo --ca tls/authority.crt`; replace a token that was sent without it";
+        let hint = "use https://; for `kodo`, --ca tls/authority.crt or KODO_CA";
         return Failure::new(StatusCode::FORBIDDEN, "this node requires TLS", hint).into_response();
     }
     let late = || {

@@ -4,14 +4,19 @@
 //! answers. An order goes to the first node that accepts the connection. It is never repeated at
 //! another node, because the first one may have carried it out.
 
+mod tls;
+
 use std::fmt;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use kodo_api as api;
 use serde::de::DeserializeOwned;
 use ureq::http::Request;
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{Connector as _, TcpConnector};
 
 use crate::terminal::Progress;
 
@@ -22,17 +27,33 @@ const CONNECT: Duration = Duration::from_secs(2);
 /// Time for the whole request. The node itself gives up earlier.
 const WHOLE: Duration = Duration::from_secs(8);
 /// Bytes of an answer.
-const ANSWER: u64 = 1 << 20;
+const ANSWER: u64 = 16 << 20;
 
 /// Advice when no node answers.
 pub(crate) const NOBODY_ANSWERS: &str =
     "the addresses after --node or in KODO_NODE, power, the LAN";
 
+/// The operator's token, and how it travels.
+#[derive(Clone, Debug)]
+pub(crate) struct Login {
+    pub(crate) token: String,
+    /// With these settings the client uses HTTPS, and never falls back.
+    tls: Option<Arc<rustls::ClientConfig>>,
+    /// The nodes that are known to accept plain HTTP.
+    plain: Arc<Mutex<Vec<Authority>>>,
+}
+
+impl Login {
+    pub(crate) fn new(token: String, tls: Option<Arc<rustls::ClientConfig>>) -> Login {
+        Login { token, tls, plain: Arc::default() }
+    }
+}
+
 /// The nodes to ask, and the operator's token.
 #[derive(Debug)]
 pub(crate) struct Client {
     nodes: Vec<Authority>,
-    token: String,
+    login: Login,
     agent: ureq::Agent,
 }
 
@@ -83,8 +104,8 @@ impl fmt::Display for Failure {
 }
 
 impl Client {
-    pub(crate) fn new(nodes: Vec<Authority>, token: String) -> Client {
-        let agent = ureq::Agent::config_builder()
+    pub(crate) fn new(nodes: Vec<Authority>, login: &Login) -> Client {
+        let config = ureq::Agent::config_builder()
             .timeout_connect(Some(CONNECT))
             .timeout_global(Some(WHOLE))
             .http_status_as_error(false)
@@ -94,9 +115,15 @@ impl Client {
             .proxy(None)
             .max_redirects(0)
             .user_agent(concat!("kodo/", env!("CARGO_PKG_VERSION")))
-            .build()
-            .new_agent();
-        Client { nodes, token, agent }
+            .build();
+        let agent = match login.tls.clone().map(tls::Tls) {
+            Some(tls) => {
+                let connector = ().chain(TcpConnector::default()).chain(tls);
+                ureq::Agent::with_parts(config, connector, DefaultResolver::default())
+            }
+            None => config.new_agent(),
+        };
+        Client { nodes, login: login.clone(), agent }
     }
 
     pub(crate) fn status(&self) -> Result<api::Status, Failure> {
@@ -108,8 +135,15 @@ impl Client {
         self.ask("GET", path, b"")
     }
 
-    pub(crate) fn log(&self, from: u64) -> Result<api::Log, Failure> {
-        self.ask("GET", &format!("{}?from={from}", api::LOG), b"")
+    /// As [`Client::get`], for a route that older releases lack.
+    pub(crate) fn get_if_there<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> Result<Option<T>, Failure> {
+        match self.answer("GET", path, b"")? {
+            (_, Answer { status: 404, .. }) => Ok(None),
+            (node, answer) => answer.read(node).map(Some),
+        }
     }
 
     /// Sends an order. The answer says how many nodes it reaches.
@@ -123,9 +157,9 @@ impl Client {
         self.ask("POST", path, body)
     }
 
-    /// As [`Client::post`], for an answer that is not JSON.
-    pub(crate) fn post_for_bytes(&self, path: &str, body: &[u8]) -> Result<Vec<u8>, Failure> {
-        match self.answer("POST", path, body)? {
+    /// For an answer that is not JSON.
+    pub(crate) fn bytes(&self, method: &str, path: &str, body: &[u8]) -> Result<Vec<u8>, Failure> {
+        match self.answer(method, path, body)? {
             (_, Answer { status: 200, body }) => Ok(body),
             (node, refusal) => refusal.read(node),
         }
@@ -174,6 +208,14 @@ impl Client {
         let is_question = method == "GET";
         let mut tried = Vec::new();
         for node in &self.nodes {
+            match self.refusal_of_plain_http(node) {
+                Ok(None) => {}
+                Ok(Some(refusal)) => return Ok((node, refusal)),
+                Err(error) => {
+                    tried.push((node.clone(), reason(&error)));
+                    continue;
+                }
+            }
             let why = match self.exchange(method, node, path, body) {
                 // PID 1 of this node is stuck or busy, but another node may answer.
                 Ok(Answer { status: 503 | 504, body }) if is_question => {
@@ -181,12 +223,26 @@ impl Client {
                         .map_or_else(|_| "too busy to answer".to_owned(), |error| error.error)
                 }
                 Ok(answer) => return Ok((node, answer)),
-                Err(error) if is_question || never_sent(node, &error) => error.to_string(),
+                Err(error) if is_question || never_sent(node, &error) => reason(&error),
                 Err(error) => return Err(Failure::Uncertain(node.clone(), error.to_string())),
             };
             tried.push((node.clone(), why));
         }
         Err(Failure::Unreachable(tried))
+    }
+
+    /// Asks once without the token, so that a forgotten `--ca` does not expose it.
+    fn refusal_of_plain_http(&self, node: &Authority) -> Result<Option<Answer>, ureq::Error> {
+        let plain = || self.login.plain.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.login.tls.is_some() || plain().contains(node) {
+            return Ok(None);
+        }
+        let answer = self.exchange("OPTIONS", node, api::STATUS, b"")?;
+        if answer.status == 403 {
+            return Ok(Some(answer));
+        }
+        plain().push(node.clone());
+        Ok(None)
     }
 
     fn exchange(
@@ -196,13 +252,13 @@ impl Client {
         path: &str,
         body: &[u8],
     ) -> Result<Answer, ureq::Error> {
-        let request = Request::builder()
-            .method(method)
-            .uri(format!("http://{node}{path}"))
-            .header("Authorization", format!("Bearer {}", self.token));
+        let scheme = if self.login.tls.is_some() { "https" } else { "http" };
+        let request = Request::builder().method(method).uri(format!("{scheme}://{node}{path}"));
+        let token = format!("Bearer {}", self.login.token);
         let mut response = match method {
-            "GET" => self.agent.run(request.body(())?)?,
-            _ => self.agent.run(request.body(body)?)?,
+            "OPTIONS" => self.agent.run(request.body(())?)?,
+            "GET" => self.agent.run(request.header("Authorization", token).body(())?)?,
+            _ => self.agent.run(request.header("Authorization", token).body(body)?)?,
         };
         let status = response.status().as_u16();
         let body = response.body_mut().with_config().limit(ANSWER);
@@ -211,10 +267,18 @@ impl Client {
     }
 }
 
+fn reason(error: &ureq::Error) -> String {
+    match error {
+        ureq::Error::Other(cause) => cause.to_string(),
+        _ => error.to_string(),
+    }
+}
+
 /// Whether an order certainly did not reach the node.
 fn never_sent(node: &Authority, error: &ureq::Error) -> bool {
     match error {
         _ if node.0.to_socket_addrs().is_err() => true,
+        ureq::Error::Other(cause) => cause.is::<tls::Handshake>(),
         ureq::Error::HostNotFound
         | ureq::Error::ConnectionFailed
         | ureq::Error::Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => true,

@@ -1,0 +1,94 @@
+//! `kodo support`: one archive with everything that the nodes tell.
+//!
+//! The API reveals no key, token or password, so the archive has none. Services may print anything,
+//! so their output is only added on request.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use clap::Args;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use kodo_api as api;
+
+use super::{answers, ask_all};
+use crate::access::Access;
+use crate::client::{Client, Failure};
+use crate::exit::Error;
+use crate::offline::SECRET_MODE;
+use crate::show;
+use crate::terminal::print;
+
+const PARTS: [(&str, &str); 7] = [
+    ("overview.json", api::OVERVIEW),
+    ("events.json", api::EVENTS),
+    ("kernel.json", api::KERNEL_LOG),
+    ("net.json", api::NET),
+    ("machine.json", api::MACHINE),
+    ("history.json", api::HISTORY),
+    ("metrics.txt", api::METRICS),
+];
+
+/// Arguments of `kodo support`.
+#[derive(Debug, Args)]
+pub(crate) struct Support {
+    /// The new archive, such as support.tar.gz.
+    file: PathBuf,
+    /// Add what the services printed. That can contain their secrets, and their users' data.
+    #[arg(long)]
+    with_output: bool,
+}
+
+/// A path in the archive, and its content.
+type Entry = (String, Vec<u8>);
+
+pub(crate) fn run(asked: &Support, access: &Access) -> Result<(), Error> {
+    let nodes: Vec<_> = access.each()?.map(|(node, _)| node).collect();
+    let (all, silent) = answers(ask_all(&nodes, |node| collect(node, asked.with_output)))?;
+    let mut missing: Vec<String> = all.iter().flat_map(|(_, missing)| missing.clone()).collect();
+    if let Some(Failure::Unreachable(silent)) = silent {
+        missing.extend(silent.iter().map(|(node, why)| format!("everything of {node}: {why}")));
+    }
+    let missing: String = missing.iter().map(|line| format!("missing: {line}\n")).collect();
+    let about = format!("kodo {}\n{missing}", env!("KODO_RELEASE"));
+    let (count, file) = (all.len(), asked.file.display());
+    let entries = all.into_iter().flat_map(|(entries, _)| entries);
+    let unwritten = |error| Error::Refused(format!("cannot write {file}: {error}"));
+    let mut options = File::options();
+    let new = options.write(true).create_new(true).mode(SECRET_MODE).open(&asked.file);
+    write(new.map_err(unwritten)?, entries.chain([("about.txt".to_owned(), about.into())]))
+        .inspect_err(|_| drop(fs::remove_file(&asked.file)))
+        .map_err(unwritten)?;
+    print(&format!("Wrote {file}, from {count} of {} nodes.\n{missing}", nodes.len()))
+}
+
+/// A node's entries, and the reason for each that is missing.
+fn collect(node: &Client, with_output: bool) -> Result<(Vec<Entry>, Vec<String>), Failure> {
+    let status = node.status()?;
+    let directory = status.node.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_");
+    let mut entries = vec![(format!("{directory}/status.txt"), show::status(&status).into())];
+    let mut missing = Vec::new();
+    for (name, path) in PARTS.into_iter().chain(with_output.then_some(("output.json", api::OUTPUT)))
+    {
+        match node.bytes("GET", path, b"") {
+            Ok(content) => entries.push((format!("{directory}/{name}"), content)),
+            Err(why) => missing.push(format!("{directory}/{name}: {why}").replace('\n', "")),
+        }
+    }
+    Ok((entries, missing))
+}
+
+fn write(file: File, entries: impl Iterator<Item = Entry>) -> io::Result<()> {
+    let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
+    for (path, content) in entries {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(content.len() as u64);
+        header.set_mode(0o644);
+        header.set_mtime(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
+        archive.append_data(&mut header, format!("kodo-support/{path}"), &content[..])?;
+    }
+    archive.into_inner()?.finish()?.sync_all()
+}

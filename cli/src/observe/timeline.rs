@@ -1,0 +1,63 @@
+//! `kodo timeline`: one failover, told by the events of all nodes.
+
+use std::fmt::Write as _;
+
+use clap::Args;
+use kodo_api::{EventKind, Failover};
+
+use super::{events, printable};
+use crate::access::Access;
+use crate::exit::Error;
+use crate::show;
+use crate::terminal::print;
+
+/// Arguments of `kodo timeline`.
+#[derive(Debug, Args)]
+pub(crate) struct Timeline {
+    /// Consider only the failovers of this group.
+    group: Option<String>,
+    /// Show an earlier failover: 1 is the one before the last.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    back: usize,
+}
+
+pub(crate) fn run(asked: &Timeline, access: &Access) -> Result<(), Error> {
+    let nodes: Vec<_> = access.each()?.map(|(node, _)| node).collect();
+    let old = || Error::Refused("the nodes' release keeps no events\n  try: kodo log".to_owned());
+    let events = events(&nodes, "")?.ok_or_else(old)?;
+    let is_meant = |it: &Failover| asked.group.as_ref().is_none_or(|group| *group == it.group);
+    let all: Vec<_> = Failover::all(&events).filter(is_meant).collect();
+    let of = asked.group.as_ref().map(|group| format!(" of {group:?}")).unwrap_or_default();
+    let Some(failover) = all.get(asked.back) else {
+        return print(&match all.len() {
+            0 => format!("The nodes' events contain no failover{of}.\n"),
+            count => format!("The nodes' events contain only {count} failovers{of}.\n"),
+        });
+    };
+    let earlier = match all.len() - asked.back - 1 {
+        0 => String::new(),
+        count => format!("\nEarlier failovers: {count}. Next: --back {}\n", asked.back + 1),
+    };
+    print(&(tell(failover) + &earlier))
+}
+
+fn tell(failover: &Failover) -> String {
+    let Failover { group, from, to, time_ms, events, .. } = failover;
+    let outcome = match failover.duration_ms {
+        Some(ms) => format!("running again after {ms} ms"),
+        None => "it did NOT start there, or not yet".to_owned(),
+    };
+    let origin = if from.is_empty() { String::new() } else { format!(" from {from}") };
+    let time = show::time_of_day(*time_ms);
+    let mut text = format!("{time}  {group} failed over{origin} to {to}: {outcome}\n\n");
+    let width = from.len().max(to.len());
+    let mut row = |at: u64, node: &str, what: &str| {
+        let after = format!("+{}", at.saturating_sub(*time_ms));
+        let _ = writeln!(text, "{after:>7} ms  {node:<width$}  {}", printable(what));
+    };
+    if events.iter().any(|it| it.kind == EventKind::NodeDead && it.peer == *from) {
+        row(*time_ms, to, &format!("the last heartbeat of {from} arrives"));
+    }
+    events.iter().for_each(|event| row(event.time_ms, &event.node, &event.text));
+    text
+}

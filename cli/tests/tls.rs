@@ -1,0 +1,156 @@
+//! `kodo keygen --tls` and the client's HTTPS, judged by OpenSSL.
+
+#![expect(clippy::unwrap_used, reason = "a failing test")]
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::process::{Command, Stdio};
+
+use tempfile::TempDir;
+
+struct Site(TempDir);
+
+impl Site {
+    fn new() -> Site {
+        let site = Site(TempDir::new().unwrap());
+        assert!(site.kodo("init --example servers").1.contains("kodo keygen --tls cluster.toml"));
+        assert_eq!(site.kodo("keygen --tls cluster.toml").0, 0);
+        site
+    }
+
+    fn run(&self, program: &str, line: &str) -> (i32, String) {
+        let mut command = Command::new(program);
+        command.args(line.split(' ')).current_dir(&self.0).env("KODO_TOKEN", "the-token");
+        let output = command.output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.code().unwrap(), text)
+    }
+
+    fn kodo(&self, line: &str) -> (i32, String) {
+        self.run(env!("CARGO_BIN_EXE_kodo"), line)
+    }
+
+    fn openssl(&self, line: &str) -> bool {
+        self.run("openssl", line).0 == 0
+    }
+
+    fn is_valid(&self, file: &str, option: &str) -> bool {
+        self.openssl(&format!(
+            "verify -x509_strict -purpose sslserver -CAfile tls/authority.crt {option} {file}"
+        ))
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.0.path().join(file)).unwrap()
+    }
+
+    fn write(&self, file: &str, text: &str) {
+        fs::write(self.0.path().join(file), text).unwrap();
+    }
+
+    /// Makes the authority sign a certificate that kodo would not.
+    fn forge(&self, file: &str, days: u32, names: &str) {
+        assert!(self.openssl(&format!(
+            "req -x509 -CA tls/authority.crt -CAkey tls/authority.key -newkey ec -pkeyopt \
+             ec_paramgen_curve:P-256 -nodes -keyout key -out crt -subj /O=x -days {days} -addext \
+             basicConstraints=CA:FALSE -addext keyUsage=digitalSignature -addext subjectAltName={names}"
+        )));
+        self.write(file, &(self.read("crt") + &self.read("key")));
+    }
+}
+
+#[test]
+fn the_authority_vouches_for_the_nodes_and_for_nothing_else() {
+    let site = Site::new();
+    assert!(site.is_valid("tls/node1.pem", "-verify_ip 192.168.0.18"));
+    assert!(site.is_valid("tls/node2.pem", "-verify_hostname node2"));
+    assert!(!site.is_valid("tls/node1.pem", "-verify_ip 192.168.0.19"));
+    for (names, valid) in
+        [("IP:192.168.0.7", true), ("IP:10.9.9.9", false), ("DNS:bank.example", false)]
+    {
+        site.forge("other.pem", 9, names);
+        assert_eq!(site.is_valid("other.pem", "-auth_level 2"), valid, "{names}");
+    }
+    let before = site.read("tls/node1.pem");
+    assert!(site.kodo("keygen --tls cluster.toml").1.contains("nothing was written"));
+    assert_eq!(site.read("tls/node1.pem"), before);
+}
+
+#[test]
+fn a_new_network_extends_the_authority_and_old_certificates_stay_valid() {
+    let site = Site::new();
+    site.write("old.pem", &site.read("tls/node1.pem"));
+    site.write("cluster.toml", &site.read("cluster.toml").replace("192.168.0.", "10.7.0."));
+    assert!(site.kodo("keygen --tls cluster.toml").1.contains("give clients a new copy"));
+    assert!(site.is_valid("tls/node1.pem", "-verify_ip 10.7.0.18"));
+    let server = Server::start(&site, "old.pem");
+    assert!(server.status(&site).contains("HTTP status"));
+}
+
+#[test]
+fn a_certificate_near_its_end_is_renewed_and_a_foreign_one_is_kept() {
+    let site = Site::new();
+    site.forge("tls/node2.pem", 20, "IP:192.168.0.19");
+    let (_, text) = site.kodo("apply cluster.toml --yes --node 127.0.0.1:1");
+    assert!(text.contains("Wrote tls/node2.pem") && !text.contains("node1.pem"), "{text}");
+    assert!(site.openssl("x509 -in tls/node2.pem -checkend 69000000"));
+
+    let foreign = Site::new().read("tls/node1.pem");
+    site.write("tls/node1.pem", &foreign);
+    assert_eq!(site.kodo("keygen --tls cluster.toml").0, 1);
+    fs::remove_file(site.0.path().join("tls/authority.key")).unwrap();
+    assert_eq!(site.kodo("keygen --tls cluster.toml").0, 1);
+    assert_eq!(site.read("tls/node1.pem"), foreign);
+}
+
+/// `openssl s_server`, which answers every request with a page that is not JSON.
+struct Server(std::process::Child, String);
+
+impl Server {
+    fn start(site: &Site, pem: &str) -> Server {
+        let mut command = Command::new("openssl");
+        command.args(["s_server", "-accept", "127.0.0.1:0", "-HTTP", "-cert", pem]);
+        fs::create_dir_all(site.0.path().join("v1")).unwrap();
+        site.write("v1/status", "HTTP/1.0 418 X\r\nContent-Length: 0\r\n\r\n");
+        let mut child = command.current_dir(&site.0).stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stdout.as_mut().unwrap()).lines();
+        let address = lines.find_map(|line| Some(line.ok()?.strip_prefix("ACCEPT ")?.to_owned()));
+        Server(child, address.unwrap())
+    }
+
+    fn status(&self, site: &Site) -> String {
+        site.kodo(&format!("status --ca tls/authority.crt --node {}", self.1)).1
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+#[test]
+fn the_client_trusts_only_its_authority() {
+    let (site, other) = (Site::new(), Site::new());
+    let server = Server::start(&site, "tls/node1.pem");
+    assert!(server.status(&site).contains("HTTP status 418"));
+    assert!(server.status(&other).contains("not from the authority"));
+}
+
+#[test]
+fn a_forgotten_authority_does_not_expose_the_token() {
+    let (site, listener) = (Site::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let address = listener.local_addr().unwrap();
+    let node = std::thread::spawn(move || {
+        let mut stream = listener.accept().unwrap().0;
+        let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+        let head: String = lines.take_while(|line| !line.is_empty()).collect();
+        let body = r#"{"error": "this node requires TLS", "hint": "--ca"}"#;
+        write!(stream, "HTTP/1.1 403 X\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+        head
+    });
+    let (_, text) = site.kodo(&format!("standby node1 --node {address}"));
+    assert!(text.contains("requires TLS"), "{text}");
+    assert!(!node.join().unwrap().contains("the-token"));
+}
