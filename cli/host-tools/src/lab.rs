@@ -2,13 +2,13 @@
 //! script of faults.
 
 use crate::kernel_choice::KernelChoice;
-use crate::{Need, Result, Steps, Tools, image};
+use crate::{Need, Result, Steps, Tools, image, lab_servers};
 use kodo_config::cluster::{Cluster, Member, ProbeKind, Service};
 use kodo_image::EXAMPLE;
 use kodo_image::program::Programs;
 use kodo_program::Effort;
 use kodo_qemu::front::{self, FrontOptions, control};
-use kodo_qemu::{Accel, Lab, NicModel, Options, Script, WitnessProgram};
+use kodo_qemu::{Accel, Boot, Lab, NicModel, Options, Script, WitnessProgram};
 use std::path::{Path, PathBuf};
 
 /// The operator's token in the example cluster file, which is public.
@@ -127,6 +127,8 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
                     "  note: profile \"prompt\" runs as \"lab\" here, with a failover after 2s; --real-times keeps it"
                 );
             }
+            let text = text.or_else(|| kodo_config::text::read(&cluster).ok());
+            let text = text.map(|text| kodo_config::lab::plain(&text));
             let tools = &Tools { programs: programs(args, tools), ..tools.clone() };
             let built = image::build(&cluster, text, &home.join("image"), source, None, tools)?;
             (built.boot, Some(cluster), built.memory)
@@ -145,10 +147,11 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
         token: Some(token(args)),
         ..Options::default()
     };
+    let boot = Boot::read(&boot)?;
     if let Some(cluster) = &cluster {
-        fit(&mut options, cluster);
+        fit(&mut options, cluster, &boot);
     }
-    let lab = Lab::start(&boot, options)?;
+    let lab = Lab::with(boot, options)?;
     if lab.boot().witness.is_some() {
         let missing = "the nodes ask a witness that is not there: it needs --cluster FILE to run";
         match &cluster {
@@ -212,9 +215,9 @@ fn parse(path: &Path, text: &str) -> Option<Cluster> {
     Cluster::parse(&path.display().to_string(), text, &kodo_config::secrets::beside(path)).ok()
 }
 
-/// Fits the lab's gateway and client to a cluster file. The build has already refused one that
+/// Fits the lab's gateway, servers and client to a cluster file. The build has already refused one that
 /// cannot be read.
-fn fit(options: &mut Options, path: &Path) {
+fn fit(options: &mut Options, path: &Path, boot: &Boot) {
     let text = kodo_config::text::read(path).unwrap_or_default();
     let Some(cluster) = parse(path, &text) else { return };
     if let Some(service) = served(&cluster).filter(|service| service.port != 80) {
@@ -229,6 +232,7 @@ fn fit(options: &mut Options, path: &Path) {
     for volume in cluster.volumes.iter().filter(|volume| volume.is_shared()) {
         eprintln!("the lab has no disk with reservations: {} will not start", volume.name);
     }
+    lab_servers::fit(options, &cluster, boot.vips.first().map(|vip| vip.addr));
     options.gateway = cluster.ping;
 }
 

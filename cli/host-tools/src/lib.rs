@@ -3,6 +3,7 @@
 
 pub mod image;
 pub mod lab;
+mod lab_servers;
 
 mod host;
 mod kernel_choice;

@@ -1,6 +1,7 @@
 //! Compares kodo with a common alternative, keepalived and nginx. Both pairs have the same kernel,
 //! machines, cables, client and faults, and are measured in turn in one run.
 
+pub(crate) mod balancer;
 mod chain;
 mod image;
 mod pairs;

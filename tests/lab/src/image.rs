@@ -62,6 +62,11 @@ pub const BONDED: Cluster = Cluster::of("bonded.toml", None);
 /// A pair that routes between two LANs, and has no service.
 pub const GATEWAY: Cluster = Cluster::of("gateway.toml", None).serving(&[]);
 
+/// A pair of load balancers with NAT, for HTTP and FTP.
+pub const DIRECTORS: Cluster = Cluster::of("directors.toml", None);
+/// A pair with a reverse proxy in front of its own web servers.
+pub const PROXY: Cluster = Cluster::of("proxy.toml", None);
+
 /// Three services, and one spare node for all of them.
 pub const N_PLUS_ONE: Cluster = Cluster::of("nplus1.toml", None).serving(&[80, 81, 82]);
 /// Two services with a preferred node each, which stand by for each other.
@@ -164,7 +169,7 @@ pub(crate) fn text(cluster: Cluster) -> String {
         assert!(text.contains(old), "the cluster file does not say `{old}`");
         text = text.replace(old, new);
     }
-    text
+    kodo_config::lab::plain(&text)
 }
 
 /// Runs the real `kodo import` and returns the cluster file.

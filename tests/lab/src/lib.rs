@@ -20,12 +20,13 @@ mod released;
 pub mod scripted;
 mod simulated;
 mod story;
+pub mod traffic;
 
 pub use http::{exchange, get};
 pub use image::{
-    BONDED, Cluster, DATABASE, FROM_CIB, FROM_HEARTBEAT, GATEWAY, MARIADB, MUTUAL, N_PLUS_ONE,
-    PAIR, POSTGRESQL, PROMOTABLE, THREE, VOTER, Variant, WITNESS, boot_json, broken_disk,
-    certificate, command, disk,
+    BONDED, Cluster, DATABASE, DIRECTORS, FROM_CIB, FROM_HEARTBEAT, GATEWAY, MARIADB, MUTUAL,
+    N_PLUS_ONE, PAIR, POSTGRESQL, PROMOTABLE, PROXY, THREE, VOTER, Variant, WITNESS, boot_json,
+    broken_disk, certificate, command, disk,
 };
 pub use operator::{Desk, Told};
 pub use released::released;

@@ -6,6 +6,7 @@ use kodo_host_tools::{Need, Steps, Tools};
 use kodo_image::progress::Progress;
 use kodo_program::cargo;
 use kodo_tests_bench::{self as bench, Comparison, Plan, Report, Watch};
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -63,6 +64,15 @@ enum What {
         #[arg(long, conflicts_with = "beside")]
         alone: bool,
     },
+    /// Rates and a failover beside keepalived with IPVS, and HAProxy configured by hand; needs root and wrk
+    Balancer {
+        /// Repetitions of each measurement
+        #[arg(long, default_value = "2")]
+        times: NonZeroUsize,
+        /// Seconds of each run of wrk
+        #[arg(long, default_value = "3")]
+        seconds: NonZeroUsize,
+    },
     /// Cost of a mirrored volume: writes, takeover, resync, and the stall when the standby dies
     Volumes {
         /// Repetitions of each measurement
@@ -104,6 +114,7 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
     let machines = [Need::StaticLinker, Need::Qemu, Need::KernelTools];
     let needs = match args.what {
         What::Takeover { .. }
+        | What::Balancer { .. }
         | What::Modes { .. }
         | What::Peers { .. }
         | What::Quiet { .. }
@@ -132,6 +143,9 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         }
         What::Quiet { ref from, pairs, minutes, ref load } => {
             show("quiet", &bench::quiet(Watch { from, pairs, minutes, loads: load }, tell))
+        }
+        What::Balancer { times, seconds } => {
+            show("balancer", &bench::balancer(times.get(), seconds.get(), tell)?)
         }
         What::Volumes { times } => show("volumes", &bench::volumes(times, tell)),
         What::Gate { rounds } => show("gate", &bench::gate(rounds, tell)?),

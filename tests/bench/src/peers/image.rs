@@ -1,38 +1,68 @@
-//! The image of the pair with keepalived and nginx: Debian's packages added to the example's own
+//! The images of the pairs with keepalived: Debian's packages added to an example's own
 //! image, so that kernel, modules and machines are the same.
+
+use std::time::Duration;
 
 use kodo_image::apt::Repository;
 use kodo_image::archive::Tree;
 use kodo_image::progress::Silent;
 use kodo_image::root::{Patterns, debian};
 use kodo_qemu::{Boot, NicRole};
-use kodo_tests_lab::boot_json;
+use kodo_tests_lab::{Cluster, boot_json};
 
 use super::Result;
 use super::rows::Setup;
 
 const INIT: &str = "peer-init";
 
-/// Builds the image and returns its machines.
+/// What a node runs beside keepalived.
+struct Role<'a> {
+    /// The Debian package, which has a program of that name in `/usr/sbin`.
+    package: &'a str,
+    script: &'a str,
+    /// The path and text of that program's configuration.
+    file: (&'a str, &'a str),
+    keepalived: &'a str,
+}
+
+/// Builds the image with nginx, and returns its machines.
 pub(super) fn boot(setup: Setup) -> Result<Boot> {
-    let advert = setup.beat().as_secs_f64();
-    let mut boot = Boot::read(&boot_json(setup.bare()))?;
+    let boot = Boot::read(&boot_json(setup.bare()))?;
     // An advertisement has room for 255 addresses, so a long list is configured as excluded ones.
     let vips: Vec<String> =
         boot.vips.iter().map(|it| format!("{}/{}", it.addr, it.prefix)).collect();
     let keepalived = include_str!("../../peer/keepalived.conf")
         .replace("@VIP@", &vips[0])
         .replace("@MORE@", &vips[1..].join("\n"));
-    let packages = ["keepalived", "nginx", "busybox-static"].map(str::to_owned);
-    let keep = Patterns::new(&["/usr/sbin/nginx", "/usr/bin/busybox"].map(str::to_owned))?;
+    let role = Role {
+        package: "nginx",
+        script: include_str!("../../peer/web"),
+        file: ("etc/nginx/nginx.conf", include_str!("../../peer/nginx.conf")),
+        keepalived: &keepalived,
+    };
+    build(boot, &role, setup.beat())
+}
+
+/// Builds the image with IPVS and HAProxy, from a variant of `directors.toml`.
+pub(super) fn directors(cluster: Cluster, beat: Duration) -> Result<Boot> {
+    let role = Role {
+        package: "haproxy",
+        script: include_str!("../../peer/director"),
+        file: ("etc/haproxy/haproxy.cfg", include_str!("../../peer/haproxy.cfg")),
+        keepalived: include_str!("../../peer/director.conf"),
+    };
+    build(Boot::read(&boot_json(cluster))?, &role, beat)
+}
+
+fn build(mut boot: Boot, role: &Role<'_>, beat: Duration) -> Result<Boot> {
+    let advert = beat.as_secs_f64();
+    let packages = ["keepalived", role.package, "busybox-static"].map(str::to_owned);
+    let keep = Patterns::new(&[format!("/usr/sbin/{}", role.package), "/usr/bin/busybox".into()])?;
     let mut own = Tree::default();
-    own.file(INIT, 0o755, include_bytes!("../../peer/init").into(), INIT);
-    let files: [(&str, &[u8]); 2] = [
-        ("etc/nginx/nginx.conf", include_bytes!("../../peer/nginx.conf")),
-        ("etc/keepalived/keepalived.conf", keepalived.as_bytes()),
-    ];
-    for (path, content) in files {
-        own.file(path, 0o644, content.into(), path);
+    let init = [include_str!("../../peer/init"), role.script].concat();
+    own.file(INIT, 0o755, init.as_bytes().into(), INIT);
+    for (path, content) in [role.file, ("etc/keepalived/keepalived.conf", role.keepalived)] {
+        own.file(path, 0o644, content.as_bytes().into(), path);
     }
     let wanted = debian::Wanted {
         packages: &packages,

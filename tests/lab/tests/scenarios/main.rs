@@ -4,6 +4,7 @@
 mod addresses;
 mod agents;
 mod archives;
+mod balancer;
 mod bare;
 mod boots;
 mod cables;
@@ -25,6 +26,7 @@ mod policy;
 mod ports;
 mod postgresql;
 mod promotable;
+mod proxy;
 mod releases;
 mod reload;
 mod services;

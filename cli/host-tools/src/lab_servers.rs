@@ -1,0 +1,87 @@
+//! Fits the lab to the balancers and proxies of a cluster file: their servers, and their clients.
+
+use kodo_config::cluster::{Cluster, Forward, Protocol as Transport};
+use kodo_qemu::{Options, Protocol, RealServer};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// Adds the servers. If a balancer or proxy listens on the first VIP, the client uses that.
+pub(crate) fn fit(options: &mut Options, cluster: &Cluster, first_vip: Option<IpAddr>) {
+    options.servers = servers(cluster);
+    let balancers = |protocol| cluster.balancers.iter().filter(move |it| it.protocol == protocol);
+    let ftp = balancers(Transport::Ftp).find(|it| it.address.is_ipv4());
+    options.ftp = ftp.map(|it| (it.address, it.ports[0]).into());
+
+    // Each with its address, its port, and whether it speaks plain HTTP in the lab.
+    let proxies = cluster.proxies.iter().flat_map(|it| {
+        // A redirect is not a good answer.
+        let pages = it.routes.last().is_some_and(|route| !route.servers.is_empty());
+        it.addresses
+            .iter()
+            .map(move |address| (*address, it.port, pages && it.certificates.is_empty()))
+    });
+    let balancers = balancers(Transport::Tcp).chain(balancers(Transport::Ftp));
+    let balancers = balancers.map(|it| (it.address, it.ports[0], it.protocol == Transport::Tcp));
+    let listeners = balancers.chain(proxies).filter(|(address, ..)| Some(*address) == first_vip);
+    if let Some((_, port, http)) = listeners.min_by_key(|(_, port, http)| (!http, *port != 80)) {
+        options.service_ports = vec![port];
+        options.probe = Options::default().probe;
+        options.probe.balanced = true;
+        if !http {
+            options.probe.connect_only();
+        }
+    }
+}
+
+/// The servers, in the order of the file.
+fn servers(cluster: &Cluster) -> Vec<RealServer> {
+    let mut all = Vec::new();
+    for balancer in &cluster.balancers {
+        let protocol = match balancer.protocol {
+            Transport::Tcp => Protocol::Http,
+            Transport::Udp => Protocol::Udp,
+            Transport::Ftp => Protocol::Ftp,
+        };
+        let regular =
+            balancer.servers.iter().map(|it| (it.endpoint, balancer.checks[it.check].port));
+        let emergency = balancer.emergency.filter(|it| it.address != balancer.address);
+        for (endpoint, checked) in regular.chain(emergency.map(|it| (it, None))) {
+            let server = entry(&mut all, endpoint.address);
+            let ports = endpoint.port.map_or_else(|| balancer.ports.clone(), |port| vec![port]);
+            server.ports.extend(ports.into_iter().map(|port| (port, protocol)));
+            server.ports.extend(checked.map(|port| (port, Protocol::Http)));
+            server.vips.extend((balancer.forward != Forward::Nat).then_some(balancer.address));
+        }
+    }
+    let routes = cluster.proxies.iter().flat_map(|proxy| &proxy.routes);
+    for address in routes.flat_map(|route| &route.servers).map(|server| server.address) {
+        entry(&mut all, address.ip()).ports.insert((address.port(), Protocol::Http));
+    }
+    all
+}
+
+fn entry(all: &mut Vec<RealServer>, address: IpAddr) -> &mut RealServer {
+    let at = all.iter().position(|it| it.address == address).unwrap_or_else(|| {
+        all.push(RealServer { address, vips: BTreeSet::new(), ports: BTreeSet::new() });
+        all.len() - 1
+    });
+    &mut all[at]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Cluster, Options, Protocol, fit};
+
+    #[test]
+    fn each_address_is_one_server_with_the_ports_of_all_its_balancers() {
+        let text = include_str!("../../../image/examples/directors.toml");
+        let cluster = Cluster::parse("", text, &|_, _| Err(String::new())).unwrap();
+        let mut options = Options { service_ports: Vec::new(), ..Options::default() };
+        fit(&mut options, &cluster, "192.168.0.33".parse().ok());
+        let addresses: Vec<_> = options.servers.iter().map(|it| it.address.to_string()).collect();
+        assert_eq!(addresses, ["10.1.0.21", "10.1.0.22"]);
+        assert_eq!(options.servers[1].ports, [(21, Protocol::Ftp), (80, Protocol::Http)].into());
+        assert_eq!(options.ftp, "192.168.0.33:21".parse().ok());
+        assert_eq!((options.service_ports, options.probe.balanced), (vec![80], true));
+    }
+}

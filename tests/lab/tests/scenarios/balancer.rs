@@ -1,0 +1,479 @@
+//! A pair of directors between Linux hosts: connections survive failovers, and servers come and go.
+
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use kodo_qemu::{FtpMode, Options, Protocol, RealServer};
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::traffic::{
+    Echo, Page, echo_server, hide_vip, tunnel_end, udp_server, web_server,
+};
+use kodo_tests_lab::{Cluster, DIRECTORS, Desk, PAIR, Story, boot_json, command, named};
+use serde_json::Value;
+
+const SOON: Duration = Duration::from_secs(40);
+const GROUP: &str = "director";
+const VIP: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 33);
+/// IPVS has a table of its own, and health checks have a process.
+const MEMORY_MB: u32 = 160;
+
+/// The example, and a balancer for each way to forward. With only one server, a node that does not
+/// know a connection would still find the right one.
+const THREE_WAYS: Cluster = DIRECTORS.with(&[(
+    "[[group]]",
+    r#"[[balancer]]
+name = "nat"
+vip = "outside"
+port = 7001
+server = [{ address = "10.1.0.31" }, { address = "10.1.0.32:7000" }]
+
+[[balancer]]
+name = "direct"
+vip = "outside"
+port = 7002
+forward = "direct"
+server = [{ address = "192.168.0.41" }, { address = "192.168.0.42" }]
+
+[[balancer]]
+name = "tunnel"
+vip = "outside"
+port = 7003
+forward = "tunnel"
+server = [{ address = "192.168.0.41" }, { address = "192.168.0.42" }]
+
+[[group]]"#,
+)]);
+
+/// The example with IPv6, a service of the nodes, and a balancer for each fault.
+const MANY_WORDS: [(&str, &str); 6] = [
+    ("\"192.168.0.18/24\"", "\"192.168.0.18/24\", \"fd00::18/64\""),
+    ("\"192.168.0.19/24\"", "\"192.168.0.19/24\", \"fd00::19/64\""),
+    ("\"10.1.0.11/24\"", "\"10.1.0.11/24\", \"fd01::11/64\""),
+    ("\"10.1.0.12/24\"", "\"10.1.0.12/24\", \"fd01::12/64\""),
+    (
+        "[\"inside\", \"outside\"]",
+        "[\"sorry\", \"inside\", \"inside6\", \"outside\", \"outside6\"]",
+    ),
+    (
+        "[[group]]",
+        r#"[[vip]]
+name = "outside6"
+address = "fd00::33/64"
+
+[[vip]]
+name = "inside6"
+address = "fd01::1/64"
+
+[[service]]
+name = "sorry"
+kind = "builtin"
+port = 8080
+
+[[balancer]]
+name = "weighted"
+vip = "outside"
+port = 7001
+schedule = "wrr"
+server = [{ address = "10.1.0.31:7000", weight = 1 }, { address = "10.1.0.32:7000" }]
+
+[[balancer]]
+name = "direct"
+vip = "outside"
+port = 7002
+forward = "direct"
+server = [{ address = "192.168.0.41" }]
+
+[[balancer]]
+name = "sticky"
+vip = "outside"
+port = [7004, 7005]
+schedule = "rr"
+sticky = "5min"
+server = [{ address = "10.1.0.31" }, { address = "10.1.0.32" }]
+
+[[balancer]]
+name = "datagrams"
+vip = "outside"
+port = 7006
+protocol = "udp"
+server = [{ address = "10.1.0.31" }, { address = "10.1.0.32" }]
+
+[[balancer]]
+name = "shop"
+vip = "outside"
+port = 7007
+emergency = "sorry"
+server = [{ address = "10.1.0.31:80" }]
+
+[[balancer]]
+name = "six"
+vip = "outside6"
+port = 7000
+server = [{ address = "fd01::31" }]
+
+[[group]]"#,
+    ),
+];
+const MANY: Cluster = DIRECTORS.with(&MANY_WORDS);
+
+fn vip(port: u16) -> SocketAddr {
+    (VIP, port).into()
+}
+
+/// The lab's own servers for the example's balancers.
+fn own_servers(options: &mut Options) {
+    let server = |last| RealServer {
+        address: [10, 1, 0, last].into(),
+        vips: [].into(),
+        ports: [(80, Protocol::Http), (21, Protocol::Ftp)].into(),
+    };
+    (options.servers, options.ftp) = (vec![server(21), server(22)], Some(vip(21)));
+}
+
+/// A pair that is off, and a client on its outer LAN; `None` if the test must be skipped.
+fn dark(cluster: Cluster, servers: fn(&mut Options)) -> Option<(Story, Host)> {
+    if let Some(reason) = hosts::obstacle() {
+        kodo_tests_skip::skip(reason);
+        return None;
+    }
+    let story = Story::dark_on(cluster, |options| {
+        options.memory_mb = MEMORY_MB;
+        options.probe.balanced = true;
+        options.probe.every = Duration::from_millis(100);
+        servers(options);
+    });
+    let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24", "fd00::50/64"]);
+    Some((story, client))
+}
+
+/// A host behind NAT.
+fn inner_host(story: &Story, name: &str, number: u8) -> Host {
+    let addresses = [format!("10.1.0.{number}/24"), format!("fd01::{number}/64")];
+    let host = Host::join(&story.lab, "lan2", name, &[&addresses[0], &addresses[1]]);
+    host.ip("route add default via 10.1.0.1");
+    host.ip("route add default via fd01::1");
+    host
+}
+
+/// A host that answers clients directly.
+fn outer_host(story: &Story, name: &str, address: &str) -> Host {
+    let host = Host::join(&story.lab, "lan", name, &[address]);
+    hide_vip(&host, VIP);
+    host
+}
+
+/// The number of open connections that a node knows, once it has the whole table.
+fn known(status: &Value, node: &str) -> Option<u64> {
+    let table = &named(&status["nodes"], node)?["table"];
+    table["connections"].as_u64().filter(|_| table["complete"] == true)
+}
+
+/// Waits until a node knows exactly so many connections. The lab's client pauses meanwhile.
+fn knows(story: &Story, node: &str, count: usize) {
+    story.lab.hold_questions(true);
+    story.status(node, &format!("a table of {count} connections"), SOON, |status| {
+        (known(status, node)? == count as u64).then_some(())
+    });
+    story.lab.hold_questions(false);
+}
+
+/// Waits until a node reports this state for a server. Returns the server's entry.
+fn reports(story: &Story, node: &str, balancer: &str, address: &str, state: &str) -> Value {
+    story.status(node, &format!("{address} of {balancer} {state}"), SOON, |status| {
+        let mut servers = named(&status["balancers"], balancer)?["servers"].as_array()?.iter();
+        let has_address =
+            |it: &Value| it["address"].as_str().is_some_and(|it| it.starts_with(address));
+        servers.find(|it| has_address(it) && it["state"] == state).cloned()
+    })
+}
+
+fn downloads(story: &Story) {
+    for mode in [FtpMode::Passive, FtpMode::Active] {
+        let dialogue = story.lab.ftp(mode).unwrap_or_else(|error| panic!("{mode:?}:\n{error}"));
+        assert!(dialogue.contains("\nserver"), "{dialogue}");
+    }
+}
+
+#[test]
+fn connections_survive_failovers_by_nat_direct_routing_and_tunnel() {
+    const EACH: usize = 100;
+    const PORTS: [u16; 3] = [7001, 7002, 7003];
+    let Some((story, client)) = dark(THREE_WAYS, own_servers) else { return };
+    let _inner = [("a", 31, 7001), ("b", 32, 7000)].map(|(name, number, port)| {
+        let host = inner_host(&story, name, number);
+        (echo_server(&host, port, name), host)
+    });
+    let outer = [("c", "192.168.0.41/24"), ("d", "192.168.0.42/24")].map(|(name, address)| {
+        let host = outer_host(&story, name, address);
+        (tunnel_end(&host, VIP), [7002, 7003].map(|port| echo_server(&host, port, name)), host)
+    });
+    let story = story.up();
+    let (first, second) = story.roles(SOON);
+    downloads(&story);
+
+    let mut old = PORTS.map(|port| Echo::open(&client, vip(port), EACH));
+    // Sorted, so that taking the servers in turn again cannot look like survival.
+    old.iter_mut().for_each(|all| all.sort_by(|one, other| one.server.cmp(&other.server)));
+    assert_eq!(
+        old.each_ref().map(|all| [&*all[0].server, &*all[EACH - 1].server].concat()),
+        ["ab", "cd", "cd"]
+    );
+    old[2][0].exchange(30_000).expect("full-size packets pass the tunnel");
+    let ((_, longest), ..) = &outer[0];
+    assert_eq!(longest.load(Relaxed), 1500);
+    let mut all_work = |after: &str| {
+        assert_eq!(old.each_mut().map(|it| Echo::working(it)), [EACH; 3], "after {after}");
+        PORTS.into_iter().for_each(|port| drop(Echo::open(&client, vip(port), 2)));
+    };
+
+    for (from, to) in [(&first, &second), (&second, &first)] {
+        story.moves(GROUP, from, to, SOON);
+        all_work(&format!("a move to {to}"));
+        story.settled();
+    }
+
+    knows(&story, &second, 3 * EACH);
+    story.served_by(&first, SOON);
+    story.power_loss(&first, &second, SOON);
+    all_work("a power loss");
+
+    // The connections are silent from here on, so the kernel does not send them again.
+    story.power_back(&first);
+    story.power_loss(&second, &first, SOON);
+    all_work("a power loss just after the standby rebooted");
+    downloads(&story);
+    story.end();
+}
+
+#[test]
+#[ignore = "long"]
+fn example_serves_curl_from_vsftpd_before_and_after_a_failover() {
+    if Command::new("vsftpd").arg("-v").output().is_err() {
+        return kodo_tests_skip::skip("vsftpd is not installed");
+    }
+    let Some((story, client)) = dark(DIRECTORS, |_| {}) else { return };
+    let _servers = [("one", 21), ("two", 22)].map(|(name, number)| {
+        let (host, home) = (inner_host(&story, name, number), tempfile::tempdir().expect("a home"));
+        std::fs::set_permissions(&home, PermissionsExt::from_mode(0o755)).expect("a mode");
+        std::fs::write(home.path().join("name"), name).expect("a file");
+        // vsftpd needs a file, also if all its settings are arguments.
+        let empty = home.path().join("empty.conf");
+        std::fs::write(&empty, "").expect("a file");
+        let root = home.path().display();
+        let settings = format!(
+            "listen=YES anonymous_enable=YES ftp_username=daemon connect_from_port_20=YES \
+             seccomp_sandbox=NO anon_root={root} secure_chroot_dir={root}"
+        );
+        let settings = settings.split(' ').map(|setting| format!("-o{setting}"));
+        let ftp = host.start(Command::new("vsftpd").arg(empty).args(settings));
+        (ftp, web_server(&host, 80, name), host, home)
+    });
+    let story = story.up();
+    let curl = |words: &str| {
+        let mut curl = Command::new("curl");
+        let done =
+            client.run(curl.args(["-qsSv", "-m15", "--noproxy", "*"]).args(words.split(' ')));
+        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+        String::from_utf8(done.stdout).expect("a name")
+    };
+    let both_serve = || {
+        story.lab.hold_questions(true);
+        story.waits("the lab's last request", SOON, |lab| lab.client().is_idle().then_some(()));
+        let mut pages = [(); 3].map(|()| curl("http://192.168.0.33/"));
+        pages.sort();
+        assert_eq!(pages, ["one", "one", "two"], "by their weights");
+        story.lab.hold_questions(false);
+        for mode in ["--epsv", "--disable-epsv", "-P-", "-P- --disable-eprt"] {
+            let mut files = [(); 2].map(|()| curl(&format!("{mode} ftp://192.168.0.33/name")));
+            files.sort();
+            assert_eq!(files, ["one", "two"], "{mode}");
+        }
+    };
+    both_serve();
+    let (active, standby) = story.roles(SOON);
+    story.power_loss(&active, &standby, SOON);
+    both_serve();
+    story.end();
+}
+
+#[test]
+#[ignore = "long"]
+fn servers_die_are_drained_and_change_their_weights() {
+    let Some((story, client)) = dark(MANY, own_servers) else { return };
+    let inner = [("a", 31), ("b", 32)].map(|(name, n)| (name, inner_host(&story, name, n)));
+    let direct = outer_host(&story, "direct", "192.168.0.41/24");
+    let _direct = echo_server(&direct, 7002, "direct");
+    let _echoes = [7000, 7004, 7005]
+        .map(|port| inner.each_ref().map(|(name, host)| echo_server(host, port, name)));
+    let start_udp = || inner.each_ref().map(|(name, host)| (*name, udp_server(host, 7006, name)));
+    let mut udp = Vec::from(start_udp());
+    let shop = web_server(&inner[0].1, 80, "shop");
+    let story = story.up();
+    let (active, standby) = story.roles(SOON);
+    let pair = Pair { story: &story, client: &client, active: &active, standby: &standby };
+
+    let six = Echo::open(&client, "[fd00::33]:7000".parse().expect("an address"), 5);
+    pair.udp_server_dies(|dead| udp.retain(|(name, _)| *name != dead));
+    drop(udp);
+    for (name, _) in &inner {
+        reports(&story, &active, "datagrams", address_of(name), "down");
+    }
+    let _udp = start_udp();
+    pair.emergency_server_answers(|| drop(shop));
+    let _shop = web_server(&inner[0].1, 80, "shop");
+    pair.tcp_server_dies();
+    story.settled();
+    pair.weights_change();
+    pair.drained_server_stays_drained(six);
+    story.power_back(&active);
+    Pair { active: &standby, standby: &active, ..pair }.server_answers_arp(&direct);
+    story.end();
+}
+
+/// The running pair of [`MANY`].
+#[derive(Clone, Copy)]
+struct Pair<'a> {
+    story: &'a Story,
+    client: &'a Host,
+    active: &'a str,
+    standby: &'a str,
+}
+
+fn address_of(server: &str) -> &'static str {
+    if server == "a" { "10.1.0.31" } else { "10.1.0.32" }
+}
+
+impl Pair<'_> {
+    /// The servers of so many new connections, sorted.
+    fn servers(&self, port: u16, count: usize) -> String {
+        let opened = Echo::open(self.client, vip(port), count);
+        let mut names: Vec<String> = opened.into_iter().map(|it| it.server).collect();
+        names.sort();
+        names.concat()
+    }
+
+    /// `kill` stops the server of a name.
+    fn udp_server_dies(&self, kill: impl FnOnce(&str)) {
+        let socket = self.client.enter(|| UdpSocket::bind("0.0.0.0:0")).expect("a socket");
+        socket.set_read_timeout(Some(Duration::from_millis(500))).expect("a timeout");
+        let ask = || {
+            let mut name = [0];
+            socket.send_to(b"?", vip(7006)).and_then(|_| socket.recv(&mut name)).ok()?;
+            Some(if name == *b"a" { "a" } else { "b" })
+        };
+        let first = ask().expect("an answer");
+        kill(first);
+        reports(self.story, self.active, "datagrams", address_of(first), "down");
+        self.story.waits("the other UDP server", SOON, |_| ask().filter(|it| *it != first));
+    }
+
+    fn emergency_server_answers(&self, kill: impl FnOnce()) {
+        let page = || Page::fetch(self.client, vip(7007), "/", "").expect("a page");
+        assert_eq!(page().body, "shop");
+        kill();
+        reports(self.story, self.active, "shop", "10.1.0.31", "down");
+        assert_eq!(page().header("x-kodo-node"), Some(self.active));
+    }
+
+    fn tcp_server_dies(&self) {
+        let dead = self.servers(7004, 1);
+        let (address, cable) = (address_of(&dead), format!("lan2-{dead}"));
+        let mut old = Echo::open(self.client, vip(7001), 2);
+        old.sort_by_key(|it| it.server == dead);
+        let (other, before) = (old[0].server.clone(), self.story.now());
+        self.story.cut(&[&cable]);
+        for node in [self.active, self.standby] {
+            assert_ne!(reports(self.story, node, "weighted", address, "down")["reason"], "");
+            reports(self.story, node, "sticky", address, "down");
+        }
+        self.story.says(self.active, &format!("{address}:7000 is down"), before, SOON);
+        assert!(self.story.kodo(&["balancer"]).text.contains("DOWN"));
+        old[0].exchange(1).expect("the other server's client notices nothing");
+        assert_eq!(old[1].exchange(1).map_err(|it| it.kind()), Err(ErrorKind::ConnectionReset));
+        assert_eq!(self.servers(7001, 4), other.repeat(4));
+        assert_eq!(self.servers(7004, 1), other, "the sticky client");
+        self.story.heal(&[&cable]);
+    }
+
+    fn weights_change(&self) {
+        const WORDS: [(&str, &str); 7] = {
+            let [a, b, c, d, e, f] = MANY_WORDS;
+            [a, b, c, d, e, f, ("weight = 1 }", "weight = 3 }")]
+        };
+        let mut old = Echo::open(self.client, vip(7001), 8);
+        assert_eq!(self.servers(7001, 4), "aabb");
+        let file = Desk::new("weights", MANY).file(&WORDS, "");
+        assert_eq!(Desk::kodo(self.story, &["apply", "--yes"], &file).code, 0);
+        self.story.goes_on_with(&file);
+        assert_eq!(self.servers(7001, 8), "aaaaaabb");
+        assert_eq!(Echo::working(&mut old), 8);
+    }
+
+    /// Powers the active node off. The further connections must survive that.
+    fn drained_server_stays_drained(&self, mut further: Vec<Echo>) {
+        let mut old = Echo::open(self.client, vip(7004), 1);
+        let first = old[0].server.clone();
+        let other = if first == "a" { "b" } else { "a" };
+        let all_ports = || self.servers(7005, 2) + &self.servers(7004, 2);
+        assert_eq!(all_ports(), first.repeat(4), "one server on all ports");
+        assert_eq!(self.story.kodo(&["balancer", "drain", address_of(&first)]).code, 0);
+        reports(self.story, self.active, "sticky", address_of(&first), "drained");
+        assert_eq!(all_ports(), other.repeat(4));
+
+        old.append(&mut further);
+        // The sum of all would be too high: the kernel does not send a reset by a server.
+        self.story.waits("the newest connection on the standby", SOON, |_| {
+            let entry = reports(self.story, self.standby, "sticky", address_of(&first), "drained");
+            (entry["connections"] == 1).then_some(())
+        });
+        self.story.power_loss(self.active, self.standby, SOON);
+        assert_eq!(Echo::working(&mut old), old.len(), "a drained server keeps its connections");
+        assert_eq!(self.servers(7001, 4), other.repeat(4), "still drained");
+        assert_eq!(self.story.kodo(&["balancer", "enable", address_of(&first)]).code, 0);
+        reports(self.story, self.standby, "weighted", address_of(&first), "up");
+        assert!(self.servers(7001, 4).contains(&first));
+    }
+
+    fn server_answers_arp(&self, server: &Host) {
+        const NAME: &str = "192.168.0.41";
+        let before = self.story.now();
+        server.sysctl("ipv4/conf/all/arp_ignore", "0");
+        self.story.simulate(&format!("--fail {}", self.active));
+        self.story.lab.power_off(self.active).expect("power");
+        println!("{}", self.story.says(self.standby, NAME, before, SOON));
+        self.story.status(self.standby, "the server that answers ARP", SOON, |status| {
+            let mut texts = status.as_object()?.iter().filter(|(key, _)| *key != "balancers");
+            texts.any(|(_, value)| value.to_string().contains(NAME)).then_some(())
+        });
+        server.sysctl("ipv4/conf/all/arp_ignore", "1");
+        self.story.served_by(self.standby, SOON);
+    }
+}
+
+#[test]
+fn only_images_that_need_them_have_ipvs_and_haproxy() {
+    let has = |cluster, text: &str| {
+        let boot = kodo_qemu::Boot::read(&boot_json(cluster)).expect("a boot.json");
+        let node = boot.nodes.values().next().expect("a node");
+        let archive = std::fs::read(&node.pvh.as_ref().expect("a plain form").initrd);
+        let archive = archive.expect("the archive");
+        String::from_utf8_lossy(&archive).contains(text)
+    };
+    for (file, user) in [("/ip_vs.ko", THREE_WAYS), ("usr/sbin/haproxy\0", super::proxy::SHOP)] {
+        assert_eq!([has(user, file), has(PAIR, file)], [true, false], "{file}");
+    }
+}
+
+#[test]
+fn direct_routing_to_another_port_is_refused() {
+    let words =
+        &[("\"nat\" ", "\"direct\" "), ("\"10.1.0.21\"\nweight", "\"10.1.0.21:81\"\nweight")];
+    let file = Desk::new("direct", DIRECTORS).file(words, "");
+    let done = Command::new(command()).arg("check").arg(file).output().expect("kodo runs");
+    let said = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
+    assert!(!done.status.success() && said.contains("cannot change the port"), "{said}");
+}

@@ -1,0 +1,112 @@
+//! A pair of reverse proxies in front of Linux hosts: a changed file, and a failover.
+
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::traffic::{Page, Running, clock, connect, line, web_server};
+use kodo_tests_lab::{Cluster, Desk, PROXY, Story};
+
+const SOON: Duration = Duration::from_secs(40);
+const SITE: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::new(192, 168, 0, 33), 80));
+const CLIENTS: usize = 12;
+
+/// A first route to two hosts, which outlive a node.
+const ROUTE: (&str, &str) = (
+    "max_url = 4096\n",
+    r#"max_url = 4096
+
+[[proxy.route]]
+path = "/shop/"
+sticky = "20min"
+sticky_by = "cookie SESSION"
+server = [{ address = "192.168.0.41:80" }, { address = "192.168.0.42:80" }]
+"#,
+);
+pub(super) const SHOP: Cluster = PROXY.with(&[ROUTE]);
+
+#[test]
+fn clients_keep_their_connections_in_a_reload_and_their_server_in_a_failover() {
+    if let Some(reason) = hosts::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    let story = Story::dark_on(SHOP, |options| {
+        options.memory_mb = 224;
+        options.probe.balanced = true;
+        options.probe.every = Duration::from_millis(100);
+    });
+    let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
+    let _servers = [("a", "192.168.0.41/24"), ("b", "192.168.0.42/24")].map(|(name, address)| {
+        let host = Host::join(&story.lab, "lan", name, &[address]);
+        (web_server(&host, 80, name), host)
+    });
+    let story = story.up();
+    let (active, standby) = story.roles(SOON);
+    let page =
+        |path: &str, headers: &str| Page::fetch(&client, SITE, path, headers).expect("a page");
+    let mut nodes = story.nodes();
+    story.waits("a page from each node's own server", SOON, |_| {
+        let page = page("/", "");
+        nodes.retain(|node| page.header("x-kodo-node") != Some(node));
+        nodes.is_empty().then_some(())
+    });
+
+    let session = |_| {
+        let first = page("/shop/", "");
+        let cookie = first.header("set-cookie").expect("a new session");
+        (first.body.clone(), format!("Cookie: {cookie}\r\n"))
+    };
+    // Sorted, so that taking the servers in turn cannot look like affinity.
+    let mut sessions: Vec<(String, String)> = (0..CLIENTS).map(session).collect();
+    sessions.sort();
+    assert_ne!(sessions[0].0, sessions[CLIENTS - 1].0, "both servers have clients");
+    let keep_their_servers = |after: &str| {
+        for (server, cookie) in &sessions {
+            assert_eq!(page("/shop/", cookie).body, *server, "after {after}");
+        }
+    };
+
+    assert!(page("/old/", "").head.starts_with("HTTP/1.1 301"));
+    reload_loses_nothing(&story, &client);
+    assert!(page("/old/", "").head.starts_with("HTTP/1.1 308"));
+    keep_their_servers("a reload");
+
+    story.power_loss(&active, &standby, SOON);
+    keep_their_servers("a failover");
+    story.end();
+}
+
+/// Applies a changed route during a download, requests on new connections, and requests on a
+/// connection that is kept alive.
+fn reload_loses_nothing(story: &Story, client: &Host) {
+    let mut download = client.enter(|| connect(SITE)).expect("a connection");
+    Page::get(&mut download, "/shop/clock", "").expect("the beginning");
+    let (tell, results) = mpsc::channel();
+    let clients = ["close", "keep-alive"].map(|manner| {
+        let (tell, mut open) = (tell.clone(), None);
+        Running::on(client, move || {
+            let result = open.take().map_or_else(|| connect(SITE), Ok).and_then(|mut stream| {
+                let page = Page::get(&mut stream, "/shop/", &format!("Connection: {manner}\r\n"))?;
+                open = (page.header("connection") != Some("close")).then_some(stream);
+                Ok(page.body)
+            });
+            tell.send(result.map_err(|error| format!("{manner}: {error}"))).expect("a receiver");
+            // Limits the rate, because the nodes are emulated.
+            std::thread::sleep(Duration::from_millis(50));
+        })
+    });
+
+    let file = Desk::new("proxy", SHOP).file(&[ROUTE, ("status = 301", "status = 308")], "");
+    assert_eq!(Desk::kodo(story, &["apply", "--yes"], &file).code, 0);
+    story.goes_on_with(&file);
+    let after = clock() + 1000;
+    while line(&mut download).expect("the download goes on").parse().unwrap_or(0) < after {}
+
+    drop(clients);
+    let is_good = |result: &Result<String, String>| matches!(result.as_deref(), Ok("a" | "b"));
+    let (good, bad): (Vec<_>, Vec<_>) = results.try_iter().partition(is_good);
+    println!("{} requests during the reload", good.len());
+    assert_eq!(bad, []);
+    assert!(good.len() > 10);
+}
