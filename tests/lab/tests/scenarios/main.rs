@@ -18,6 +18,7 @@ mod hostile;
 mod imported;
 mod matrix;
 mod media;
+mod monitoring;
 mod network;
 mod operators;
 mod origins;

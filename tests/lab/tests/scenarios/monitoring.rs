@@ -1,0 +1,185 @@
+//! A site's monitoring, made of Debian's servers and clients on a host of the LAN.
+
+use std::net::Ipv4Addr;
+use std::process::Command;
+use std::time::Duration;
+
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::{PAIR, Story, Variant};
+use kodo_tests_receivers::{SMTP_LOGIN, Server, Site, has, installed};
+
+const TAKEOVER: Duration = Duration::from_secs(15);
+/// Time for an alert to be collected and sent under emulation.
+const ALERT: Duration = Duration::from_secs(20);
+/// The second program needs memory too.
+const MEMORY_MB: u32 = 160;
+
+/// The operator's token in the examples.
+const TOKEN: &str = "kodo-example-token";
+const MONITOR: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 5);
+const KODO_MIB: &str = ".1.3.6.1.4.1.8072.9999.9999.5580";
+const V3: &str = "-v3 -u nms -l authPriv -a SHA-256 -A passphrase -x AES -X passphrase";
+/// The files that the cluster file names. The path is a part of the image's name, so it is fixed.
+const FILES: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/monitoring");
+
+const TABLES: &str = r#"
+[snmp]
+community_file = "FILES/community"
+
+[[snmp.user]]
+name = "nms"
+password_file = "FILES/passphrase"
+
+[[snmp.trap]]
+host = "192.168.0.5"
+user = "nms"
+inform = false
+
+[[snmp.trap]]
+host = "192.168.0.5"
+community_file = "FILES/community"
+linux_ha = false
+
+[[syslog]]
+host = "192.168.0.5"
+transport = "tls"
+ca_file = "FILES/ca.pem"
+
+[[webhook]]
+url_file = "FILES/url"
+ca_file = "FILES/ca.pem"
+
+[[mail]]
+host = "192.168.0.5"
+ca_file = "FILES/ca.pem"
+user = "kodo"
+password_file = "FILES/smtp"
+from = "kodo@example.org"
+to = ["ops@example.org"]
+
+[watchdog]"#;
+
+fn variant(site: &Site) -> Variant {
+    std::fs::create_dir_all(FILES).expect("a directory");
+    for (name, content) in [
+        ("community", "readers"),
+        ("passphrase", "passphrase"),
+        ("url", "https://192.168.0.5/hook"),
+        ("smtp", SMTP_LOGIN.1),
+        ("ca.pem", &site.authority),
+    ] {
+        std::fs::write(format!("{FILES}/{name}"), content).expect("written");
+    }
+    let tables: &str = TABLES.replace("FILES", FILES).leak();
+    vec![("\n[watchdog]", tables), ("drills = true", "drills = true\nntp = [\"192.168.0.5\"]")]
+        .leak()
+}
+
+fn snmptrapd(site: &Site) -> Server {
+    let mut config = "authCommunity log readers\nauthUser log nms priv\n".to_owned();
+    for node in ["node1", "node2"] {
+        let id = kodo_config::secrets::hex(&kodo_config::monitoring::engine_id("web", node));
+        config += &format!("createUser -e 0x{id} nms SHA-256 passphrase AES passphrase\n");
+    }
+    site.snmptrapd(162, &config)
+}
+
+fn address(node: &str) -> &'static str {
+    if node == "node1" { "192.168.0.18" } else { "192.168.0.19" }
+}
+
+/// Runs a shell command on the host, in the site's directory. It must succeed.
+fn shell(host: &Host, site: &Site, line: &str) -> String {
+    let done =
+        host.run(site.net_snmp("sh").args(["-ec", line]).env("LANG", "C").current_dir(site.path()));
+    let text = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
+    assert!(done.status.success(), "{line}: {text}");
+    text
+}
+
+/// Reads a node with snmpwalk, MRTG and promtool.
+fn poll(host: &Host, site: &Site, node: &str) {
+    let address = address(node);
+    let walk = shell(host, site, &format!("snmpbulkwalk -On -t5 {V3} {address} .1.3"));
+    for line in [
+        &format!(".1.3.6.1.2.1.1.5.0 = STRING: \"{node}\""),
+        ".1.3.6.1.2.1.25.3.3.1.2.196608 = INTEGER",
+        ".1.3.6.1.4.1.4682.1.2.0 = Counter32: 2",
+        &format!(".1.3.6.1.4.1.4682.8.1.4.1 = STRING: \"{node}\""),
+        &format!("{KODO_MIB}.1.1.2.0 = INTEGER: 1"),
+    ] {
+        assert!(walk.contains(line), "{line}\n{walk}");
+    }
+    let mrtg = format!(
+        "cfgmaker --global \"WorkDir: $PWD\" --ifref=name --zero-speed=1000000000 --output=mrtg.cfg \
+         readers@{address}::::2 2>made; mrtg mrtg.cfg --lock-file=lock 2>ran || true; \
+         head -qn1 {address}_*.log"
+    );
+    let counters = shell(host, site, &mrtg);
+    let counted = |line: &str| line.split(' ').all(|it| it.parse::<u64>().is_ok_and(|it| it > 0));
+    assert!(counters.lines().any(counted), "{counters}");
+
+    let mut curl = Command::new("curl");
+    curl.args(["--noproxy", "*", "-fsS", "--oauth2-bearer", TOKEN]);
+    let metrics = host.run(curl.arg(format!("http://{address}:5580/metrics")));
+    let metrics = String::from_utf8_lossy(&metrics.stdout);
+    assert!(metrics.contains("kodo_"), "{metrics}");
+    site.write("metrics", &metrics);
+    shell(host, site, "promtool check metrics <metrics");
+}
+
+#[test]
+fn power_loss_gives_one_alert_on_each_channel() {
+    if let Some(why) = hosts::obstacle() {
+        return kodo_tests_skip::skip(why);
+    }
+    if !installed()
+        || !has("/usr/sbin/chronyd", "chrony")
+        || !has("/usr/bin/promtool", "prometheus")
+    {
+        return;
+    }
+    let site = Site::new(MONITOR.into());
+    let story = Story::sized(PAIR.with(variant(&site)), MEMORY_MB);
+    let host = Host::join(&story.lab, "lan", "monitor", &["192.168.0.5/24"]);
+    let [traps, syslog, web, smtp, _ntp] = host.enter(|| {
+        let (web, smtp) = (site.web(443, "https", &[]), site.smtp(587, "starttls"));
+        [snmptrapd(&site), site.rsyslog(6514, "tls"), web, smtp, site.chrony()]
+    });
+    let story = story.up();
+    let (active, standby) = story.roles(TAKEOVER);
+    let synchronized =
+        |status: &serde_json::Value| (status["clock"]["synchronized"] == true).then_some(());
+    story.status(&active, "chrony's time", ALERT, synchronized);
+    poll(&host, &site, &active);
+
+    let test = story.kodo(&["alert", "test"]);
+    assert_eq!(test.code, 0, "{}", test.text);
+    let agent_online = format!(".4682.900.7\t.1.3.6.1.4.1.4682.2.1.2 = STRING: \"{active}\"");
+    traps.wait(&agent_online, 1);
+
+    story.power_loss(&active, &standby, TAKEOVER);
+    // Each channel's text for a failover, and how many receivers share the server.
+    let failover = format!("OID: {KODO_MIB}.0.3\t");
+    let channels = [
+        (&web, "] failover (", 1),
+        (&smtp, "] failover (", 1),
+        (&traps, &*failover, 2),
+        (&syslog, "\"msgid\": \"failover\"", 1),
+    ];
+    for (server, text, count) in channels {
+        server.wait(text, count);
+    }
+    story.power_back(&active);
+    assert!(traps.wait(&agent_online, 2)[1].starts_with("TRAP2, SNMP v3"));
+    web.wait("] node-up (", 1);
+    for (server, text, count) in channels {
+        assert_eq!(server.lines(text).len(), count, "{:#?}", server.lines(""));
+    }
+    let alerts = web.lines("");
+    let kinds = ["] alert-test (", "] failover (", "] node-up ("];
+    let is_expected =
+        alerts.len() == 3 && alerts.iter().zip(kinds).all(|(it, kind)| it.contains(kind));
+    assert!(is_expected, "{alerts:#?}");
+    story.end();
+}
