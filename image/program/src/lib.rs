@@ -14,6 +14,9 @@ const TARGET: &str = "x86_64-unknown-linux-gnu";
 /// Static and position-independent. Address randomisation costs 68 kB; it protects the children
 /// that parse untrusted input.
 const FLAGS: &str = "-Ctarget-feature=+crt-static";
+/// Makes the crate getrandom use the system call. By default it looks for the call with `dlsym`,
+/// which fails in a static program, and then opens `/dev/urandom`, which confined processes may not.
+const RANDOM: &str = "--cfg=getrandom_backend=\"linux_getrandom\"";
 
 /// Variable with the path of the node's program, set while a released `kodo` is compiled. If it is
 /// empty, `kodo` embeds none. [`NOTIFY`] is taken from the same directory.
@@ -102,7 +105,7 @@ impl Effort {
 fn flags(workspace: &Path, effort: Effort) -> OsString {
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let home = home.or_else(|| Some(std::env::home_dir()?.join(".cargo")));
-    let mut flags = OsString::from(FLAGS);
+    let mut flags = OsString::from(format!("{FLAGS}\x1f{RANDOM}"));
     // Quick builds need not be reproducible. Without its path, a checkout can move and keep them.
     let workspace = (effort == Effort::Release).then_some(workspace);
     for (path, name) in [(home.as_deref(), "cargo"), (workspace, "kodo")] {
