@@ -16,7 +16,7 @@ use crate::{limits, text};
 pub(crate) fn send(mail: &Mail, alert: &Alert) -> Result<Sent, Failure> {
     let message = message(mail, alert).map_err(Failure::permanent)?;
     let transport = transport(mail, &alert.event.node).map_err(Failure::permanent)?;
-    transport.send(&message).map(|_| Sent::Accepted).map_err(|error| Failure {
+    transport.send(&message).map(|_| Sent::Accepted(mail.server.clone())).map_err(|error| Failure {
         why: format!("{}: {error}", mail.server),
         permanent: error.is_permanent(),
     })

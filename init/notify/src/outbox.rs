@@ -5,15 +5,17 @@ use std::fmt::Display;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use kodo_config::monitoring::Server;
+
 use crate::limits;
 use crate::parent::Reporter;
 
 /// What a channel knows of a message that has left.
 pub(crate) enum Sent {
-    /// The server confirmed it.
-    Accepted,
+    /// This server confirmed it.
+    Accepted(Server),
     /// The protocol has no answer.
-    Unconfirmed,
+    Unconfirmed(Server),
 }
 
 /// Why a message did not leave. The text holds no secret.
@@ -137,8 +139,10 @@ impl<T: Send + 'static> Outbox<T> {
 impl Sent {
     pub(crate) fn describe(&self, what: &str) -> String {
         match self {
-            Sent::Accepted => format!("{what} was accepted"),
-            Sent::Unconfirmed => format!("{what} was sent; the protocol has no acknowledgement"),
+            Sent::Accepted(server) => format!("{what} was accepted by {server}"),
+            Sent::Unconfirmed(server) => {
+                format!("{what} was sent to {server}, without acknowledgement")
+            }
         }
     }
 }
@@ -159,7 +163,7 @@ mod tests {
             let note = |text| drop(sender.send(text));
             let send = |number: &usize| {
                 note(number.to_string());
-                Ok(Sent::Accepted)
+                Ok(Sent::Accepted(Server { host: "::1".into(), port: 1 }))
             };
             outbox.deliver(send, |_, text| note(text));
         });

@@ -70,7 +70,8 @@ impl Sender {
             match self.forward(is_test) {
                 Ok(()) => {
                     if is_test {
-                        reporter.report(true, &Sent::Unconfirmed.describe("test alert"));
+                        let sent = Sent::Unconfirmed(self.config.server.clone());
+                        reporter.report(true, &sent.describe("test alert"));
                     }
                     std::thread::sleep(limits::POLL);
                 }

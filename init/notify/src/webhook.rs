@@ -19,7 +19,7 @@ pub(crate) fn send(hook: &Webhook, alert: &Alert) -> Result<Sent, Failure> {
     };
     let status = post(hook, &body.to_string());
     match status.map_err(|error| Failure::temporary(net::describe(&hook.server, &error)))? {
-        200..300 => Ok(Sent::Accepted),
+        200..300 => Ok(Sent::Accepted(hook.server.clone())),
         status => Err(Failure {
             why: format!("{}: HTTP status {status}", hook.server),
             permanent: !matches!(status, 408 | 429 | 500..),

@@ -21,13 +21,15 @@ fn run(command: &mut Command) -> String {
 fn secrets(site: &Site) {
     site.write("community", "readers");
     site.write("password", "passphrase");
+    site.write("second", "different");
 }
 
 fn agent(site: &Site) -> (Node, u16) {
     secrets(site);
     let port = site.free_port();
     let old = USER.replace("nms", "old") + "authentication = 'md5'\nprivacy = 'none'\n";
-    let wide = USER.replace("nms", "wide") + "authentication = 'sha1'\nprivacy = 'aes256'\n";
+    let wide = USER.replace("nms", "wide")
+        + "authentication = 'sha1'\nprivacy = 'aes256'\nprivacy_password_file = 'second'\n";
     let tables =
         format!("[snmp]\nport = {port}\ncommunity_file = 'community'\nlocation = 'rack 4'\n");
     let node = Node::start("b", site, &(tables + USER + &old + &wide));
@@ -68,7 +70,7 @@ fn every_version_walks_the_objects() {
         "snmpbulkwalk -v2c -c readers",
         &format!("snmpbulkwalk {V3} -l authPriv -x AES -X passphrase"),
         "snmpbulkwalk -v3 -u old -a MD5 -A passphrase -l authNoPriv",
-        "snmpbulkwalk -v3 -u wide -a SHA -A passphrase -l authPriv -x AES-256 -X passphrase",
+        "snmpbulkwalk -v3 -u wide -a SHA -A passphrase -l authPriv -x AES-256 -X different",
     ] {
         let walk = ask(&site, port, command, ".1.3");
         expected.iter().for_each(|line| assert!(walk.contains(line), "{command}: {line}\n{walk}"));

@@ -9,7 +9,7 @@ use kodo_config::monitoring::{Setup, Snmp};
 
 use super::engine::Engine;
 use super::objects::Cache;
-use super::{authentication, privacy};
+use super::users::Users;
 use crate::limits;
 use crate::parent::Reporter;
 
@@ -23,6 +23,7 @@ pub(super) fn addresses(setup: &Setup, port: u16) -> Vec<SocketAddr> {
 pub(super) async fn serve(
     address: SocketAddr,
     config: Snmp,
+    users: Users,
     mut engine: Engine,
     objects: Arc<Cache>,
     reporter: Reporter,
@@ -30,7 +31,7 @@ pub(super) async fn serve(
     let mut failures = 0u32;
     loop {
         let current = engine.borrow_and_update().clone();
-        let result = match build(address, &config, current, objects.clone()).await {
+        let result = match build(address, &config, &users, current, objects.clone()).await {
             Ok(agent) => tokio::select! {
                 result = agent.run() => result.map_err(|error| error.to_string()),
                 _ = engine.changed() => Ok(()),
@@ -50,6 +51,7 @@ pub(super) async fn serve(
 async fn build(
     address: SocketAddr,
     config: &Snmp,
+    users: &Users,
     engine: AuthoritativeEngine,
     objects: Arc<Cache>,
 ) -> Result<Agent, Box<dyn Error + Send + Sync>> {
@@ -63,12 +65,8 @@ async fn build(
     if let Some(community) = &config.community {
         builder = builder.community(community.0.as_str());
     }
-    for user in &config.users {
-        let (protocol, password) = (authentication(user.authentication), &user.password.0);
-        builder = builder.usm_user(user.name.clone(), |it| match &user.privacy {
-            Some((cipher, secret)) => it.auth_priv(protocol, password, privacy(*cipher), &secret.0),
-            None => it.auth(protocol, password),
-        })?;
+    for (name, keys) in users {
+        builder = builder.usm_user(name.clone(), |user| user.with_master_keys(keys.clone()))?;
     }
     Ok(builder.build().await?)
 }

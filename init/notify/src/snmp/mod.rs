@@ -7,11 +7,11 @@ pub(crate) mod linux_ha;
 mod objects;
 mod standard;
 mod trap;
+mod users;
 
 use std::sync::Arc;
 
-use async_snmp::{AuthProtocol, PrivProtocol};
-use kodo_config::monitoring::{Authentication, Privacy, Setup, Snmp};
+use kodo_config::monitoring::{Setup, Snmp};
 
 pub(crate) use trap::Notification;
 
@@ -31,9 +31,11 @@ pub(crate) fn start(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start SNMP: {error}"))?;
     let (renew, engine) = engine::start(setup).map_err(|error| format!("SNMP engine: {error}"))?;
+    let users = users::derive(&config.users).map_err(|error| format!("SNMP users: {error}"))?;
     for target in &config.traps {
         let sender = Arc::new(trap::Sender {
             target: target.clone(),
+            users: users.clone(),
             engine: engine.clone(),
             api: api.clone(),
             runtime: runtime.handle().clone(),
@@ -52,6 +54,7 @@ pub(crate) fn start(
             runtime.spawn(agent::serve(
                 address,
                 config.clone(),
+                users.clone(),
                 engine.clone(),
                 objects.clone(),
                 reporter,
@@ -60,20 +63,4 @@ pub(crate) fn start(
     }
     std::thread::spawn(move || runtime.block_on(renew));
     Ok(())
-}
-
-fn authentication(protocol: Authentication) -> AuthProtocol {
-    match protocol {
-        Authentication::Md5 => AuthProtocol::Md5,
-        Authentication::Sha1 => AuthProtocol::Sha1,
-        Authentication::Sha256 => AuthProtocol::Sha256,
-        Authentication::Sha512 => AuthProtocol::Sha512,
-    }
-}
-
-fn privacy(protocol: Privacy) -> PrivProtocol {
-    match protocol {
-        Privacy::Aes128 => PrivProtocol::Aes128,
-        Privacy::Aes256 => PrivProtocol::Aes256Blumenthal,
-    }
 }

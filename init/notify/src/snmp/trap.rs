@@ -8,7 +8,7 @@ use kodo_config::monitoring::{Trap, TrapSecurity};
 
 use super::engine::Engine;
 use super::objects::ticks;
-use super::{authentication, privacy};
+use super::users::Users;
 use crate::api::Api;
 use crate::outbox::{Failure, Sent};
 use crate::{limits, net};
@@ -21,6 +21,7 @@ pub(crate) struct Notification {
 
 pub(super) struct Sender {
     pub(super) target: Trap,
+    pub(super) users: Users,
     pub(super) engine: Engine,
     pub(super) api: Api,
     pub(super) runtime: tokio::runtime::Handle,
@@ -52,10 +53,10 @@ impl Sender {
             .await?;
         if self.target.inform {
             client.send_inform(&oid, uptime, variables).await?;
-            return Ok(Sent::Accepted);
+            return Ok(Sent::Accepted(self.target.server.clone()));
         }
         client.send_trap(&oid, uptime, variables).await?;
-        Ok(Sent::Unconfirmed)
+        Ok(Sent::Unconfirmed(self.target.server.clone()))
     }
 
     fn credentials(&self) -> Result<Auth, Box<dyn Error>> {
@@ -64,13 +65,7 @@ impl Sender {
             TrapSecurity::V2c(community) => return Ok(Auth::v2c(community.0.as_str())),
             TrapSecurity::V3(user) => user,
         };
-        let (protocol, password) = (authentication(user.authentication), &user.password.0);
-        let config = UsmConfig::new(user.name.clone());
-        Ok(Auth::from(match &user.privacy {
-            Some((cipher, secret)) => {
-                config.auth_priv(protocol, password, privacy(*cipher), &secret.0)?
-            }
-            None => config.auth(protocol, password)?,
-        }))
+        let keys = self.users.get(&user.name).ok_or("unknown user")?;
+        Ok(UsmConfig::new(user.name.clone()).with_master_keys(keys.clone())?.into())
     }
 }
