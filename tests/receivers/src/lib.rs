@@ -17,6 +17,8 @@ use tempfile::TempDir;
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Debian's own interpreter, which has its packages.
 const PYTHON: &str = "/usr/bin/python3";
+/// The name of every [`Site`], in its certificate and in [`Site::dnsmasq`].
+pub const NAME: &str = "monitor.example.org";
 /// The login that [`Site::smtp`] requires with TLS.
 pub const SMTP_LOGIN: (&str, &str) = ("kodo", "smtp secret");
 
@@ -86,7 +88,7 @@ impl Site {
         own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         own.distinguished_name.push(DnType::CommonName, "authority");
         let authority = own.self_signed(&own_key).expect("an authority").pem();
-        let server = CertificateParams::new([address.to_string()]).expect("a name");
+        let server = CertificateParams::new([address.to_string(), NAME.into()]).expect("a name");
         let server = server.signed_by(&server_key, &Issuer::new(own, own_key)).expect("signed");
         let site = Site { address, authority, directory: TempDir::new().expect("a directory") };
         site.write("ca.pem", &site.authority);
@@ -192,6 +194,17 @@ impl Site {
         let mut command = Command::new("/usr/sbin/chronyd");
         command.args(["-d", "-x", "-u", "root", "-f"]).arg(self.write("chrony.conf", &config));
         self.start(123, command)
+    }
+
+    /// `dnsmasq` on port 53. It knows only [`NAME`], and queries no other server.
+    #[must_use]
+    pub fn dnsmasq(&self) -> Server {
+        let mut command = Command::new("/usr/sbin/dnsmasq");
+        command.args(["--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts"]);
+        command.args(["--bind-interfaces", "--local=/example.org/"]);
+        command.arg(format!("--listen-address={}", self.address));
+        command.arg(format!("--host-record={NAME},{}", self.address));
+        self.start(53, command)
     }
 
     fn python(&self, port: u16, script: &str, arguments: &[&str]) -> Server {

@@ -50,7 +50,7 @@ url_file = "FILES/url"
 ca_file = "FILES/ca.pem"
 
 [[mail]]
-host = "192.168.0.5"
+host = "monitor.example.org"
 ca_file = "FILES/ca.pem"
 user = "kodo"
 password_file = "FILES/smtp"
@@ -64,15 +64,18 @@ fn variant(site: &Site) -> Variant {
     for (name, content) in [
         ("community", "readers"),
         ("passphrase", "passphrase"),
-        ("url", "https://192.168.0.5/hook"),
+        ("url", "https://monitor.example.org/hook"),
         ("smtp", SMTP_LOGIN.1),
         ("ca.pem", &site.authority),
     ] {
         std::fs::write(format!("{FILES}/{name}"), content).expect("written");
     }
     let tables: &str = TABLES.replace("FILES", FILES).leak();
-    vec![("\n[watchdog]", tables), ("drills = true", "drills = true\nntp = [\"192.168.0.5\"]")]
-        .leak()
+    vec![
+        ("\n[watchdog]", tables),
+        ("drills = true", "drills = true\nntp = [\"192.168.0.5\"]\ndns = [\"192.168.0.5\"]"),
+    ]
+    .leak()
 }
 
 fn snmptrapd(site: &Site) -> Server {
@@ -135,6 +138,8 @@ fn power_loss_gives_one_alert_on_each_channel() {
     }
     if !installed()
         || !has("/usr/sbin/chronyd", "chrony")
+        || !has("/usr/sbin/dnsmasq", "dnsmasq-base")
+        || !has("/usr/bin/curl", "curl")
         || !has("/usr/bin/promtool", "prometheus")
     {
         return;
@@ -142,9 +147,9 @@ fn power_loss_gives_one_alert_on_each_channel() {
     let site = Site::new(MONITOR.into());
     let story = Story::sized(PAIR.with(variant(&site)), MEMORY_MB);
     let host = Host::join(&story.lab, "lan", "monitor", &["192.168.0.5/24"]);
-    let [traps, syslog, web, smtp, _ntp] = host.enter(|| {
+    let [traps, syslog, web, smtp, _ntp, _dns] = host.enter(|| {
         let (web, smtp) = (site.web(443, "https", &[]), site.smtp(587, "starttls"));
-        [snmptrapd(&site), site.rsyslog(6514, "tls"), web, smtp, site.chrony()]
+        [snmptrapd(&site), site.rsyslog(6514, "tls"), web, smtp, site.chrony(), site.dnsmasq()]
     });
     let story = story.up();
     let (active, standby) = story.roles(TAKEOVER);
