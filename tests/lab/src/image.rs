@@ -82,7 +82,7 @@ pub const FROM_HEARTBEAT: Cluster = Cluster {
         "--machine=alpha=192.168.0.18/24,52:54:00:00:01:01,52:54:00:00:01:02",
         "--machine=beta=192.168.0.19/24,52:54:00:00:02:01,52:54:00:00:02:02",
     ],
-    words: &[("[cluster]\n", OPERATOR)],
+    words: &[OPERATOR],
     ..Cluster::of("made-heartbeat-pair", None)
 };
 
@@ -95,23 +95,18 @@ pub const FROM_CIB: Cluster = Cluster {
         "--machine=node2=192.168.0.19/24,52:54:00:00:02:01,52:54:00:00:02:02",
     ],
     words: &[
-        ("[cluster]\n", OPERATOR),
+        OPERATOR,
         // The operator must choose the times, because a CIB does not contain them.
         ("deadtime = \"30s\"", "deadtime = \"6s\""),
     ],
     ..Cluster::of("made-cib-heartbeat2", None)
 };
 
-/// The operator of the examples. Scenarios use the operator's token for the nodes' API.
-const OPERATOR: &str = "[admin]
-port = 5580
-
-[[admin.token]]
-name = \"operator\"
-sha256 = \"f1949bfbff34061457ffa7ce51d172d8a25882868e9ef2a472ff9bc525a098f3\"
-
-[cluster]
-";
+/// Replaces an import's placeholder by the hash of the examples' token, which scenarios use.
+const OPERATOR: (&str, &str) = (
+    "6b6f646f20696d706f72742c206e6f20746f6b656e2e205265706c6163652e20",
+    "f1949bfbff34061457ffa7ce51d172d8a25882868e9ef2a472ff9bc525a098f3",
+);
 
 /// Scenarios copy and read whole disks, so theirs are small.
 const SMALL_DISK: Sizes = Sizes { slot: None, state: None, total: Some(160 << 20) };
