@@ -43,6 +43,9 @@ const BATCH: Duration = Duration::from_millis(3500);
 struct Side {
     connections_per_second: Vec<u64>,
     requests_per_second: Vec<u64>,
+    /// Milliseconds of each second that the active node's machine runs without any client. An
+    /// emulated processor lacks them for the rates.
+    idle_load: u64,
     /// After a power loss.
     pause: Outages,
     /// Connections that survived that.
@@ -119,7 +122,9 @@ impl<'a> Bench<'a> {
             // An outage depends on the age of the last heartbeat. Chance would spread few badly.
             self.power_loss(&mut side, BEAT.mul_f64((n as f64 + 0.5) / times as f64))?;
         }
+        let active = answered_by(lab, |_| true);
         lab.hold_questions(true);
+        side.idle_load = self.load(&active)?;
         for (what, rates, port, manner) in [
             ("requests", &mut side.requests_per_second, 8080, "keep-alive"),
             ("connections", &mut side.connections_per_second, 80, "close"),
@@ -171,6 +176,22 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
+    /// Milliseconds of processor time that a machine takes in each second.
+    fn load(&self, node: &str) -> Result<u64> {
+        const SECONDS: u64 = 3;
+        const MS_PER_TICK: u64 = 10;
+        let pid = self.lab.machine(node)?.pid.ok_or("the machine is off")?;
+        let ticks = || -> Result<u64> {
+            let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
+            // `utime` and `stime`, see proc(5).
+            let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+            Ok(fields.skip(11).take(2).flat_map(str::parse::<u64>).sum())
+        };
+        let before = ticks()?;
+        std::thread::sleep(Duration::from_secs(SECONDS));
+        Ok((ticks()? - before) * MS_PER_TICK / SECONDS)
+    }
+
     /// Requests per second, with this value of `Connection`.
     fn wrk(&self, port: u16, manner: &str, seconds: usize) -> Result<u64> {
         let mut wrk = Command::new("wrk");
@@ -205,6 +226,12 @@ impl fmt::Display for BalancerReport {
             let (theirs, ours) = (figure(&self.keepalived), figure(&self.kodo));
             writeln!(f, "{what:<48}{theirs:>12}{ours:>8}{:>8.2}  {target}", share(ours, theirs))?;
         }
+        let (theirs, ours) = (self.keepalived.idle_load, self.kodo.idle_load);
+        writeln!(
+            f,
+            "{:<48}{theirs:>12}{ours:>8}",
+            "processor time without clients, ms per second"
+        )?;
         write!(f, "surviving connections of {CONNECTIONS}, the fewest")?;
         for (what, [theirs, ours]) in [
             ("a power loss", [&self.keepalived.survivors, &self.kodo.survivors]),
