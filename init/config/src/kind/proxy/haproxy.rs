@@ -35,6 +35,9 @@ defaults
   timeout tunnel 1h
 ";
 
+/// The action that stores the request's host name, without a port.
+const SET_NAME: &str = "set-var(txn.name) var(txn.host),field(1,:),lower";
+
 /// The name of a proxy's n-th certificate among the generated files.
 #[must_use]
 pub fn certificate(proxy: &Proxy, n: usize) -> String {
@@ -127,7 +130,8 @@ fn scheme(proxy: &Proxy) -> &'static str {
 
 fn frontend(out: &mut String, proxy: &Proxy) {
     let (name, port) = (&proxy.name, proxy.port);
-    line!(out, "frontend {name}");
+    // With a log, HAProxy formats a line for each request, even if its level is then dropped.
+    line!(out, "frontend {name}\n  no log");
     let tls = match proxy.certificates.is_empty() {
         true => String::new(),
         false => format!(" ssl crt-list {name}.list alpn h2,http/1.1"),
@@ -157,7 +161,10 @@ fn frontend(out: &mut String, proxy: &Proxy) {
         line!(out, "  http-request return status 411 if {{ req.hdr_cnt(transfer-encoding) gt 0 }}");
     }
     line!(out, "  http-request set-var(txn.host) req.hdr(host)");
-    line!(out, "  http-request set-var(txn.name) req.hdr(host),field(1,:),lower");
+    if proxy.routes.iter().any(|route| !route.hosts.is_empty() || route.redirect.is_some()) {
+        line!(out, "  http-request {SET_NAME}");
+    }
+    let mut chooses = false;
     // Routes see the headers as the client sent them.
     for (n, route) in (1..).zip(&proxy.routes) {
         let hosts = route.hosts.iter().map(|host| word(host)).collect::<Vec<_>>().join(" ");
@@ -173,6 +180,11 @@ fn frontend(out: &mut String, proxy: &Proxy) {
             line!(out, "  acl route{n}.{k} {condition}");
             let _ = write!(names, " route{n}.{k}");
         }
+        if names.is_empty() {
+            line!(out, "  default_backend {name}.{n}");
+            break;
+        }
+        chooses = true;
         let unset = "!{ var(txn.route) -m found }";
         line!(out, "  http-request set-var(txn.route) int({n}) if {unset}{names}");
     }
@@ -189,7 +201,9 @@ fn frontend(out: &mut String, proxy: &Proxy) {
     for (header, value) in &proxy.set_response_headers {
         line!(out, "  http-after-response set-header {header} {}", format(value));
     }
-    line!(out, "  use_backend {name}.%[var(txn.route)]");
+    if chooses {
+        line!(out, "  use_backend {name}.%[var(txn.route)] if {{ var(txn.route) -m found }}");
+    }
 }
 
 fn redirect(out: &mut String, url: &str, status: u16, https: u16) {
@@ -250,6 +264,9 @@ pub fn server_name(address: SocketAddr) -> String {
 /// Rewrites a `Location` that names a server, or the request's host with plain HTTP and the port of
 /// a server. Other hosts are left alone.
 fn location(out: &mut String, proxy: &Proxy, servers: &[Backend]) {
+    // Most answers have no such header, and skip the rules.
+    line!(out, "  http-response allow unless {{ res.hdr_cnt(location) gt 0 }}");
+    line!(out, "  http-response {SET_NAME}");
     let mut rewrite = |from: String, condition: &str| {
         let (from, scheme) = (word(&format!("^{from}([/?].*)?$")), scheme(proxy));
         let rule =
