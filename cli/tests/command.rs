@@ -327,6 +327,7 @@ fn a_command_is_never_sent_twice() {
     let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let first = listener.local_addr().unwrap().to_string();
     thread::spawn(move || {
+        answer(listener.accept().unwrap().0, 405, "");
         let (mut stream, _) = listener.accept().unwrap();
         let _ = stream.read(&mut [0; 1024]);
     });

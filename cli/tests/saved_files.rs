@@ -77,8 +77,16 @@ fn a_token_file_sends_only_its_token() {
         let node = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = node.local_addr().unwrap().to_string();
         let request = std::thread::spawn(move || {
-            let lines = BufReader::new(node.accept().unwrap().0).lines().map(Result::unwrap);
-            lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>()
+            let head = |stream: &std::net::TcpStream| {
+                let lines = BufReader::new(stream).lines().map(Result::unwrap);
+                lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>()
+            };
+            // The first request asks, without a token, whether the node requires TLS.
+            let mut first = node.accept().unwrap().0;
+            head(&first);
+            std::io::Write::write_all(&mut first, b"HTTP/1.1 405 X\r\nContent-Length: 0\r\n\r\n")
+                .unwrap();
+            head(&node.accept().unwrap().0)
         });
         let mut command =
             kodo(home.path(), &["--node", &address, "--token-file", "token", "status"]);

@@ -31,7 +31,10 @@ fn status_is_the_nodes_own() {
     let mut expected = api::Status::from(&healthy());
     expected.release = "0.2.0+test".to_owned();
     expected.nodes[0].release = Some(expected.release.clone());
-    assert_eq!(serde_json::from_value::<api::Status>(body).unwrap(), expected);
+    let got: api::Status = serde_json::from_value(body).unwrap();
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    assert!(now.abs_diff(got.clock.as_ref().unwrap().time_ms / 1000) < 60);
+    assert_eq!(api::Status { clock: None, ..got }, expected);
     child.was_asked(&Request::Status);
 }
 
@@ -517,7 +520,7 @@ fn teller(
         while let Ok(received) = channel.receive_waiting(&mut buffer) {
             let message = relay::decode(&buffer[..received.len]);
             let Ok(ToNode::Handed { token, node }) = message else {
-                return;
+                continue;
             };
             let mut bytes = Vec::new();
             let mut file = std::fs::File::from(received.descriptor.unwrap());

@@ -475,6 +475,7 @@ fn an_order_is_a_path_and_a_body() {
         Order::Restart { service: "web".try_into().unwrap() },
         Order::Drill { kind: DrillKind::Pid1Stuck },
         Order::Halt { kind: HaltKind::PowerOff },
+        Order::Drain { server: "10.1.0.21".to_owned(), on: true },
         Order::Adopt { hash },
     ];
     let bodies = [
@@ -487,6 +488,7 @@ fn an_order_is_a_path_and_a_body() {
         r#"{"service":"web"}"#,
         r#"{"kind":"pid1-stuck"}"#,
         r#"{"kind":"power-off"}"#,
+        r#"{"on":true,"server":"10.1.0.21"}"#,
         r#"{"hash":"0123456789abcdef"}"#,
     ];
     for ((order, name), body) in orders.iter().zip(Order::NAMES).zip(bodies) {

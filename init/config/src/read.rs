@@ -433,15 +433,22 @@ mod tests {
 
     const MANUAL: &str = include_str!("../../../docs/cluster-file.md");
 
+    /// Pages whose tables of keys have the table's name in their first cell.
+    const TOPICS: &str =
+        concat!(include_str!("../../../docs/balancer.md"), include_str!("../../../docs/proxy.md"));
+
     #[test]
     fn the_manual_has_every_word_and_no_other() {
         for (table, words) in vocabulary() {
-            let head = format!("\n## `{table}`\n");
-            let (_, section) =
-                MANUAL.split_once(&head).unwrap_or_else(|| panic!("the manual has no {table}"));
-            let section = section.split("\n## ").next().unwrap_or_default();
-            let rows = section.lines().filter_map(|line| line.strip_prefix("| `"));
-            let mut named: Vec<&str> = rows.filter_map(|row| row.split('`').next()).collect();
+            let between =
+                |text: &'static str, head: String, end| text.split_once(&head)?.1.split(end).next();
+            let section = between(MANUAL, format!("\n## `{table}`\n"), "\n## ")
+                .or_else(|| between(TOPICS, format!("\n| `{table}` |"), "\n\n"))
+                .unwrap_or_else(|| panic!("the manual has no {table}"));
+            let cells =
+                section.lines().filter_map(|line| line.strip_prefix("| `")?.split(" |").next());
+            let mut named: Vec<&str> = cells.flat_map(|cell| cell.split('`').step_by(2)).collect();
+            named.retain(|word| !word.is_empty());
             let mut words = words.to_vec();
             named.sort_unstable();
             words.sort_unstable();

@@ -198,10 +198,7 @@ mod tests {
     fn secrets_are_not_shown() {
         let token =
             Token { role: crate::admin::TokenRole::Operator, name: "ada".into(), sha256: [7; 32] };
-        assert_eq!(
-            format!("{token:?}"),
-            "Token { role: crate::admin::TokenRole::Operator, name: \"ada\", .. }"
-        );
+        assert_eq!(format!("{token:?}"), "Token { name: \"ada\", .. }");
         assert_eq!(format!("{:?}", parse_key(NEW).unwrap()), "Key(secret)");
     }
 }

@@ -7,6 +7,7 @@ fn secrets(secret: Secret, path: &str) -> Result<String, String> {
     match secret {
         Secret::Key => Ok(digits.to_owned()),
         Secret::Tokens => Ok(format!("admin {digits}\n")),
+        Secret::Sealed => Ok("a certificate".to_owned()),
         _ => Err(format!("{path} is not read")),
     }
 }

@@ -229,6 +229,7 @@ fn set_up(admin: &Channel) {
     admin.receive(&mut vec![0; MESSAGE]).unwrap();
     let active = next::<relay::FromNode>(admin);
     assert!(matches!(active, Some((relay::FromNode::Active(_), None))));
+    assert!(matches!(next(admin), Some((relay::FromNode::Setup, Some(_)))));
 }
 
 /// The lines that the console child got.
