@@ -1,7 +1,7 @@
 //! `cargo xtask test`: runs all checks, as named parts with their times. The other parts still run
 //! after a failure.
 
-mod sushy;
+mod python;
 
 use crate::binaries::{Binary, Show};
 use crate::tally::Tally;
@@ -57,6 +57,8 @@ enum Work {
     Image,
     Cargo(&'static str),
     Xtask(&'static str),
+    /// Lints, types and browser tests of the web page.
+    Page,
     /// The test programs that are not a part of their own.
     Units,
     /// One test program, named by the directory of its crate and its target.
@@ -78,6 +80,7 @@ const PARTS: &[Part] = &[
     part("format", Needs::Little, Work::Cargo("fmt --all --check")),
     part("lints", Needs::Little, Work::Cargo(LINTS)),
     part("docs", Needs::Little, Work::Cargo(DOCS)),
+    part("page", Needs::Little, Work::Page),
     part("units", Needs::Little, Work::Units),
     part("simulation", Needs::Little, Work::Program(SIMULATION, &[])),
     part("model", Needs::Little, Work::Program(MODEL, &[])),
@@ -108,14 +111,21 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
     let mut needs = vec![Need::StaticLinker, Need::Git, Need::Sgdisk, Need::Rustfmt, Need::Clippy];
     // Unit tests start these too: QEMU with a tiny guest, not with an image.
     needs.extend([Need::IpmiSim, Need::Pyghmi, Need::Venv, Need::Curl, Need::Ip, Need::Qemu]);
-    needs.extend([Need::Mkfs, Need::SqlClients]);
+    needs.extend([Need::Mkfs, Need::SqlClients, Need::Openssl, Need::Haproxy]);
+    needs.extend([Need::Monitors, Need::Browser, Need::Npm]);
     if parts.iter().any(|part| part.needs != Needs::Little) {
-        needs.extend([Need::Ovmf, Need::Umoci, Need::Grub, Need::Openssl, Need::Sbsign]);
+        needs.extend([Need::Ovmf, Need::Umoci, Need::Grub, Need::Sbsign]);
     }
     if parts.iter().any(|part| part.needs == Needs::Hours) {
         needs.push(Need::Iscsi);
     }
     tools.host.require(&needs)?;
+    if parts.iter().any(|part| part.name == "lab-long") {
+        python::install(python::SCHEMATHESIS)?;
+    }
+    if parts.iter().any(|part| matches!(part.work, Work::Page | Work::Program(LAB, _))) {
+        install_page_tools()?;
+    }
     let programs = OnceCell::new();
     let needs_image = parts.iter().any(|part| matches!(part.work, Work::Image));
     let meanwhile = || {
@@ -147,6 +157,20 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         [] => Ok(()),
         _ => Err(format!("failed: {0}; again: cargo xtask test {0}", failed.join(" ")).into()),
     }
+}
+
+fn npm(words: &[&str]) -> Result<bool> {
+    Ok(Command::new("npm")
+        .args(words)
+        .current_dir(workspace().join("tests/page"))
+        .status()?
+        .success())
+}
+
+fn install_page_tools() -> Result {
+    let is_installed =
+        npm(&["ls", "--silent"])? || npm(&["ci", "--no-audit", "--no-fund", "--ignore-scripts"])?;
+    is_installed.then_some(()).ok_or_else(|| "`npm ci` failed in tests/page".into())
 }
 
 /// Compiles the node's program at a low priority. The part `image` waits for cargo's lock, and
@@ -187,8 +211,9 @@ impl Part {
             Work::Xtask(words) => {
                 succeeds(Command::new(std::env::current_exe()?).args(words.split(' ')))
             }
+            Work::Page => Ok(npm(&["run", "--silent", "check"])? && npm(&["test", "--silent"])?),
             Work::Units => {
-                if let Err(error) = sushy::install() {
+                if let Err(error) = python::install(python::SUSHY) {
                     // Its test reports itself as skipped.
                     println!("{error}");
                 }

@@ -9,6 +9,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+const MONITORS: &str =
+    "snmp snmptrapd mrtg smitools rsyslog rsyslog-gnutls python3-aiosmtpd chrony prometheus";
+
 /// A requirement of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
@@ -48,6 +51,14 @@ pub enum Need {
     Mkfs,
     /// The clients of PostgreSQL and MariaDB.
     SqlClients,
+    /// HAProxy, for tests of generated configurations.
+    Haproxy,
+    /// The receivers of SNMP, syslog, mail and metrics, and a time server.
+    Monitors,
+    /// Chromium, for tests of the web page.
+    Browser,
+    /// Node.js and npm, which run those tests.
+    Npm,
     /// `cargo fmt`.
     Rustfmt,
     /// `cargo clippy`.
@@ -76,6 +87,10 @@ impl Need {
             Self::Sgdisk => "sgdisk, which checks a test's partition tables",
             Self::Mkfs => "mke2fs and mkfs.xfs, which format a test's volumes",
             Self::SqlClients => "psql and mariadb, which write to a test's database",
+            Self::Haproxy => "haproxy, which runs a test's proxy",
+            Self::Monitors => "the programs that monitor a test's nodes",
+            Self::Browser => "chromium, which shows the web page in tests",
+            Self::Npm => "npm, which runs the tests of the web page",
             Self::Rustfmt => "cargo fmt",
             Self::Clippy => "cargo clippy",
         }
@@ -111,6 +126,20 @@ impl Need {
                 ["mke2fs", "mkfs.xfs"].iter().all(|it| Path::new("/usr/sbin").join(it).exists())
             }
             Self::SqlClients => ["psql", "mariadb"].iter().all(|it| in_path(it).is_some()),
+            Self::Haproxy => Path::new("/usr/sbin/haproxy").exists(),
+            Self::Monitors => {
+                let listed = output(
+                    "dpkg-query",
+                    &[
+                        &["-Wf", "${db:Status-Status} "][..],
+                        &MONITORS.split(' ').collect::<Vec<_>>(),
+                    ]
+                    .concat(),
+                );
+                listed.is_some_and(|all| all.split_whitespace().all(|it| it == "installed"))
+            }
+            Self::Browser => in_path("chromium").is_some(),
+            Self::Npm => in_path("npm").is_some(),
             Self::Rustfmt => cargo_knows("fmt"),
             Self::Clippy => cargo_knows("clippy"),
         }
@@ -139,6 +168,10 @@ impl Need {
             Self::Sgdisk => Remedy::Packages("gdisk"),
             Self::Mkfs => Remedy::Packages("e2fsprogs xfsprogs"),
             Self::SqlClients => Remedy::Packages("postgresql-client mariadb-client-core"),
+            Self::Haproxy => Remedy::Packages("haproxy"),
+            Self::Monitors => Remedy::Packages(MONITORS),
+            Self::Browser => Remedy::Packages("chromium fonts-dejavu-core fonts-noto-cjk"),
+            Self::Npm => Remedy::Packages("npm"),
             Self::Rustfmt => Remedy::Line("rustup component add rustfmt"),
             Self::Clippy => Remedy::Line("rustup component add clippy"),
         }

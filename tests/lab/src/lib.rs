@@ -31,4 +31,10 @@ pub use image::{
 pub use operator::{Desk, Told};
 pub use released::released;
 pub use simulated::Way;
-pub use story::{GROUP, Story, TWIN, named};
+pub use story::{GROUP, Story, TOKEN, TWIN, named};
+
+/// A program from PyPI, which `cargo xtask test` has installed in kodo's cache.
+pub fn python_program(name: &str) -> std::path::PathBuf {
+    let home = kodo_image::cache::Cache::user().ok().and_then(|cache| cache.get(name));
+    home.expect("`cargo xtask test lab-long` installs it").join("bin").join(name)
+}

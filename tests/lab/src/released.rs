@@ -9,7 +9,8 @@ use crate::image::{PAIR, cluster_file, workspace};
 /// as long as a first build, unless the image of this file is there from an earlier run.
 pub fn released(commit: &str) -> PathBuf {
     let tree = workspace().join("target/lab").join(commit);
-    let (out, file) = (tree.join("target/pair"), cluster_file(PAIR));
+    // Older releases do not know this key, and it does not change the file's hash.
+    let (out, file) = (tree.join("target/pair"), cluster_file(PAIR.with(&[("tls = \"off\"", "")])));
     let (boot, built_from) = (out.join("boot.json"), out.join("cluster.toml"));
     if boot.exists() && std::fs::read(&built_from).ok() == std::fs::read(&file).ok() {
         return boot;

@@ -22,7 +22,7 @@ pub const GROUP: &str = "www";
 pub const TWIN: &str = "twin";
 
 /// The operator's token of the examples, which is public.
-pub(crate) const TOKEN: &str = "kodo-example-token";
+pub const TOKEN: &str = "kodo-example-token";
 
 /// Time from power-on to a settled member, under emulation on a busy host.
 const BOOT: Duration = Duration::from_secs(90);

@@ -20,6 +20,7 @@ mod matrix;
 mod media;
 mod monitoring;
 mod network;
+mod operator_plane;
 mod operators;
 mod origins;
 mod plain;

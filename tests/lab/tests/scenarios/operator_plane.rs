@@ -1,0 +1,281 @@
+//! Seeing and operating a pair: the page, events, metrics, TLS, and an API under load.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, UNIX_EPOCH};
+
+use kodo_qemu::Mark;
+use kodo_tests_lab::hosts::{Host, obstacle};
+use kodo_tests_lab::{Desk, PAIR, Story, TOKEN, Variant, command, disk, released};
+use serde_json::Value;
+
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+const SOON: Duration = Duration::from_secs(60);
+const OFF: &str = "tls = \"off\"";
+/// A directory that is the same for desks and images, and for every run.
+macro_rules! tls {
+    ($mode:literal) => {
+        &[(
+            OFF,
+            concat!(
+                "tls = \"",
+                $mode,
+                "\"\ncertificates = \"",
+                env!("CARGO_TARGET_TMPDIR"),
+                "/tls\""
+            ),
+        )]
+    };
+}
+const BOTH: Variant = tls!("both");
+const REQUIRED: Variant = tls!("required");
+const AUTHORITY: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/tls/authority.crt");
+
+#[track_caller]
+fn done(story: &Story, words: &[&str]) -> String {
+    let told = story.kodo(words);
+    assert_eq!(told.code, 0, "{}", told.text);
+    told.text
+}
+
+fn name(path: &Path) -> &str {
+    path.to_str().expect("a path in UTF-8")
+}
+
+/// The body of an answer of a node's API.
+fn api(story: &Story, node: &str, path: &str) -> String {
+    let url = format!("http://{}{path}", story.admin(node).address());
+    let mut curl = Command::new("curl");
+    curl.args(["-sf", "--noproxy", "*", "-H", &format!("Authorization: Bearer {TOKEN}"), &url]);
+    String::from_utf8(curl.output().expect("curl").stdout).expect("UTF-8")
+}
+
+fn events(story: &Story, node: &str) -> Vec<Value> {
+    let all: Value = serde_json::from_str(&api(story, node, "/v1/events")).expect("JSON");
+    all["events"].as_array().expect("events").clone()
+}
+
+fn is_on_the_wire(story: &Story, since: Mark, text: &str) -> bool {
+    let cables = story.lab.wire().cables().into_iter().filter(|it| it.name.starts_with("lan"));
+    let mut frames = cables.flat_map(|cable| story.lab.wire().frames(&cable.name, since.at));
+    frames.any(|frame| frame.data.windows(text.len()).any(|part| part == text.as_bytes()))
+}
+
+#[test]
+fn a_failover_is_seen_on_the_page_in_the_log_and_in_the_metrics() {
+    let (story, desk) = (Story::of(PAIR), Desk::new("page", PAIR));
+    let both = desk.file(BOTH, "");
+    done(&story, &["keygen", "--tls", name(&both)]);
+    let before = story.now();
+    done(&story, &["apply", "--yes", name(&both)]);
+    story.goes_on_with(&both);
+    done(&story, &["status", "--ca", AUTHORITY]);
+    assert_eq!(story.lab.client().failures(before.at), []);
+
+    let old =
+        events(&story, "node1").into_iter().rfind(|it| it["node"] == "node1").expect("events");
+    let url = format!("https://{}/", story.admin("node2").address());
+    let mut browser = Command::new("node");
+    browser.args(["lab.js", &url, TOKEN]).arg(both.with_file_name(""));
+    let browser = browser.current_dir(Path::new(ROOT).join("tests/page")).stdout(Stdio::piped());
+    let mut browser = browser.spawn().expect("Node.js");
+    for wish in BufReader::new(browser.stdout.take().expect("its output")).lines() {
+        match wish.expect("a line").as_str() {
+            "cut" => drop(story.power_loss("node1", "node2", SOON)),
+            "restore" => story.power_back("node1"),
+            other => println!("{other}"),
+        }
+    }
+    assert!(browser.wait().expect("its end").success());
+
+    // node1 has no disk, so this came back from its peer.
+    let is_same =
+        |it: &Value| ["node", "boot", "seq", "text"].iter().all(|key| it[key] == old[key]);
+    let kept =
+        story.waits("the old event", SOON, |_| events(&story, "node1").into_iter().find(is_same));
+    let time = |event: &Value| event["time_ms"].as_u64().expect("a time") / 1000;
+    assert!(time(&kept).abs_diff(time(&old)) < 5, "{kept} was {old}");
+    assert!(UNIX_EPOCH.elapsed().expect("a time").as_secs().abs_diff(time(&kept)) < 600);
+    let log = done(&story, &["log"]);
+    assert!(log.contains(old["text"].as_str().expect("text")) && log.contains("Z node2 "));
+    let timeline = done(&story, &["timeline", "www"]);
+    assert!(timeline.contains("www failed over from node1 to node2: running again after"));
+    assert!(done(&story, &["log", "--kernel", "--grep", "linux version"]).contains("Z node1 "));
+    assert!(done(&story, &["status", "--nagios"]).starts_with("KODO OK: "));
+
+    let metrics = api(&story, "node2", "/metrics");
+    assert!(metrics.contains("kodo_failovers_total{group=\"www\"} 1\n"), "{metrics}");
+    desk.write("metrics", &metrics);
+    let input = std::fs::File::open(both.with_file_name("metrics")).expect("the file");
+    let checked = Command::new("promtool").args(["check", "metrics"]).stdin(input).status();
+    assert!(checked.expect("promtool").success());
+
+    let archive = both.with_file_name("support.tar.gz");
+    assert!(!done(&story, &["support", name(&archive)]).contains("missing"));
+    let unpacked = Command::new("tar").arg("-xzOf").arg(&archive).output().expect("tar").stdout;
+    let unpacked = String::from_utf8(unpacked).expect("text");
+    let file = std::fs::read_to_string(&both).expect("the file");
+    let key = file.split("\nkey = \"").nth(1).map(|rest| &rest[..64]).expect("the key");
+    assert!(unpacked.contains("kodo_healthy") && unpacked.contains("Linux version"));
+    assert!([key, TOKEN, "PRIVATE KEY"].iter().all(|secret| !unpacked.contains(secret)));
+    story.measured();
+}
+
+#[test]
+#[ignore = "long"]
+fn with_tls_required_no_token_is_on_the_wire() {
+    let desk = Desk::new("tls", PAIR);
+    let (both, required) = (desk.file(BOTH, ""), desk.file(REQUIRED, ""));
+    let changed =
+        desk.file(REQUIRED, "[[location]]\ngroup = \"www\"\nnodes = [\"node1\"]\nscore = 1\n");
+    let made = Command::new(command()).args(["keygen", "--tls"]).arg(&both).status();
+    assert!(made.expect("kodo").success());
+    let (old, new) = (disk(PAIR, "disk"), disk(PAIR.with(REQUIRED), "tls"));
+    let story = Story::on(PAIR, |options| {
+        options.disk_image = Some(old);
+        options.memory_mb = 256;
+    });
+    let began = story.now();
+    done(&story, &["apply", "--yes", name(&both)]);
+    assert!(is_on_the_wire(&story, began, TOKEN), "the capture shows a token in plain HTTP");
+    done(&story, &["apply", "--yes", name(&required)]);
+
+    let before = story.now();
+    assert!(story.kodo(&["status"]).text.contains("requires TLS"));
+    done(&story, &["status", "--ca", AUTHORITY]);
+    done(&story, &["apply", "--yes", name(&changed)]);
+    done(&story, &["update", "--ca", AUTHORITY, name(&new)]);
+    assert!(!is_on_the_wire(&story, before, TOKEN));
+    assert_eq!(story.lab.client().failures(began.at), []);
+    story.measured();
+}
+
+#[test]
+#[ignore = "long"]
+fn the_command_of_the_previous_release_operates_these_nodes() {
+    let tree = released("96f91c0").ancestors().nth(3).map(PathBuf::from).expect("its checkout");
+    let mut build = kodo_program::cargo();
+    build
+        .current_dir(&tree)
+        .env_remove("CARGO_TARGET_DIR")
+        .args(["build", "--quiet", "--bin", "kodo"]);
+    assert!(build.status().expect("cargo").success());
+    let (story, desk) = (Story::of(PAIR), Desk::new("previous", PAIR));
+    let file = desk.file(&[(OFF, ""), ("migration_threshold = 3", "migration_threshold = 4")], "");
+    let nodes = story.nodes().into_iter().map(|node| story.admin(&node).address().to_string());
+    let nodes = nodes.collect::<Vec<_>>().join(",");
+    let old = |words: &[&str]| {
+        let mut kodo = Command::new(tree.join("target/debug/kodo"));
+        let done = kodo.args(words).env("KODO_NODE", &nodes).env("KODO_TOKEN", TOKEN).output();
+        let done = done.expect("the old command");
+        assert!(done.status.success(), "{words:?}: {done:?}");
+        String::from_utf8_lossy(&done.stdout).into_owned()
+    };
+    assert!(old(&["status"]).contains("healthy") && old(&["log"]).contains("www"));
+    old(&["apply", "--yes", name(&file)]);
+    old(&["drain", "node1"]);
+    story.served_by("node2", SOON);
+    old(&["online", "node1"]);
+    old(&["move", "www", "node1"]);
+    story.served_by("node1", SOON);
+    story.measured();
+}
+
+/// A second service, which prints 10,000 lines at its start.
+const NOISY: Variant = &[
+    ("members = [\"web\", ", "members = [\"web\", \"noisy\", "),
+    (
+        "[[vip]]",
+        r#"[[service]]
+name = "noisy"
+program = "/bin/bash"
+arguments = ["-c", "printf 'line %s \\e[2J\\n' {1..10000}; read -t 1 <&1; echo last; kill -STOP $$; :"]
+port = 81
+start_timeout = "60s"
+probe = { kind = "exec", command = ["/bin/bash", "-c", ":"], timeout = "20s", interval = "30s" }
+
+[[vip]]"#,
+    ),
+];
+
+#[test]
+#[ignore = "long"]
+fn a_services_output_displaces_no_event() {
+    let story = Story::of(PAIR.with(NOISY));
+    let output = || done(&story, &["log", "--service", "noisy"]);
+    let output =
+        story.waits("its output", SOON, |_| Some(output()).filter(|it| it.contains("line 40 ")));
+    assert!(!output.contains('\x1b'));
+    let own = events(&story, "node1").into_iter().filter(|it| it["node"] == "node1");
+    for (event, seq) in own.zip(0..) {
+        assert!(event["seq"] == seq && !event["text"].to_string().contains("line 1"), "{event}");
+    }
+    story.measured();
+}
+
+#[test]
+#[ignore = "long"]
+fn slow_connections_and_random_requests_delay_no_heartbeat() {
+    const NODE: &str = "192.168.0.18:5580";
+    if let Some(why) = obstacle() {
+        return kodo_tests_skip::skip(why);
+    }
+    let story = Story::of(PAIR);
+    let host = Host::join(&story.lab, "lan", "load", &["192.168.0.50/24"]);
+    let available = || {
+        let machine: Value = serde_json::from_str(&api(&story, "node1", "/v1/machine")).ok()?;
+        machine["memory_available"].as_u64()
+    };
+    let (before, memory) = (story.now(), story.waits("its memory", SOON, |_| available()));
+    let slow: Vec<_> = host.enter(|| {
+        let open = |_| {
+            let mut stream = TcpStream::connect_timeout(&NODE.parse().ok()?, SOON).ok()?;
+            // The node may have closed it already.
+            let _ = stream.write_all(b"GET /v1/status HTTP/1.1\r\nHost: ");
+            Some(stream)
+        };
+        (0..1000).filter_map(open).collect()
+    });
+    assert_eq!(slow.len(), 1000);
+    done(&story, &["status"]);
+    let under_load = story.waits("its memory", SOON, |_| available());
+
+    let mut fuzzer = Command::new(kodo_tests_lab::python_program("schemathesis"));
+    fuzzer
+        .current_dir(env!("CARGO_TARGET_TMPDIR"))
+        .arg("run")
+        .arg(Path::new(ROOT).join("docs/openapi.json"));
+    fuzzer.args([
+        "--url",
+        &format!("http://{NODE}"),
+        "-H",
+        &format!("Authorization: Bearer {TOKEN}"),
+    ]);
+    // These would stop the node or its service, as they should.
+    fuzzer.args(["--exclude-path-regex", "halt|drill|reboot|restart|standby|move|takeover"]);
+    fuzzer.args(["--checks", "response_schema_conformance,content_type_conformance"]);
+    let fuzzed = host.run(fuzzer.args([
+        "--max-examples",
+        "20",
+        "--phases",
+        "coverage,fuzzing",
+        "--seed",
+        "1",
+    ]));
+    let report = String::from_utf8_lossy(&fuzzed.stdout);
+    println!("{report}");
+    assert!(fuzzed.status.success());
+
+    let after = story.waits("its memory", SOON, |_| available());
+    println!(
+        "available memory: {memory} before, {under_load} with slow connections, {after} after"
+    );
+    assert!(memory.saturating_sub(under_load.min(after)) < 16 << 20);
+    for node in story.nodes() {
+        assert!(events(&story, &node).iter().all(|it| it["kind"] != "node-late"));
+    }
+    story.undisturbed("node1", before);
+    story.measured();
+}
