@@ -1,0 +1,68 @@
+//! The metrics, alert rules and dashboard, judged by `promtool`.
+
+#![expect(clippy::unwrap_used, reason = "a test that panics has failed")]
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/prometheus/rules.yml");
+const DASHBOARD: &str = include_str!("../../../docs/prometheus/grafana.json");
+
+/// JSON is YAML too.
+fn promtool(verb: &str, input: &Value) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, input.to_string()).unwrap();
+    let done = Command::new("promtool").args([verb, "rules"]).arg(file.path()).output().unwrap();
+    assert!(done.status.success(), "{}", String::from_utf8_lossy(&[done.stdout, done.stderr].concat()));
+}
+
+fn names(text: &str) -> BTreeSet<String> {
+    let words = text.split(|c: char| !c.is_ascii_lowercase() && c != '_');
+    words.filter_map(|word| word.strip_prefix("kodo_")).map(str::to_owned).collect()
+}
+
+#[test]
+fn the_manual_lists_every_metric_and_rules_use_only_those() {
+    let families = include_str!("../src/admin/metrics.rs").split("text.family(").skip(1);
+    let served: BTreeSet<_> = families.map(|rest| rest.split('"').nth(1).unwrap().to_owned()).collect();
+    assert_eq!(names(include_str!("../../../docs/metrics.md")), served);
+    assert!(names(&(std::fs::read_to_string(RULES).unwrap() + DASHBOARD)).is_subset(&served));
+}
+
+#[test]
+fn the_dashboards_queries_are_valid() {
+    let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
+    let rule = |panel: &Value| json!({"record": format!("panel{}", panel["id"]), "expr": panel["targets"][0]["expr"]});
+    let rules: Vec<_> = dashboard["panels"].as_array().unwrap().iter().map(rule).collect();
+    promtool("check", &json!({"groups": [{"name": "dashboard", "rules": rules}]}));
+}
+
+#[test]
+fn a_failover_gives_one_alert_for_the_cluster() {
+    let series = |name: &str, instance: &str, labels: &str, values: &str| {
+        json!({"series": format!("{name}{{job=\"kodo\",instance=\"{instance}\"{labels}}}"), "values": values})
+    };
+    let (on_a, on_b) = (r#",group="www",node="a""#, r#",group="www",node="b""#);
+    let input = [
+        series("up", "a", "", "1 1 0x9"),
+        series("up", "b", "", "1x11"),
+        series("kodo_group_running", "a", on_a, "1 1 stale"),
+        series("kodo_group_running", "b", on_a, "1 1 0x9"),
+        series("kodo_group_running", "b", on_b, "0 0 1x9"),
+        series("kodo_node_up", "b", r#",node="a""#, "1 1 0x9"),
+        series("kodo_node_up", "c", r#",node="a""#, "1 1 0x9"),
+        series("kodo_failovers_total", "b", r#",group="www""#, "0 0 1x9"),
+    ];
+    let firing = json!({
+        "expr": "count by (alertname) (ALERTS)",
+        "eval_time": "5m",
+        "exp_samples": [
+            {"labels": "{alertname=\"KodoFailover\"}", "value": 1},
+            {"labels": "{alertname=\"KodoNodeDown\"}", "value": 1},
+        ],
+    });
+    let test = json!({"interval": "1m", "input_series": input, "promql_expr_test": [firing]});
+    promtool("test", &json!({"rule_files": [RULES], "tests": [test]}));
+}
