@@ -54,19 +54,16 @@ pub(crate) fn confirm(client: &Client, server: &str, drained: bool) -> Result<()
             .collect();
         let old = if drained { ServerState::Up } else { ServerState::Drained };
         match all.iter().find(|(_, server)| server.state == old && server.weight > 0) {
-            Some((balancer, server)) => Err(format!(
-                "{} is still {} in {}",
-                server.address,
-                state(server).to_lowercase(),
-                balancer.name
-            )),
+            Some((balancer, server)) => {
+                Err(format!("waiting for the change of {} in {}", server.address, balancer.name))
+            }
             None => Ok(table(
                 all.iter().map(|(it, server)| [vec![it.name.clone()], row(server)].concat()),
             )),
         }
     })?;
     let hint = "try: kodo balancer; enable a server in the form in which it was drained, with or without its port";
-    print(&shown.map_err(|why| Error::Refused(format!("{why}\n  {hint}")))?)
+    print(&shown.map_err(|why| Error::Refused(format!("gave up {why}\n  {hint}")))?)
 }
 
 fn state(server: &Server) -> &'static str {

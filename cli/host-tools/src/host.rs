@@ -9,8 +9,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-const MONITORS: &str =
-    "snmp snmptrapd mrtg smitools rsyslog rsyslog-gnutls python3-aiosmtpd chrony prometheus";
+const MONITORS: &str = "snmp snmptrapd mrtg smitools rsyslog rsyslog-gnutls python3-aiosmtpd chrony prometheus \
+     dnsmasq-base";
 
 /// A requirement of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,7 +15,11 @@ fn promtool(verb: &str, input: &Value) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, input.to_string()).unwrap();
     let done = Command::new("promtool").args([verb, "rules"]).arg(file.path()).output().unwrap();
-    assert!(done.status.success(), "{}", String::from_utf8_lossy(&[done.stdout, done.stderr].concat()));
+    assert!(
+        done.status.success(),
+        "{}",
+        String::from_utf8_lossy(&[done.stdout, done.stderr].concat())
+    );
 }
 
 fn names(text: &str) -> BTreeSet<String> {
@@ -26,7 +30,8 @@ fn names(text: &str) -> BTreeSet<String> {
 #[test]
 fn the_manual_lists_every_metric_and_rules_use_only_those() {
     let families = include_str!("../src/admin/metrics.rs").split("text.family(").skip(1);
-    let served: BTreeSet<_> = families.map(|rest| rest.split('"').nth(1).unwrap().to_owned()).collect();
+    let served: BTreeSet<_> =
+        families.map(|rest| rest.split('"').nth(1).unwrap().to_owned()).collect();
     assert_eq!(names(include_str!("../../../docs/metrics.md")), served);
     assert!(names(&(std::fs::read_to_string(RULES).unwrap() + DASHBOARD)).is_subset(&served));
 }
@@ -41,9 +46,7 @@ fn the_dashboards_queries_are_valid() {
 
 #[test]
 fn a_failover_gives_one_alert_for_the_cluster() {
-    let series = |name: &str, instance: &str, labels: &str, values: &str| {
-        json!({"series": format!("{name}{{job=\"kodo\",instance=\"{instance}\"{labels}}}"), "values": values})
-    };
+    let series = |name: &str, instance: &str, labels: &str, values: &str| json!({"series": format!("{name}{{job=\"kodo\",instance=\"{instance}\"{labels}}}"), "values": values});
     let (on_a, on_b) = (r#",group="www",node="a""#, r#",group="www",node="b""#);
     let input = [
         series("up", "a", "", "1 1 0x9"),

@@ -1,7 +1,7 @@
 //! The typed part of a log line, for programs that must not parse its text: alerts, SNMP traps, the
 //! timeline and translations.
 
-use kodo_engine::surface::{Event, PathState, Reason};
+use kodo_engine::surface::{Event, Gone, PathState, Reason};
 use kodo_engine::{GroupId, NodeId, Now, PathId, ResourceId};
 use serde::{Deserialize, Serialize};
 
@@ -127,6 +127,10 @@ impl Node {
                 let kind = if is_failover { EventKind::Failover } else { EventKind::GroupStarting };
                 self.engine.former_holder(group).into_iter().fold(of_group(kind, group), with)
             }
+            Event::Takeover { group, from, evidence, .. } => match evidence.gone {
+                Gone::Left => with(of_group(EventKind::GroupStarting, group), from),
+                _ => with(of_group(EventKind::Failover, group), from),
+            },
             Event::Started { group, took } => {
                 Fact { duration: Some(took), ..of_group(EventKind::GroupStarted, group) }
             }

@@ -158,13 +158,13 @@ pub(crate) fn text(cluster: Cluster) -> String {
         let text = std::fs::read_to_string(example).expect("the example cluster file");
         kodo_config::lab::slowed(&text).expect("an example has the profile `prompt`")
     } else {
-        import(cluster.imported)
+        kodo_config::lab::plain(&import(cluster.imported))
     };
     for (old, new) in cluster.words {
         assert!(text.contains(old), "the cluster file does not say `{old}`");
         text = text.replace(old, new);
     }
-    kodo_config::lab::plain(&text)
+    text
 }
 
 /// Runs the real `kodo import` and returns the cluster file.

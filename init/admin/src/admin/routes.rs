@@ -13,7 +13,7 @@ use axum::routing::{get, post};
 use kodo_api::{self as api, Order};
 use kodo_config::admin::TlsMode;
 use kodo_config::cluster::Endpoint;
-use kodo_engine::surface::{Command, Refusal};
+use kodo_engine::surface::{Command, Level, Refusal};
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::io::{Refused, Reply, Request as Ask};
 use serde::Deserialize;
@@ -37,7 +37,14 @@ impl App {
             Order::Maintenance { on } => Command::Maintenance(on),
             Order::Manage { group, on } => Command::Manage(self.group_id(&group)?, on),
             Order::Cleanup { group } => Command::Cleanup(self.group_id(&group)?),
-            Order::Drain { server, on } => Command::Mark(self.real_server(&server, on)?.mark(), on),
+            Order::Drain { server, on } => {
+                let command = Command::Mark(self.real_server(&server, on)?.mark(), on);
+                // The engine and its log know only the mark.
+                let verb = if on { "drain" } else { "enable" };
+                let text = format!("operator {operator}: {verb} the real server {server}");
+                self.node.note(Level::Info, api::EventKind::Command, &text).await;
+                command
+            }
             Order::TakeoverAnyway => Command::TakeoverAnyway,
             Order::Adopt { hash } => Command::Adopt(file_hash(&hash)?),
             Order::Reload { group } => {
