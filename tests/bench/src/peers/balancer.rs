@@ -18,8 +18,6 @@ use crate::figures::{Outages, share};
 /// The example for real machines, with an echo service instead of FTP, and with a proxy.
 const CLUSTER: Cluster = DIRECTORS.with(&[
     ("profile = \"lab\"", "profile = \"prompt\""),
-    // keepalived has none on the inner LAN either.
-    ("forward = true", "heartbeat = \"none\"\nforward = true"),
     ("port = 21\nprotocol = \"ftp\"", "port = 7000"),
     (
         "[[group]]",
