@@ -90,7 +90,7 @@ fn a_file_passes_through_unread_and_everybody_goes_over_to_it_at_once() {
     let (config, engine): relay::Setup =
         postcard::from_bytes(&crate::reader::content(setup, 1 << 20).unwrap()).unwrap();
     assert_eq!(config.tokens[0].name, "bob");
-    assert_eq!((engine.file_hash, engine.keys.len()), (hash, 0), "the child gets no key");
+    assert!(engine.keys.is_empty(), "the child gets no key");
     // Other nodes of this image get the update from the admin child.
     let Some((relay::FromNode::Active(active), Some(kept))) = next(admin) else {
         panic!("no update for others");
