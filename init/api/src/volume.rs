@@ -251,7 +251,9 @@ impl Volume {
         all.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"))
     }
 
-    fn usage_concern(&self) -> Option<String> {
+    /// What only the node that has it mounted can know.
+    #[must_use]
+    pub fn usage_concern(&self) -> Option<String> {
         let (name, used) = (&self.name, self.used_percent?);
         if used >= io::Usage::FULL {
             let free = Bytes(self.free?);

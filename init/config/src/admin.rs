@@ -77,7 +77,7 @@ impl Tls {
                 );
         }
         Tls {
-            place: mode.as_ref().map_or(table.clone(), Spanned::span),
+            place: mode.as_ref().map_or(table.clone(), Text::span),
             mode: value(sink, mode).unwrap_or_default(),
             directory: directory.map_or("tls".into(), Spanned::into_inner),
             certificates: Vec::new(),

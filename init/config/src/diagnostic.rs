@@ -143,6 +143,12 @@ impl Located for Range<usize> {
     }
 }
 
+impl<T> Located for crate::value::Text<T> {
+    fn span(&self) -> Range<usize> {
+        Self::span(self)
+    }
+}
+
 impl<T> Located for Spanned<T> {
     fn span(&self) -> Range<usize> {
         Spanned::span(self)

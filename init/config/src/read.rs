@@ -10,7 +10,7 @@ use core::ops::Range;
 use serde::Deserialize;
 use serde::de::{Deserializer, Visitor};
 use toml::Spanned;
-use toml::de::{DeTable, DeValue, ValueDeserializer};
+use toml::de::{DeTable, DeValue, Error, ValueDeserializer};
 
 use crate::diagnostic::{Located, Severity, Sink};
 use crate::entry::Entry;
@@ -346,9 +346,28 @@ impl<'a> Table<'a> {
         sink: &mut Sink<'_>,
         inner: &[&str],
     ) -> Option<Entry<(T, U)>> {
+        let mut values = None;
+        let mut read = |own, shared| match (T::deserialize(own), U::deserialize(shared)) {
+            (Ok(own), Ok(shared)) => {
+                values = Some((own, shared));
+                [None, None]
+            }
+            (own, shared) => [own.err(), shared.err()],
+        };
+        let Entry { span, keys, value: () } =
+            self.split(sink, [&fields::<T>(), &fields::<U>(), inner], &mut read);
+        Some(Entry { span, keys, value: values? })
+    }
+
+    /// The part of that which is the same for all types. `read` gets the keys of each.
+    fn split(
+        self,
+        sink: &mut Sink<'_>,
+        [own, shared, inner]: [&[&str]; 3],
+        read: &mut dyn FnMut(ValueDeserializer<'a>, ValueDeserializer<'a>) -> [Option<Error>; 2],
+    ) -> Entry<()> {
         let Self { header, span, keys } = self;
-        let own = fields::<T>();
-        let known = [&own[..], &fields::<U>()].concat();
+        let known = [own, shared].concat();
         let (keys, strange): (Vec<_>, Vec<_>) =
             keys.into_iter().partition(|(key, _)| known.contains(&key.get_ref().as_ref()));
         let all = [&known, inner].concat();
@@ -366,25 +385,20 @@ impl<'a> Table<'a> {
             let keys = DeValue::Table(keys.into_iter().collect());
             ValueDeserializer::from(Spanned::new(span.clone(), keys))
         };
-        let errors = match (T::deserialize(table(own)), U::deserialize(table(shared))) {
-            (Ok(own), Ok(shared)) => {
-                let value = (own, shared);
-                return Some(Entry { span, keys: places, value });
-            }
-            (own, shared) => [own.err(), shared.err()],
-        };
-        let position = |error: &toml::de::Error| {
+        let position = |error: &Error| {
             let at = error.span().unwrap_or_else(|| span.clone());
             let inside =
                 |(_, place): &(_, Range<usize>)| place.start <= at.start && at.end <= place.end;
             places.iter().position(inside).unwrap_or(places.len())
         };
-        let error = errors.into_iter().flatten().min_by_key(position)?;
+        let first = read(table(own), table(shared)).into_iter().flatten().min_by_key(position);
         // A misspelt key explains a missing one, and was just reported with a suggestion.
-        if strange.is_empty() || !error.message().starts_with("missing field") {
+        let is_news =
+            |error: &Error| strange.is_empty() || !error.message().starts_with("missing field");
+        if let Some(error) = first.filter(is_news) {
             hints::wrong_type(sink, &error, header, &span, &places);
         }
-        None
+        Entry { span, keys: places, value: () }
     }
 }
 

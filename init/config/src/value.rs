@@ -6,21 +6,40 @@
 //! that one run reports all of them.
 
 use core::fmt;
-use core::marker::PhantomData;
 use core::net::IpAddr;
+use core::ops::Range;
 use core::str::FromStr;
 use core::time::Duration;
 
 use kodo_engine::config::{SCORES, Score};
 use kodo_engine::limits;
-use serde::de::{Deserialize, Deserializer, Error, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, Unexpected};
 use toml::Spanned;
 
 use crate::cluster::{Affinity, Cidr, Mac, PciAddress, Worth};
 use crate::time;
 
 /// A value written as a string, with its place in the file.
-pub(crate) type Text<T> = Spanned<Parsed<T>>;
+#[derive(Clone, Debug)]
+pub(crate) struct Text<T>(Spanned<Parsed<T>>);
+
+impl<T> Text<T> {
+    pub(crate) fn new(span: Range<usize>, parsed: Parsed<T>) -> Text<T> {
+        Text(Spanned::new(span, parsed))
+    }
+
+    pub(crate) fn span(&self) -> Range<usize> {
+        self.0.span()
+    }
+
+    pub(crate) fn get_ref(&self) -> &Parsed<T> {
+        self.0.get_ref()
+    }
+
+    pub(crate) fn into_inner(self) -> Parsed<T> {
+        self.0.into_inner()
+    }
+}
 
 /// The parsed value, or the reason why it could not be parsed.
 #[derive(Clone, Debug)]
@@ -53,25 +72,42 @@ pub(crate) trait Parse: Sized {
     }
 }
 
-impl<'de, T: Parse> Deserialize<'de> for Parsed<T> {
+/// A value before its key's type is known. Reading every [`Text`] through this one type keeps the
+/// node's program small.
+enum Scalar {
+    Word(String),
+    Number(i64),
+    Other(Unexpected<'static>),
+}
+
+impl<'de> Deserialize<'de> for Scalar {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Reader<T>(PhantomData<T>);
-        impl<T: Parse> Visitor<'_> for Reader<T> {
-            type Value = Parsed<T>;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(T::WHAT)
-            }
-            fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
-                Ok(Parsed(T::parse(text)))
-            }
-            fn visit_i64<E: Error>(self, number: i64) -> Result<Self::Value, E> {
-                match T::number(number) {
-                    Some(read) => Ok(Parsed(read)),
-                    None => Err(E::invalid_type(serde::de::Unexpected::Signed(number), &self)),
-                }
-            }
-        }
-        deserializer.deserialize_any(Reader(PhantomData))
+        Ok(match toml::Value::deserialize(deserializer)? {
+            toml::Value::String(word) => Scalar::Word(word),
+            toml::Value::Integer(number) => Scalar::Number(number),
+            toml::Value::Float(number) => Scalar::Other(Unexpected::Float(number)),
+            toml::Value::Boolean(yes) => Scalar::Other(Unexpected::Bool(yes)),
+            toml::Value::Array(_) => Scalar::Other(Unexpected::Seq),
+            toml::Value::Table(_) | toml::Value::Datetime(_) => Scalar::Other(Unexpected::Map),
+        })
+    }
+}
+
+#[inline(never)]
+fn scalar<'de, D: Deserializer<'de>>(from: D) -> Result<Spanned<Scalar>, D::Error> {
+    Spanned::deserialize(from)
+}
+
+impl<'de, T: Parse> Deserialize<'de> for Text<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let read = scalar(deserializer)?;
+        let parsed = match read.get_ref() {
+            Scalar::Word(word) => Ok(T::parse(word)),
+            Scalar::Number(number) => T::number(*number).ok_or(Unexpected::Signed(*number)),
+            Scalar::Other(other) => Err(*other),
+        };
+        let parsed = parsed.map_err(|other| Error::invalid_type(other, &T::WHAT))?;
+        Ok(Text::new(read.span(), Parsed(parsed)))
     }
 }
 

@@ -297,6 +297,16 @@ impl Codec {
     /// # Errors
     /// [`Reject::Malformed`], [`Reject::OtherCluster`] or [`Reject::Forged`].
     pub fn open(&self, bytes: &[u8]) -> Result<Beat, Reject> {
+        self.open_in(bytes, &mut None).cloned()
+    }
+
+    /// The same without moving the result: a [`Beat`] has room for the largest cluster, and
+    /// copying that costs more than decoding a pair's heartbeat.
+    pub(crate) fn open_in<'a>(
+        &self,
+        bytes: &[u8],
+        place: &'a mut Option<Beat>,
+    ) -> Result<&'a Beat, Reject> {
         if bytes.len() < HEADER + MAC || bytes.len() > limits::HEARTBEAT || bytes[0] != VERSION {
             return Err(Reject::Malformed);
         }
@@ -307,8 +317,8 @@ impl Codec {
         if !self.is_authentic(signed, tag) {
             return Err(Reject::Forged);
         }
-        let beat = decode(&signed[HEADER..]).ok_or(Reject::Malformed)?;
-        if self.valid(&beat) { Ok(beat) } else { Err(Reject::Malformed) }
+        let beat = decode(&signed[HEADER..], place).ok_or(Reject::Malformed)?;
+        if self.valid(beat) { Ok(beat) } else { Err(Reject::Malformed) }
     }
 
     /// The id of this cluster.
@@ -389,7 +399,7 @@ pub fn read_unverified(bytes: &[u8]) -> Option<(u32, Beat)> {
     let body = bytes.strip_prefix(&[VERSION])?;
     let (cluster_id, rest) = body.split_first_chunk()?;
     let (signed, _) = rest.split_last_chunk::<MAC>()?;
-    Some((u32::from_le_bytes(*cluster_id), decode(signed)?))
+    Some((u32::from_le_bytes(*cluster_id), decode(signed, &mut None)?.clone()))
 }
 
 /// The key padded with zeroes to a block, as RFC 2104 pads it.
@@ -410,9 +420,9 @@ pub(crate) fn append<T: Serialize>(bytes: &mut [u8], end: &mut usize, value: &T)
     }
 }
 
-fn decode(body: &[u8]) -> Option<Beat> {
+fn decode<'a>(body: &[u8], place: &'a mut Option<Beat>) -> Option<&'a Beat> {
     let (core, rest) = postcard::take_from_bytes::<Core>(body).ok()?;
-    let mut beat = Beat { core, hears: Vec::new(), registers: Vec::new() };
+    let beat = place.insert(Beat { core, hears: Vec::new(), registers: Vec::new() });
     let (count, mut rest) = rest.split_first()?;
     for _ in 0..*count {
         let (echo, after) = postcard::take_from_bytes(rest).ok()?;

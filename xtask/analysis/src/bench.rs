@@ -72,6 +72,9 @@ enum What {
         /// Seconds of each run of wrk
         #[arg(long, default_value = "3")]
         seconds: NonZeroUsize,
+        /// Milliseconds between two heartbeats of both pairs
+        #[arg(long, default_value = "100")]
+        heartbeat: u64,
     },
     /// Cost of a mirrored volume: writes, takeover, resync, and the stall when the standby dies
     Volumes {
@@ -144,8 +147,9 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         What::Quiet { ref from, pairs, minutes, ref load } => {
             show("quiet", &bench::quiet(Watch { from, pairs, minutes, loads: load }, tell))
         }
-        What::Balancer { times, seconds } => {
-            show("balancer", &bench::balancer(times.get(), seconds.get(), tell)?)
+        What::Balancer { times, seconds, heartbeat } => {
+            let beat = std::time::Duration::from_millis(heartbeat);
+            show("balancer", &bench::balancer(times.get(), seconds.get(), beat, tell)?)
         }
         What::Volumes { times } => show("volumes", &bench::volumes(times, tell)),
         What::Gate { rounds } => show("gate", &bench::gate(rounds, tell)?),

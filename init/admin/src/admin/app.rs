@@ -120,6 +120,10 @@ impl App {
             Some(Clock { time_ms: now_ms(), synchronized: config.ntp.then_some(synchronized) });
         status.certificate_days = self.tls().map(|tls| tls.identity.days_left());
         api::judge(&mut status);
+        status.concerns.extend(lock(&self.reports).concerns());
+        if !status.concerns.is_empty() {
+            status.health = api::Health::Degraded;
+        }
         Ok(status)
     }
 }

@@ -72,6 +72,8 @@ const _: () = assert!(
 
 /// Time between two requests for a node's report and events, in a pair. It grows with the cluster.
 pub const REPORT: Duration = Duration::from_secs(2);
+/// How long a report describes the present: longer than the largest cluster needs for the next.
+pub const FRESH_MS: u64 = 20_000;
 /// Bytes of a report with the events of two nodes.
 pub const REPORT_BYTES: usize = 2 << 20;
 /// Events that are kept of each node in a cluster of up to four, and in a larger one.

@@ -55,6 +55,16 @@ impl Reports {
         })
     }
 
+    /// The troubles of volumes that other nodes have mounted.
+    pub(super) fn concerns(&self) -> Vec<String> {
+        let fresh = self.0.iter().filter(|(_, (_, at, _))| uptime_ms() < at + limits::FRESH_MS);
+        let volumes =
+            fresh.flat_map(|(node, (it, ..))| it.volumes.iter().map(move |it| (node, it)));
+        volumes
+            .filter_map(|(node, it)| Some(format!("{node} reports: {}", it.usage_concern()?)))
+            .collect()
+    }
+
     /// Adds the differences between the clocks to a status.
     pub(super) fn complete(&self, status: &mut api::Status) {
         for node in status.nodes.iter_mut().filter(|node| node.role != api::ClusterRole::Dead) {

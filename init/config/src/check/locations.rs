@@ -22,7 +22,7 @@ pub(crate) fn read(
     for Entry { span, value: raw, .. } in tables {
         let group = named(sink, raw.group, nodes, groups);
         let worth = take(sink, raw.score);
-        let both = raw.node.as_ref().map(Spanned::span);
+        let both = raw.node.as_ref().map(crate::value::Text::span);
         let both = both.zip(raw.nodes.as_ref().map(Spanned::span));
         if let Some((one, several)) = both {
             sink.error(several, "this location has both `node` and `nodes`")

@@ -157,7 +157,7 @@ fn delay(
     delay: Option<Text<Duration>>,
     known: bool,
 ) -> Option<Failback> {
-    let written = delay.as_ref().map(Spanned::span);
+    let written = delay.as_ref().map(Text::span);
     let time = at_least(sink, delay, "failback_delay", 0, 1_000)?;
     match (rule, written) {
         (raw::Failback::Delayed, None) => {

@@ -85,7 +85,7 @@ pub(crate) fn general(
 ) -> General {
     let (span, raw) = (table.span, table.value);
     let name = take(sink, raw.name).map(|name| Spanned::new(name.span(), name.into_inner().0));
-    let key = raw.key.as_ref().map(Spanned::span);
+    let key = raw.key.as_ref().map(Text::span);
     let keys = keys(sink, &Wanted::CLUSTER, &span, (raw.key, raw.key_file), load);
     if let Some(last) = raw.last_man_standing
         && *last.get_ref()
@@ -183,7 +183,7 @@ pub(crate) fn witness(
     let (span, raw) = (table.span, table.value);
     let address = take(sink, raw.address);
     let port = port(sink, raw.port, WITNESS_PORT, "write 5581, or omit `port`");
-    let written = raw.key.as_ref().map(Spanned::span);
+    let written = raw.key.as_ref().map(Text::span);
     let place = match (&raw.key, &raw.key_file) {
         (Some(key), _) => key.span(),
         (None, Some(file)) => file.span(),

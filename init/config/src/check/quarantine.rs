@@ -23,7 +23,7 @@ pub(crate) fn read(
     exits: Option<Spanned<u8>>,
     window: Option<Text<Duration>>,
 ) -> Option<Quarantine> {
-    let place = window.as_ref().map(Spanned::span);
+    let place = window.as_ref().map(Text::span);
     let time = match window {
         None => Some(WINDOW),
         Some(text) => take(sink, text).map(|time| bounded(sink, &time)),

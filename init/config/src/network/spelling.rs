@@ -69,7 +69,7 @@ impl<'de, One: Single, Item: Parse> Deserialize<'de> for OneOrList<One, Item> {
 pub(crate) fn items<T>(value: Spanned<OneOrList<Parsed<T>, T>>) -> Vec<Text<T>> {
     let span = value.span();
     match value.into_inner() {
-        OneOrList::One(one) => vec![Spanned::new(span, one)],
+        OneOrList::One(one) => vec![Text::new(span, one)],
         OneOrList::List(list) => list,
     }
 }

@@ -38,7 +38,8 @@ impl Engine {
     }
 
     fn hear(&mut self, now: Now, path: PathId, bytes: &[u8]) -> Result<NodeId, Reject> {
-        let opened = self.codec.open(bytes);
+        let mut place = None;
+        let opened = self.codec.open_in(bytes, &mut place);
         let beat = opened.inspect_err(|reject| self.report_reject(now, *reject, path))?;
         let known = self.config.paths.get(path.index());
         if known.is_none_or(|known| operator::tag(&known.name) != beat.core.path) {
@@ -46,9 +47,9 @@ impl Engine {
             return Err(Reject::WrongPath);
         }
         if beat.core.sender == self.config.me {
-            return Err(self.hear_own_name(now, path, &beat));
+            return Err(self.hear_own_name(now, path, beat));
         }
-        self.hear_peer(now, path, &beat)
+        self.hear_peer(now, path, beat)
     }
 
     /// A heartbeat is fresh if it echoes something that this node sent within deadtime.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kodo_qemu::{Lab, Mark, Options};
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::traffic::{Echo, Running, echo_server, web_server};
-use kodo_tests_lab::{Cluster, DIRECTORS, Story};
+use kodo_tests_lab::{DIRECTORS, Story, Variant};
 use serde::Serialize;
 
 use super::{ASKS, Result, SOON, answered_by, await_age, image, steady};
@@ -16,7 +16,7 @@ use crate::Report;
 use crate::figures::{Outages, share};
 
 /// The example for real machines, with an echo service instead of FTP, and with a proxy.
-const CLUSTER: Cluster = DIRECTORS.with(&[
+const CLUSTER: Variant = &[
     ("profile = \"lab\"", "profile = \"prompt\""),
     ("port = 21\nprotocol = \"ftp\"", "port = 7000"),
     (
@@ -29,10 +29,9 @@ route = [{ server = [{ address = "10.1.0.21:80" }, { address = "10.1.0.22:80" }]
 
 [[group]]"#,
     ),
-]);
+];
 const VIP: [u8; 4] = [192, 168, 0, 33];
 const MEMORY_MB: u32 = 320;
-const BEAT: Duration = Duration::from_millis(100);
 /// Established connections at each fault.
 const CONNECTIONS: usize = 100;
 /// Longer than the kernel collects new connections before it sends them to the standby.
@@ -63,26 +62,41 @@ struct BalancerReport {
 /// One running pair with its hosts.
 struct Bench<'a> {
     lab: &'a Lab,
+    beat: Duration,
     client: Host,
     /// Waits until a node can take over, after its boot or repair at a mark.
     ready: &'a dyn Fn(&str, Mark),
     _servers: [([Running; 2], Host); 2],
 }
 
-/// Measures both pairs in turn. Each run of wrk takes so many seconds.
-pub fn run(times: usize, seconds: usize, mut tell: impl FnMut(&str)) -> Result<impl Report> {
+/// Measures both pairs in turn. Each run of wrk takes so many seconds, and both send a heartbeat
+/// every `beat`.
+pub fn run(
+    times: usize,
+    seconds: usize,
+    beat: Duration,
+    mut tell: impl FnMut(&str),
+) -> Result<impl Report> {
     hosts::obstacle().map_or(Ok(()), Err)?;
     Command::new("wrk").output().map_err(|error| format!("cannot run wrk: {error}; install it"))?;
     let hardware = |options: &mut Options| {
         (options.memory_mb, options.probe.every, options.probe.balanced) = (MEMORY_MB, ASKS, true);
     };
     tell("images");
-    let peer = image::directors(CLUSTER, BEAT)?;
+    // The proportions of the profile `prompt`.
+    let ms = beat.as_millis();
+    let timing = format!(
+        "[timing]\nkeepalive = \"{ms}ms\"\ndeadtime = \"{}ms\"\n\n[watchdog]",
+        ms * 215 / 100
+    );
+    let cluster = DIRECTORS.with([CLUSTER, &[("[watchdog]", timing.leak())]].concat().leak());
+    let peer = image::directors(cluster, beat)?;
     // A story raises this thread's priority. It comes first, so that both pairs run with that.
-    let story = Story::dark_on(CLUSTER, hardware);
+    let story = Story::dark_on(cluster, hardware);
     let options = story.lab.options().clone();
-    let kodo = Bench::new(&story.lab, &|_, _| story.settled())
-        .measure(times, seconds, |what| tell(&format!("kodo: {what}")));
+    let kodo =
+        Bench::new(&story.lab, beat, &|_, _| story.settled())
+            .measure(times, seconds, |what| tell(&format!("kodo: {what}")));
     story.measured();
     let kodo = kodo?;
     let lab = Lab::with(peer, Options { qemu_args: Vec::new(), ..options })?;
@@ -91,12 +105,12 @@ pub fn run(times: usize, seconds: usize, mut tell: impl FnMut(&str)) -> Result<i
         line.unwrap_or_else(|error| panic!("{error}"));
     };
     let tell = |what: &str| tell(&format!("keepalived: {what}"));
-    let keepalived = Bench::new(&lab, &ready).measure(times, seconds, tell)?;
+    let keepalived = Bench::new(&lab, beat, &ready).measure(times, seconds, tell)?;
     Ok(BalancerReport { keepalived, kodo })
 }
 
 impl<'a> Bench<'a> {
-    fn new(lab: &'a Lab, ready: &'a dyn Fn(&str, Mark)) -> Self {
+    fn new(lab: &'a Lab, beat: Duration, ready: &'a dyn Fn(&str, Mark)) -> Self {
         let client = Host::join(lab, "lan", "wrk", &["192.168.0.50/24"]);
         client.sysctl("ipv4/ip_local_port_range", "1024 65535");
         let server = |(name, address)| {
@@ -105,7 +119,7 @@ impl<'a> Bench<'a> {
             ([web_server(&host, 80, name), echo_server(&host, 7000, name)], host)
         };
         let servers = [("one", "10.1.0.21/24"), ("two", "10.1.0.22/24")].map(server);
-        Self { lab, client, ready, _servers: servers }
+        Self { lab, beat, client, ready, _servers: servers }
     }
 
     fn measure(&self, times: usize, seconds: usize, mut tell: impl FnMut(&str)) -> Result<Side> {
@@ -120,7 +134,7 @@ impl<'a> Bench<'a> {
         for n in 0..times {
             tell(&format!("power loss, {} of {times}", n + 1));
             // An outage depends on the age of the last heartbeat. Chance would spread few badly.
-            self.power_loss(&mut side, BEAT.mul_f64((n as f64 + 0.5) / times as f64))?;
+            self.power_loss(&mut side, self.beat.mul_f64((n as f64 + 0.5) / times as f64))?;
         }
         let active = answered_by(lab, |_| true);
         lab.hold_questions(true);
@@ -160,7 +174,7 @@ impl<'a> Bench<'a> {
         let mut connections = open();
         std::thread::sleep(BATCH);
         let active = answered_by(lab, |_| true);
-        await_age(lab, &active, &format!("lan-{active}"), age, BEAT);
+        await_age(lab, &active, &format!("lan-{active}"), age, self.beat);
         let before = lab.mark();
         lab.power_off(&active)?;
         answered_by(lab, |node| node != active);

@@ -193,7 +193,7 @@ fn duration(
     default: u64,
 ) -> Option<Duration> {
     const LONGEST: Duration = Duration::from_secs(576 * 3600);
-    let place = text.as_ref().map(Spanned::span);
+    let place = text.as_ref().map(Text::span);
     let time = at_least(sink, text, key, default, 100)?;
     if let Some(place) = place.filter(|_| time > LONGEST) {
         sink.error(place, format!("`{key}` is too long")).help("write 576h or less");

@@ -97,7 +97,7 @@ pub(crate) fn add(
         );
         let first_vip = kinds.iter().position(|member| matches!(member, Some(Member::Vip(_))));
         let at = first_vip.filter(|_| !everywhere).unwrap_or(0);
-        group.members.get_mut().insert(at, Spanned::new(place, Parsed(Ok(called))));
+        group.members.get_mut().insert(at, Text::new(place, Parsed(Ok(called))));
     }
 }
 

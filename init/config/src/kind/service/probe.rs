@@ -175,7 +175,7 @@ fn kind(
     written: &[(&str, Range<usize>)],
     table: Table,
 ) -> ProbeKind {
-    let place = kinds.iter().flatten().next().map_or(0..0, Spanned::span);
+    let place = kinds.iter().flatten().next().map_or(0..0, Text::span);
     let [named, advice] = kinds.map(|kind| value(sink, kind));
     let implied = written.first().map(|(word, _)| match *word {
         "command" => ProbeWord::Exec,
