@@ -84,6 +84,11 @@ impl Watchdog {
 /// The disk's id in QEMU, for throttling.
 pub(crate) const DISK: &str = "disk";
 
+/// Keeps an emulated kernel from using `cmpxchg16b`. QEMU 7.2 can leave garbage in the flags after
+/// that instruction, and an interrupt just then ends in a double fault. The processor model keeps
+/// the feature, because HAProxy needs it.
+const NO_CMPXCHG16B: &str = " clearcpuid=141";
+
 /// The id of the n-th network card in QEMU, for `set_link`.
 pub(crate) fn nic_id(n: usize) -> String {
     format!("nic{n}")
@@ -120,7 +125,8 @@ pub(crate) fn arguments(ends: &MachineEnds, options: &Options) -> Vec<String> {
         };
         add("-kernel", &kernel.display().to_string());
         add("-initrd", &initrd.display().to_string());
-        add("-append", &node.append);
+        let append = if accel == Accel::Tcg { NO_CMPXCHG16B } else { "" };
+        add("-append", &[&node.append, append].concat());
     }
     for (n, nic) in ends.nics.iter().enumerate() {
         let (path, mac) = (escape(&nic.path), nic.mac);
@@ -209,7 +215,7 @@ mod tests {
         for part in [
             "-machine q35,accel=tcg",
             "-m 128",
-            "-kernel /v -initrd /j -append console=ttyS0",
+            "-kernel /v -initrd /j -append console=ttyS0 clearcpuid=141",
             "-netdev stream,id=net0,server=off,addr.type=unix,addr.path=/s/a,,b",
             "-device e1000,id=nic1,netdev=net1,mac=02:00:00:00:00:01,romfile=,addr=05.0",
             "-serial chardev:ser0 -serial null",
