@@ -151,8 +151,8 @@ pub(crate) enum Command {
     Status(observe::status::Asked),
     /// Show the events of all nodes, a service's output, or the kernel's log.
     ///
-    /// Times are UTC. Each node keeps its newest 1,024 events, and 256 of each other node and
-    /// earlier boot, so the events of a dead or rebooted node are included.
+    /// Times are UTC. Each node keeps its newest 1,024 events, and copies of those of other nodes
+    /// and earlier boots, so the events of a dead or rebooted node are included.
     Log(observe::log::Log),
     /// Show the last failover: its cause and each step, from the events of all nodes.
     Timeline(observe::timeline::Timeline),

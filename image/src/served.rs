@@ -69,7 +69,7 @@ fn certificate(path: &Path) -> Result<Identity> {
 
 /// A wrong regular expression would keep HAProxy from starting.
 fn regexes(proxy: &Proxy) -> Result<()> {
-    for regex in proxy.routes.iter().flat_map(|route| route.regexes()) {
+    for regex in proxy.routes.iter().flat_map(kodo_config::cluster::ProxyRoute::regexes) {
         regex_lite::Regex::new(regex).map_err(|why| {
             Error::new(format!("cannot use the regular expression {regex:?}"))
                 .because(why)

@@ -78,7 +78,10 @@ pub(crate) fn run(asked: &Log, access: &Access) -> Result<(), Error> {
     let all = reader.read()?;
     let skipped = asked.lines.map_or(0, |lines| all.len().saturating_sub(lines));
     print(&all[skipped..].concat())?;
-    while asked.follow {
+    if !asked.follow {
+        return Ok(());
+    }
+    loop {
         sleep(FOLLOW);
         match reader.read() {
             Ok(lines) => print(&lines.concat())?,
@@ -87,7 +90,6 @@ pub(crate) fn run(asked: &Log, access: &Access) -> Result<(), Error> {
             Err(failure) => return Err(failure.into()),
         }
     }
-    Ok(())
 }
 
 impl Reader<'_> {

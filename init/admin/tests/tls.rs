@@ -21,10 +21,10 @@ fn statuses(mode: TlsMode) -> [String; 3] {
     let child = Child::configured(
         |config| {
             (config.tls, config.certificate) =
-                (mode, (mode != TlsMode::Off).then_some(Password(pem)))
+                (mode, (mode != TlsMode::Off).then_some(Password(pem)));
         },
         |pid1, asks| {
-            child::serve(&pid1, &asks, |_| Some(Reply::Ok { nodes: 2, disks: NodeSet::EMPTY }))
+            child::serve(&pid1, &asks, |_| Some(Reply::Ok { nodes: 2, disks: NodeSet::EMPTY }));
         },
     );
     let curl = |scheme: &str, method: &str, path: &str| {

@@ -112,7 +112,7 @@ fn nodes(text: &mut Text, status: &Status) {
     text.family("path_up", "Whether heartbeats pass a path to a node in both directions.");
     for node in &status.nodes {
         node.paths.iter().for_each(|it| {
-            text.flag(&[("node", &node.name), ("path", &it.name)], it.state == PathState::Up)
+            text.flag(&[("node", &node.name), ("path", &it.name)], it.state == PathState::Up);
         });
     }
 }
@@ -126,7 +126,10 @@ fn groups(
     text.family("group_running", "Whether all of a group runs on a node.");
     for group in &status.groups {
         status.nodes.iter().for_each(|it| {
-            text.flag(&[("group", &group.name), ("node", &it.name)], group.nodes.contains(&it.name))
+            text.flag(
+                &[("group", &group.name), ("node", &it.name)],
+                group.nodes.contains(&it.name),
+            );
         });
     }
     text.family("group_failures", "The failures of a group that count on this node.");
@@ -175,7 +178,7 @@ fn balancers(text: &mut Text, status: &Status) {
     ];
     for ([balancer, address], server) in servers() {
         states.iter().for_each(|(word, state)| {
-            text.flag(&[balancer, address, ("state", word)], server.state == *state)
+            text.flag(&[balancer, address, ("state", word)], server.state == *state);
         });
     }
     text.family("server_weight", "The weight of a real server.");
