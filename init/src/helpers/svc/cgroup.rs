@@ -1,7 +1,7 @@
 //! cgroup v2: one directory for each service and child, with common limits and a common kill.
 //!
-//! Owns the layout `/sys/fs/cgroup/{services,children}/NAME` and the limits. PID 1 and the helpers
-//! stay in the root, which has no limits.
+//! Owns the layout `/sys/fs/cgroup/{services,children,listeners}/NAME` and the limits. PID 1 and
+//! the helpers stay in the root, which has no limits.
 
 use std::fmt::Display;
 use std::fs::{self, File};
@@ -20,7 +20,7 @@ const CHILD: Bounds = Bounds { memory: Some(32 << 20), pids: 32, cpu: None };
 /// Limits of the reader, which has an update and the parts made from it in memory.
 const READER: Bounds = Bounds { memory: Some(64 << 20), ..CHILD };
 
-/// The two branches below the root of the hierarchy.
+/// The branches below the root of the hierarchy.
 #[derive(Clone, Debug)]
 pub(super) struct Tree {
     root: PathBuf,
@@ -57,10 +57,15 @@ impl Tree {
         self.root.join("children")
     }
 
-    /// Makes the two branches and enables the controllers that the kernel has.
+    /// For the children that anybody on the network can keep busy.
+    fn listeners(&self) -> PathBuf {
+        self.root.join("listeners")
+    }
+
+    /// Makes the branches and enables the controllers that the kernel has.
     pub(super) fn prepare(&self) -> Result<()> {
         let mut missing = None;
-        for directory in [self.root.clone(), self.services(), self.children()] {
+        for directory in [self.root.clone(), self.services(), self.children(), self.listeners()] {
             fs::create_dir_all(&directory)?;
             for controller in ["+cpu", "+memory", "+pids"] {
                 if let Err(error) = fs::write(directory.join("cgroup.subtree_control"), controller)
@@ -76,6 +81,8 @@ impl Tree {
         // On a busy processor, services get the smaller share: else the log would lag by seconds.
         // `nice` has no effect between cgroups.
         limit(&self.children(), "cpu.weight", 400)?;
+        // A flood of requests must not make a service miss its health checks. Services have 100.
+        limit(&self.listeners(), "cpu.weight", 25)?;
         missing.map_or(Ok(()), Err)
     }
 
@@ -83,7 +90,11 @@ impl Tree {
         let (branch, bounds) = match whose {
             Whose::Service(bounds) => (self.services(), bounds),
             Whose::Child(Child::Reader) => (self.children(), READER),
-            Whose::Child(child) => (self.children(), Bounds { pids: child.processes(), ..CHILD }),
+            Whose::Child(child) => {
+                let listens = matches!(child, Child::Admin | Child::Boot | Child::Notify);
+                let branch = if listens { self.listeners() } else { self.children() };
+                (branch, Bounds { pids: child.processes(), ..CHILD })
+            }
         };
         let directory = branch.join(name);
         fs::create_dir_all(&directory)?;

@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, UNIX_EPOCH};
 
+use kodo_image::program::Programs;
+use kodo_image::progress::Silent;
+use kodo_program::Effort;
 use kodo_qemu::Mark;
 use kodo_tests_lab::hosts::{Host, obstacle};
 use kodo_tests_lab::{Desk, PAIR, Story, TOKEN, Variant, command, disk, released};
@@ -157,10 +160,12 @@ fn with_tls_required_no_token_is_on_the_wire() {
 fn the_command_of_the_previous_release_operates_these_nodes() {
     let tree = released("96f91c0").ancestors().nth(3).map(PathBuf::from).expect("its checkout");
     let mut build = kodo_program::cargo();
-    build
-        .current_dir(&tree)
-        .env_remove("CARGO_TARGET_DIR")
-        .args(["build", "--quiet", "--bin", "kodo"]);
+    build.current_dir(&tree).env_remove("CARGO_TARGET_DIR").args([
+        "build",
+        "--quiet",
+        "--package",
+        "kodo",
+    ]);
     assert!(build.status().expect("cargo").success());
     let (story, desk) = (Story::of(PAIR), Desk::new("previous", PAIR));
     let file = desk.file(&[(OFF, ""), ("migration_threshold = 3", "migration_threshold = 4")], "");
@@ -241,6 +246,8 @@ fn slow_connections_and_random_requests_delay_no_heartbeat() {
     assert_eq!(slow.len(), 1000);
     done(&story, &["status"]);
     let under_load = story.waits("its memory", SOON, |_| available());
+    // Anybody on the network can do this much, so it must cost no client a request.
+    story.undisturbed("node1", before);
 
     let mut fuzzer = Command::new(kodo_tests_lab::python_program("schemathesis"));
     fuzzer
@@ -276,6 +283,17 @@ fn slow_connections_and_random_requests_delay_no_heartbeat() {
     for node in story.nodes() {
         assert!(events(&story, &node).iter().all(|it| it["kind"] != "node-late"));
     }
-    story.undisturbed("node1", before);
+    assert_eq!(story.takeovers(before), [""; 0]);
     story.measured();
+}
+
+#[test]
+fn the_program_of_a_node_has_at_most_7_mb() {
+    if Effort::from_environment() == Effort::Quick {
+        return kodo_tests_skip::skip("the quick build is larger");
+    }
+    let program = Programs::checkout(Path::new(ROOT).canonicalize().expect("the checkout"))
+        .node(&mut Silent)
+        .expect("the program");
+    assert!(program.len() <= 7_000_000, "{} bytes", program.len());
 }
