@@ -1,10 +1,11 @@
 //! `kodo balancer`: shows the real servers, and drains or enables one.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use kodo_api::{Balancer, Server, ServerState, Status};
+use kodo_api::{Balancer, ClusterRole, Server, ServerState, Status};
 use kodo_config::cluster::Endpoint;
 
 use crate::client::Client;
@@ -25,45 +26,77 @@ pub(crate) struct Asked {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Action {
     /// Send a real server no new clients, in all balancers. It keeps its connections.
+    #[command(alias = "disable")]
     Drain {
         /// Its address; with a port for the balancers of that port only.
         server: String,
     },
     /// Undo `drain`.
     Enable {
-        /// Its address, as it was drained.
+        /// Its address; with a port if only that port was drained.
         server: String,
     },
 }
 
-/// Waits until the node's balancers show a drain or its end, and prints the server's states.
-pub(crate) fn confirm(client: &Client, server: &str, drained: bool) -> Result<(), Error> {
+/// The regular servers that an address means, with or without a port, each with its balancer.
+fn meant<'s>(status: &'s Status, server: &str) -> impl Iterator<Item = (&'s Balancer, &'s Server)> {
     let wanted = Endpoint::read(server);
-    let is_meant = |it: &&Server| {
+    let all = status.balancers.iter().flat_map(|it| it.servers.iter().map(move |one| (it, one)));
+    all.filter(move |(_, it)| {
         let both = wanted.zip(Endpoint::read(&it.address));
         !it.emergency
             && both.is_some_and(|(wanted, it)| {
                 wanted == it || (wanted.port.is_none() && wanted.address == it.address)
             })
-    };
-    let shown = client.watch(LOOK, PATIENCE, |status| {
+    })
+}
+
+/// The single ports of an address that are drained, perhaps each by a command of its own.
+pub(crate) fn drained_ports(status: &Status, server: &str) -> BTreeSet<String> {
+    meant(status, server)
+        .filter(|(balancer, it)| !balancer.proxy && it.state != ServerState::Up)
+        .map(|(_, it)| it.address.clone())
+        .filter(|address| address != server)
+        .collect()
+}
+
+/// Waits until the node's balancers show a drain or its end, and prints the server's states.
+pub(crate) fn confirm(client: &Client, server: &str, drained: bool) -> Result<(), Error> {
+    let old = if drained { ServerState::Up } else { ServerState::Drained };
+    let status = client.watch(LOOK, PATIENCE, |status| {
         let status = status.ok_or("no node answers")?;
-        let balancers = status.balancers.iter().filter(|it| !it.proxy);
-        let all: Vec<_> = balancers
-            .flat_map(|it| it.servers.iter().filter(is_meant).map(move |server| (it, server)))
-            .collect();
-        let old = if drained { ServerState::Up } else { ServerState::Drained };
-        match all.iter().find(|(_, server)| server.state == old && server.weight > 0) {
-            Some((balancer, server)) => {
-                Err(format!("waiting for the change of {} in {}", server.address, balancer.name))
-            }
-            None => Ok(table(
-                all.iter().map(|(it, server)| [vec![it.name.clone()], row(server)].concat()),
-            )),
-        }
+        let waits = meant(&status, server)
+            .find(|(balancer, it)| !balancer.proxy && it.state == old && it.weight > 0)
+            .map(|(balancer, it)| {
+                format!("waiting for the change of {} in {}", it.address, balancer.name)
+            });
+        waits.map_or(Ok(status), Err)
     })?;
-    let hint = "try: kodo balancer; enable a server in the form in which it was drained, with or without its port";
-    print(&shown.map_err(|why| Error::Refused(format!("gave up {why}\n  {hint}")))?)
+    let hint =
+        "try: kodo balancer; a server that was drained without a port is enabled without one";
+    let status = status.map_err(|why| Error::Refused(format!("gave up {why}\n  {hint}")))?;
+    let all = || meant(&status, server);
+    print(&table(all().map(|(it, server)| [vec![it.name.clone()], row(server)].concat())))?;
+    for (balancer, _) in all().filter(|(it, _)| serves_nobody(it)) {
+        print(&format!("warning: {} has no server that takes clients\n", balancer.name))?;
+    }
+    if drained { check_proxies(&status, server) } else { Ok(()) }
+}
+
+/// A drain does not reach proxies, so it is no success while one may use the server.
+fn check_proxies(status: &Status, server: &str) -> Result<(), Error> {
+    match meant(status, server).find(|(route, it)| route.proxy && it.weight > 0) {
+        Some((route, it)) => Err(Error::Refused(format!(
+            "{} is NOT drained in the proxy {}\n  try: give it `weight = 0` there, and run `kodo apply`",
+            it.address, route.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Whether every server of a balancer is down or drained, the emergency server too.
+pub(crate) fn serves_nobody(balancer: &Balancer) -> bool {
+    balancer.servers.iter().all(|it| matches!(it.state, ServerState::Down | ServerState::Drained))
 }
 
 fn state(server: &Server) -> &'static str {
@@ -99,7 +132,8 @@ pub(crate) fn show(status: &Status) -> String {
         let _ = writeln!(out, "  {name}   {address} ({method})   {place}");
         out.extend(table(servers.iter().map(row)).lines().map(|line| format!("  {line}\n")));
     }
-    for (node, table) in status.nodes.iter().filter_map(|node| Some((&node.name, node.table?))) {
+    let alive = status.nodes.iter().filter(|node| node.role != ClusterRole::Dead);
+    for (node, table) in alive.filter_map(|node| Some((&node.name, node.table?))) {
         let _ = match table.complete {
             true => writeln!(out, "  {node} knows {} connections", table.connections),
             false => writeln!(out, "  {node} LACKS THE CONNECTION TABLE"),

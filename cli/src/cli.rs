@@ -246,7 +246,7 @@ pub(crate) enum Command {
     /// Show a volume on all nodes; compare, grow or repair it; export or import its files.
     #[command(after_help = crate::volume::EXAMPLES)]
     Volume(crate::volume::Asked),
-    /// Show the real servers of balancers and proxies; drain or enable one.
+    /// Show the real servers of balancers and proxies; drain or enable a balancer's server.
     ///
     /// Shows each server's state, weight and connections, and why it was removed. A drain survives
     /// a failover, like `standby`.

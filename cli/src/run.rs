@@ -182,7 +182,12 @@ fn balancer(access: &Access, action: Option<balancer::Action>) -> Result<(), Err
             return print(&format!("BALANCERS on {}\n{}", status.node, balancer::show(&status)));
         }
     };
-    let said = format!("{server} is {}", if on { "drained" } else { "enabled" });
+    if !on {
+        for server in balancer::drained_ports(&client.status()?, &server) {
+            client.order(&Order::Drain { server, on })?;
+        }
+    }
+    let said = format!("{server} is {} in all balancers", if on { "drained" } else { "enabled" });
     order(&client, &Order::Drain { server: server.clone(), on }, &said)?;
     balancer::confirm(&client, &server, on)
 }

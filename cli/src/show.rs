@@ -259,7 +259,7 @@ fn rejected(status: &Status) -> String {
         (c.stale, "stale"),
         (c.twin, "from a duplicate node"),
         (c.noise, "bytes of noise"),
-        (c.unsent, "unsent"),
+        (c.unsent, "that could not be sent"),
     ])
 }
 

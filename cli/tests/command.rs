@@ -436,3 +436,43 @@ fn simulate_asks_a_node_only_about_the_running_cluster() {
     assert_eq!(code(&kodo(&nobody(), &["simulate", file, "--running"])), 2);
     assert_eq!(code(&kodo(&nobody(), &["simulate", file])), 0);
 }
+
+/// A degraded status with 10.1.0.21:80 as the only server of a balancer, and of a proxy.
+fn balanced(state: &str) -> String {
+    let one = |name, proxy, state| {
+        format!(
+            r#"{{"name": "{name}", "proxy": {proxy}, "address": "", "method": "", "group": "www",
+            "servers": [{{"address": "10.1.0.21:80", "state": "{state}", "emergency": false,
+            "weight": 1, "connections": 0, "reason": ""}}]}}"#
+        )
+    };
+    let all =
+        format!("\"balancers\": [{}, {}],", one("shop", false, state), one("site.1", true, "up"));
+    HEALTHY.replace("healthy", "degraded").replace("\"nodes\"", &(all + "\"nodes\""))
+}
+
+#[test]
+fn a_drain_is_no_success_while_a_proxy_uses_the_server() {
+    let node = Node::new(&[(200, DONE), (200, &balanced("drained"))]);
+    let output = kodo(&node.address, &["balancer", "drain", "10.1.0.21"]);
+    assert_eq!(code(&output), 1);
+    assert!(err(&output).contains("NOT drained in the proxy site.1"), "{}", err(&output));
+    assert!(out(&output).contains("warning: shop has no server that takes clients"));
+}
+
+#[test]
+fn enabling_an_address_enables_each_of_its_ports() {
+    let (before, after) = (balanced("drained"), balanced("up"));
+    let node = Node::new(&[(200, &before), (200, DONE), (200, DONE), (200, &after)]);
+    assert_eq!(code(&kodo(&node.address, &["balancer", "enable", "10.1.0.21"])), 0);
+    let bodies = [(); 3].map(|()| node.was_asked().1);
+    assert!(bodies[1].contains("\"10.1.0.21:80\"") && bodies[2].contains("\"10.1.0.21\""));
+}
+
+#[test]
+fn a_balancer_without_a_server_is_critical() {
+    for (state, expected) in [("up", 1), ("down", 2), ("drained", 2)] {
+        let node = Node::new(&[(200, &balanced(state))]);
+        assert_eq!(code(&kodo(&node.address, &["status", "--nagios"])), expected, "{state}");
+    }
+}

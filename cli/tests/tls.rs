@@ -136,6 +136,8 @@ fn the_client_trusts_only_its_authority() {
     let server = Server::start(&site, "tls/node1.pem");
     assert!(server.status(&site).contains("HTTP status 418"));
     assert!(server.status(&other).contains("not from the authority"));
+    let nagios = format!("status --nagios --ca tls/authority.crt --node {}", server.1);
+    assert_eq!(other.kodo(&nagios).0, 3, "a wrong authority is no outage");
 }
 
 #[test]

@@ -20,7 +20,7 @@ const SCHEDULERS: &str = "rr wrr lc wlc lblc lblcr dh sh sed nq mh fo ovf twos";
 
 pub(crate) const FIREWALL_MARK: &str = "the packet filter that sets this mark is not in these \
     files: write a `[[balancer]]` with its VIP and a list in `port`";
-pub(crate) const NO_EQUIVALENT: &str = "this setting has no equivalent";
+pub(crate) const NO_EQUIVALENT: &str = "this setting is unknown, or has no equivalent";
 pub(crate) const NO_PROGRAM: &str = "a health check cannot run a program: a check of the port \
     stands in for it, marked REPLACE";
 

@@ -169,14 +169,15 @@ fn foreign(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
             let inside = rest.block.get_or_insert_default();
             inside.retain(|line| line.word(0) != "router_id");
             if !inside.is_empty() {
-                let why = "keepalived's mail, SNMP and tuning settings have no equivalent";
+                let why = "not imported; for alerts add `[[mail]]` or `[[snmp.trap]]` (docs/monitoring.md)";
                 draft.note(&block.place, &shown(&rest), why);
             }
         }
         "virtual_server" => virtual_server::read(draft, block, blocks),
         "real_server" => draft.lost(&block.place, &shown(block), "it is in no `virtual_server`"),
         other => {
-            let why = reason("keepalived.conf", other).unwrap_or("this setting has no equivalent");
+            let why = reason("keepalived.conf", other)
+                .unwrap_or("this setting is unknown, or has no equivalent");
             draft.note(&block.place, &shown(block), why);
         }
     }

@@ -72,15 +72,26 @@ pub(crate) enum Failure {
     Uncertain(Authority, String),
 }
 
+impl Failure {
+    /// Whether a node is up, but this command does not trust it.
+    pub(crate) fn is_wrong_authority(&self) -> bool {
+        matches!(self, Failure::Unreachable(tried) if tried.iter().any(|(_, why)| why == tls::WRONG_AUTHORITY))
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Failure::Unreachable(tried) => {
-                f.write_str("no node answered\n")?;
+                let (what, hint) = match self.is_wrong_authority() {
+                    true => ("no trusted node answered", "--ca with the cluster's authority.crt"),
+                    false => ("no node answered", NOBODY_ANSWERS),
+                };
+                writeln!(f, "{what}")?;
                 for (node, why) in tried {
                     writeln!(f, "  {node}: {why}")?;
                 }
-                write!(f, "  try: {NOBODY_ANSWERS}")
+                write!(f, "  try: {hint}")
             }
             Failure::Refused(node, error) => {
                 write!(f, "{node} refused: {}\n  try: {}", error.error, error.hint)
@@ -334,6 +345,12 @@ impl Authority {
     /// # Errors
     /// The mistake in the text.
     pub(crate) fn parse(text: &str) -> Result<Authority, String> {
+        if text.contains("://") {
+            return Err(
+                "write the address alone, without http:// or https://; --ca turns HTTPS on"
+                    .to_owned(),
+            );
+        }
         if let Ok(whole) = text.parse::<SocketAddr>() {
             return Ok(Authority(whole.to_string()));
         }

@@ -10,6 +10,10 @@ use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport, TransportAdapter,
 };
 
+/// Why a node's certificate is refused.
+pub(super) const WRONG_AUTHORITY: &str =
+    "its certificate is not from the authority in --ca or KODO_CA";
+
 /// Wraps every connection in TLS.
 #[derive(Debug)]
 pub(super) struct Tls(pub(super) Arc<ClientConfig>);
@@ -29,7 +33,7 @@ impl std::fmt::Display for Handshake {
             ),
             Some(InvalidCertificate(
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,
-            )) => f.write_str("its certificate is not from the authority in --ca or KODO_CA"),
+            )) => f.write_str(WRONG_AUTHORITY),
             _ => write!(f, "TLS failed: {}", self.0),
         }
     }

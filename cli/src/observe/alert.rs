@@ -7,7 +7,7 @@ use kodo_api::{self as api, EventKind};
 
 use super::printable;
 use crate::access::Access;
-use crate::client::Client;
+use crate::client::{Client, Failure};
 use crate::exit::Error;
 use crate::terminal::{Progress, print};
 
@@ -23,7 +23,14 @@ pub(crate) fn test(access: &Access) -> Result<(), Error> {
 
 fn test_one(node: &Client, named: &str) -> Result<(), Error> {
     let own = |after: u64| node.get::<api::Events>(&format!("{}?after={after}", api::EVENTS));
-    let next = own(0)?.events.last().map_or(0, |event| event.seq + 1);
+    let first = own(0).map_err(|failure| match failure {
+        Failure::Unreachable(tried) => {
+            let why: Vec<_> = tried.into_iter().map(|(_, why)| why).collect();
+            Error::Unknown(format!("{named} was not tested: {}", why.join("; ")))
+        }
+        other => other.into(),
+    });
+    let next = first?.events.last().map_or(0, |event| event.seq + 1);
     let mut waiting: Vec<String> = node.post(api::ALERT_TEST, b"")?;
     if waiting.is_empty() {
         let why = "the cluster file has no [[mail]], [[webhook]], [[syslog]] or [[snmp.trap]]";

@@ -11,7 +11,7 @@ use crate::access::Access;
 use crate::client::Failure;
 use crate::exit::{DONE, Error, REFUSED};
 use crate::terminal::{print, say};
-use crate::{show, volume};
+use crate::{balancer, show, volume};
 
 /// Pause between two pictures of `--watch`.
 const WATCH: Duration = Duration::from_secs(1);
@@ -26,8 +26,8 @@ pub(crate) struct Asked {
     /// Show the status every second, until interrupted.
     #[arg(short, long)]
     watch: bool,
-    /// Print one line, and exit as a Nagios plugin: 0 healthy, 1 degraded, 2 a group runs nowhere or
-    /// no node answers, 3 unknown.
+    /// Print one line, and exit as a Nagios plugin: 0 healthy, 1 degraded, 2 a group runs nowhere, a
+    /// balancer has no server or no node answers, 3 unknown.
     #[arg(long)]
     nagios: bool,
 }
@@ -44,7 +44,8 @@ pub(crate) fn run(asked: &Asked, access: &Access) -> Result<u8, Error> {
     if asked.watch {
         return watch(access);
     }
-    let status = read(access)??;
+    // A refusal says nothing about the cluster's health.
+    let status = read(access)?.map_err(|failure| Error::Unknown(failure.to_string()))?;
     print(&match asked.json {
         true => serde_json::to_string_pretty(&status).unwrap_or_default() + "\n",
         false => show::status(&status),
@@ -82,7 +83,9 @@ fn nagios(read: Result<Result<Status, Failure>, Error>) -> (u8, String) {
     let line = |text: &str| text.replace('|', "/").split_whitespace().collect::<Vec<_>>().join(" ");
     let status = match read {
         Ok(Ok(status)) => status,
-        Ok(Err(failure @ Failure::Unreachable(_))) => return (2, line(&failure.to_string())),
+        Ok(Err(failure @ Failure::Unreachable(_))) if !failure.is_wrong_authority() => {
+            return (2, line(&failure.to_string()));
+        }
         Ok(Err(failure)) => return (3, line(&failure.to_string())),
         Err(error) => return (3, line(error.text())),
     };
@@ -91,9 +94,10 @@ fn nagios(read: Result<Result<Status, Failure>, Error>) -> (u8, String) {
     let is_member = |role| matches!(role, ClusterRole::Active | ClusterRole::Standby);
     let nodes = status.nodes.len();
     let up = status.nodes.iter().filter(|node| is_member(node.role)).count();
+    let is_outage = running < groups || status.balancers.iter().any(balancer::serves_nobody);
     let (code, text) = match status.health {
         Health::Healthy => (0, "healthy".to_owned()),
-        Health::Degraded => (1 + u8::from(running < groups), status.concerns.join("; ")),
+        Health::Degraded => (1 + u8::from(is_outage), status.concerns.join("; ")),
     };
     let text = line(&format!("{}: {text}", status.cluster));
     (code, format!("{text} | nodes={up};;;0;{nodes} groups={running};;;0;{groups}"))

@@ -11,6 +11,7 @@ pub use kodo_channel::{DATAGRAM, Malformed, TooLarge, decode, encode};
 
 /// From the admin child to PID 1: a request of an operator or of another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "PID 1 reads a message without allocating")]
 pub enum ToNode {
     /// A request to the node.
     Ask {
@@ -79,7 +80,7 @@ pub enum ToNode {
     /// A line for the log.
     Note(
         kodo_engine::surface::Level,
-        kodo_api::EventKind,
+        kodo_node::fact::Fact,
         heapless::String<{ kodo_node::limits::LOG_TEXT }>,
     ),
     /// Events for the state partition are attached, as memory.

@@ -405,9 +405,7 @@ impl Pid1 {
             relay::ToNode::Archive { token, operator, step } => {
                 self.archive_step(token, operator, step, memory.as_ref());
             }
-            relay::ToNode::Note(level, kind, text) => {
-                self.give(Input::Event(level, &kodo_node::fact::Fact::of(kind, ""), &text));
-            }
+            relay::ToNode::Note(level, fact, text) => self.give(Input::Event(level, &fact, &text)),
             relay::ToNode::Journal => self.journal_changed(memory),
             relay::ToNode::Enrol(token) => self.enrol(token),
             relay::ToNode::Offer { token, operator } => {

@@ -83,8 +83,8 @@ impl Instance {
                 _ if line.block.as_ref().is_some_and(Vec::is_empty) => {}
                 word => {
                     let word = if word.starts_with("garp") { "garp" } else { word };
-                    let why =
-                        reason("vrrp_instance", word).unwrap_or("this setting has no equivalent");
+                    let why = reason("vrrp_instance", word)
+                        .unwrap_or("this setting is unknown, or has no equivalent");
                     draft.note(&line.place, &shown(line), why);
                 }
             }

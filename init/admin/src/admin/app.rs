@@ -29,6 +29,7 @@ pub(super) struct App {
     pub(super) journal: Mutex<Journal>,
     pub(super) reports: Mutex<Reports>,
     pub(super) history: Mutex<Histories>,
+    pub(super) down: Mutex<proxies::Down>,
 }
 
 /// This node's certificate.
@@ -62,6 +63,7 @@ impl App {
             journal: Mutex::new(Journal::new(&config)),
             reports: Mutex::default(),
             history: Mutex::default(),
+            down: Mutex::default(),
             node,
         };
         app.configure(config);

@@ -6,8 +6,8 @@
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kodo_api::EventKind;
 use kodo_engine::surface::Level;
+use kodo_node::fact::Fact;
 use tokio::time::sleep;
 
 use super::limits;
@@ -85,7 +85,7 @@ impl Events {
                 };
                 what.text(count, last)
             };
-            self.1.note(Level::Warn, EventKind::Other, &format!("admin: {text}")).await;
+            self.1.note(Level::Warn, Fact::default(), &format!("admin: {text}")).await;
             sleep(limits::LOG_PAUSE).await;
         }
     }

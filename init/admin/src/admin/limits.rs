@@ -98,3 +98,5 @@ pub const FAILOVERS: usize = 10;
 pub const SYNCHRONIZED: Duration = Duration::from_secs(3600);
 /// Time for HAProxy to list its servers.
 pub const PROXY_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time between two looks at the states of a proxy's servers, for the log.
+pub const PROXY_LOOK: Duration = Duration::from_secs(3);

@@ -83,6 +83,9 @@ pub fn run(
                 tasks.spawn(reports::poll(Arc::clone(&app), other));
             }
             let current = app.config();
+            for proxy in &current.proxies {
+                tasks.spawn(proxies::watch(Arc::clone(&app), proxy.clone()));
+            }
             app.configure(node.pump(&current).await?);
         }
     })

@@ -10,8 +10,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
-use kodo_api::{self as api, Device, EventKind, FileRefused, Slots};
+use kodo_api::{self as api, Device, FileRefused, Slots};
 use kodo_engine::surface::Level;
+use kodo_node::fact::Fact;
 use kodo_node::io::{Reply, Request, Token};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -76,9 +77,9 @@ impl Node {
     }
 
     /// Adds a line to the node's log. If PID 1 is gone, [`Node::pump`] notices.
-    pub(super) async fn note(&self, level: Level, kind: EventKind, text: &str) {
+    pub(super) async fn note(&self, level: Level, fact: Fact, text: &str) {
         if let Ok(text) = text.try_into()
-            && let Ok(datagram) = relay::encode(&ToNode::Note(level, kind, text), &mut [0; 1024])
+            && let Ok(datagram) = relay::encode(&ToNode::Note(level, fact, text), &mut [0; 1024])
         {
             let _ = self.channel.send(datagram).await;
         }

@@ -12,6 +12,7 @@ use kodo_api::{self as api, EventKind, Failover};
 use kodo_config::admin::TokenRole;
 use kodo_engine::surface::Level;
 use kodo_engine::{GroupId, NodeId};
+use kodo_node::fact::Fact;
 use kodo_simulation::{Action, Event, Future};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -207,7 +208,11 @@ async fn metrics(State(app): Shared, _: Operator) -> Result<impl IntoResponse, F
 /// Answers with the channels that will get the alert.
 async fn test_alert(State(app): Shared, Operator(operator): Operator) -> Json<Vec<String>> {
     app.node
-        .note(Level::Info, EventKind::AlertTest, &format!("operator {operator}: test alert"))
+        .note(
+            Level::Info,
+            Fact::of(EventKind::AlertTest, ""),
+            &format!("operator {operator}: test alert"),
+        )
         .await;
     Json(app.config().channels.clone())
 }

@@ -1,15 +1,50 @@
-//! Reads the states of a proxy's servers from HAProxy's `show stat`.
+//! Reads the states of a proxy's servers from HAProxy's `show stat`, and logs their changes.
 
-use kodo_api::{Balancer, Server, ServerState};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kodo_api::{Balancer, EventKind, Server, ServerState};
 use kodo_config::haproxy::{STATISTICS, server_name};
+use kodo_engine::surface::Level;
+use kodo_node::fact::Fact;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
+use super::app::{App, lock};
 use super::{Proxies, limits};
 
 /// Bytes of the table: thousands of servers.
 const TABLE: u64 = 4 << 20;
+
+/// The servers that were logged as down, by route and address.
+pub(super) type Down = BTreeSet<(String, String)>;
+
+/// Logs each server of one HAProxy that goes down or comes back, for ever.
+pub(super) async fn watch(app: Arc<App>, proxy: Proxies) {
+    loop {
+        sleep(limits::PROXY_LOOK).await;
+        for Balancer { name, servers, .. } in routes(&proxy).await {
+            for Server { address, state, reason, .. } in servers {
+                let key = (name.clone(), address.clone());
+                let (level, kind, what) = match state {
+                    ServerState::Down if lock(&app.down).insert(key.clone()) => (
+                        Level::Warn,
+                        EventKind::ServerDown,
+                        format!("is down, and gets no clients: {reason}"),
+                    ),
+                    ServerState::Down | ServerState::Unknown => continue,
+                    _ if lock(&app.down).remove(&key) => {
+                        (Level::Info, EventKind::ServerUp, "is up again".to_owned())
+                    }
+                    _ => continue,
+                };
+                let text = format!("proxy {name}: server {address} {what}");
+                app.node.note(level, Fact::of(kind, &name), &text).await;
+            }
+        }
+    }
+}
 
 /// The routes of one HAProxy; none if it does not run on this node.
 pub(super) async fn routes(proxy: &Proxies) -> Vec<Balancer> {

@@ -15,6 +15,7 @@ use kodo_config::admin::TlsMode;
 use kodo_config::cluster::Endpoint;
 use kodo_engine::surface::{Command, Level, Refusal};
 use kodo_engine::{GroupId, NodeId};
+use kodo_node::fact::Fact;
 use kodo_node::io::{Refused, Reply, Request as Ask};
 use serde::Deserialize;
 use tokio::time::timeout;
@@ -42,7 +43,7 @@ impl App {
                 // The engine and its log know only the mark.
                 let verb = if on { "drain" } else { "enable" };
                 let text = format!("operator {operator}: {verb} the real server {server}");
-                self.node.note(Level::Info, api::EventKind::Command, &text).await;
+                self.node.note(Level::Info, Fact::of(api::EventKind::Command, ""), &text).await;
                 command
             }
             Order::TakeoverAnyway => Command::TakeoverAnyway,
@@ -199,7 +200,7 @@ async fn frame(State(app): Shared, request: Request, next: Next) -> Response {
         && app.config().tls == TlsMode::Required
         && !BETWEEN_NODES.contains(&request.uri().path())
     {
-        let hint = "use https://; for `kodo`, --ca tls/authority.crt or KODO_CA";
+        let hint = "give `kodo` --ca tls/authority.crt or KODO_CA; other clients use https://";
         return Failure::new(StatusCode::FORBIDDEN, "this node requires TLS", hint).into_response();
     }
     let late = || {

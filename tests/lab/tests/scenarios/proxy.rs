@@ -37,7 +37,7 @@ fn clients_keep_their_connections_in_a_reload_and_their_server_in_a_failover() {
         options.probe.every = Duration::from_millis(100);
     });
     let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
-    let _servers = [("a", "192.168.0.41/24"), ("b", "192.168.0.42/24")].map(|(name, address)| {
+    let servers = [("a", "192.168.0.41/24"), ("b", "192.168.0.42/24")].map(|(name, address)| {
         let host = Host::join(&story.lab, "lan", name, &[address]);
         (web_server(&host, 80, name), host)
     });
@@ -74,6 +74,11 @@ fn clients_keep_their_connections_in_a_reload_and_their_server_in_a_failover() {
 
     story.power_loss(&active, &standby, SOON);
     keep_their_servers("a failover");
+
+    let before = story.now();
+    drop(servers);
+    let down = story.lab.wait_line(&standby, "server 192.168.0.41:80 is down", before, SOON);
+    down.expect("an event, which becomes an alert");
     story.end();
 }
 
