@@ -86,7 +86,7 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
     // The helper may have failed to send a last message.
     let ended = helper.join().unwrap();
     assert!(ended.is_ok() || ended.is_err_and(|error| error.kind() == BrokenPipe));
-    for directory in ["services/web", "services", "children", ""] {
+    for directory in ["services/web", "services", "children", "listeners", ""] {
         std::fs::remove_dir(tree.join(directory)).unwrap();
     }
 }
