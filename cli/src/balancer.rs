@@ -51,7 +51,8 @@ fn meant<'s>(status: &'s Status, server: &str) -> impl Iterator<Item = (&'s Bala
     })
 }
 
-/// The single ports of an address that are drained, perhaps each by a command of its own.
+/// The ports of an address that may each have a drain of their own. A server that is down does not
+/// show whether it is drained.
 pub(crate) fn drained_ports(status: &Status, server: &str) -> BTreeSet<String> {
     meant(status, server)
         .filter(|(balancer, it)| !balancer.proxy && it.state != ServerState::Up)

@@ -17,6 +17,7 @@ use super::agents::is_secret;
 use super::draft::{Draft, Fault, NODES_MAX, Place, Timing, is_host, shorten};
 use super::reasons::reason;
 use super::time::Time;
+use crate::balancer::NO_EQUIVALENT;
 use instance::Instance;
 use language::{Source, Statement, named};
 
@@ -176,8 +177,7 @@ fn foreign(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
         "virtual_server" => virtual_server::read(draft, block, blocks),
         "real_server" => draft.lost(&block.place, &shown(block), "it is in no `virtual_server`"),
         other => {
-            let why = reason("keepalived.conf", other)
-                .unwrap_or("this setting is unknown, or has no equivalent");
+            let why = reason("keepalived.conf", other).unwrap_or(NO_EQUIVALENT);
             draft.note(&block.place, &shown(block), why);
         }
     }

@@ -10,6 +10,7 @@ use super::super::reasons::reason;
 use super::super::time::Time;
 use super::language::{Statement, named};
 use super::{routes, shown};
+use crate::balancer::NO_EQUIVALENT;
 
 /// Priority of the address owner, and the default priority.
 const OWNER: u8 = 255;
@@ -83,8 +84,7 @@ impl Instance {
                 _ if line.block.as_ref().is_some_and(Vec::is_empty) => {}
                 word => {
                     let word = if word.starts_with("garp") { "garp" } else { word };
-                    let why = reason("vrrp_instance", word)
-                        .unwrap_or("this setting is unknown, or has no equivalent");
+                    let why = reason("vrrp_instance", word).unwrap_or(NO_EQUIVALENT);
                     draft.note(&line.place, &shown(line), why);
                 }
             }
