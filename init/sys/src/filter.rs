@@ -4,7 +4,7 @@
 //! has a socket of its own, so a flood of one kind displaces no other. The traffic of services
 //! never wakes PID 1.
 
-/// The frames that a packet socket receives. None has a VLAN tag or is a later IP fragment.
+/// The frames that a packet socket receives. None is for a VLAN, or is a later IP fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Traffic {
     /// Frames of an EtherType, also to a multicast address, and UDP to a port.
@@ -37,11 +37,14 @@ const LD_H_IND: u16 = 0x48;
 const LDX_MSH: u16 = 0xb1;
 const JEQ: u16 = 0x15;
 const JSET: u16 = 0x45;
+const AND: u16 = 0x54;
 const RET: u16 = 0x06;
 
 /// `SKF_AD_OFF + SKF_AD_VLAN_TAG_PRESENT`. The NIC strips VLAN tags, so without this test a tagged
 /// frame of another network would look like an untagged one.
 const VLAN_TAG_PRESENT: u32 = 0xffff_f000 + 48;
+/// `SKF_AD_VLAN_TAG`. With VLAN 0, a tag carries only a priority, and the frame counts as untagged.
+const VLAN_TAG: u32 = 0xffff_f000 + 44;
 
 const fn op(code: u16, k: u32) -> Instruction {
     Instruction { code, jt: 0, jf: 0, k }
@@ -52,7 +55,7 @@ const fn jump(code: u16, k: u32, jt: u8, jf: u8) -> Instruction {
 }
 
 /// The program that accepts this traffic.
-pub(crate) fn program(traffic: Traffic) -> [Instruction; 26] {
+pub(crate) fn program(traffic: Traffic) -> [Instruction; 29] {
     const ARP: u32 = 0x0806;
     // No field of a header has this value.
     const NONE: u32 = u32::MAX;
@@ -64,41 +67,44 @@ pub(crate) fn program(traffic: Traffic) -> [Instruction; 26] {
         Traffic::Neighbours => (ARP, NONE, [135, 136], NONE),
         Traffic::Dhcp => (ARP, NONE, [NONE; 2], DHCP_CLIENT.into()),
     };
-    const ACCEPT: u8 = 24;
-    const DROP: u8 = 25;
+    const ACCEPT: u8 = 27;
+    const DROP: u8 = 28;
     // A jump is relative to the next instruction.
     const fn to(here: u8, there: u8) -> u8 {
         there - here - 1
     }
     [
         op(LD_B_ABS, VLAN_TAG_PRESENT),
-        jump(JEQ, 0, 0, to(1, DROP)),
+        jump(JEQ, 0, to(1, 5), 0),
+        op(LD_H_ABS, VLAN_TAG),
+        op(AND, 0xfff),
+        jump(JEQ, 0, 0, to(4, DROP)),
         op(LD_H_ABS, 12),
-        jump(JEQ, ethertype, to(3, ACCEPT), 0),
-        jump(JEQ, 0x86dd, to(4, 16), 0),
-        jump(JEQ, 0x0800, 0, to(5, DROP)),
+        jump(JEQ, ethertype, to(6, ACCEPT), 0),
+        jump(JEQ, 0x86dd, to(7, 19), 0),
+        jump(JEQ, 0x0800, 0, to(8, DROP)),
         // IPv4: drop later fragments.
         op(LD_H_ABS, 14 + 6),
-        jump(JSET, 0x1fff, to(7, DROP), 0),
+        jump(JSET, 0x1fff, to(10, DROP), 0),
         op(LDX_MSH, 14),
         op(LD_B_ABS, 14 + 9),
-        jump(JEQ, 1, 0, to(10, 13)),
+        jump(JEQ, 1, 0, to(13, 16)),
         // ICMP: its type.
         op(LD_B_IND, 14),
-        jump(JEQ, icmp, to(12, ACCEPT), to(12, DROP)),
+        jump(JEQ, icmp, to(15, ACCEPT), to(15, DROP)),
         // UDP: its destination port.
-        jump(JEQ, 17, 0, to(13, DROP)),
+        jump(JEQ, 17, 0, to(16, DROP)),
         op(LD_H_IND, 14 + 2),
-        jump(JEQ, udp, to(15, ACCEPT), to(15, DROP)),
+        jump(JEQ, udp, to(18, ACCEPT), to(18, DROP)),
         // IPv6: the same, directly after the header.
         op(LD_B_ABS, 14 + 6),
-        jump(JEQ, 58, 0, to(17, 21)),
+        jump(JEQ, 58, 0, to(20, 24)),
         op(LD_B_ABS, 14 + 40),
-        jump(JEQ, icmp6[0], to(19, ACCEPT), 0),
-        jump(JEQ, icmp6[1], to(20, ACCEPT), to(20, DROP)),
-        jump(JEQ, 17, 0, to(21, DROP)),
+        jump(JEQ, icmp6[0], to(22, ACCEPT), 0),
+        jump(JEQ, icmp6[1], to(23, ACCEPT), to(23, DROP)),
+        jump(JEQ, 17, 0, to(24, DROP)),
         op(LD_H_ABS, 14 + 40 + 2),
-        jump(JEQ, udp, to(23, ACCEPT), to(23, DROP)),
+        jump(JEQ, udp, to(26, ACCEPT), to(26, DROP)),
         op(RET, 0xffff),
         op(RET, 0),
     ]

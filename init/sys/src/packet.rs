@@ -226,6 +226,16 @@ mod tests {
     }
 
     #[test]
+    fn a_priority_tag_hides_no_heartbeat() {
+        if !kodo_tests_skip::require_root() {
+            return;
+        }
+        let tagged = |tag: u16| frame(0x8100, &[tag.to_be_bytes(), TYPE.to_be_bytes()].concat());
+        let counts = [0xc000, 0xc007].map(|tag| admitted(HEARTBEATS, &[tagged(tag)]).len());
+        assert_eq!(counts, [1, 0], "VLAN 0 and VLAN 7");
+    }
+
+    #[test]
     fn an_arp_flood_displaces_no_heartbeat() {
         if !kodo_tests_skip::require_root() {
             return;
