@@ -93,6 +93,8 @@ pub const STATE_UNREAD: Now = Now::from_secs(20);
 /// How long a write may stay unconfirmed before it is an alert. A disk that spins up, or a
 /// controller that resets, takes a few seconds, and every order waits for it.
 pub const STATE_OVERDUE: Now = Now::from_secs(5);
+/// Time that a booting node gets to load the applied cluster file, before its image's is an alert.
+pub const LOAD_FILE: Now = Now::from_secs(60);
 /// Time between a refused write and the next attempt.
 pub const STATE_RETRY: Now = Now::from_secs(10);
 /// A disk without a write for this long is written again, because it may have failed since. So the

@@ -455,7 +455,8 @@ impl Engine {
     }
 
     /// Logs that a peer runs another file. During a change of the file, one of the two nodes
-    /// activates it a little earlier, and that is not logged.
+    /// activates it a little earlier, and that is not logged. Nor is the file of a booting node's
+    /// image, which it runs until it has loaded the applied one.
     fn watch_files(&mut self, now: Now) {
         let settle = limits::SWITCH * self.config.timing.deadtime;
         for peer in self.others() {
@@ -473,8 +474,14 @@ impl Engine {
             };
             let hash = incarnation.reported.file;
             let switching = [self.staged(), *self.update.left_file].contains(&Some(hash));
-            if told || (switching && now < since + settle) {
-                self.schedule.set(Timer::Agree, since + settle);
+            let roles = [self.role(), incarnation.reported.standing.role()];
+            let wait = match (roles.contains(&MemberState::Observer), switching) {
+                (true, _) => limits::LOAD_FILE.max(settle),
+                (false, true) => settle,
+                (false, false) => Now::ZERO,
+            };
+            if told || now < since + wait {
+                self.schedule.set(Timer::Agree, since + wait);
                 continue;
             }
             *self.update.told_files = self.update.told_files.with(peer);

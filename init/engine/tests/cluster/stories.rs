@@ -574,6 +574,18 @@ fn stall_of_the_standby_is_no_evidence() {
 }
 
 #[test]
+fn file_of_a_node_that_has_not_joined_yet_is_no_alert() {
+    let mut world = World::running(|_| {});
+    world.power_off(B);
+    world.run(ms(1000));
+    world.machines[B].config.file_hash = 2;
+    world.power_on(B);
+    world.until("it is heard", ms(3000), |w| !w.engine(A).same_file(NodeId(1)));
+    assert_eq!(world.engine(B).role(), MemberState::Observer);
+    assert!(world.said(A, "node2 runs another cluster file").is_empty());
+}
+
+#[test]
 fn mixed_files() {
     let mut world = World::running(|_| {});
     world.power_off(B);
