@@ -258,7 +258,7 @@ fn erased_replica_is_rebuilt() {
 }
 
 /// The standby gets a blank disk, and its resync meets an unreadable sector of the only current replica.
-/// The active node resets. No file uses that sector, so it serves again once the standby is off.
+/// No file uses that sector, so the active node goes on serving. Then the manual's repair is followed.
 #[test]
 #[ignore = "long"]
 fn replica_with_a_read_error_serves_without_the_resync() {
@@ -279,13 +279,25 @@ fn replica_with_a_read_error_serves_without_the_resync() {
     disk(&story, &other).write_all_at(&blank, 1 << 20).expect("erased");
     let before = story.now();
     story.lab.power_on(&other).expect("power");
-    story.says(&active, "reset: reason 5", before, 2 * SOON);
-    story.lab.power_off(&other).expect("power");
-    story.nobody_serves(SOON);
-    story.served_by(&active, SOON);
+    story.says(&active, "has a read error, so the resync is stopped", before, 2 * SOON);
     kept.extend(story.writes(&active, 20..40));
+    story.watch(Duration::from_secs(20));
+    kept.extend(story.writes(&active, 40..60));
     assert_eq!(story.records(&active), kept);
-    assert!(!story.said(&active, "replace it", before));
+    assert!(
+        ["reset", "replace it", "web: failed"].iter().all(|it| !story.said(&active, it, before))
+    );
+    volume(&story, &[], 0, "has a read error");
+
+    // A copy of the partition on a new disk has no such sector.
+    story.agree();
+    story.lab.power_off(&active).expect("power");
+    std::fs::write(&rules, "").expect("written");
+    story.lab.power_on(&active).expect("power");
+    story.volume(&other, "the end of the resync", |it| it["copy"] == "in-sync");
+    story.settled();
+    story.power_loss(&active, &other, SOON);
+    assert_eq!(story.records(&other), kept);
     story.end();
 }
 

@@ -68,7 +68,8 @@ impl Drbd {
 
     /// Takes a partition with metadata into use.
     pub(super) fn attach(&self, partition: &Path) -> Result<(), String> {
-        run(SETUP, &["new-resource", &self.name])?;
+        // Without any current data, requests wait instead of failing: the disk may be attached again.
+        run(SETUP, &["new-resource", &self.name, "--on-no-data-accessible=suspend-io"])?;
         run(SETUP, &["new-minor", &self.name, &self.minor, "0"])?;
         self.attach_disk(partition)
     }

@@ -68,6 +68,8 @@ struct State {
     number: u32,
     /// The disk said that the other replica is outdated, when it was last read.
     was_alone: bool,
+    /// The disk was detached by a read of the resync, and the events of its return have not arrived.
+    reattaches: bool,
     /// The last question was answered with "go alone".
     went_alone: bool,
     /// The engine is not asked whether this copy may become the primary: an order to unmount waits,

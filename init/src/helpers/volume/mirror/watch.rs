@@ -101,9 +101,12 @@ impl Mirror {
                 .problem
                 .take_if(|it| matches!(it, Problem::PeerTooSmall | Problem::Unrelated));
         }
+        let is_first = state.facts.problem != Some(Problem::Unreadable);
+        let rescues = diskless && is_first && state.replica.is_source();
+        state.reattaches = diskless && (rescues || state.reattaches);
         if state.is_barred() {
             state.copy = CopyState::Unusable;
-        } else if let Some(copy) = state.replica.state(alone) {
+        } else if let Some(copy) = state.replica.state(alone).filter(|_| !state.reattaches) {
             state.copy = copy;
         }
         self.tell(&mut state);
@@ -136,9 +139,9 @@ impl Mirror {
         if waits {
             self.drop_old_questions();
         }
-        if leaves && only {
+        if rescues {
             self.stop_resync(partition);
-        } else if leaves {
+        } else if leaves && !only {
             self.volume.alert(match was_alone {
                 true => "the disk with the ONLY current replica has failed: keep it, and see Repairs in docs/volumes.md",
                 false => "the disk on this node has failed: replace it, and reboot this node",
@@ -151,12 +154,11 @@ impl Mirror {
     }
 
     /// One failed read of a resync makes DRBD detach the disk, even if no file uses that sector. The
-    /// only current replica can still serve, as long as no resync reads it.
+    /// only current replica can still serve, as long as no resync reads it. A primary's requests wait
+    /// meanwhile.
     fn stop_resync(&self, partition: &Path) {
         let _exclusive = self.connecting();
-        if self.state().facts.problem.replace(Problem::Unreadable) == Some(Problem::Unreadable) {
-            return;
-        }
+        self.state().facts.problem = Some(Problem::Unreadable);
         self.volume.alert(Problem::Unreadable.text());
         let attach = || self.drbd.attach_disk(partition).inspect_err(|_| clock::sleep(SETTLES));
         let attached = self.drbd.disconnect(&self.setup);
@@ -164,6 +166,9 @@ impl Mirror {
             attached.and_then(|()| (1..ATTACHES).fold(attach(), |it, _| it.or_else(|_| attach())));
         if let Err(why) = attached {
             self.volume.alert(&format!("its disk cannot be attached again: {why}"));
+            let mut state = self.state();
+            (state.reattaches, state.copy) = (false, CopyState::Unusable);
+            self.tell(&mut state);
         }
     }
 
