@@ -15,6 +15,8 @@ use crate::terminal::print;
 
 /// Time until a node's kernel has a drain: its helper learns of it within a second.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// Time for a large connection table to reach another node.
+const TABLE: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Args)]
@@ -82,6 +84,18 @@ pub(crate) fn confirm(client: &Client, server: &str, drained: bool) -> Result<()
         print(&format!("warning: {} has no server that takes clients\n", balancer.name))?;
     }
     if drained { check_proxies(&status, server) } else { Ok(()) }
+}
+
+/// Waits while the node that is to get a group with balancers lacks connections. If that lasts, says
+/// what the move costs.
+pub(crate) fn before_move(client: &Client, group: &str, node: &str) -> Result<(), Error> {
+    let waited = client.watch(LOOK, TABLE, |status| {
+        let Some(status) = status else { return Ok(()) };
+        let is_balanced = status.balancers.iter().any(|it| !it.proxy && it.group == group);
+        let target = status.nodes.iter().find(|it| it.name == node && it.role != ClusterRole::Dead);
+        target.filter(|_| is_balanced).and_then(|it| status.table_gap(it)).map_or(Ok(()), Err)
+    })?;
+    waited.or_else(|why| print(&format!("warning: {why}. So does this move\n")))
 }
 
 /// A drain does not reach proxies, so it is no success while one may use the server.

@@ -42,7 +42,9 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         Command::Move { group, node, once } => {
             let this = if once { ", this once" } else { "" };
             let said = format!("{group} moves to {node}{this}");
-            order(&access.any()?, &Order::Move { group, node, once }, &said)
+            let client = access.any()?;
+            balancer::before_move(&client, &group, &node)?;
+            order(&client, &Order::Move { group, node, once }, &said)
         }
         Command::Maintenance { node: Some(node), .. } => Err(Error::Usage(format!(
             "maintenance is for the whole cluster; to work on {node} alone: `kodo drain {node}`, \

@@ -180,11 +180,13 @@ fn commands_say_what_the_api_wants() {
         (&["halt", "--power-off"], "halt", r#"{"kind":"power-off"}"#),
         (&["halt", "--reboot"], "halt", r#"{"kind":"reboot"}"#),
     ] {
-        let node = Node::new(&[(200, DONE)]);
+        // A move looks at the connection tables first.
+        let answers = &[(200, HEALTHY), (200, DONE)][usize::from(path != "move")..];
+        let node = Node::new(answers);
         let output = kodo(&node.address, args);
         assert_eq!(code(&output), 0, "{args:?}: {}", err(&output));
         assert!(out(&output).contains("(2 of 2 nodes know)"));
-        let asked = node.was_asked();
+        let asked = answers.iter().fold(Default::default(), |_, _| node.was_asked());
         assert_eq!(asked, (format!("POST /v1/{path} HTTP/1.1"), body.to_owned()), "{args:?}");
     }
 }
@@ -203,7 +205,7 @@ fn what_would_be_forgotten_is_said() {
 fn a_wish_that_stays_open_says_why() {
     let done = r#"{"nodes": 3, "of": 3, "forgotten_by": "",
                    "warning": "node2 is on standby; until that ends www stays on node1"}"#;
-    let node = Node::new(&[(200, done)]);
+    let node = Node::new(&[(200, HEALTHY), (200, done)]);
     let output = kodo(&node.address, &["move", "www", "node2"]);
     let expected = "www moves to node2 (3 of 3 nodes know)\n\
                     but not yet: node2 is on standby; until that ends www stays on node1\n";
@@ -332,16 +334,16 @@ fn a_command_is_never_sent_twice() {
         let _ = stream.read(&mut [0; 1024]);
     });
     let second = Node::new(&[(200, DONE)]);
-    let output = kodo(&format!("{first},{}", second.address), &["move", "www", "node2"]);
+    let output = kodo(&format!("{first},{}", second.address), &["standby", "node2"]);
     assert_eq!(code(&output), 2);
     assert!(err(&output).contains("did not confirm"), "{}", err(&output));
     second.asked.try_recv().unwrap_err();
     // A node that refused the connection certainly did nothing.
     let third = Node::new(&[(200, DONE)]);
     let nodes = format!("{},{}", nobody(), third.address);
-    assert_eq!(code(&kodo(&nodes, &["move", "www", "node2"])), 0);
+    assert_eq!(code(&kodo(&nodes, &["standby", "node2"])), 0);
     let stuck = Node::new(&[(504, r#"{"error": "no answer", "hint": "wait"}"#)]);
-    assert_eq!(code(&kodo(&stuck.address, &["move", "www", "node2"])), 2);
+    assert_eq!(code(&kodo(&stuck.address, &["standby", "node2"])), 2);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use kodo_config::cluster::{Cluster, Proxy, Service};
-use kodo_config::files::File;
+use kodo_config::files::{File, Listing};
 use kodo_config::haproxy;
 use kodo_tls::Identity;
 
@@ -22,8 +22,8 @@ pub fn files(cluster: &Cluster, service: &Service, base: &Path) -> Result<Option
 
 fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<File>> {
     let file = |path: String, text: String| File { path, mode: 0o644, content: text.into_bytes() };
-    let mut files =
-        vec![file(haproxy::CONFIGURATION.into(), haproxy::configuration(cluster, service))];
+    let configuration = haproxy::configuration(cluster, service);
+    let mut files = vec![file(haproxy::CONFIGURATION.into(), configuration.clone())];
     let mut expiries = Vec::new();
     for proxy in cluster.proxies_of(service) {
         let of_proxy = |error: Error| error.within(&format!("proxy {}", proxy.name));
@@ -41,6 +41,8 @@ fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<Fi
     files.extend(
         expiries.into_iter().min().map(|(_, pem)| file(haproxy::EXPIRES_FIRST.into(), pem)),
     );
+    let text = haproxy::described(&configuration, Listing::of(&files).digest);
+    files[0].content = text.into_bytes();
     files.sort_unstable_by(|one, other| one.path.cmp(&other.path));
     Ok(files)
 }

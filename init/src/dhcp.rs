@@ -3,17 +3,18 @@
 //! It gets a packet socket from PID 1, and reports each change of its lease. PID 1 checks the lease,
 //! and the net helper binds it.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use kodo_node::limits::PACKET;
+use kodo_sys::clock::boottime;
 use kodo_sys::packet::PacketSocket;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use smoltcp::iface::{Config, Interface, SocketSet, SocketStorage};
 use smoltcp::phy::{Checksum, Device, DeviceCapabilities, Medium, RxToken, TxToken};
 use smoltcp::socket::dhcpv4::{Event, RetryConfig, Socket};
 use smoltcp::time::Instant;
-use smoltcp::wire::{DhcpOption, EthernetAddress};
+use smoltcp::wire::{DhcpOption, DhcpPacket, EthernetAddress};
 
 use crate::Outcome;
 use crate::helpers::Link;
@@ -23,12 +24,21 @@ use crate::helpers::net::messages::Lease;
 const DISCOVER: smoltcp::time::Duration = smoltcp::time::Duration::from_secs(2);
 /// The option with the client's host name (RFC 2132, 3.14).
 const HOST_NAME: u8 = 12;
+/// The option with the vendor class (RFC 2132, 9.13). It makes every message 300 bytes long or more:
+/// relays may drop shorter ones (RFC 1542, 2.1).
+const VENDOR: DhcpOption<'static> =
+    DhcpOption { kind: 60, data: b"kodo high-availability node, management port" };
+/// The option with the routers, best first (RFC 2132, 3.5).
+const ROUTERS: u8 = 3;
 
-/// The first message: the node's name and the port's hardware address. The socket is attached.
-pub(crate) type Setup = (String, [u8; 6]);
+/// The first message: the node's name, the port's hardware address, and the end of the lease that the
+/// port still has. The socket is attached.
+pub(crate) type Setup = (String, [u8; 6], Duration);
+/// A lease with its end on the boot clock, or that there is none.
+pub(crate) type News = Option<(Lease, Duration)>;
 
 pub(crate) fn run(mut pid1: Link) -> Outcome {
-    let Some(((name, mac), Some(socket))) = pid1.receive::<Setup>()? else {
+    let Some(((name, mac, old_end), Some(socket))) = pid1.receive::<Setup>()? else {
         return Err("PID 1 sent no socket".into());
     };
     let socket = PacketSocket::from_fd(socket);
@@ -38,44 +48,65 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
     config.random_seed = kodo_sys::machine::unique()?;
     let mut port = Port(&socket);
     let mut interface = Interface::new(config, &mut port, now());
-    let options = [DhcpOption { kind: HOST_NAME, data: name.as_bytes() }];
+    let options = [DhcpOption { kind: HOST_NAME, data: name.as_bytes() }, VENDOR];
+    let mut packet = [0; PACKET];
     let mut client = Socket::new();
     let mut retries = RetryConfig::default();
     retries.discover_timeout = DISCOVER;
     client.set_retry_config(retries);
     client.set_outgoing_options(&options);
+    client.set_receive_packet_buffer(&mut packet);
     let mut storage = [SocketStorage::EMPTY];
     let mut sockets = SocketSet::new(&mut storage[..]);
     let client = sockets.add(client);
+    // A lease stays valid while no server answers (RFC 2131, 3.7).
+    let mut kept = Some(old_end);
     loop {
         interface.poll(now(), &mut port, &mut sockets);
         if let Some(event) = sockets.get_mut::<Socket<'_>>(client).poll() {
-            pid1.send(&configure(&mut interface, &event))?;
+            let news = configure(&mut interface, &event);
+            kept = kept.filter(|_| news.is_none());
+            if kept.is_none() {
+                pid1.send(&news)?;
+            }
+        }
+        if kept.take_if(|end| boottime() >= *end).is_some() {
+            pid1.send(&News::None)?;
         }
         let wait = interface.poll_delay(now(), &sockets).map(Duration::from);
+        let wait = wait.into_iter().chain(kept.map(|end| end.saturating_sub(boottime()))).min();
         poller.wait(&mut Ready::new(), wait)?;
     }
 }
 
+/// The first four bytes of an option. smoltcp itself takes a router only if there is exactly one.
+fn option(packet: &DhcpPacket<&[u8]>, kind: u8) -> Option<[u8; 4]> {
+    packet.options().find(|option| option.kind == kind)?.data.first_chunk().copied()
+}
+
 /// Gives the lease to smoltcp, which renews it from the leased address, and returns it.
-fn configure(interface: &mut Interface, event: &Event<'_>) -> Option<Lease> {
+fn configure(interface: &mut Interface, event: &Event<'_>) -> News {
+    const LEASE_TIME: u8 = 51;
     let lease = match event {
         Event::Configured(lease) => Some(lease),
         Event::Deconfigured => None,
     };
     interface.update_ip_addrs(|all| *all = lease.iter().map(|it| it.address.into()).collect());
     interface.routes_mut().remove_default_ipv4_route();
-    let lease = lease?;
-    if let Some(router) = lease.router {
+    let (lease, packet) = (lease?, lease?.packet.as_ref()?);
+    let router = option(packet, ROUTERS).map(Ipv4Addr::from);
+    if let Some(router) = router {
         // The table was just emptied.
         let _ = interface.routes_mut().add_default_ipv4_route(router);
     }
     let address = (lease.address.address().into(), lease.address.prefix_len());
-    Some(Lease { address, router: lease.router.map(IpAddr::from) })
+    let seconds = option(packet, LEASE_TIME).map_or(0, u32::from_be_bytes);
+    let end = boottime() + Duration::from_secs(seconds.into());
+    Some((Lease { address, router: router.map(IpAddr::from) }, end))
 }
 
 fn now() -> Instant {
-    Instant::ZERO + kodo_sys::clock::boottime().into()
+    Instant::ZERO + boottime().into()
 }
 
 #[derive(Clone, Copy)]
@@ -131,5 +162,39 @@ impl TxToken for Port<'_> {
         // The client repeats what is lost.
         let _ = self.0.send(&frame);
         result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::UdpSocket;
+
+    use kodo_sys::filter::Traffic;
+    use kodo_sys::netlink::Route;
+    use kodo_sys::{link, process, seqpacket};
+
+    use super::*;
+
+    const SOON: Duration = Duration::from_secs(10);
+
+    #[test]
+    fn lease_lasts_until_its_end_while_no_server_answers() {
+        if !kodo_tests_skip::require_root() {
+            return;
+        }
+        kodo_tests_skip::in_thread(|| {
+            process::new_network().unwrap();
+            Route::open(SOON).unwrap().request(link::SET, 0, &link::up(1)).unwrap();
+            let server = UdpSocket::bind("0.0.0.0:67").unwrap();
+            server.set_read_timeout(Some(SOON)).unwrap();
+            let (ours, theirs) = seqpacket::pair().unwrap();
+            let (mut pid1, end) = (Link::new(ours), boottime() + Duration::from_millis(300));
+            let socket = PacketSocket::open(1, Traffic::Dhcp).unwrap();
+            pid1.send_with(&("a", [2_u8; 6], end), Some(kodo_sys::AsFd::as_fd(&socket))).unwrap();
+            std::thread::spawn(|| drop(run(Link::new(theirs))));
+            assert!(server.recv(&mut [0; PACKET]).unwrap() >= 300, "a relay may drop it");
+            assert!(matches!(pid1.receive::<News>().unwrap(), Some((None, _))));
+            assert!(boottime() >= end);
+        });
     }
 }

@@ -69,9 +69,15 @@ pub(crate) fn mount_all(notes: &mut Vec<(Level, String)>) {
     }
 }
 
-/// Makes the kernel fail fast. Adds the errors to the log's first lines.
+/// Makes the kernel fail fast, and sizes its neighbour tables. Adds the errors to the log's first lines.
 pub(crate) fn settle(notes: &mut Vec<(Level, String)>) {
-    for (name, value) in SETTINGS {
+    let neighbours = crate::sizes::Sizes::of_this_machine().neighbours();
+    let thresholds = ["ipv4", "ipv6"].into_iter().flat_map(|family| {
+        let name = move |n| format!("net/{family}/neigh/default/gc_thresh{n}");
+        [(1, 8), (2, 2), (3, 1)].map(|(n, part)| (name(n), (neighbours / part).to_string()))
+    });
+    let fixed = SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    for (name, value) in fixed.into_iter().chain(thresholds) {
         let path = Path::new("/proc/sys").join(name);
         if path.exists()
             && let Err(error) = fs::write(&path, value)

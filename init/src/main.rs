@@ -18,6 +18,7 @@ mod last_words;
 mod pid1;
 mod reader;
 mod setup;
+mod sizes;
 mod sntp;
 mod start;
 mod wire;

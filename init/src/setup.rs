@@ -17,6 +17,7 @@ use kodo_boot_server::BootServer;
 use kodo_config::cluster::{
     self, Agent, Cluster, NicId, Node, ProbeKind, Root, Service, ServiceKind,
 };
+use kodo_config::haproxy;
 use kodo_config::start::{BOOT, COMMON_FILTER, Identity, Start};
 use kodo_config::update::slot::{Signer, signer};
 use kodo_node::ServiceSlots;
@@ -32,12 +33,11 @@ use crate::helpers::dev::messages::LineSetup;
 use crate::helpers::net::messages::{PortSetup, Prefixed};
 use crate::helpers::svc::messages::{RootSetup, ServiceSetup};
 use crate::helpers::volume::messages::{HeartbeatSetup, Secrets, VolumeSetup};
+use crate::sizes::Sizes;
 use crate::start;
 
 /// The state partition of every `kodo.img`.
 const STATE_PARTITION: &str = "kodo-state";
-/// Open files of a service's process.
-const OPEN_FILES: u64 = 4096;
 /// User id of the first service. The children's ids are lower.
 const FIRST_SERVICE_ID: u32 = 200;
 
@@ -224,10 +224,7 @@ fn service(
         identity: Identity::alone(id),
         filter: Some(COMMON_FILTER.to_owned()),
         low_port: service.port < 1024 || service.proxies_of.is_some(),
-        open_files: service
-            .proxies_of
-            .as_ref()
-            .map_or(OPEN_FILES, |_| kodo_config::haproxy::OPEN_FILES),
+        open_files: Sizes::of_this_machine().open_files(),
         node: node.name.clone(),
         bounds: service.bounds,
         stop_signal: service.stop_signal,
@@ -239,8 +236,18 @@ fn service(
     match &service.kind {
         ServiceKind::Builtin => Ok(builtin(cluster, service, common)),
         ServiceKind::Root(root) => rooted(cluster, service, root, starts, common)
+            .map(|setup| if service.proxies_of.is_some() { proxy(service, setup) } else { setup })
             .map_err(|why| format!("service {}: {why}", service.name)),
     }
+}
+
+/// Adds what HAProxy needs to the setup of a group's proxies. None of it enters the file's hash.
+fn proxy(service: &Service, mut setup: ServiceSetup) -> ServiceSetup {
+    (setup.open_files, setup.bounds.pids) = (haproxy::OPEN_FILES, haproxy::THREADS);
+    setup.arguments.extend(haproxy::master_arguments(service.port));
+    let limit = format!("{}={}", haproxy::NODE_LIMIT, Sizes::of_this_machine().proxy_connections());
+    setup.root.iter_mut().for_each(|root| root.environment.push(limit.clone()));
+    setup
 }
 
 /// The setup of the built-in web server.
@@ -389,12 +396,18 @@ fn balancers(cluster: &Cluster, node: &Node) -> BalancerSetup {
         node: node.name.clone(),
         peers: peers.filter(shares).map(|other| other.name.clone()).collect(),
         balancers: if node.voter { Vec::new() } else { cluster.balancers.clone() },
+        timeouts: cluster.balancing,
     }
 }
 
 /// How a service is checked.
 fn target(service: &Service) -> Target {
-    Target { port: service.port, kind: service.probe.kind.clone(), timeout: service.probe.timeout }
+    Target {
+        port: service.port,
+        kind: service.probe.kind.clone(),
+        timeout: service.probe.timeout,
+        proxy: service.proxies_of.is_some(),
+    }
 }
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "kodo-api",
             "kodo-sys",
             "kodo-channel",
+            "kodo-probe",
             "kodo-simulation",
             "kodo-tls",
         ],

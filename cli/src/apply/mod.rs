@@ -77,7 +77,10 @@ pub(crate) fn run(asked: &Apply, look_only: bool, access: &Access) -> Result<(),
     let compared = nodes.share_updates();
     let is_served = |status: &Status| !compared || served.is_on(status);
     let is_done = |status: &Status| {
-        status.file == hash && is_served(status) && install(status) == Install::Done
+        status.file == hash
+            && is_served(status)
+            && install(status) == Install::Done
+            && served.is_loaded_on(status)
     };
     // Applying the same again is the way to retry a write that failed.
     let before = Stored::before(&nodes.found);

@@ -8,6 +8,7 @@ use kodo_api::{self as api, Status};
 use kodo_config::Cluster;
 use kodo_config::cluster::Service;
 use kodo_config::files::{File, Id, LARGEST, Listing, published};
+use kodo_config::haproxy;
 use kodo_config::words::and;
 
 use super::nodes::{Node, Nodes};
@@ -83,6 +84,17 @@ impl Served {
     /// Whether a node reports that it has exactly these files.
     pub(super) fn is_on(&self, status: &Status) -> bool {
         status.active.is_some() && self.0.keys().all(|service| !self.differ_on(service, status))
+    }
+
+    /// Whether the proxies that run on a node have reloaded, and route by these files.
+    pub(super) fn is_loaded_on(&self, status: &Status) -> bool {
+        status.loaded.iter().all(|(service, loaded)| {
+            let mut files = self.0.get(service).into_iter().flat_map(|(files, _)| files);
+            let own = files.find(|file| file.path == haproxy::CONFIGURATION);
+            own.is_none_or(|it| {
+                haproxy::description(&String::from_utf8_lossy(&it.content)) == Some(loaded)
+            })
+        })
     }
 
     /// Whether a node has other files for this service.

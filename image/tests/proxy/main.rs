@@ -170,6 +170,51 @@ fn weights_health_checks_and_the_emergency_server() {
 }
 
 #[test]
+fn sticky_client_uses_an_emergency_server_without_a_health_page_and_then_returns() {
+    let keys = "emergency = \"192.168.0.99:8080\"\nsticky = \"20min\"";
+    let probe = "[proxy.route.probe]\npath = \"/health\"\ninterval = \"100ms\"\n";
+    let site = Site::with(&(route(keys, "a") + probe));
+    for (sick, server) in [(vec!['a', 'c'], "c"), (vec!['c'], "a")] {
+        *site.sick.lock().unwrap() = sick;
+        eventually(server, || site.who("/", &[]) == server);
+    }
+}
+
+#[test]
+fn max_body_holds_for_a_streamed_http2_upload() {
+    let mut site = Site::new();
+    site.certificate("shop.test");
+    site.start(&format!(
+        "certificates = [\"shop.test.pem\"]\nmax_body = \"1K\"\n{}",
+        route("", "a")
+    ));
+    let who = |options: &[&str]| site.who("https://shop.test/", &[&["-k"], options].concat());
+    assert_eq!([who(&[]), who(&["-d", "small"])], ["a", "a"]);
+    assert_eq!(who(&["-d", &"x".repeat(5000), "-H", "Content-Length:"]), "411");
+}
+
+#[test]
+fn tls_server_gets_the_name_that_the_client_asked_for() {
+    let mut site = Site::new();
+    site.certificate("shop.test");
+    // The second listener stands for a server that requires SNI, and has no certificate for other names.
+    let rest = format!(
+        "[[proxy.route]]\nserver = [{{ address = \"192.168.0.10:8443\", tls = true }}]\n\
+         [[proxy]]\nname = \"inner\"\nvip = \"public\"\nport = 8443\ncertificates = [\"shop.test.pem\"]\n{}",
+        route("", "a")
+    );
+    site.generate(&rest).unwrap();
+    let path = site.home.path().join("haproxy.cfg");
+    let text = std::fs::read_to_string(&path).unwrap().replace(" alpn ", " strict-sni alpn ");
+    std::fs::write(path, text.replace(" check inter", " no-check inter")).unwrap();
+    site.launch();
+    assert_eq!(
+        [site.who("http://shop.test:81/", &[]), site.who("http://x.test/", &[])],
+        ["a", "503"]
+    );
+}
+
+#[test]
 fn each_kind_of_affinity_keeps_a_client_on_its_server() {
     for (by, url, option) in [
         ("address", "/", "--interface 127.0.0.@"),

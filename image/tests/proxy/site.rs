@@ -106,17 +106,18 @@ impl Site {
         let mut command = Command::new("/usr/sbin/haproxy");
         // Without root, the limit of open files is too low for the usual number of connections.
         let path = self.home.path().join("haproxy.cfg");
-        fs::write(
-            &path,
-            fs::read_to_string(&path).unwrap().replace("maxconn 20000", "maxconn 200"),
-        )
-        .unwrap();
+        fs::write(&path, fs::read_to_string(&path).unwrap().replace("-20000}", "-200}")).unwrap();
         command.args(["-f", "haproxy.cfg"]).current_dir(&self.home).env("KODO_NODE", "node1");
         command
     }
 
     pub(crate) fn start(&mut self, rest: &str) {
         self.generate(rest).unwrap();
+        self.launch();
+    }
+
+    /// Starts HAProxy with the files that were generated.
+    pub(crate) fn launch(&mut self) {
         self.haproxy = Some(self.haproxy().arg("-db").stdout(Stdio::null()).spawn().unwrap());
         eventually("HAProxy listens", || {
             TcpStream::connect(format!("{}10:8000", self.net)).is_ok()

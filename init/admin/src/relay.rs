@@ -158,6 +158,8 @@ pub enum FromNode {
     Journal,
     /// An NTP server has answered.
     Synchronized,
+    /// The use of the services' limits.
+    Limits(Vec<kodo_api::Limit>),
 }
 
 /// The child's settings, and the engine's configuration without its keys.
@@ -190,6 +192,8 @@ pub struct Balancing {
     pub tables: BTreeMap<String, kodo_api::ConnectionTable>,
     /// The hardware address and the address of each real server that answers for a VIP.
     pub conflicts: Vec<(String, String)>,
+    /// The use of this node's table.
+    pub entries: Option<kodo_api::Limit>,
     /// Why the kernel does not have the rules.
     pub failure: Option<String>,
 }

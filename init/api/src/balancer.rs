@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::{Node, Status};
+
 /// A `[[balancer]]`, or one route of a `[[proxy]]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -67,18 +69,69 @@ pub struct ConnectionTable {
 }
 
 impl Balancer {
+    /// The sentence for a balancer whose regular servers are all down or drained.
+    #[must_use]
+    pub fn outage(&self) -> Option<String> {
+        let is_out = |it: &Server| matches!(it.state, ServerState::Down | ServerState::Drained);
+        let (name, mut servers) = (&self.name, self.servers.iter());
+        servers.clone().all(|it| it.emergency || is_out(it)).then(|| {
+            match servers.find(|it| it.emergency && !is_out(it)) {
+                Some(spare) => format!("{name} has only its emergency server, {}", spare.address),
+                None => format!("{name} has no server that takes clients"),
+            }
+        })
+    }
+
     /// What is wrong with it, if anything.
     pub(crate) fn concerns(&self) -> impl Iterator<Item = String> {
         let name = &self.name;
-        let mut regular = self.servers.iter().filter(|server| !server.emergency);
-        let none = !regular.any(|server| server.state == ServerState::Up);
-        let none = none.then(|| match self.servers.iter().find(|server| server.emergency) {
-            Some(spare) => format!("{name} has only its emergency server, {}", spare.address),
-            None => format!("{name} has no server that takes clients"),
-        });
+        let is_served = self.servers.iter().any(|it| !it.emergency && it.state == ServerState::Up);
+        let unknown =
+            || (!is_served).then(|| format!("{name} has no server that is known to be up"));
         let down = self.servers.iter().filter(|server| server.state == ServerState::Down);
         let down =
             down.map(move |it| format!("{name}: server {} is down: {}", it.address, it.reason));
-        none.into_iter().chain(down)
+        self.outage().or_else(unknown).into_iter().chain(down)
+    }
+}
+
+impl Status {
+    /// The sentence for a node that lacks connections which the others have.
+    #[must_use]
+    pub fn table_gap(&self, node: &Node) -> Option<String> {
+        let (name, has) = (&node.name, node.table.filter(|it| !it.complete)?.connections);
+        let most = self.nodes.iter().filter_map(|it| it.table).map(|it| it.connections).max()?;
+        Some(match has {
+            0 => format!(
+                "{name} lacks the connection table: a failover resets connections; if that lasts, \
+                 check the crossover"
+            ),
+            _ => format!(
+                "{name} is loading the connection table, and has {has} of {most} connections: a \
+                 failover now resets those that it lacks"
+            ),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outage_names_the_emergency_server_only_while_that_is_up() {
+        let outage = |regular, spare| {
+            let server = |(state, emergency)| {
+                let (address, reason) = ("s".to_owned(), String::new());
+                Server { address, state, emergency, weight: 1, connections: 0, reason }
+            };
+            let [name, address, method, group] = ["b", "", "", ""].map(str::to_owned);
+            let servers = [(regular, false), (spare, true)].map(server).into();
+            Balancer { name, proxy: true, address, method, group, servers }.outage()
+        };
+        let (up, down) = (ServerState::Up, ServerState::Down);
+        assert_eq!([outage(up, down), outage(ServerState::Unknown, up)], [None, None]);
+        assert_eq!(outage(down, up).unwrap(), "b has only its emergency server, s");
+        assert_eq!(outage(down, down).unwrap(), "b has no server that takes clients");
     }
 }

@@ -61,6 +61,8 @@ impl From<&status::Status> for Status {
             last_event: node.last_event.to_string(),
             alerts: node.alerts,
             balancers: Vec::new(),
+            limits: Vec::new(),
+            loaded: std::collections::BTreeMap::new(),
             clock: None,
             certificate_days: None,
             last_alert: node
@@ -191,6 +193,7 @@ fn group(node: &status::Status, at: usize, group: &status::GroupStatus) -> Group
     let member = |member: &status::MemberStatus| Member {
         name: member.name.to_string(),
         state: member.state.into(),
+        busy: member.busy.map(|finding| kodo_node::Found(finding).to_string()),
     };
     let sees = &group.sees;
     let prefer = |(at, pending): (NodeId, bool)| {

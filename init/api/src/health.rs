@@ -39,6 +39,7 @@ pub fn judge(status: &mut Status) {
     }
     concerns.extend(status.volumes.iter().filter_map(|volume| volume.concern(own)));
     concerns.extend(status.balancers.iter().flat_map(Balancer::concerns));
+    concerns.extend(load_concerns(status));
     if let Some(days) = status.certificate_days.filter(|days| *days < RENEWAL) {
         let expiry = crate::expiry(days);
         concerns.push(format!("the API's certificate on {own} {expiry}: `kodo apply` renews it"));
@@ -74,6 +75,15 @@ pub fn judge(status: &mut Status) {
         false => Health::Degraded,
     };
     (status.concerns, status.notes) = (concerns, notes);
+}
+
+/// The busy services of the node that answers, and the limits that it is near.
+pub fn load_concerns(status: &Status) -> impl Iterator<Item = String> {
+    let own = &status.node;
+    let members = status.groups.iter().flat_map(|group| &group.members);
+    let busy =
+        members.filter_map(move |it| Some(format!("{} on {own} {}", it.name, it.busy.as_ref()?)));
+    busy.chain(status.limits.iter().filter_map(|limit| limit.concern(own)))
 }
 
 /// Why the witness could not decide the next split, if so.
@@ -262,13 +272,12 @@ fn check_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
     if !node.same_file {
         concerns.push(format!("{name} runs another cluster file: manual moves are refused"));
     }
-    if node.role == ClusterRole::Dead || name == own {
+    if node.role == ClusterRole::Dead {
         return;
     }
-    if node.table.is_some_and(|table| !table.complete) {
-        concerns.push(format!(
-            "{name} lacks the connection table: a failover resets connections; check the crossover"
-        ));
+    concerns.extend(status.table_gap(node));
+    if name == own {
+        return;
     }
     concerns.extend(node.paths.iter().filter_map(|path| match path.state {
         PathState::Up | PathState::Unknown => None,

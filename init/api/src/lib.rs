@@ -11,6 +11,7 @@ mod from_node;
 mod health;
 mod image;
 mod keys;
+mod limit;
 mod net;
 mod order;
 mod overview;
@@ -22,12 +23,13 @@ pub use events::{
     ALERT_TEST, EVENTS, Event, EventKind, Events, Failover, KERNEL_LOG, OUTPUT, Output, OutputLine,
 };
 pub use files::{Applied, FILES, FILES_OFFER, Install, Storage, expiry};
-pub use health::judge;
+pub use health::{judge, load_concerns};
 pub use image::{
     ACTIVE_ROLLBACK, Defect, IMAGE, IMAGE_CLEAR, IMAGE_REBOOT, IMAGE_START, NETWORK, Rollback,
     Slots, Trial,
 };
 pub use keys::KeyStep;
+pub use limit::{Limit, LimitKind};
 pub use net::{
     BondMember, DegradedBond, LinkCounters, NET, Net, NetLink, NetNeighbour, NetRoute, Vlan,
 };
@@ -146,6 +148,12 @@ pub struct Status {
     /// Balancers and the routes of proxies, as this node sees them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub balancers: Vec<Balancer>,
+    /// The limits that load can reach on this node, measured every few seconds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<Limit>,
+    /// For each proxy service that runs here, the digest of the files that its worker has loaded.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub loaded: BTreeMap<String, String>,
     /// The node's time of day; absent from an older node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<Clock>,
@@ -642,6 +650,9 @@ pub struct Member {
     pub name: String,
     /// Its state on the node.
     pub state: GroupState,
+    /// For a service that is busy: the rest of a sentence that says how.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub busy: Option<String>,
 }
 
 /// Frames that were rejected or lost since boot.

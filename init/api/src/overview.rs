@@ -66,6 +66,9 @@ pub struct NodeReport {
     pub volumes: Vec<Volume>,
     /// Its newest sample.
     pub load: Option<Sample>,
+    /// Its busy services, and the limits that it is near.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub overload: Vec<String>,
 }
 
 /// A node's load, averaged since the previous sample.

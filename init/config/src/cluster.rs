@@ -16,6 +16,7 @@ use crate::diagnostic::Diagnostic;
 pub use crate::identity::IdentityError;
 pub use crate::kind::balancer::check::{Check, CheckKind};
 pub use crate::kind::balancer::endpoint::Endpoint;
+pub use crate::kind::balancer::timeouts::Balancing;
 pub use crate::kind::balancer::{Balancer, Forward, Protocol, RealServer};
 pub use crate::kind::proxy::Proxy;
 pub use crate::kind::proxy::route::{Backend, ProxyRoute};
@@ -90,6 +91,9 @@ pub struct Cluster {
     /// All balancers.
     #[serde(skip)]
     pub balancers: Vec<Balancer>,
+    /// Their timeouts.
+    #[serde(skip)]
+    pub balancing: Balancing,
     /// All proxies.
     #[serde(skip)]
     pub proxies: Vec<Proxy>,

@@ -7,7 +7,8 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::admin::{TlsMode, TokenRole};
-use crate::cluster::{Cluster, Mac, Nic, NicId, Node};
+use crate::cluster::{Balancing, Cluster, Mac, Nic, NicId, Node};
+use crate::kind::service::probe::BUSY_TIMEOUT;
 use crate::update::bundle::encoded;
 
 /// Why a machine cannot tell which node it is.
@@ -140,6 +141,14 @@ impl Cluster {
             digest.update(b"volumes");
             digest.update(encoded(&self.volumes));
         }
+        for service in self.services.iter().filter(|it| it.probe.busy_timeout != BUSY_TIMEOUT) {
+            digest.update(b"busy timeout");
+            digest.update(encoded(&(&service.name, service.probe.busy_timeout)));
+        }
+        for proxy in self.proxies.iter().filter(|it| it.max_connections.is_some()) {
+            digest.update(b"max connections");
+            digest.update(encoded(&(&proxy.name, proxy.max_connections)));
+        }
         let tls = self.admin.iter().map(|admin| &admin.tls).find(|tls| tls.mode != TlsMode::Off);
         let tls = tls.map(|tls| {
             let certificates = tls.certificates.iter().flatten().map(|it| &it.0);
@@ -152,6 +161,10 @@ impl Cluster {
             ("dns", (!self.dns.is_empty()).then(|| encoded(&self.dns))),
             ("monitoring", (!self.monitoring.is_empty()).then(|| encoded(&self.monitoring))),
             ("tls", tls),
+            (
+                "balancing",
+                (self.balancing != Balancing::default()).then(|| encoded(&self.balancing)),
+            ),
         ] {
             if let Some(settings) = settings {
                 digest.update(label);

@@ -67,8 +67,8 @@ pub mod ipvs {
 /// The generated files of proxies.
 pub mod haproxy {
     pub use crate::kind::proxy::haproxy::{
-        CONFIGURATION, EXPIRES_FIRST, OPEN_FILES, STATISTICS, certificate, configuration,
-        server_name,
+        CONFIGURATION, EXPIRES_FIRST, MASTER, MAX_CONNECTIONS, NODE_LIMIT, OPEN_FILES, STATISTICS,
+        THREADS, certificate, configuration, described, description, master_arguments, server_name,
     };
 }
 

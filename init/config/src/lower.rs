@@ -84,10 +84,16 @@ impl Cluster {
             bind_timeout: self.bind_timeout(),
             act_timeout: self.act_timeout(),
             drills: self.drills,
-            balanced: (self.groups.iter().enumerate())
-                .filter(|(_, group)| self.balancers.iter().any(|it| it.group == group.name))
-                .fold(0, |bits, (at, _)| bits | 1 << at),
+            balanced: self.groups_with(|_| true),
+            port_shared: self.groups_with(|it| self.listener_on_port_of(it).is_some()),
         })
+    }
+
+    /// One bit for each group that has such a balancer.
+    fn groups_with(&self, selected: impl Fn(&crate::cluster::Balancer) -> bool) -> u64 {
+        let has = |name: &str| self.balancers.iter().any(|it| it.group == name && selected(it));
+        let groups = self.groups.iter().enumerate().filter(|(_, group)| has(&group.name));
+        groups.fold(0, |bits, (at, _)| bits | 1 << at)
     }
 
     /// Like [`Cluster::node`], for a node that runs another file and changes over to this one.

@@ -55,6 +55,7 @@ pub(crate) struct File {
     pub(crate) volumes: Vec<Entry<volume::Table>>,
     pub(crate) synced: Vec<Entry<volume::sync::Table>>,
     pub(crate) balancers: Vec<balancer::Tables>,
+    pub(crate) balancing: Option<Entry<balancer::timeouts::Table>>,
     pub(crate) proxies: Vec<proxy::Tables>,
     pub(crate) monitoring: monitoring::Tables,
     pub(crate) groups: Vec<Entry<raw::Group>>,
@@ -94,6 +95,7 @@ pub(crate) fn vocabulary() -> Vec<(&'static str, Vec<&'static str>)> {
         ("[[balancer]]", fields::<balancer::Table>()),
         ("[[balancer.server]]", fields::<balancer::ServerTable>()),
         ("[balancer.probe]", fields::<balancer::check::Table>()),
+        ("[balancing]", fields::<balancer::timeouts::Table>()),
         ("[[proxy]]", fields::<proxy::Table>()),
         ("[[proxy.route]]", fields::<proxy::route::Table>()),
         ("[[proxy.route.server]]", fields::<proxy::route::ServerTable>()),
@@ -169,6 +171,7 @@ pub(crate) fn file(sink: &mut Sink<'_>) -> Option<File> {
             });
             Some(balancer::Tables { own: table.read(sink, &["probe", "server"])?, probe, servers })
         }),
+        balancing: root.one(sink, "balancing", "[balancing]"),
         proxies: root.each(sink, "proxy", "[[proxy]]", |sink, mut table| {
             let routes = table.each(sink, "route", "[[proxy.route]]", |sink, mut table| {
                 let probe = table.one(sink, "probe", "[proxy.route.probe]");

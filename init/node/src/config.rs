@@ -38,6 +38,8 @@ pub struct Config {
     pub drills: bool,
     /// One bit for each group that has the VIP of a balancer.
     pub balanced: u64,
+    /// One bit for each of those in which a service listens on a balancer's port.
+    pub port_shared: u64,
 }
 
 /// The VIP, service, role or volume that a resource stands for.

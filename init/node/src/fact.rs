@@ -73,6 +73,12 @@ pub enum EventKind {
     ServerUp,
     /// A real server of the balancer `subject` failed, and was removed.
     ServerDown,
+    /// The balancer `subject` has no regular server that takes clients.
+    NoServer,
+    /// The service `subject` is busy, or the limit `subject` is nearly reached.
+    Overloaded,
+    /// That is over.
+    LoadNormal,
     /// An operator asked for a test alert.
     AlertTest,
     /// An alert was delivered to the channel `subject`.

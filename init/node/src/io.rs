@@ -9,6 +9,7 @@ pub use kodo_engine::surface::{CopyState, CopyStatus};
 use kodo_engine::table::Block;
 use kodo_engine::{GroupId, NodeId, NodeSet, Now};
 pub use kodo_netstack::{Line, Port, Selection, VipIndex};
+pub use kodo_resource::service::{Finding, Symptom};
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
@@ -158,6 +159,8 @@ pub enum Input<'a> {
     /// A probe child answered [`Output::Probe`]. `Ok`: the service is healthy; its promotion
     /// score, 0 if it reports none. `Err`: why it is not healthy.
     Probed(Token, Result<i16, ProbeError>),
+    /// The answer to [`Output::Examine`].
+    Examined(ServiceId, Finding),
     /// The state of this node's copy of a volume. Until the first one it cannot be used.
     Copy(VolumeId, CopyStatus),
     /// New facts about a volume, for the status.
@@ -215,6 +218,8 @@ pub enum Output {
     Act(Token, Action),
     /// Send a request to the probe child, which must answer with [`Input::Probed`].
     Probe(Token, ServiceId),
+    /// Find out whether a service is busy or has failed. Answer with [`Input::Examined`].
+    Examine(ServiceId, Symptom),
     /// Answer an operator with the result of [`crate::Node::reply`] for this. The reply itself is
     /// not in here: a status is twenty times as large as any other output, and every output
     /// would be moved at that size.
@@ -257,6 +262,8 @@ pub struct Passage {
     pub neighbour: Option<[u8; 6]>,
     /// Until this time, both nodes keep their established connections.
     pub shared: Now,
+    /// Whether its group has balancers, whose connections have no socket.
+    pub balanced: bool,
 }
 
 /// An action that needs a privileged helper. Each is idempotent.
@@ -269,12 +276,14 @@ pub enum Action {
     Rebind(VipIndex, Selection),
     /// Remove all addresses of a VIP. Succeeds if they are not there.
     Unbind(VipIndex),
+    /// Send the balancers' newest connections to the other nodes, before a planned move of a VIP.
+    Flush(VipIndex),
     /// Run a service in its cgroup. Done when the exec succeeded.
     Spawn(ServiceId, Reason),
     /// Send TERM to the main process of a service.
     Terminate(ServiceId),
-    /// Send KILL to the whole cgroup of a service. Done when the cgroup is empty. A hook that
-    /// still runs has then failed.
+    /// Send KILL to the whole cgroup of a service. Done when no process in it can run again. A
+    /// hook that still runs has then failed.
     Kill(ServiceId),
     /// Run the hook that promotes the service's instance. Done when the hook succeeded.
     Promote(ServiceId, Reason),
@@ -328,6 +337,23 @@ pub enum ProbeError {
     Agent(AgentCode),
     /// The health check program ended like this.
     Program(Exit),
+    /// It closed the connection without an answer.
+    Closed,
+    /// The node lacks the sockets or processes for a probe.
+    NotRun,
+}
+
+impl ProbeError {
+    /// How it failed, if a service that is only busy can fail in this way.
+    #[must_use]
+    pub fn symptom(self) -> Option<Symptom> {
+        match self {
+            ProbeError::Timeout | ProbeError::NotRun => Some(Symptom::Silent),
+            ProbeError::Closed => Some(Symptom::Closed),
+            ProbeError::Status(429 | 503) => Some(Symptom::Unavailable),
+            _ => None,
+        }
+    }
 }
 
 /// Exit code of an OCF agent's action (resource agent API 1.1, "Exit status").

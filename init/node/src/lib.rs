@@ -33,3 +33,4 @@ pub use kodo_netstack::{ETHERTYPE, GROUP_MAC};
 pub use node::Node;
 pub use operator::Answer;
 pub use update::{ServiceSlots, Unfit};
+pub use words::Found;

@@ -28,6 +28,9 @@ pub const DRILL_DELAY: kodo_engine::Now = kodo_engine::Now::from_millis(250);
 /// After a planned move of a VIP, the old node keeps its connections for this long: enough for a
 /// page with everything on it, or a download of ordinary size.
 pub const HAND_OVER: kodo_engine::Now = kodo_engine::Now::from_secs(30);
+/// The longest wait of a VIP for its balancers' newest connections to reach the other nodes. New
+/// clients get no answer meanwhile.
+pub const FLUSH: kodo_engine::Now = kodo_engine::Now::from_millis(800);
 /// The old node's services run on for this long after the new node's are up, for pending requests.
 pub const LAST_REQUESTS: kodo_engine::Now = kodo_engine::Now::from_secs(2);
 /// The old node's services wait at most this long for the new node's.

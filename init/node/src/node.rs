@@ -142,6 +142,7 @@ impl Node {
             }
             Input::Exited(service, exit) => self.exited(service, exit),
             Input::Probed(token, result) => self.probed(token, result),
+            Input::Examined(service, finding) => self.examined(service, finding),
             Input::Copy(volume, copy) => self.copy(volume, copy),
             Input::Volume(volume, facts) => self.volume_facts(volume, facts),
             Input::Hold(volume, wanted) => self.hold(volume, wanted),
@@ -373,6 +374,7 @@ impl Node {
             Action::Bind(vip, _) => self.cue(*vip, Cue::Added(result.is_ok())),
             Action::Rebind(vip, _) => self.rebound(*vip, result.is_ok()),
             Action::Unbind(vip) => self.cue(*vip, Cue::Removed(result.is_ok())),
+            Action::Flush(vip) => self.flushed(*vip),
             Action::Mount(id, reason) => {
                 self.volume_cue(*id, volume::Cue::Mounted(result.is_ok()), *reason);
             }

@@ -9,12 +9,13 @@
 //!   [`limits::LAST_REQUESTS`] after that, but at most for [`limits::LINGER`].
 //! - The VIP stays bound on the old node for as long, or for [`limits::HAND_OVER`] if the service
 //!   runs on every node. It carries only the connections that exist already.
+//! - With balancers, the VIP counts as stopped only when the other nodes have its newest connections.
 //! - If the group returns meanwhile, its services are not stopped at all.
 //!
 //! None of this applies to guarded groups, or to services that learn of their promotion: two of
-//! them must never run at once. Nor does it apply to groups with a balancer: its connections have no
-//! socket, so the new node would send them all to the old one. The engine decides who holds a group. The hardware addresses of
-//! other nodes come from their heartbeats.
+//! them must never run at once. Nor does it apply if a service listens on a balancer's port: the
+//! gate tells a balancer's connections by the absence of any socket. The engine decides who holds a
+//! group. The hardware addresses of other nodes come from their heartbeats.
 
 use kodo_engine::surface::Reason;
 use kodo_engine::{GroupId, NodeId, Now, ResourceId};
@@ -22,7 +23,7 @@ use kodo_resource::service::{ServiceIndex, State};
 use kodo_resource::vip::{Cue, Vip};
 
 use crate::config::Target;
-use crate::io::{Output, Passage, Port, ServiceId, VipIndex};
+use crate::io::{Action, Output, Passage, Port, ServiceId, VipIndex};
 use crate::limits;
 use crate::node::Node;
 
@@ -35,8 +36,10 @@ pub(crate) struct VipGate {
     shared: Option<([u8; 6], Now)>,
     /// The node that holds the VIP.
     holder: Option<[u8; 6]>,
-    /// Whether its latest stop was for a planned move.
-    planned: bool,
+    /// Whether its group has balancers.
+    balanced: bool,
+    /// Its stop waits for [`Action::Flush`].
+    flushing: bool,
     /// The latest value that PID 1 got.
     passage: Passage,
 }
@@ -93,19 +96,33 @@ impl Node {
         let address = other.filter(|_| known).and_then(|node| self.address_of(node, index));
         let until = self.now + limits::HAND_OVER;
         self.gates[n].shared = address.map(|mac| (mac, until));
+        self.gates[n].balanced =
+            self.group_of(resource).is_some_and(|it| self.config.balanced & (1 << it.0) != 0);
     }
 
     /// Stops a VIP: at once, or after the time for its connections.
     pub(crate) fn leave_vip(&mut self, index: VipIndex, reason: Reason) {
-        self.gates[usize::from(index.0)].planned = is_planned(reason);
-        let shared = self.gates[usize::from(index.0)].shared.is_some();
-        self.cue(index, if shared { Cue::HandOver } else { Cue::Stop });
+        let n = usize::from(index.0);
+        let waits = self.gates[n].balanced && is_planned(reason) && self.vips[n] == Vip::Up;
+        if !waits {
+            self.release_vip(index);
+        } else if !core::mem::replace(&mut self.gates[n].flushing, true) {
+            self.requests.ask(Action::Flush(index), self.now + limits::FLUSH);
+        }
     }
 
-    /// Whether the latest stop of a VIP was for a planned move, which leaves time for other work.
-    #[must_use]
-    pub fn moves_as_planned(&self, vip: VipIndex) -> bool {
-        self.gates[usize::from(vip.0)].planned
+    /// The other nodes have the connections of a VIP, or the time for that is over.
+    pub(crate) fn flushed(&mut self, index: VipIndex) {
+        if self.gates[usize::from(index.0)].flushing {
+            self.release_vip(index);
+        }
+    }
+
+    fn release_vip(&mut self, index: VipIndex) {
+        let gate = &mut self.gates[usize::from(index.0)];
+        gate.flushing = false;
+        let cue = if gate.shared.is_some() { Cue::HandOver } else { Cue::Stop };
+        self.cue(index, cue);
     }
 
     /// Stops a service: at once, or when its clients no longer need it.
@@ -221,6 +238,7 @@ impl Node {
                     None => gate.holder.filter(|_| !open),
                 },
                 shared: shared.map_or(Now::ZERO, |(_, until)| until),
+                balanced: shared.is_some() && gate.balanced,
             };
             if passage != gate.passage {
                 gate.passage = passage;
@@ -243,14 +261,14 @@ impl Node {
 
     /// Whether two nodes may run the group for a moment.
     fn may_overlap(&self, group: GroupId) -> bool {
-        let is_balanced = self.config.balanced & (1 << group.0) != 0;
+        let shares_port = self.config.port_shared & (1 << group.0) != 0;
         let group = &self.config.engine.groups[group.index()];
         let single = |member: &ResourceId| match self.target(*member) {
             Target::Role(service) => self.supervisor.is_told(ServiceIndex(service.0)),
             Target::Volume(_) => true,
             Target::Vip(_) | Target::Service(_) => false,
         };
-        !is_balanced && !group.guarded && !group.members.iter().any(single)
+        !shares_port && !group.guarded && !group.members.iter().any(single)
     }
 
     fn group_of(&self, resource: ResourceId) -> Option<GroupId> {

@@ -149,6 +149,8 @@ impl Node {
             None => DiskStatus::None,
             Some(true) => DiskStatus::Kept,
             Some(false) if self.engine.will_keep(node) => DiskStatus::Writing,
+            // Heartbeats do not tell a partition that is still being looked for from a failed one.
+            Some(false) if self.role_of(node) == NodeRole::Observer => DiskStatus::None,
             Some(false) => DiskStatus::Failing,
         }
     }
@@ -221,6 +223,7 @@ impl Node {
                 GroupState::Started if self.is_restarting(*member) => GroupState::Starting,
                 state => state,
             },
+            busy: self.busy(*member),
         })
     }
 

@@ -6,12 +6,15 @@
 use kodo_engine::ResourceId;
 use kodo_engine::surface::{Level, Reason, Report};
 use kodo_resource::service::{
-    Action as Wanted, ActionKind, Cause, Event, FailedWhy, Name, ServiceConfig, ServiceIndex, State,
+    Action as Wanted, ActionKind, Cause, Event, FailedWhy, Name, Probed, ServiceConfig,
+    ServiceIndex, State,
 };
 
 use crate::config::Target;
-use crate::io::{Action, Exit, Output, ProbeError, ServiceId, Token};
+use crate::fact::{EventKind, Fact};
+use crate::io::{Action, Exit, Finding, Output, ProbeError, ServiceId, Token};
 use crate::node::Node;
+use crate::words::Found;
 
 /// All reasons, by their codes. The supervisor passes the code of a reason on unread.
 const REASONS: [Reason; 7] = [
@@ -52,6 +55,7 @@ impl Node {
             Action::Bind(..)
             | Action::Rebind(..)
             | Action::Unbind(_)
+            | Action::Flush(_)
             | Action::Mount(..)
             | Action::Unmount(..) => return,
         };
@@ -81,18 +85,55 @@ impl Node {
         let Ok(index) = u8::try_from(at).map(ServiceIndex) else {
             return;
         };
+        let probed = match result.map_err(ProbeError::symptom) {
+            Ok(_) => Probed::Good,
+            Err(None) => Probed::Bad,
+            Err(Some(symptom)) => Probed::Unclear(symptom),
+        };
+        // A busy service would fill the log.
         if let Err(error) = result
             && self.supervisor.state(index) == State::Running
+            && (probed == Probed::Bad || self.supervisor.busy(index).is_none())
         {
             let name = self.service_name(index);
             let text = format_args!("service {name}: health check failed: {error}");
             self.log.write(self.now, Level::Warn, text);
         }
-        self.supervisor.handle_probed(self.now, index, result.is_ok());
+        self.supervisor.handle_probed(self.now, index, probed);
         if let Ok(promotion) = result {
             let resource = self.service_resource(ServiceId(index.0));
             self.engine.handle_promotion(self.now, resource, promotion);
         }
+    }
+
+    /// Handles the result of an examination.
+    pub(crate) fn examined(&mut self, service: ServiceId, finding: Finding) {
+        let index = ServiceIndex(service.0);
+        if finding.is_failure() && self.supervisor.state(index) == State::Running {
+            let name = self.service_name(index);
+            let text = format_args!("service {name} {}", Found(finding));
+            self.log.write(self.now, Level::Warn, text);
+        }
+        self.supervisor.handle_examined(self.now, index, finding);
+    }
+
+    fn log_load(&mut self, index: ServiceIndex, busy: Option<Finding>) {
+        let name = self.service_name(index);
+        let kind = if let Some(finding) = busy {
+            let text = format_args!("service {name} {}; see docs/sizing.md", Found(finding));
+            self.log.write(self.now, Level::Warn, text);
+            EventKind::Overloaded
+        } else {
+            self.log.write(self.now, Level::Info, format_args!("service {name} is no longer busy"));
+            EventKind::LoadNormal
+        };
+        self.log.classify(Fact::of(kind, &name));
+    }
+
+    /// Why a resource counts as busy, if it is a service that does.
+    pub(crate) fn busy(&self, resource: ResourceId) -> Option<Finding> {
+        let Target::Service(service) = self.target(resource) else { return None };
+        self.supervisor.busy(ServiceIndex(service.0))
     }
 
     /// Reports an event of a service to the engine, and logs failures.
@@ -112,6 +153,7 @@ impl Node {
                 (service(index), Report::Failed)
             }
             Event::Recovered(index) => (service(index), Report::Recovered),
+            Event::Busy(index, busy) => return self.log_load(index, busy),
             Event::Promoted(index) => (role(index), Report::Started),
             Event::PromoteFailed(index) => (role(index), Report::StartFailed),
             Event::Demoted(index) | Event::RoleLost(index) => (role(index), Report::Stopped),
@@ -142,6 +184,9 @@ impl Node {
                 (Action::Demote(ServiceId(index.0)), self.service(index).stop_timeout)
             }
             Wanted::Reload(index) => return Some(Output::Reload(ServiceId(index.0))),
+            Wanted::Examine(index, symptom) => {
+                return Some(Output::Examine(ServiceId(index.0), symptom));
+            }
             Wanted::Probe(index) => {
                 let token = self.requests.token();
                 self.probes[usize::from(index.0)] = Some(token);
@@ -158,6 +203,7 @@ impl Node {
             FailedWhy::Exited => "its main process exited",
             FailedWhy::NotReady => "not ready within its start timeout",
             FailedWhy::Probe => "its health check failed too often in a row",
+            FailedWhy::Busy => "it showed no sign of work within its `busy_timeout`",
             FailedWhy::Role => "its promotion or demotion failed",
         };
         let name = self.service_name(index);

@@ -11,7 +11,7 @@ use kodo_engine::surface::{Health, PathState};
 use kodo_engine::{NodeSet, Now};
 use serde::{Deserialize, Serialize};
 
-use crate::io::{CopyStatus, VolumeFacts};
+use crate::io::{CopyStatus, Finding, VolumeFacts};
 use crate::limits;
 use crate::log::Cut;
 
@@ -214,7 +214,7 @@ pub struct NodeStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DiskStatus {
-    /// The cluster file gives it no state partition, or the node is not heard.
+    /// The cluster file gives it no state partition, or the node is not heard or still boots.
     #[default]
     None,
     /// The partition was not found or read yet, or writes to it fail.
@@ -305,6 +305,8 @@ pub struct MemberStatus {
     pub name: Name,
     /// Its state on this node.
     pub state: GroupState,
+    /// Why it counts as busy, if it is a service that does.
+    pub busy: Option<Finding>,
 }
 
 /// Numbers of rejected and lost frames since boot.

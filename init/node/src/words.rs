@@ -30,6 +30,7 @@ impl Action {
             Action::Bind(vip, _) => write!(f, "binding VIP {}", addresses(vip)),
             Action::Rebind(vip, _) => write!(f, "changing VIP {}", addresses(vip)),
             Action::Unbind(vip) => write!(f, "removing VIP {}", addresses(vip)),
+            Action::Flush(vip) => write!(f, "sending the connections of VIP {}", addresses(vip)),
             Action::Spawn(id, _) => write!(f, "starting service {}", service(id)),
             Action::Terminate(id) => write!(f, "terminating service {}", service(id)),
             Action::Kill(id) => write!(f, "killing service {}", service(id)),
@@ -105,6 +106,31 @@ impl fmt::Display for ProbeError {
             ProbeError::Text => f.write_str("the page lacks the text of `body`"),
             ProbeError::Agent(code) => write!(f, "its agent reports: {code}"),
             ProbeError::Program(exit) => write!(f, "its `command` {exit}"),
+            ProbeError::Closed => f.write_str("connection closed without an answer"),
+            ProbeError::NotRun => f.write_str("no socket or process is left to run it"),
+        }
+    }
+}
+
+/// A [`crate::io::Finding`] as the rest of a sentence about its service.
+#[derive(Clone, Copy, Debug)]
+pub struct Found(pub crate::io::Finding);
+
+impl fmt::Display for Found {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        use crate::io::Finding;
+        match self.0 {
+            Finding::Serving { connections } => {
+                write!(f, "is busy: it serves {connections} connections, and new clients wait")
+            }
+            Finding::Starved => f.write_str("is busy: it gets too little processor time"),
+            Finding::Full { connections } => {
+                write!(f, "is busy or hangs: it holds {connections} connections, and takes no more")
+            }
+            Finding::Stalled => f.write_str("is busy or hangs: it waits for a disk or for memory"),
+            Finding::Stopped => f.write_str("was stopped by a signal"),
+            Finding::Spinning => f.write_str("uses the processor, and answers no client"),
+            Finding::Stuck => f.write_str("answers no client, and is not full"),
         }
     }
 }

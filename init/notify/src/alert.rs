@@ -24,21 +24,24 @@ impl Severity {
 
 /// The kinds of alerts, the most important first, each with the number of its notification in the
 /// MIB.
-pub(crate) const KINDS: [(EventKind, Severity, u32); 16] = [
+pub(crate) const KINDS: [(EventKind, Severity, u32); 19] = [
     (EventKind::SplitBrain, Severity::Critical, 1),
     (EventKind::GroupDown, Severity::Critical, 2),
     (EventKind::Failover, Severity::Critical, 3),
     (EventKind::NoQuorum, Severity::Critical, 4),
     (EventKind::NodeDead, Severity::Critical, 5),
     (EventKind::NodeFenced, Severity::Critical, 6),
+    (EventKind::NoServer, Severity::Critical, 17),
     (EventKind::ServiceFailed, Severity::Warning, 7),
     (EventKind::VolumeDegraded, Severity::Warning, 8),
     (EventKind::ServerDown, Severity::Warning, 9),
+    (EventKind::Overloaded, Severity::Warning, 18),
     (EventKind::PathDown, Severity::Warning, 10),
     (EventKind::NodeLeft, Severity::Info, 11),
     (EventKind::NodeUp, Severity::Info, 12),
     (EventKind::ServiceRecovered, Severity::Info, 13),
     (EventKind::ServerUp, Severity::Info, 14),
+    (EventKind::LoadNormal, Severity::Info, 19),
     (EventKind::PathUp, Severity::Info, 15),
     (EventKind::AlertTest, Severity::Info, 16),
 ];

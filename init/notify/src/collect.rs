@@ -6,7 +6,7 @@
 //! alert.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kodo_api::{ClusterRole, Event, EventKind, PathState, Status};
 
@@ -67,7 +67,7 @@ impl Collector {
         now: Instant,
     ) -> Option<Alert> {
         let (first, _) = self.arrived?;
-        if now - first < limits::VERDICT_WAIT && self.awaits_verdict(status) {
+        if now - first < limits::VERDICT_WAIT && self.awaits_verdict(status, now - first) {
             return None;
         }
         self.arrived = None;
@@ -77,6 +77,15 @@ impl Collector {
             let sends = match ended_by(event) {
                 // Servers of one balancer have the same subject, so theirs stays open.
                 Some(problem) if event.kind == EventKind::ServerUp => self.open.contains(&problem),
+                // Overload is one incident, however many limits it reaches.
+                Some(problem) if event.kind == EventKind::LoadNormal => {
+                    self.open.remove(&problem) && !self.is_overloaded()
+                }
+                None if event.kind == EventKind::Overloaded => {
+                    let is_new = !self.is_overloaded();
+                    self.open.insert(problem(event));
+                    is_new
+                }
                 Some(problem) => self.open.remove(&problem),
                 // A path to a node that boots works one way for a moment.
                 None if event.kind == EventKind::PathDown
@@ -95,10 +104,17 @@ impl Collector {
         Alert::new(&status.cluster, cause, &batch)
     }
 
-    /// Whether only paths have failed so far, to a peer that is silent but not yet declared dead.
-    fn awaits_verdict(&self, status: &Status) -> bool {
+    fn is_overloaded(&self) -> bool {
+        self.open.iter().any(|(kind, ..)| *kind == rank(EventKind::Overloaded))
+    }
+
+    /// Whether only paths have failed so far, to a peer that is silent but not yet declared dead. On a
+    /// busy node the status may have that verdict before its event has arrived.
+    fn awaits_verdict(&self, status: &Status, waited: Duration) -> bool {
         let worst = self.batch.iter().filter_map(|event| rank(event.kind)).min();
-        let mut peers = status.nodes.iter().filter(|node| node.role != ClusterRole::Dead);
+        let may_lag = waited < limits::BUSY_WAIT;
+        let mut peers =
+            status.nodes.iter().filter(|node| may_lag || node.role != ClusterRole::Dead);
         worst == rank(EventKind::PathDown)
             && peers.any(|node| {
                 let cut_off = node.paths.iter().all(|path| path.state != PathState::Up);
@@ -119,6 +135,7 @@ fn ended_by(event: &Event) -> Option<Problem> {
         EventKind::PathUp => EventKind::PathDown,
         EventKind::ServiceRecovered => EventKind::ServiceFailed,
         EventKind::ServerUp => EventKind::ServerDown,
+        EventKind::LoadNormal => EventKind::Overloaded,
         _ => return None,
     };
     Some((rank(kind), event.subject.clone(), event.peer.clone()))
@@ -139,7 +156,7 @@ fn is_sender(event: &Event, status: &Status, others: &[Event]) -> bool {
                 |it: &kodo_api::Node| it.paths.iter().any(|path| path.name == event.subject);
             speaker == me || (!node(speaker).is_some_and(shared) && *me < event.peer)
         }
-        EventKind::ServerDown => {
+        EventKind::ServerDown | EventKind::NoServer => {
             let balancer = status.balancers.iter().find(|it| it.name == event.subject);
             let group = balancer.and_then(|it| status.groups.iter().find(|g| g.name == it.group));
             group.and_then(|group| group.holder.as_ref()).unwrap_or(speaker) == me

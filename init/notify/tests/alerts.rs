@@ -49,6 +49,21 @@ fn power_loss_and_return_give_one_alert_each_and_a_restart_none() {
 }
 
 #[test]
+fn overload_is_one_alert_however_many_limits_it_reaches() {
+    let Some(site) = site() else { return };
+    let server = web(&site, "http", &[]);
+    let a = Node::start("a", &site, HOOK);
+    for (kind, subject) in [("overloaded", "web"), ("overloaded", "memory"), ("load-normal", "web")]
+    {
+        a.log(kind, subject, "", "text");
+        a.decided();
+    }
+    a.log("load-normal", "memory", "", "text");
+    assert_eq!(server.json("load-normal")["body"]["subject"], "memory");
+    assert_eq!(alerts(&server, 2), ["a load-normal", "a overloaded"]);
+}
+
+#[test]
 fn alert_waits_for_the_verdict_on_a_silent_node() {
     let Some(site) = site() else { return };
     let server = web(&site, "http", &[]);
@@ -56,6 +71,9 @@ fn alert_waits_for_the_verdict_on_a_silent_node() {
     a.state().status["nodes"][1]["paths"][0]["state"] = json!("down");
     a.log("path-down", "lan", "b", "path lan to b is down");
     a.decided();
+    // On a busy node, the status is ahead of the events.
+    a.state().status["nodes"][1]["role"] = json!("dead");
+    a.polled(3);
     a.log("node-dead", "", "b", "b is dead");
     assert_eq!(alerts(&server, 1), ["a node-dead"]);
 }

@@ -11,12 +11,13 @@
 //! bytes, and the number of probes at once is limited too. At that limit, further requests wait in
 //! the socket, and PID 1's own timeout applies to them.
 
+pub mod haproxy;
 pub mod messages;
 pub mod servers;
 mod tls;
 
 use std::convert::Infallible;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -34,12 +35,12 @@ use tokio::time::timeout;
 
 use kodo_channel::Channel;
 use kodo_channel::DATAGRAM;
-use messages::{FromProbe, ProbeResult, ToProbe};
+use messages::{FromProbe, ProbeResult, Routes, ToProbe};
 
 /// Probes at once: two per service, in case PID 1 asks again before an answer.
 const IN_FLIGHT: usize = 2 * SERVICES;
 /// Bytes of a [`FromProbe`], with room to spare.
-const MESSAGE: usize = 64;
+const MESSAGE: usize = 128;
 /// Longest head of a response, in bytes.
 const HEAD: usize = 8 * 1024;
 /// Bytes of an answer, with its head, that are searched for the expected text.
@@ -65,6 +66,8 @@ pub struct Target {
     pub kind: ProbeKind,
     /// Time from connecting to the last byte that is read.
     pub timeout: Duration,
+    /// Whether the service runs a group's proxies.
+    pub proxy: bool,
 }
 
 /// Why the child cannot go on.
@@ -130,8 +133,14 @@ async fn serve(fd: OwnedFd) -> Result<Infallible, Error> {
             let mut days = None;
             let result = match config.services.get(usize::from(request.service.0)) {
                 Some(Some(target)) => {
-                    let asked = exchange(target, &asker.tls, &mut days);
-                    let asked = timeout(target.timeout, asked).await;
+                    let asked = timeout(target.timeout, check(target, &asker.tls, &mut days)).await;
+                    if target.proxy && request.routes {
+                        let servers = timeout(target.timeout, haproxy::Servers::of(target.port));
+                        let unknown = Routes { unchecked: true, ..Routes::default() };
+                        let servers = servers.await.ok().and_then(Result::ok);
+                        let routes = servers.map_or(unknown, |it| it.routes());
+                        asker.tell(&FromProbe::Routes { service: request.service, routes }).await;
+                    }
                     asked.unwrap_or(Err(ProbeError::Timeout))
                 }
                 // The service has no probe.
@@ -148,6 +157,30 @@ async fn serve(fd: OwnedFd) -> Result<Infallible, Error> {
     }
 }
 
+/// Probes a service. A proxy at its limit of connections does not accept the probe's either, and is
+/// healthy if its worker answers on the command socket.
+async fn check(
+    target: &Target,
+    tls: &tls::Client,
+    days: &mut Option<i64>,
+) -> Result<i16, ProbeError> {
+    let is_full = async {
+        loop {
+            tokio::time::sleep(target.timeout / 6).await;
+            if haproxy::info(target.port)
+                .await
+                .is_some_and(|it| it.connections * 10 >= it.limit * 9)
+            {
+                break;
+            }
+        }
+    };
+    tokio::select! {
+        result = exchange(target, tls, days) => result,
+        () = is_full, if target.proxy => Ok(0),
+    }
+}
+
 /// Probes a service and returns its promotion score. Sets `days` to the days that its certificate
 /// has left, if they are few.
 async fn exchange(
@@ -155,9 +188,14 @@ async fn exchange(
     tls: &tls::Client,
     days: &mut Option<i64>,
 ) -> Result<i16, ProbeError> {
-    let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, target.port))
-        .await
-        .map_err(|_| ProbeError::Refused)?;
+    let stream =
+        TcpStream::connect((Ipv4Addr::LOCALHOST, target.port)).await.map_err(
+            |error| match error.kind() {
+                ErrorKind::ConnectionRefused => ProbeError::Refused,
+                ErrorKind::ConnectionReset => ProbeError::Closed,
+                _ => ProbeError::NotRun,
+            },
+        )?;
     match &target.kind {
         // PID 1 sends these to the svc helper, which can run programs.
         ProbeKind::Exec(_) | ProbeKind::Agent => Err(ProbeError::Refused),
@@ -168,7 +206,12 @@ async fn exchange(
                 return page(stream, ("localhost", path), status, body).await;
             }
             let shaken = tls.connect(stream).await;
-            let stream = shaken.map_err(|_| ProbeError::Tls)?;
+            let stream = shaken.map_err(|error| match error.kind() {
+                ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
+                    ProbeError::Closed
+                }
+                _ => ProbeError::Tls,
+            })?;
             *days = tls::days_left(&stream);
             page(stream, ("localhost", path), status, body).await
         }
@@ -185,8 +228,7 @@ async fn page(
     let request = format!(
         "GET {path} HTTP/1.{minor}\r\nHost: {host}\r\nUser-Agent: kodo-probe\r\nConnection: close\r\n\r\n"
     );
-    // A service that closes the connection during the request does not speak HTTP.
-    stream.write_all(request.as_bytes()).await.map_err(|_| ProbeError::Garbage)?;
+    stream.write_all(request.as_bytes()).await.map_err(|_| ProbeError::Closed)?;
     let mut answer = Vec::with_capacity(HEAD);
     // Bytes of interim answers. Any number may precede the final one (RFC 9110, 15.2).
     let mut interim = 0;
@@ -195,6 +237,7 @@ async fn page(
             Some(head) if is_interim(head.status) => interim += head.length,
             Some(head) => break head,
             None if more(&mut stream, &mut answer, HEAD).await => {}
+            None if answer.is_empty() => return Err(ProbeError::Closed),
             None => return Err(ProbeError::Garbage),
         }
     };

@@ -21,10 +21,23 @@ pub struct ProbeRequest {
     pub token: Token,
     /// The service.
     pub service: ServiceId,
+    /// Whether to report a proxy's [`Routes`] too.
+    pub routes: bool,
+}
+
+/// The routes of a proxy that cannot serve. Other services have none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Routes {
+    /// The number of those without a server that takes clients.
+    pub unserved: u32,
+    /// The name of one of them.
+    pub example: String,
+    /// Whether another route's servers all wait for their first health check.
+    pub unchecked: bool,
 }
 
 /// From the probe child to PID 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FromProbe {
     /// The answer to [`ToProbe::Ask`].
     Result(ProbeResult),
@@ -34,6 +47,13 @@ pub enum FromProbe {
         service: ServiceId,
         /// Whole days that are left; below 0 when it has ended.
         days: i64,
+    },
+    /// Precedes the result of a request that asked for it.
+    Routes {
+        /// The service.
+        service: ServiceId,
+        /// Its routes.
+        routes: Routes,
     },
 }
 

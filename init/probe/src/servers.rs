@@ -31,6 +31,9 @@ pub const ALIVE: Duration = Duration::from_secs(5);
 /// How long a datagram without an expected answer waits for an error. ARP gives up after 3 s.
 const UNREACHABLE: Duration = Duration::from_millis(3_500);
 
+/// Such checks in a row that bring a failed server back.
+const SILENT_RISE: u8 = 3;
+
 /// One check of one server.
 pub type Target = (SocketAddr, Check);
 /// The state of a server; `None` while it is unknown.
@@ -145,6 +148,10 @@ impl Count {
     fn changes(&mut self, check: &Check, result: Result<(), Failure>) -> bool {
         let needed = match (self.verdict, result) {
             (None | Some(Ok(())), Ok(())) | (Some(Err(_)), Err(_)) => 1,
+            // A host sends about one "port unreachable" a second, so silence may be a lost one.
+            (Some(Err(_)), Ok(())) if matches!(check.kind, CheckKind::Udp { send: None, .. }) => {
+                check.rise.max(SILENT_RISE)
+            }
             (Some(Err(_)), Ok(())) => check.rise,
             (_, Err(_)) => check.fall,
         };
@@ -235,6 +242,13 @@ mod tests {
             count.verdict.map_or('?', |verdict| if verdict.is_ok() { 'u' } else { 'd' })
         });
         assert_eq!(states.collect::<String>(), "?uuuuuuddddu");
+    }
+
+    #[test]
+    fn one_silence_does_not_revive_a_udp_server() {
+        let check = Check { rise: 1, ..check(CheckKind::Udp { send: None, body: None }) };
+        let mut count = Count { verdict: Some(Err(Failure::Unreachable)), against: 0 };
+        assert_eq!([(); 3].map(|()| count.changes(&check, Ok(()))), [false, false, true]);
     }
 
     #[test]

@@ -69,6 +69,7 @@ impl Pid1 {
         let (child, pid1) = pair();
         let target = |(port, kind): &(u16, ProbeKind)| {
             Some(Target {
+                proxy: false,
                 port: *port,
                 kind: kind.clone(),
                 timeout: Duration::from_millis(timeout_ms),
@@ -87,7 +88,11 @@ impl Pid1 {
     }
 
     fn ask(&self, token: u32, service: u8) {
-        self.tell(&ToProbe::Ask(ProbeRequest { token: Token(token), service: ServiceId(service) }));
+        self.tell(&ToProbe::Ask(ProbeRequest {
+            routes: false,
+            token: Token(token),
+            service: ServiceId(service),
+        }));
     }
 
     fn hear(&self) -> FromProbe {
@@ -99,7 +104,7 @@ impl Pid1 {
     fn answer(&self) -> ProbeResult {
         match self.hear() {
             FromProbe::Result(result) => result,
-            other @ FromProbe::Certificate { .. } => panic!("{other:?}"),
+            other => panic!("{other:?}"),
         }
     }
 
@@ -228,6 +233,7 @@ fn services_change_while_it_runs() {
     let pid1 = Pid1::new(&[answers(b"HTTP/1.1 500 Oh No\r\n\r\n")], 5_000);
     assert_eq!(pid1.verdict(0), Err(ProbeError::Status(500)));
     let well = Target {
+        proxy: false,
         port: answers(b"HTTP/1.1 204 No Content\r\n\r\n"),
         kind: page(None, None),
         timeout: Duration::from_secs(5),
@@ -270,10 +276,14 @@ fn a_hung_service_costs_its_timeout_and_no_more() {
 }
 
 #[test]
+fn closing_without_an_answer_is_not_garbage() {
+    assert_eq!(Pid1::new(&[answers(b"")], 10_000).verdict(0), Err(ProbeError::Closed));
+}
+
+#[test]
 fn garbage_is_called_garbage() {
     let ports = [
         answers(b"SSH-2.0-OpenSSH_9.2\r\n"),
-        answers(b""),
         answers(b"HTTP/1.1 200 OK\r\nCut: sho"),
         answers(b"\xff\xfe\xfd\xfc\r\n\r\n"),
         // Speaks first, and not HTTP.

@@ -85,6 +85,7 @@ impl Pid1 {
         let (child, pid1) = pair();
         let target = |port: &u16| {
             Some(Target {
+                proxy: false,
                 port: *port,
                 kind: ProbeKind::Http {
                     secure: true,
@@ -116,10 +117,14 @@ impl Pid1 {
 
     /// The answer to one probe.
     fn verdict(&self, service: u8) -> Result<i16, ProbeError> {
-        self.tell(&ToProbe::Ask(ProbeRequest { token: Token(7), service: ServiceId(service) }));
+        self.tell(&ToProbe::Ask(ProbeRequest {
+            routes: false,
+            token: Token(7),
+            service: ServiceId(service),
+        }));
         match self.hear() {
             FromProbe::Result(result) => result.result,
-            other @ FromProbe::Certificate { .. } => panic!("{other:?}"),
+            other => panic!("{other:?}"),
         }
     }
 }
@@ -160,10 +165,9 @@ fn who_speaks_no_tls_is_not_well() {
         asleep.local_addr().unwrap().port(),
     ];
     let pid1 = Pid1::asking(&ports, None);
-    for service in 0..4 {
-        let verdict = pid1.verdict(service);
-        assert_eq!(verdict, Err(ProbeError::Tls), "service {service}");
-    }
+    // A full server closes the connection too, so the last two are examined.
+    let errors = [ProbeError::Tls, ProbeError::Tls, ProbeError::Closed, ProbeError::Closed];
+    assert_eq!([0, 1, 2, 3].map(|service| pid1.verdict(service)), errors.map(Err));
     assert_eq!(pid1.verdict(4), Err(ProbeError::Timeout));
     drop(asleep);
     assert_eq!(pid1.verdict(4), Err(ProbeError::Refused));
@@ -184,7 +188,7 @@ fn people_are_told_once_when_a_certificate_ends() {
         // Each check reports it, so PID 1 also learns when the certificate was renewed.
         for _ in 0..2 {
             let service = ServiceId(0);
-            pid1.tell(&ToProbe::Ask(ProbeRequest { token: Token(7), service }));
+            pid1.tell(&ToProbe::Ask(ProbeRequest { routes: false, token: Token(7), service }));
             if let Some(days) = told {
                 assert_eq!(pid1.hear(), FromProbe::Certificate { service, days });
             }

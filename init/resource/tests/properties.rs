@@ -5,8 +5,8 @@
 
 use kodo_resource::Now;
 use kodo_resource::service::{
-    Action, ActionKind, Config, Event, ProbeConfig, ServiceConfig, ServiceIndex, State, Supervisor,
-    limits,
+    Action, ActionKind, Config, Event, ProbeConfig, Probed, ServiceConfig, ServiceIndex, State,
+    Supervisor, limits,
 };
 use proptest::prelude::*;
 
@@ -66,6 +66,7 @@ fn config(probe: bool) -> ServiceConfig {
             timeout: Now::from_millis(200),
             rise: 1,
             fall: 2,
+            busy_timeout: Now::ZERO,
         }),
         reloads: true,
         told: true,
@@ -136,6 +137,7 @@ impl World {
                     self.open.push(ActionKind::Demote);
                 }
                 Action::Reload(_) => assert!(self.alive, "the dead read nothing"),
+                Action::Examine(..) => panic!("`busy_timeout` is zero"),
                 Action::Probe(_) => {
                     assert!(self.alive, "probing the dead");
                     self.probing = true;
@@ -144,6 +146,7 @@ impl World {
         }
         while let Some(event) = self.supervisor.poll_event() {
             match event {
+                Event::Busy(..) => panic!("`busy_timeout` is zero"),
                 Event::Stopped(_) | Event::StartFailed(..) => {
                     assert!(!self.alive, "{event:?} while it may live");
                     self.stop_by = None;
@@ -249,7 +252,8 @@ impl World {
             Op::Probed(ok) => {
                 if self.probing {
                     self.probing = false;
-                    self.supervisor.handle_probed(self.now, WEB, ok);
+                    let result = if ok { Probed::Good } else { Probed::Bad };
+                    self.supervisor.handle_probed(self.now, WEB, result);
                 }
             }
             Op::Wait(ms) => {

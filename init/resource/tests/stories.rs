@@ -11,8 +11,8 @@ use kodo_resource::service::Event::{
     StopFailed, Stopped,
 };
 use kodo_resource::service::{
-    Action, Cause, Config, Event, FailedWhy, NoRestart, ProbeConfig, ServiceConfig, ServiceIndex,
-    State, Supervisor, limits,
+    Action, Cause, Config, Event, FailedWhy, NoRestart, ProbeConfig, Probed, ServiceConfig,
+    ServiceIndex, State, Supervisor, limits,
 };
 
 const WEB: ServiceIndex = ServiceIndex(0);
@@ -41,6 +41,7 @@ const PROBE: ProbeConfig = ProbeConfig {
     timeout: Now::from_millis(400),
     rise: 1,
     fall: 3,
+    busy_timeout: Now::ZERO,
 };
 
 /// A supervisor with one service, and the narrow door to it.
@@ -117,7 +118,7 @@ impl Story {
     }
 
     fn probe(&mut self, at: u64, ok: bool) -> Seen {
-        self.supervisor.handle_probed(ms(at), WEB, ok);
+        self.supervisor.handle_probed(ms(at), WEB, if ok { Probed::Good } else { Probed::Bad });
         self.drain()
     }
 

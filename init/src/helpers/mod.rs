@@ -3,7 +3,7 @@
 //! Owns their common part. A helper is this same binary, started by PID 1 with one end of a channel
 //! as descriptor 3. It ends when PID 1's end is closed. PID 1 resets the machine when a helper
 //! ends, because nothing could be stopped without it. The helpers for the state partition, for
-//! images and for services' files are the exception: nothing depends on them.
+//! images, for balancers and for services' files are the exception: no stop depends on them.
 
 pub(crate) mod balancer;
 pub(crate) mod dev;
@@ -107,6 +107,11 @@ impl Link {
     /// A link over any channel.
     pub(crate) fn new(channel: Channel) -> Link {
         Link { channel, buffer: vec![0; MESSAGE] }
+    }
+
+    /// A second link over the same channel, for a thread that sends.
+    pub(crate) fn try_clone(&self) -> Result<Link> {
+        Ok(Link::new(Channel::from_fd(self.channel.as_fd().try_clone_to_owned()?)))
     }
 
     pub(crate) fn into_fd(self) -> OwnedFd {

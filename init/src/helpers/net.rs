@@ -68,7 +68,13 @@ impl Helper {
                 gates.load(bound.gated(), pid1)?;
             }
             ToNet::Ungate => gates.take_off(),
-            ToNet::Nic(index, wire) => self.nic(index, &wire)?,
+            ToNet::Nic(index, wire) => {
+                self.nic(index, &wire)?;
+                if wire.ports.iter().any(|port| port.balanced || port.forward) {
+                    // Not every driver can.
+                    let _ = wire::receive_in_threads(&mut self.route, index);
+                }
+            }
             ToNet::Bind(token, vip, index, addresses) => {
                 let mut renew = |gated| gates.renew(gated, pid1);
                 let result = bound.bind(route, (vip, index), &addresses, &mut renew);

@@ -1,13 +1,13 @@
 //! PID 1's side of the balancer helper and the checker process.
 //!
-//! Owns two waits, both limited: a node that boots joins the cluster when it has the connection
-//! table and the servers' states, and a VIP that moves as planned is released when the other nodes
-//! have its connections.
+//! Owns the wait of a node that boots: it joins the cluster when it has the connection table and the
+//! servers' states, or when these make no progress.
 
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::time::Duration;
 
-use kodo_admin::relay::FromNode;
+use kodo_admin::relay::{Balancing, FromNode};
+use kodo_node::fact::{EventKind, Fact};
 use kodo_node::io::{Input, Port, Token, VipIndex};
 use kodo_node::status::Status;
 use kodo_probe::servers::{ALIVE, Verdict, targets};
@@ -16,20 +16,19 @@ use kodo_sys::clock;
 use super::{Helper, Level, Pid1};
 use crate::child::messages::Child;
 use crate::helpers::balancer::messages::{BalancerSetup, FromBalancer, Situation, ToBalancer};
-use crate::helpers::net::messages::ToNet;
+use crate::reader::share;
 
-/// The longest wait of a node that boots.
+/// The longest wait of a node that boots, while no part of the table arrives.
 const JOIN: Duration = Duration::from_secs(15);
-/// The longest wait of a VIP. Its clients get no answer meanwhile.
-const MOVE: Duration = Duration::from_millis(300);
+const DEAD: &str = "the balancer helper has died: rules stay as they are, and connections are no \
+                    longer copied. Reboot this node";
 
 #[derive(Debug)]
 pub(super) struct Balancers {
     pub(super) helper: Helper,
     /// Until when the node waits before it joins.
     joins_at: Option<Duration>,
-    /// Requests to remove a VIP, each with the end of its wait.
-    moving: Vec<(Token, VipIndex, Duration)>,
+    is_dead: bool,
     told: Situation,
     /// The helper's newest report.
     report: Option<OwnedFd>,
@@ -38,7 +37,7 @@ pub(super) struct Balancers {
 impl Balancers {
     pub(super) fn new(helper: Helper) -> Balancers {
         let joins_at = Some(clock::boottime() + JOIN);
-        Balancers { helper, joins_at, moving: Vec::new(), told: Situation::default(), report: None }
+        Balancers { helper, joins_at, is_dead: false, told: Situation::default(), report: None }
     }
 
     pub(super) fn delays_join(&self) -> bool {
@@ -46,12 +45,7 @@ impl Balancers {
     }
 
     pub(super) fn deadline(&self) -> Duration {
-        self.moving
-            .iter()
-            .map(|(.., until)| *until)
-            .chain(self.joins_at)
-            .min()
-            .unwrap_or(Duration::MAX)
+        self.joins_at.unwrap_or(Duration::MAX)
     }
 }
 
@@ -89,7 +83,11 @@ impl Pid1 {
     pub(super) fn watch_balancers(&mut self, status: &Status) {
         let Some(balancers) = &mut self.balancers else { return };
         let held = status.groups.iter().filter(|group| group.holder.as_ref() == Some(&status.node));
+        let all = &self.plan.duties.balancers.balancers;
+        let balanced =
+            status.groups.iter().filter(|it| all.iter().any(|one| *one.group == *it.name));
         let situation = Situation {
+            active: balanced.filter_map(|it| Some(it.holder.as_ref()?.to_string())).collect(),
             groups: held.map(|group| group.name.to_string()).collect(),
             marks: status.marks.to_vec(),
             conflicts: status
@@ -105,35 +103,44 @@ impl Pid1 {
         }
     }
 
-    /// Whether the removal of a VIP waits until its connections were sent. It is sent later then.
-    pub(super) fn hold_for_table(&mut self, token: Token, vip: VipIndex) -> bool {
-        let setup = &self.plan.duties.balancers;
-        let addresses = self.plan.duties.vips.get(usize::from(vip.0)).into_iter().flatten();
-        let balanced = addresses.map(|(address, _)| *address);
-        let balanced: Vec<_> =
-            balanced.filter(|at| setup.balancers.iter().any(|it| it.address == *at)).collect();
-        let waits = !balanced.is_empty()
-            && self.node.moves_as_planned(vip)
-            && self.tell_balancer(&ToBalancer::Send(token, balanced));
-        if let Some(balancers) = self.balancers.as_mut().filter(|_| waits) {
-            balancers.moving.push((token, vip, clock::boottime() + MOVE));
-        }
-        waits
+    fn is_balanced(&self, vip: VipIndex) -> bool {
+        let all = &self.plan.duties.balancers.balancers;
+        let mut addresses = self.plan.duties.vips.get(usize::from(vip.0)).into_iter().flatten();
+        addresses.any(|(address, _)| all.iter().any(|it| it.address == *address))
     }
 
-    fn release_moving(&mut self, is_due: impl Fn(Token, Duration) -> bool) {
-        let Some(balancers) = &mut self.balancers else { return };
-        for (token, vip, _) in
-            balancers.moving.extract_if(.., |(token, _, until)| is_due(*token, *until))
-        {
-            // If the helper takes no requests, the removal fails by its deadline.
-            let _ = self.net.send(&ToNet::Bind(token, vip, 0, Vec::new()));
+    /// A VIP is about to be bound.
+    pub(super) fn balancer_binds(&self, vip: VipIndex) {
+        if self.is_balanced(vip) {
+            self.tell_balancer(&ToBalancer::Takeover);
         }
     }
 
-    /// Ends the waits whose time is over.
+    /// Has the newest connections of a VIP sent to the other nodes, if it has any.
+    pub(super) fn flush_table(&mut self, token: Token, vip: VipIndex) {
+        if !self.is_balanced(vip) || !self.tell_balancer(&ToBalancer::Flush(token)) {
+            self.node.handle(clock::boottime(), Input::Done(token, Ok(())));
+        }
+    }
+
+    /// The kernel goes on forwarding without the helper, so the node keeps its groups.
+    pub(super) fn balancer_lost(&mut self) {
+        let Some(balancers) = self.balancers.as_mut().filter(|it| !it.is_dead) else { return };
+        // Otherwise its closed channel would wake the loop for ever.
+        let _ = self.poller.remove(&balancers.helper);
+        let report = Balancing { failure: Some(DEAD.to_owned()), ..Balancing::default() };
+        let memory = postcard::to_allocvec(&report).ok().and_then(|it| share(&it).ok());
+        (balancers.is_dead, balancers.report) = (true, memory);
+        self.tell_balancing();
+        self.give(Input::Event(
+            Level::Alert,
+            &Fact::of(EventKind::ServiceFailed, "balancer"),
+            DEAD,
+        ));
+    }
+
+    /// Ends the wait of a node that boots, if its time is over.
     pub(super) fn end_balancer_waits(&mut self, now: Duration) {
-        self.release_moving(|_, until| now >= until);
         if self.balancers.as_mut().and_then(|it| it.joins_at.take_if(|at| now >= *at)).is_some() {
             self.note(
                 Level::Warn,
@@ -175,7 +182,10 @@ impl Pid1 {
                 );
                 self.tell_loading();
             }
-            FromBalancer::Sent(sent) => self.release_moving(|token, _| token == sent),
+            FromBalancer::Loading => {
+                balancers.joins_at = balancers.joins_at.map(|_| clock::boottime() + JOIN);
+            }
+            FromBalancer::Flushed(token) => self.give(Input::Done(token, Ok(()))),
             FromBalancer::Report => {
                 balancers.report = memory;
                 self.tell_balancing();

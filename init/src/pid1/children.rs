@@ -64,6 +64,8 @@ struct ChildIo {
     listen: Option<Duration>,
     /// When to kill it, because its channel is closed or its answer is overdue.
     kill: Option<Duration>,
+    /// Its answer is overdue, and the svc helper was asked why.
+    is_late: bool,
     /// It was killed to restart at once.
     renew: bool,
     /// Its channel until it has ended. With a closed one, it would report that PID 1 is gone.
@@ -79,6 +81,7 @@ impl Children {
             start: None,
             listen: None,
             kill: None,
+            is_late: false,
             renew: false,
             retired: None,
         };
@@ -199,18 +202,33 @@ impl Pid1 {
             }
             if io.kill.is_some_and(|at| now >= at) {
                 io.kill = None;
-                let hangs = io.channel.is_some() && child != Child::Reader;
+                let request = match io.channel.is_some() && child != Child::Reader {
+                    true => {
+                        ToSvc::Overdue { child, first: !core::mem::replace(&mut io.is_late, true) }
+                    }
+                    false => ToSvc::KillChild(child),
+                };
                 // If the svc helper takes no requests, its own overdue answers are reported.
-                let _ = self.svc.send(&ToSvc::KillChild(child));
-                if hangs {
-                    let text = format!("{} process: it hangs, and is killed", child.name());
-                    self.note(Level::Warn, &text);
-                }
+                let _ = self.svc.send(&request);
             }
             let start = &self.children.children[child as usize].start;
             if start.is_some_and(|at| now >= at) {
                 self.start_child(child);
             }
+        }
+    }
+
+    /// Kills a child whose answer is overdue, unless it is only waiting for a busy processor.
+    pub(super) fn child_late(&mut self, child: Child, starved: bool) {
+        let io = &mut self.children.children[child as usize];
+        if !io.is_late || io.channel.is_none() {
+            return;
+        }
+        if starved {
+            io.kill = Some(clock::boottime() + PATIENCE);
+        } else {
+            let _ = self.svc.send(&ToSvc::KillChild(child));
+            self.note(Level::Warn, &format!("{} process: it hangs, and is killed", child.name()));
         }
     }
 
@@ -271,7 +289,11 @@ impl Pid1 {
             }
             Child::Dhcp => {
                 if let Some((socket, mac)) = self.ports.dhcp() {
-                    helper::send_with(&ours, &(&self.plan.node, mac), Some(socket.as_fd()))?;
+                    helper::send_with(
+                        &ours,
+                        &(&self.plan.node, mac, self.ports.lease_end),
+                        Some(socket.as_fd()),
+                    )?;
                 }
             }
             Child::Checker => helper::send(&ours, &self.plan.duties.balancers.balancers)?,
@@ -331,7 +353,7 @@ impl Pid1 {
         io.channel = None;
         io.retired = None;
         io.listen = None;
-        io.kill = None;
+        (io.kill, io.is_late) = (None, false);
         if core::mem::take(&mut io.renew) {
             io.backoff = BACKOFF_MIN;
             io.start = Some(now);
@@ -362,6 +384,9 @@ impl Pid1 {
                 }
                 Some((kodo_probe::messages::FromProbe::Certificate { service, days }, _)) => {
                     self.reload.files.certificate_expires(service, days);
+                }
+                Some((kodo_probe::messages::FromProbe::Routes { service, routes }, _)) => {
+                    self.reload.files.routes_seen(service, routes);
                 }
                 None => {}
             },
@@ -439,7 +464,7 @@ impl Pid1 {
             }
         };
         if child != Child::Reader {
-            io.kill = None;
+            (io.kill, io.is_late) = (None, false);
         }
         let key = Key::Child(child).number();
         let _ = self.poller.modify(channel, key, Interest::Nothing);

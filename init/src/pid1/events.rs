@@ -45,12 +45,13 @@ impl Pid1 {
         None
     }
 
-    /// A helper has died. The node resets the machine at once, unless only a disk depends on it.
+    /// A helper has died. The node resets the machine at once, unless it can still stop everything.
     /// Its channel may close before the process can be reaped, and the loop would spin until then.
     pub(super) fn helper_lost(&mut self, name: &'static str) {
         match name {
             "disk" => self.disk_lost(),
             "slots" => self.slots_lost(),
+            "balancer" => self.balancer_lost(),
             _ => self.give(Input::HelperLost(name)),
         }
     }
@@ -155,6 +156,11 @@ impl Pid1 {
         match message {
             FromSvc::Done(token, result) => self.give(Input::Done(token, result)),
             FromSvc::Probed(token, result) => self.give(Input::Probed(token, result)),
+            FromSvc::Examined(service, finding) => self.give(Input::Examined(service, finding)),
+            FromSvc::Late { child, starved } => self.child_late(child, starved),
+            FromSvc::Limits(limits) => {
+                self.children.send(Child::Admin, &FromNode::Limits(limits));
+            }
             FromSvc::Exited(service, exit) => self.give(Input::Exited(service, exit)),
             FromSvc::ChildEnded(child, why) => self.child_ended(child, &why),
             FromSvc::Said { service, line, dropped } => {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use kodo_api::{Applied, Install};
 use kodo_config::files::Digests;
 use kodo_node::io::{Action, Input, ServiceId, Token};
+use kodo_probe::messages::Routes;
 use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::{AsFd, clock};
 
@@ -59,6 +60,8 @@ struct Observed {
     probe: Option<Token>,
     /// The days left of a certificate, from that check.
     days: Option<i64>,
+    /// The routes of a proxy, from that check during a trial.
+    routes: Routes,
     /// It was started, and has not passed a health check since.
     starting: bool,
     /// Its files changed while it was starting.
@@ -77,7 +80,17 @@ impl Files {
     /// A health check of this service begins.
     pub(super) fn probing(&mut self, token: Token, id: ServiceId) {
         let service = self.service(id);
-        (service.probe, service.days) = (Some(token), None);
+        (service.probe, service.days, service.routes) = (Some(token), None, Routes::default());
+    }
+
+    /// Whether new files are being tried.
+    pub(super) fn is_watching(&self) -> bool {
+        self.watching
+    }
+
+    /// The health check under way has seen a proxy's routes.
+    pub(super) fn routes_seen(&mut self, id: ServiceId, routes: Routes) {
+        self.service(id).routes = routes;
     }
 
     /// The health check under way has seen a certificate with few days left.
@@ -274,7 +287,7 @@ impl Pid1 {
             _ => return,
         };
         let service = files.service(id);
-        let days = service.days;
+        let (days, routes) = (service.days, core::mem::take(&mut service.routes));
         if health.is_ok() {
             service.starting = false;
             if core::mem::take(&mut service.stale) {
@@ -287,7 +300,7 @@ impl Pid1 {
         }
         if self.reload.files.watching {
             // Without results, the trial fails by its deadline.
-            let _ = self.tell_files(&ToFiles::Health(id, health), None);
+            let _ = self.tell_files(&ToFiles::Health(id, health.map(|()| routes)), None);
         }
     }
 

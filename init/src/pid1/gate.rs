@@ -50,6 +50,7 @@ impl Gate {
 
 /// Writes a value. Sharing has to begin before the gate closes.
 fn tell(slots: &Slots, slot: usize, passage: Passage) {
+    slots.set_balanced(slot, passage.balanced);
     slots.share(slot, passage.neighbour, passage.shared);
     slots.set(slot, passage.until);
 }

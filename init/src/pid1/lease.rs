@@ -16,7 +16,9 @@ impl Pid1 {
 
     /// Handles a message of the DHCP client.
     pub(super) fn lease_event(&mut self) {
-        let Some((offered, _)) = self.hear::<Option<Lease>>(Child::Dhcp) else { return };
+        let Some((news, _)) = self.hear::<crate::dhcp::News>(Child::Dhcp) else { return };
+        let (offered, end) = news.unzip();
+        self.ports.lease_end = end.unwrap_or_default();
         let port = self.plan.ports().find(|port| port.sockets.contains(&Socket::Dhcp));
         let Some((port, name)) = port.map(|port| (port.port, port.name.clone())) else { return };
         let own = self.plan.ports().flat_map(|port| &port.addresses);

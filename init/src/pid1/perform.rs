@@ -91,11 +91,16 @@ impl Pid1 {
                 let ask = kodo_probe::messages::ToProbe::Ask(kodo_probe::messages::ProbeRequest {
                     token,
                     service,
+                    routes: self.reload.files.is_watching(),
                 });
                 self.children.send(Child::Probe, &ask);
                 let targets = self.plan.duties.probe.services.iter().flatten();
                 let longest = targets.map(|target| target.timeout).max();
                 self.children.owes(Child::Probe, longest.unwrap_or_default());
+            }
+            Output::Examine(service, symptom) => {
+                // Without an answer, the service has its `busy_timeout`.
+                let _ = self.svc.send(&ToSvc::Examine(service, symptom));
             }
             Output::Reply(token, answer) => self.reply(token, self.node.reply(answer)),
             Output::Staged(token, verdict) => self.file_staged(token, verdict),
@@ -138,9 +143,13 @@ impl Pid1 {
                 let addresses = self.plan.duties.vips.get(usize::from(vip.0));
                 let addresses = selection.of(addresses.ok_or(ActError::Absent)?).collect();
                 self.binding = Some(token);
+                self.balancer_binds(vip);
                 self.net.send(&ToNet::Bind(token, vip, link, addresses))
             }
-            Action::Unbind(vip) if self.hold_for_table(token, vip) => Ok(()),
+            Action::Flush(vip) => {
+                self.flush_table(token, vip);
+                Ok(())
+            }
             // The helper knows where the addresses are.
             Action::Unbind(vip) => self.net.send(&ToNet::Bind(token, vip, 0, Vec::new())),
             action @ (Action::Mount(..) | Action::Unmount(_)) => {

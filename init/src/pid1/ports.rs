@@ -39,6 +39,8 @@ pub(super) struct Ports {
     hurry: Option<(Duration, Duration)>,
     /// The lease of the port that uses DHCP.
     pub(super) lease: Option<Lease>,
+    /// When it ends, unless it is renewed.
+    pub(super) lease_end: Duration,
     /// The latest leased address. The admin child listens on it.
     pub(super) leased: Option<std::net::IpAddr>,
     /// Number of frames that the kernel did not accept.
@@ -61,6 +63,7 @@ impl Ports {
             links: heapless::Vec::new(),
             hurry: None,
             lease: None,
+            lease_end: Duration::ZERO,
             leased: None,
             unsent: 0,
         }

@@ -371,6 +371,17 @@ fn the_disk_helper_may_die_and_only_the_disk_is_lost() {
 }
 
 #[test]
+fn the_balancer_helper_may_die_and_the_node_goes_on() {
+    let mut bench = Bench::new();
+    let (ours, _theirs) = seqpacket::pair().unwrap();
+    bench.pid1.balancers = Some(super::balancer::Balancers::new(Helper::over("balancer", ours)));
+    bench.pid1.helper_lost("balancer");
+    let lines = bench.lines();
+    let said = |text: &str| lines.iter().filter(|line| line.contains(text)).count();
+    assert_eq!([said("the balancer helper has died"), said("resets itself")], [1, 0], "{lines:?}");
+}
+
+#[test]
 fn a_helper_that_dies_resets_the_node() {
     let mut bench = Bench::new();
     let node = &mut bench.pid1.node;
@@ -501,6 +512,14 @@ fn a_child_that_owes_an_answer_and_says_nothing_is_killed() {
     assert!(next::<ToSvc>(&bench.svc).is_none(), "not before its time");
     let late = clock::boottime() + children::PATIENCE;
     bench.pid1.start_due_children(late);
+    let asked = next(&bench.svc);
+    assert!(matches!(asked, Some((ToSvc::Overdue { child: Child::Probe, first: true }, None))));
+    bench.pid1.child_late(Child::Probe, true);
+    assert!(next::<ToSvc>(&bench.svc).is_none(), "it waits for a busy processor");
+    bench.pid1.start_due_children(clock::boottime() + children::PATIENCE);
+    let asked = next(&bench.svc);
+    assert!(matches!(asked, Some((ToSvc::Overdue { child: Child::Probe, first: false }, None))));
+    bench.pid1.child_late(Child::Probe, false);
     let killed = next(&bench.svc);
     assert!(matches!(killed, Some((ToSvc::KillChild(Child::Probe), None))));
     assert!(next::<ToSvc>(&bench.svc).is_none(), "who answers lives");

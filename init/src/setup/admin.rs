@@ -124,5 +124,9 @@ fn proxies(cluster: &Cluster, service: &Service) -> Proxies {
         };
         routes.map(route).collect::<Vec<_>>()
     };
-    Proxies { port: service.port, routes: cluster.proxies_of(service).flat_map(routes).collect() }
+    Proxies {
+        service: service.name.clone(),
+        port: service.port,
+        routes: cluster.proxies_of(service).flat_map(routes).collect(),
+    }
 }

@@ -74,6 +74,7 @@ fn port(cluster: &Cluster, node: &Node, at: usize) -> PortSetup {
         mtu: nic.mtu.unwrap_or(Nic::MTU),
         public,
         forward: nic.forward,
+        balanced: public && !cluster.balancers.is_empty(),
         addresses: nic.addresses.iter().map(prefixed).collect(),
         gateways: nic.gateways.clone(),
         routes: nic.routes.iter().map(|route| (prefixed(&route.to), route.via)).collect(),

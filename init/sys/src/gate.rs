@@ -42,11 +42,14 @@ struct Slot {
     /// Hardware address of the VIP's previous, next or current holder, followed by two zero bytes.
     /// All zero if there is none.
     neighbour: AtomicU64,
+    /// Not zero if segments without any socket belong to a balancer.
+    balanced: AtomicU64,
 }
 
 const UNTIL: i16 = offset(std::mem::offset_of!(Slot, until));
 const SHARED: i16 = offset(std::mem::offset_of!(Slot, shared));
 const NEIGHBOUR: i16 = offset(std::mem::offset_of!(Slot, neighbour));
+const BALANCED: i16 = offset(std::mem::offset_of!(Slot, balanced));
 
 #[allow(clippy::cast_possible_truncation, clippy::cast_possible_wrap, reason = "a slot is small")]
 const fn offset(bytes: usize) -> i16 {
@@ -204,6 +207,14 @@ impl Slots {
         let address = u64::from_ne_bytes([a, b, c, d, e, f, 0, 0]);
         slot.neighbour.store(address, Ordering::Relaxed);
         slot.shared.store(nanos(until), Ordering::Relaxed);
+    }
+
+    /// Sets whether the VIP in a slot has balancers, whose connections both nodes know.
+    ///
+    /// # Panics
+    /// If there is no such slot: a bug.
+    pub fn set_balanced(&self, slot: usize, balanced: bool) {
+        self.slot(slot).balanced.store(balanced.into(), Ordering::Relaxed);
     }
 
     fn slot(&self, slot: usize) -> &Slot {

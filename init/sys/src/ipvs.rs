@@ -14,6 +14,11 @@ use crate::{Error, Result};
 pub const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 81);
 /// Its port.
 pub const SYNC_PORT: u16 = 8848;
+/// Bytes of a sync message that this node sends. It fits into the smallest MTU.
+pub const DATAGRAM: u16 = 1200;
+/// Bytes of a sync socket's buffers, if `rmem_max` and `wmem_max` allow them: 100,000 messages
+/// about connections.
+pub const BUFFER: usize = 4 << 20;
 
 const AF_INET: u16 = 2;
 const AF_INET6: u16 = 10;
@@ -35,6 +40,7 @@ enum Command {
     GetDestinations,
     NewDaemon,
     DeleteDaemon,
+    SetTimeouts = 12,
 }
 
 /// Which packets belong to a virtual service.
@@ -73,6 +79,8 @@ pub struct Destination {
     pub method: Method,
     /// Its share of new connections.
     pub weight: u32,
+    /// With this many entries it gets no new connections; 0 for no limit.
+    pub limit: u32,
 }
 
 /// A real server with its connections.
@@ -84,6 +92,8 @@ pub struct Load {
     pub active: u32,
     /// All others, and UDP flows.
     pub inactive: u32,
+    /// Sticky clients.
+    pub sticky: u32,
 }
 
 /// A connection to IPVS. Its module must be loaded.
@@ -195,9 +205,8 @@ impl Ipvs {
             attribute(2, &server.port().to_be_bytes()),
             attribute(11, &family(server.is_ipv6())),
         ];
-        if let Some(Destination { method, weight }) = settings {
-            // The last two are limits of connections; 0 is none.
-            let values = [(3, method as u32), (4, weight), (5, 0), (6, 0)];
+        if let Some(Destination { method, weight, limit }) = settings {
+            let values = [(3, method as u32), (4, weight), (5, limit), (6, 0)];
             all.extend(values.map(|(kind, value)| attribute(kind, &value.to_ne_bytes())));
         }
         let attributes = [service.encode(None), attribute(DESTINATION, &all.concat())].concat();
@@ -216,8 +225,9 @@ impl Ipvs {
                 false => IpAddr::from(*find(server, 1)?.first_chunk::<4>()?),
             };
             let port = u16::from_be_bytes(*find(server, 2)?.first_chunk()?);
-            let (active, inactive) = (number(server, 7)?, number(server, 8)?);
-            Some(Load { address: SocketAddr::new(address, port), active, inactive })
+            let [active, inactive, sticky] =
+                [number(server, 7)?, number(server, 8)?, number(server, 9)?];
+            Some(Load { address: SocketAddr::new(address, port), active, inactive, sticky })
         };
         let mut all = Vec::new();
         let request = message(Command::GetDestinations, &service.encode(None));
@@ -225,34 +235,57 @@ impl Ipvs {
         Ok(all)
     }
 
-    /// Starts both sync daemons on a link, in place of those that run: one sends the connections of
-    /// this node, the other receives those of other nodes.
-    pub fn synchronize(&mut self, link: &str, id: u8) -> Result<()> {
-        for state in [1_u32, 2] {
-            let id = u32::from(id).to_ne_bytes();
-            let all =
-                [attribute(1, &state.to_ne_bytes()), attribute(2, &name(link)), attribute(3, &id)];
-            let daemon = attribute(DAEMON, &all.concat());
-            // This fails if none runs.
-            let _ = self.request(Command::DeleteDaemon, &daemon);
-            self.request(Command::NewDaemon, &daemon)?;
-        }
-        Ok(())
+    /// Sets after how many seconds an idle TCP connection, a half-closed one and a UDP flow end.
+    pub fn set_timeouts(&mut self, seconds: [u32; 3]) -> Result<()> {
+        let all = (4..).zip(seconds).flat_map(|(kind, it)| attribute(kind, &it.to_ne_bytes()));
+        self.request(Command::SetTimeouts, &all.collect::<Vec<u8>>())
+    }
+
+    /// Starts a sync daemon on a link and port, in place of the one that runs.
+    pub fn start_daemon(&mut self, daemon: Daemon, link: &str, port: u16, id: u8) -> Result<()> {
+        let mut all = vec![
+            attribute(1, &(daemon as u32).to_ne_bytes()),
+            attribute(2, &name(link)),
+            attribute(3, &u32::from(id).to_ne_bytes()),
+            attribute(7, &port.to_ne_bytes()),
+        ];
+        // The receiver takes all that the link's MTU allows.
+        all.extend((daemon == Daemon::Sender).then(|| attribute(4, &DATAGRAM.to_ne_bytes())));
+        let daemon = attribute(DAEMON, &all.concat());
+        // This fails if none runs.
+        let _ = self.request(Command::DeleteDaemon, &daemon);
+        self.request(Command::NewDaemon, &daemon)
     }
 }
 
+/// One of the kernel's two sync daemons.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Daemon {
+    /// Sends the connections of this node.
+    Sender = 1,
+    /// Receives those of other nodes.
+    Receiver = 2,
+}
+
 /// A socket that receives [`GROUP`] at a port, and sends to it, on one link only. The link needs no
-/// address. It does not receive what it sends, and neither does this node's sync daemon.
+/// address. It never blocks, and shares its port with a sync daemon. It does not receive what it
+/// sends, and neither does that daemon.
 pub fn multicast(link: u32, port: u16) -> Result<UdpSocket> {
+    use rustix::net::{AddressFamily, SocketFlags, SocketType};
     use std::os::fd::AsRawFd as _;
-    let socket = UdpSocket::bind((GROUP, port))?;
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket = rustix::net::socket_with(AddressFamily::INET, SocketType::DGRAM, flags, None)?;
     let index = i32::try_from(link).map_err(Error::other)?;
     let (fd, value) = (socket.as_raw_fd(), (&raw const index).cast());
     // SAFETY: the option's value is one int, which the call only reads.
     crate::check(unsafe {
         libc::setsockopt(fd, libc::SOL_SOCKET, libc::SO_BINDTOIFINDEX, value, 4)
     })?;
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    sockopt::set_socket_recv_buffer_size(&socket, BUFFER)?;
+    sockopt::set_socket_send_buffer_size(&socket, BUFFER)?;
+    rustix::net::bind(&socket, &SocketAddr::from((GROUP, port)))?;
     sockopt::set_ip_add_membership_with_ifindex(&socket, &GROUP, &Ipv4Addr::UNSPECIFIED, link)?;
-    socket.set_multicast_loop_v4(false)?;
-    Ok(socket)
+    sockopt::set_ip_multicast_loop(&socket, false)?;
+    Ok(socket.into())
 }

@@ -37,3 +37,10 @@ pub fn keep_heap() {
     // SAFETY: as above.
     unsafe { libc::mallopt(libc::M_TRIM_THRESHOLD, -1) };
 }
+
+/// The machine's memory in bytes.
+#[must_use]
+pub fn total() -> u64 {
+    let info = rustix::system::sysinfo();
+    info.totalram * u64::from(info.mem_unit)
+}

@@ -18,3 +18,9 @@ pub fn yield_to_others() -> Result<()> {
     rustix::process::nice(10)?;
     Ok(())
 }
+
+/// Raises the priority of this thread: it gets nine tenths of the processor if it needs it.
+pub fn go_before_others() -> Result<()> {
+    rustix::process::nice(-10)?;
+    Ok(())
+}

@@ -14,11 +14,14 @@ pub mod controllers;
 pub mod hosts;
 mod http;
 mod image;
+pub mod load;
 mod operator;
 pub mod records;
 mod released;
+pub mod sabotage;
 pub mod scripted;
 mod simulated;
+pub mod site;
 mod story;
 pub mod traffic;
 

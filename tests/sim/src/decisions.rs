@@ -13,6 +13,7 @@ pub(crate) fn of(output: &Output) -> Option<Vec<u8>> {
         Output::Serial(line, bytes) => (2, join(&[&[line.0], bytes])),
         Output::Act(_, action) => (3, act(action)),
         Output::Probe(_, service) => (4, vec![service.0]),
+        Output::Examine(service, _) => (16, vec![service.0]),
         Output::Reply(..) | Output::Staged(..) => return None,
         Output::Adopted(hash) => (5, hash.to_le_bytes().into()),
         Output::Gate(vip, passage) => (6, join(&[&[vip.0], &nanos(passage.until)])),
@@ -48,6 +49,7 @@ fn act(action: &Action) -> Vec<u8> {
         Action::Demote(service) => vec![7, service.0],
         Action::Mount(volume, reason) => vec![8, volume.0, *reason as u8],
         Action::Unmount(volume) => vec![9, volume.0],
+        Action::Flush(vip) => vec![10, vip.0],
     }
 }
 

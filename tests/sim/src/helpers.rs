@@ -42,6 +42,7 @@ impl World {
         }
         let machine = &mut self.machines[id];
         match action {
+            Action::Flush(_) => unreachable!("no simulated cluster has a balancer"),
             Action::Bind(..) | Action::Rebind(..) | Action::Unbind(_) => {
                 machine.kernel.net.push_back((token, action));
                 if machine.kernel.net.len() == 1 {

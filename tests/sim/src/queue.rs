@@ -81,6 +81,8 @@ pub(crate) enum Happening {
     HookEnds(usize, Token, bool),
     /// A probe child's answer reaches PID 1.
     Probed(Token, Result<i16, ProbeError>),
+    /// A simulated service that does not answer is never busy.
+    Examined(kodo_node::io::ServiceId),
     /// The watchdog checks its deadline.
     WatchdogDue,
     /// The disk has completed its request.

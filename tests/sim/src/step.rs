@@ -134,6 +134,9 @@ impl World {
                 let service = ServiceId(u8::try_from(group).unwrap_or(u8::MAX));
                 self.step(id, Input::Exited(service, exit));
             }
+            Happening::Examined(service) => {
+                self.step(id, Input::Examined(service, kodo_node::io::Finding::Stuck));
+            }
             Happening::Probed(token, result) => self.step(id, Input::Probed(token, result)),
             Happening::Asked(token, request) => {
                 self.step(id, Input::Operator(token, request));
@@ -242,6 +245,7 @@ impl World {
                 let wait = wait + machine.rng.time(us(0), ms(2));
                 self.later(id, wait, Happening::Probed(token, result));
             }
+            Output::Examine(service, _) => self.later(id, ms(1), Happening::Examined(service)),
             Output::Reply(token, answer) => self.replied(id, token, &node.reply(answer)),
             Output::Staged(token, verdict) => self.staged(id, token, verdict),
             Output::Adopted(hash) => self.adopted(id, hash),

@@ -30,6 +30,7 @@ pub(super) struct App {
     pub(super) reports: Mutex<Reports>,
     pub(super) history: Mutex<Histories>,
     pub(super) down: Mutex<proxies::Down>,
+    pub(super) limits: Mutex<Vec<api::Limit>>,
 }
 
 /// This node's certificate.
@@ -64,6 +65,7 @@ impl App {
             reports: Mutex::default(),
             history: Mutex::default(),
             down: Mutex::default(),
+            limits: Mutex::default(),
             node,
         };
         app.configure(config);
@@ -93,10 +95,12 @@ impl App {
         lock(&self.settings).1.clone()
     }
 
-    /// The node's own status, without what this process adds.
+    /// The node's own status and its limits, without asking other processes or nodes.
     pub(super) async fn bare_status(&self) -> Result<api::Status, Failure> {
         match self.node.ask(Request::Status).await? {
-            Reply::Status(status) => Ok(api::Status::from(&status)),
+            Reply::Status(status) => {
+                Ok(api::Status { limits: lock(&self.limits).clone(), ..api::Status::from(&status) })
+            }
             other => Err(other.into()),
         }
     }
@@ -111,9 +115,14 @@ impl App {
         }
         self.heard.add_bonds(&mut status, &told.bonds);
         (status.image, status.devices) = (told.slots, told.devices);
+        let failure = told.balancing.failure.clone();
         told.balancing.complete(&mut status);
         for proxy in &config.proxies {
-            status.balancers.extend(proxies::routes(proxy).await);
+            let (routes, info) = tokio::join!(proxies::routes(proxy), proxies::info(proxy));
+            // One that runs and is late has not shown its files.
+            let loaded = info.map(|it| it.description).or(routes.first().map(|_| String::new()));
+            status.loaded.extend(loaded.map(|it| (proxy.service.clone(), it)));
+            status.balancers.extend(routes);
         }
         self.rollbacks.complete(&mut status);
         lock(&self.reports).complete(&mut status);
@@ -122,6 +131,7 @@ impl App {
             Some(Clock { time_ms: now_ms(), synchronized: config.ntp.then_some(synchronized) });
         status.certificate_days = self.tls().map(|tls| tls.identity.days_left());
         api::judge(&mut status);
+        status.concerns.extend(failure.map(|why| format!("{}: {why}", config.node)));
         status.concerns.extend(lock(&self.reports).concerns());
         if !status.concerns.is_empty() {
             status.health = api::Health::Degraded;

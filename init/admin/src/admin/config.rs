@@ -63,6 +63,8 @@ pub struct Others {
 /// One HAProxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proxies {
+    /// The name of its service.
+    pub service: String,
     /// The port of its command socket.
     pub port: u16,
     /// Its routes that have servers, without their states.

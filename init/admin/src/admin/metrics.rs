@@ -56,6 +56,7 @@ pub(super) fn text(
     groups(&mut text, status, counts, failovers);
     volumes(&mut text, status);
     balancers(&mut text, status);
+    limits(&mut text, status);
     machine.inspect(|machine| self::machine(&mut text, machine));
     text.out
 }
@@ -191,6 +192,25 @@ fn balancers(text: &mut Text, status: &Status) {
     text.family("connection_table_complete", "Whether a node has the balancers' connection table.");
     for (node, table) in status.nodes.iter().filter_map(|it| Some((it, it.table?))) {
         text.flag(&[("node", &node.name)], table.complete);
+    }
+}
+
+fn limits(text: &mut Text, status: &Status) {
+    let all = || {
+        status.limits.iter().map(|it| ([("limit", it.kind.word()), ("service", &*it.service)], it))
+    };
+    text.family("limit", "A limit that load can reach on this node.");
+    all().for_each(|(labels, it)| text.value(&labels, it.limit));
+    text.family("limit_used", "How much of it is in use.");
+    all().for_each(|(labels, it)| text.value(&labels, it.used));
+    text.family(
+        "member_busy",
+        "Whether a member of a group is a service that is busy on this node.",
+    );
+    for group in &status.groups {
+        for member in &group.members {
+            text.flag(&[("group", &group.name), ("member", &member.name)], member.busy.is_some());
+        }
     }
 }
 

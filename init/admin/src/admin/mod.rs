@@ -30,6 +30,7 @@ mod reply;
 mod reports;
 mod routes;
 mod serve;
+mod usage;
 
 use std::convert::Infallible;
 use std::io;
@@ -73,6 +74,7 @@ pub fn run(
         serve::start(&app);
         tokio::spawn(journal::collect(Arc::clone(&app)));
         tokio::spawn(load::record(Arc::clone(&app)));
+        tokio::spawn(usage::watch(Arc::clone(&app)));
         loop {
             // These tasks end and begin again when the settings change.
             let mut tasks = JoinSet::new();

@@ -49,6 +49,8 @@ pub(super) struct Told {
     pub(super) devices: Vec<Device>,
     /// When an NTP server answered last.
     pub(super) synchronized: Option<Instant>,
+    /// The use of the services' limits.
+    pub(super) limits: Vec<api::Limit>,
     /// The state of the balancers.
     pub(super) balancing: relay::Balancing,
     /// The bonds that have lost members.
@@ -215,6 +217,10 @@ impl Node {
                     let mut told = self.told();
                     told.active = Some(active.clone().into());
                     told.update = memory.and_then(|memory| content(memory).ok());
+                    continue;
+                }
+                FromNode::Limits(limits) => {
+                    self.told().limits.clone_from(limits);
                     continue;
                 }
                 FromNode::Balancing => {

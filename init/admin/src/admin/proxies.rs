@@ -1,30 +1,28 @@
 //! Reads the states of a proxy's servers from HAProxy's `show stat`, and logs their changes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kodo_api::{Balancer, EventKind, Server, ServerState};
-use kodo_config::haproxy::{STATISTICS, server_name};
+use kodo_config::haproxy::server_name;
 use kodo_engine::surface::Level;
 use kodo_node::fact::Fact;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use kodo_probe::haproxy::{self, Info, Row, Servers};
 use tokio::time::{sleep, timeout};
 
 use super::app::{App, lock};
 use super::{Proxies, limits};
 
-/// Bytes of the table: thousands of servers.
-const TABLE: u64 = 4 << 20;
-
-/// The servers that were logged as down, by route and address.
+/// The servers that were logged as down, by route and address. Without an address: the route.
 pub(super) type Down = BTreeSet<(String, String)>;
 
 /// Logs each server of one HAProxy that goes down or comes back, for ever.
 pub(super) async fn watch(app: Arc<App>, proxy: Proxies) {
     loop {
         sleep(limits::PROXY_LOOK).await;
-        for Balancer { name, servers, .. } in routes(&proxy).await {
+        for route in routes(&proxy).await {
+            let (outage, Balancer { name, servers, .. }) = (route.outage(), route);
+            let is_served = servers.iter().any(|it| !it.emergency && it.state == ServerState::Up);
             for Server { address, state, reason, .. } in servers {
                 let key = (name.clone(), address.clone());
                 let (level, kind, what) = match state {
@@ -42,33 +40,44 @@ pub(super) async fn watch(app: Arc<App>, proxy: Proxies) {
                 let text = format!("proxy {name}: server {address} {what}");
                 app.node.note(level, Fact::of(kind, &name), &text).await;
             }
+            let key = (name.clone(), String::new());
+            if is_served {
+                lock(&app.down).remove(&key);
+            } else if let Some(text) = outage.filter(|_| lock(&app.down).insert(key)) {
+                let fact = Fact::of(EventKind::NoServer, &name);
+                app.node.note(Level::Alert, fact, &format!("proxy {text}")).await;
+            }
         }
     }
 }
 
+/// The state of one HAProxy, if it runs on this node and answers.
+pub(super) async fn info(proxy: &Proxies) -> Option<Info> {
+    timeout(limits::PROXY_TIMEOUT, haproxy::info(proxy.port)).await.ok()?
+}
+
 /// The routes of one HAProxy; none if it does not run on this node.
 pub(super) async fn routes(proxy: &Proxies) -> Vec<Balancer> {
-    let Ok(mut stream) = TcpStream::connect((STATISTICS, proxy.port)).await else {
-        return Vec::new();
-    };
-    let mut table = String::new();
-    let read = async {
-        // Type 4 selects the servers.
-        stream.write_all(b"show stat -1 4 -1\n").await?;
-        (&mut stream).take(TABLE).read_to_string(&mut table).await
+    let both = async {
+        let newest = Servers::of(proxy.port).await.ok()?;
+        Some((newest, Servers::of_old_workers(proxy.port).await))
     };
     // A server that is missing from the table stays unknown.
-    let _ = timeout(limits::PROXY_TIMEOUT, read).await;
-    let mut lines = table.lines().map(|line| line.split(',').collect::<Vec<_>>());
-    let (head, rows) = (lines.next().unwrap_or_default(), lines.collect::<Vec<_>>());
+    let both = timeout(limits::PROXY_TIMEOUT, both).await;
+    let Some((newest, old)) = both.unwrap_or(Some(Default::default())) else { return Vec::new() };
+    let open = |row: Row<'_>| row.get("scur").parse().unwrap_or(0);
+    let mut rows = BTreeMap::new();
+    rows.extend(newest.rows().map(|(names, row)| (names, (row, open(row)))));
+    for (names, row) in old.iter().flat_map(Servers::rows) {
+        rows.entry(names).and_modify(|(_, connections)| *connections += open(row));
+    }
     let mut routes = proxy.routes.clone();
     for route in &mut routes {
         for server in &mut route.servers {
             let name = server.address.parse().map(server_name).unwrap_or_default();
-            if let Some(row) = rows.iter().find(|row| row.starts_with(&[&route.name, &name])) {
-                complete(server, |column| {
-                    Some(*row.get(head.iter().position(|it| *it == column)?)?)
-                });
+            if let Some((row, connections)) = rows.get(&(&route.name, &name)) {
+                server.connections = *connections;
+                complete(server, *row);
             }
         }
         let is_needed = route.servers.iter().all(|it| it.emergency || it.state != ServerState::Up);
@@ -83,23 +92,23 @@ pub(super) async fn routes(proxy: &Proxies) -> Vec<Balancer> {
     routes
 }
 
-fn complete<'r>(server: &mut Server, field: impl Fn(&str) -> Option<&'r str>) {
-    server.connections = field("scur").and_then(|count| count.parse().ok()).unwrap_or(0);
-    let check = field("check_status").unwrap_or_default().trim_start_matches("* ");
-    server.state = match field("status") {
-        Some(status) if status.starts_with("DOWN") => ServerState::Down,
-        _ if check == "INI" => ServerState::Unknown,
-        _ if server.weight == 0 => ServerState::Drained,
-        _ => ServerState::Up,
+fn complete(server: &mut Server, row: Row<'_>) {
+    server.state = match () {
+        () if row.is_down() => ServerState::Down,
+        () if row.is_unchecked() => ServerState::Unknown,
+        () if server.weight == 0 => ServerState::Drained,
+        () => ServerState::Up,
     };
     if server.state == ServerState::Down {
-        server.reason = match check {
+        server.reason = match row.check() {
             "L4CON" => "connection refused, or host unreachable".to_owned(),
             "L4TOUT" | "L6TOUT" | "L7TOUT" => "no answer in time".to_owned(),
             "L6RSP" => "TLS handshake failed".to_owned(),
-            "L7STS" => format!("HTTP status {}", field("check_code").unwrap_or_default()),
+            "L7STS" => format!("HTTP status {}", row.get("check_code")),
             "L7RSP" => "invalid answer, or the expected text is missing".to_owned(),
             "L4OK" | "L6OK" | "L7OK" => "it has not passed enough checks again".to_owned(),
+            // An emergency server is checked in a backend of its own.
+            "" => "it accepts no connection".to_owned(),
             other => format!("health check result {other}"),
         };
     }

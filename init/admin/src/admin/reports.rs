@@ -55,13 +55,14 @@ impl Reports {
         })
     }
 
-    /// The troubles of volumes that other nodes have mounted.
+    /// The overload of other nodes, and the troubles of volumes that they have mounted.
     pub(super) fn concerns(&self) -> Vec<String> {
         let fresh = self.0.iter().filter(|(_, (_, at, _))| uptime_ms() < at + limits::FRESH_MS);
         let volumes =
-            fresh.flat_map(|(node, (it, ..))| it.volumes.iter().map(move |it| (node, it)));
+            fresh.clone().flat_map(|(node, (it, ..))| it.volumes.iter().map(move |it| (node, it)));
         volumes
             .filter_map(|(node, it)| Some(format!("{node} reports: {}", it.usage_concern()?)))
+            .chain(fresh.flat_map(|(_, (it, ..))| it.overload.clone()))
             .collect()
     }
 
@@ -87,6 +88,7 @@ pub(super) fn own(app: &App, status: &api::Status) -> NodeReport {
         failures: failed.map(|group| (group.name.clone(), group.failures)).collect(),
         volumes: status.volumes.clone(),
         load: lock(&app.history).newest(&status.node),
+        overload: api::load_concerns(status).collect(),
     }
 }
 

@@ -104,8 +104,12 @@ pub(crate) fn healthy() -> Status {
         };
         status.nodes.push(node).unwrap();
     }
-    let member =
-        |text: &str| MemberStatus { group: 0, name: name(text), state: GroupState::Started };
+    let member = |text: &str| MemberStatus {
+        busy: None,
+        group: 0,
+        name: name(text),
+        state: GroupState::Started,
+    };
     let group = GroupStatus {
         name: name("www"),
         managed: true,

@@ -39,6 +39,7 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
         vips: _,
         volumes: _,
         balancers: _,
+        balancing: _,
         proxies: _,
         ntp: _,
         dns: _,
@@ -101,6 +102,8 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
     list.named("balancer", &old.balancers, &new.balancers);
     let lacking = balancer::changes::lacking(&old.balancers, &new.balancers);
     list.push("kernel modules".to_owned(), None, lacking.map(str::to_owned), images);
+    let timeouts = |it: &Cluster| it.balancing.all().map(|(key, it)| (key, live, time(it))).into();
+    list.rows("balancing", both.map(timeouts));
     list.named("proxy", &old.proxies, &new.proxies);
     let (was, is) = (&old.monitoring, &new.monitoring);
     list.rows("monitoring", [was.rows(None), is.rows(Some(was))]);

@@ -108,6 +108,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
         vips: resources.vips,
         volumes: resources.volumes,
         balancers: Vec::new(),
+        balancing: balancer::timeouts::read(sink, file.balancing),
         proxies: Vec::new(),
         ntp: general.ntp,
         dns: general.dns,

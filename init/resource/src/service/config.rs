@@ -103,4 +103,7 @@ pub struct ProbeConfig {
     pub rise: u8,
     /// Failures in a row that make a ready service failed.
     pub fall: u8,
+    /// How long a service may stay without a sign of work while it may be busy. With zero, every
+    /// failed probe counts, and the service is never examined.
+    pub busy_timeout: Now,
 }

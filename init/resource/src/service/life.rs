@@ -6,9 +6,10 @@
 //! [`super`].
 
 use super::backoff::Backoff;
-use super::probe::{Prober, Verdict};
+use super::probe::{Probed, Prober, Verdict};
 use super::{
-    Action, ActionKind, Cause, Event, FailedWhy, NoRestart, ServiceConfig, ServiceIndex, limits,
+    Action, ActionKind, Cause, Event, FailedWhy, Finding, NoRestart, ServiceConfig, ServiceIndex,
+    limits,
 };
 use crate::Now;
 use crate::role::{Follows, Promotion};
@@ -103,6 +104,10 @@ pub(crate) struct Service {
     /// Whether spawns wait for [`Service::release`].
     held: bool,
     backoff: Backoff,
+    /// Until then, [`Verdict::Overdue`] does not end a busy service.
+    spared_until: Now,
+    /// Whether the last [`Event::Busy`] had a finding.
+    reported_busy: bool,
     event: Option<Event>,
     role_event: Option<Event>,
 }
@@ -120,6 +125,8 @@ impl Service {
             reload: false,
             held: false,
             backoff,
+            spared_until: Now::ZERO,
+            reported_busy: false,
             event: None,
             role_event: None,
         }
@@ -316,13 +323,29 @@ impl Service {
         }
     }
 
-    pub(crate) fn probed(&mut self, now: Now, ok: bool) {
+    pub(crate) fn probed(&mut self, now: Now, result: Probed) {
         let verdict = match &mut self.phase {
-            Phase::Starting { prober, .. } => prober.answered(now, ok, true),
-            Phase::Ready { prober: Some(prober), .. } => prober.answered(now, ok, false),
+            Phase::Starting { prober, .. } => prober.answered(now, result, true),
+            Phase::Ready { prober: Some(prober), .. } => prober.answered(now, result, false),
             _ => return,
         };
         self.judge(now, verdict);
+    }
+
+    pub(crate) fn examined(&mut self, now: Now, finding: Finding) {
+        if let Phase::Starting { prober, .. } | Phase::Ready { prober: Some(prober), .. } =
+            &mut self.phase
+        {
+            let verdict = prober.examined(now, finding);
+            self.judge(now, verdict);
+        }
+    }
+
+    pub(crate) fn busy(&self) -> Option<Finding> {
+        match &self.phase {
+            Phase::Ready { prober, .. } => prober.as_ref()?.busy(),
+            _ => None,
+        }
     }
 
     pub(crate) fn timer(&mut self, now: Now) {
@@ -407,14 +430,21 @@ impl Service {
                 Some(Action::Kill(self.index))
             }
             Phase::Starting { prober, .. } | Phase::Ready { prober: Some(prober), .. } => {
-                prober.take_due().then_some(Action::Probe(self.index))
+                match prober.take_symptom() {
+                    Some(symptom) => Some(Action::Examine(self.index, symptom)),
+                    None => prober.take_due().then_some(Action::Probe(self.index)),
+                }
             }
             _ => None,
         }
     }
 
     pub(crate) fn take_event(&mut self) -> Option<Event> {
-        self.role_event.take().or_else(|| self.event.take())
+        self.role_event.take().or_else(|| self.event.take()).or_else(|| {
+            let busy = self.busy();
+            let was_busy = core::mem::replace(&mut self.reported_busy, busy.is_some());
+            (was_busy != busy.is_some()).then_some(Event::Busy(self.index, busy))
+        })
     }
 
     pub(crate) fn state(&self) -> State {
@@ -434,6 +464,12 @@ impl Service {
             (Phase::Starting { prober, .. }, Verdict::Well) => self.ready(now, Some(prober)),
             // Failed probes do not count before the start timeout.
             (Phase::Ready { .. }, Verdict::Ill) => self.fail(now, FailedWhy::Probe),
+            (Phase::Ready { .. }, Verdict::Overdue)
+                if now >= self.spared_until || self.busy().is_none() =>
+            {
+                self.spared_until = after(now, limits::SPARE);
+                self.fail(now, FailedWhy::Busy);
+            }
             _ => {}
         }
     }

@@ -6,8 +6,8 @@ use crate::Now;
 pub const SERVICES: usize = 64;
 /// Bytes of a service's name.
 pub const NAME: usize = 32;
-/// Events waiting to be polled. Each call adds at most two, [`super::Supervisor::handle_timer`] at
-/// most two per service, and the caller drains them in between. The table is larger, for a caller
+/// Events waiting to be polled. Each call adds at most three, [`super::Supervisor::handle_timer`] at
+/// most three per service, and the caller drains them in between. The table is larger, for a caller
 /// that makes a few calls before it drains.
 pub const EVENTS: usize = 4 * SERVICES;
 /// A kill that is not confirmed within this time has failed. The process then hangs in the kernel
@@ -18,12 +18,18 @@ pub const KILL_RETRY: Now = Now::from_millis(100);
 /// A service that starts is probed at least this often, so that it is known to be ready soon, even
 /// if its normal interval is long.
 pub const START_PROBE: Now = Now::from_millis(50);
+/// A service is no longer busy when its probe passes this long after it last was. Load comes in
+/// waves, and each end and new beginning is an alert.
+pub const CALM: Now = Now::from_secs(15);
+/// After a service was killed at its `busy_timeout`, it is not killed for that reason again for this
+/// long. If it is full again, the kill has not helped, and another one would only drop its clients.
+pub const SPARE: Now = Now::from_secs(3600);
 /// Doublings of the restart backoff. More are never needed, and would overflow in the end.
 pub const DOUBLINGS: u32 = 16;
 
 const _: () = assert!(
-    EVENTS >= 2 * SERVICES,
-    "one timer call may bring an event of each service and of its role"
+    EVENTS >= 3 * SERVICES,
+    "one timer call may bring an event of each service, of its role and of its load"
 );
 const _: () = assert!(
     KILL_RETRY.as_nanos() * 4 < KILL_TIMEOUT.as_nanos(),

@@ -15,7 +15,7 @@
 //!   [`Supervisor::poll_action`] and [`Supervisor::poll_event`]; call [`Supervisor::handle_timer`]
 //!   at [`Supervisor::poll_deadline`].
 //! - Carry out the actions on one service in the order given. A kill also ends a hook that runs.
-//!   Answer every action except probes and reloads by [`Supervisor::handle_acted`]. Report an
+//!   Answer every action except probes, examinations and reloads by [`Supervisor::handle_acted`]. Report an
 //!   overdue answer as `Err` once, and drop it if it comes later.
 //! - Report the exit of a main process before the confirmation of the kill that ends that run.
 //! - Call [`Supervisor::handle_probed`] only for the newest probe of a service.
@@ -27,6 +27,7 @@
 
 mod backoff;
 mod config;
+mod finding;
 mod life;
 pub mod limits;
 mod probe;
@@ -34,7 +35,9 @@ mod probe;
 use heapless::{Deque, Vec};
 
 pub use config::{Config, Name, ProbeConfig, ServiceConfig};
+pub use finding::{Finding, Symptom};
 pub use life::State;
+pub use probe::Probed;
 
 use crate::Now;
 use life::Service;
@@ -50,10 +53,13 @@ pub enum Action {
     Spawn(ServiceIndex, Cause),
     /// Send TERM to its main process.
     Terminate(ServiceIndex),
-    /// Send KILL to its whole cgroup. Done when the cgroup is empty, even if it always was.
+    /// Send KILL to its whole cgroup. Done when no process in it can run again, even if there
+    /// never was one.
     Kill(ServiceIndex),
     /// Check whether it is healthy.
     Probe(ServiceIndex),
+    /// Find out whether it is busy or has failed. Answered by [`Supervisor::handle_examined`].
+    Examine(ServiceIndex, Symptom),
     /// Run the promotion hook of the instance, with this reason code. Done when the hook succeeded.
     Promote(ServiceIndex, u8),
     /// Run its demotion hook. Done when the hook succeeded.
@@ -110,6 +116,8 @@ pub enum Event {
     Demoted(ServiceIndex),
     /// The promoted instance is dead. The restarted one is not promoted.
     RoleLost(ServiceIndex),
+    /// It has become busy, or is no longer.
+    Busy(ServiceIndex, Option<Finding>),
 }
 
 /// Why a service failed.
@@ -123,6 +131,8 @@ pub enum FailedWhy {
     NotReady,
     /// Its probe failed `fall` times in a row.
     Probe,
+    /// It showed no sign of work for its `busy_timeout`.
+    Busy,
     /// A hook that promotes or demotes it failed, or was too late.
     Role,
 }
@@ -257,8 +267,19 @@ impl Supervisor {
     }
 
     /// Handles the answer to the newest probe of a service.
-    pub fn handle_probed(&mut self, now: Now, service: ServiceIndex, ok: bool) {
-        self.with(service, |service| service.probed(now, ok));
+    pub fn handle_probed(&mut self, now: Now, service: ServiceIndex, result: Probed) {
+        self.with(service, |service| service.probed(now, result));
+    }
+
+    /// Handles the answer to [`Action::Examine`].
+    pub fn handle_examined(&mut self, now: Now, service: ServiceIndex, finding: Finding) {
+        self.with(service, |service| service.examined(now, finding));
+    }
+
+    /// Why a ready service counts as busy, if it does.
+    #[must_use]
+    pub fn busy(&self, service: ServiceIndex) -> Option<Finding> {
+        self.services[usize::from(service.0)].busy()
     }
 
     /// Runs all timers. Early and repeated calls have no effect.
@@ -303,7 +324,7 @@ impl Supervisor {
     }
 }
 
-/// A call adds at most one event of a service and one of its role, and the caller has drained the
+/// A call adds at most one event of a service, one of its role and one of its load, and the caller has drained the
 /// earlier ones.
 fn collect(events: &mut Deque<Event, { limits::EVENTS }>, service: &mut Service) {
     while let Some(event) = service.take_event() {

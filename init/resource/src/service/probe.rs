@@ -1,20 +1,34 @@
 //! The schedule and results of the probes in one run of a service.
 //!
 //! At most one probe is in flight. A probe without an answer in time has failed, and a late answer
-//! is ignored.
+//! is ignored. A failure that load can cause as well is no reason to kill by itself: the service is
+//! examined, and the [`Finding`] decides.
 
-use super::{ProbeConfig, limits};
+use super::{Finding, ProbeConfig, Symptom, limits};
 use crate::Now;
+
+/// The result of one probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Probed {
+    /// The service is healthy.
+    Good,
+    /// It refused the connection, or gave a wrong answer.
+    Bad,
+    /// It has failed, or is busy.
+    Unclear(Symptom),
+}
 
 /// The result of the probes so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// Undecided, or unchanged.
     Open,
-    /// `rise` successes in a row.
+    /// `rise` successes in a row, or it already has more clients than it takes.
     Well,
     /// `fall` failures in a row.
     Ill,
+    /// For `busy_timeout`, no probe has passed and nothing has shown that it works.
+    Overdue,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -33,13 +47,21 @@ pub(crate) struct Prober {
     config: ProbeConfig,
     next: Next,
     good: u8,
+    /// Failures in a row that load does not explain.
     bad: u8,
+    /// The first unclear failure since the last sign of work.
+    doubt_since: Option<Now>,
+    /// An examination is due for this reason.
+    examine: Option<Symptom>,
+    /// Why it counts as busy, and when that was last found.
+    busy: Option<(Finding, Now)>,
 }
 
 impl Prober {
     /// The service has been started: the first probe is due at once.
     pub(crate) fn new(config: ProbeConfig, now: Now) -> Prober {
-        Prober { config, next: Next::Due { since: now }, good: 0, bad: 0 }
+        let next = Next::Due { since: now };
+        Prober { config, next, good: 0, bad: 0, doubt_since: None, examine: None, busy: None }
     }
 
     /// Changes the schedule from the next probe on. Counts are kept.
@@ -58,11 +80,36 @@ impl Prober {
         }
     }
 
+    /// The reason to examine the service now, once for each unclear failure.
+    pub(crate) fn take_symptom(&mut self) -> Option<Symptom> {
+        self.examine.take()
+    }
+
+    pub(crate) fn busy(&self) -> Option<Finding> {
+        self.busy.map(|(finding, _)| finding)
+    }
+
     /// Handles the answer to the probe in flight.
-    pub(crate) fn answered(&mut self, now: Now, ok: bool, starting: bool) -> Verdict {
+    pub(crate) fn answered(&mut self, now: Now, result: Probed, starting: bool) -> Verdict {
         match self.next {
-            Next::InFlight { since } => self.count(now, since, ok, starting),
+            Next::InFlight { since } => self.count(now, since, result, starting),
             Next::At(_) | Next::Due { .. } => Verdict::Open,
+        }
+    }
+
+    /// Handles the result of an examination.
+    pub(crate) fn examined(&mut self, now: Now, finding: Finding) -> Verdict {
+        if finding.is_failure() {
+            return if self.bad >= self.config.fall { Verdict::Ill } else { Verdict::Open };
+        }
+        (self.bad, self.busy) = (0, Some((finding, now)));
+        if finding.is_certain() {
+            self.doubt_since = None;
+        }
+        // Clients that return after a restart can fill it before its first probe.
+        match finding {
+            Finding::Serving { .. } | Finding::Full { .. } => Verdict::Well,
+            _ => Verdict::Open,
         }
     }
 
@@ -76,7 +123,7 @@ impl Prober {
             Next::Due { since } | Next::InFlight { since }
                 if since.saturating_add(self.config.timeout) <= now =>
             {
-                self.count(now, since, false, starting)
+                self.count(now, since, Probed::Unclear(Symptom::Silent), starting)
             }
             Next::At(_) | Next::Due { .. } | Next::InFlight { .. } => Verdict::Open,
         }
@@ -91,26 +138,32 @@ impl Prober {
         }
     }
 
-    fn count(&mut self, now: Now, since: Now, ok: bool, starting: bool) -> Verdict {
-        if ok {
-            self.good = self.good.saturating_add(1);
-            self.bad = 0;
-        } else {
-            self.bad = self.bad.saturating_add(1);
-            self.good = 0;
-        }
+    fn count(&mut self, now: Now, since: Now, result: Probed, starting: bool) -> Verdict {
         let interval = match starting {
             true => self.config.interval.min(limits::START_PROBE),
             false => self.config.interval,
         };
         let next = since.saturating_add(interval);
         self.next = if next <= now { Next::Due { since: now } } else { Next::At(next) };
-        if self.good >= self.config.rise {
-            Verdict::Well
-        } else if self.bad >= self.config.fall {
-            Verdict::Ill
-        } else {
-            Verdict::Open
+        if result == Probed::Good {
+            (self.good, self.bad, self.doubt_since) = (self.good.saturating_add(1), 0, None);
+            self.busy.take_if(|(_, at)| now >= at.saturating_add(limits::CALM));
+            return if self.good >= self.config.rise { Verdict::Well } else { Verdict::Open };
+        }
+        (self.good, self.bad) = (0, self.bad.saturating_add(1));
+        match result {
+            // Many servers answer so until they are ready.
+            Probed::Unclear(Symptom::Unavailable) if starting => Verdict::Open,
+            Probed::Unclear(symptom) if !self.config.busy_timeout.is_zero() => {
+                self.examine = Some(symptom);
+                let since = *self.doubt_since.get_or_insert(now);
+                match now >= since.saturating_add(self.config.busy_timeout) {
+                    true => Verdict::Overdue,
+                    false => Verdict::Open,
+                }
+            }
+            _ if self.bad >= self.config.fall => Verdict::Ill,
+            _ => Verdict::Open,
         }
     }
 }

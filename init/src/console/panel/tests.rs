@@ -22,7 +22,7 @@ fn status() -> Status {
         same_file: true,
         paths: paths.into_iter().collect(),
     };
-    let vip = MemberStatus { group: 0, name: name("vip"), state: GroupState::Started };
+    let vip = MemberStatus { busy: None, group: 0, name: name("vip"), state: GroupState::Started };
     let group = GroupStatus {
         name: name("www"),
         managed: true,
@@ -172,7 +172,7 @@ fn the_screen_tells_what_is_left_alone_and_what_waits() {
         group: name("cache"),
     });
     let _ = status.groups.push(cache);
-    let _ = status.members.push(MemberStatus { group: 1, ..status.members[0].clone() });
+    let _ = status.members.push(MemberStatus { busy: None, group: 1, ..status.members[0].clone() });
     let text = plain(&render(&status, &Machine::default(), &[], Some((25, 200))));
     for line in [
         "maintenance: nothing is started, stopped or moved",

@@ -1,8 +1,6 @@
 //! Messages between PID 1 and the balancer helper.
 
-use std::net::IpAddr;
-
-use kodo_config::cluster::Balancer;
+use kodo_config::cluster::{Balancer, Balancing};
 use kodo_engine::surface::Level;
 use kodo_node::fact::Fact;
 use kodo_node::io::Token;
@@ -19,8 +17,10 @@ pub(crate) enum ToBalancer {
     Health(Vec<Verdict>),
     /// The cluster has changed.
     Cluster(Situation),
-    /// Send the connections of these addresses to the other nodes. Answered by `Sent`.
-    Send(Token, Vec<IpAddr>),
+    /// The VIP of a balancer is being bound.
+    Takeover,
+    /// Send the newest connections to the other nodes. Answered by `Flushed`.
+    Flush(Token),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +32,7 @@ pub(crate) struct BalancerSetup {
     /// The other nodes that share the connection table with this one.
     pub(crate) peers: Vec<String>,
     pub(crate) balancers: Vec<Balancer>,
+    pub(crate) timeouts: Balancing,
 }
 
 /// What the helper must know of the cluster's state.
@@ -39,6 +40,8 @@ pub(crate) struct BalancerSetup {
 pub(crate) struct Situation {
     /// The groups that this node holds.
     pub(crate) groups: Vec<String>,
+    /// The nodes that hold a group with a balancer.
+    pub(crate) active: Vec<String>,
     /// The marks of drained servers.
     pub(crate) marks: Vec<u32>,
     /// Each VIP for which another host answers, and that host's hardware address.
@@ -49,7 +52,9 @@ pub(crate) struct Situation {
 pub(crate) enum FromBalancer {
     /// All servers were checked, and the other nodes have sent their tables. Sent once.
     Ready,
-    Sent(Token),
+    /// The table is still arriving.
+    Loading,
+    Flushed(Token),
     /// A [`kodo_admin::relay::Balancing`] is attached, as memory.
     Report,
     Log(Level, Fact, String),

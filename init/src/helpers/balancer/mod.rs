@@ -4,81 +4,68 @@
 //! Every node has all rules, whether it holds a VIP or not. The checker process, which is
 //! unprivileged, talks to the servers.
 
+mod kernel;
 pub(crate) mod messages;
 mod peers;
+mod relay;
+mod report;
 mod rules;
 mod table;
+mod transfer;
 
 use std::collections::BTreeSet;
-use std::net::UdpSocket;
-use std::os::fd::AsFd as _;
-use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 
-use kodo_admin::relay::Balancing;
-use kodo_config::cluster::{Balancer, Mac, Protocol};
-use kodo_config::ipvs::{ftp_ports, modules};
+use kodo_config::cluster::Balancer;
 use kodo_engine::surface::Level;
 use kodo_node::fact::{EventKind, Fact};
 use kodo_node::io::Token;
 use kodo_probe::servers::{Target, Verdict, target, targets};
-use kodo_sys::ipvs::{GROUP, Ipvs, SYNC_PORT, multicast};
-use kodo_sys::netlink::Route;
+use kodo_sys::ipvs::Ipvs;
 use kodo_sys::poll::{Interest, Poller, Ready};
-use kodo_sys::{Result, clock, inventory};
+use kodo_sys::{Result, clock};
 
 use self::messages::{BalancerSetup, FromBalancer, Situation, ToBalancer};
-use self::peers::{Peers, Report, SILENCE};
+use self::peers::{Peers, SILENCE};
+use self::relay::Relay;
 use self::rules::{Health, Rules};
-use super::{Index, Link};
-use crate::wire;
+use self::transfer::Transfer;
+use super::Link;
 
 /// Limit for an answer of the kernel.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Interval of reports to the API and to the other nodes.
 const TICK: Duration = Duration::from_secs(1);
-/// Interval of looks at a table that is being sent.
-const SENDING: Duration = Duration::from_millis(2);
-/// The UDP port of the nodes' reports.
-const REPORT_PORT: u16 = SYNC_PORT + 1;
-/// Bytes of a report with 31 answered requests.
-const REPORT: usize = 512;
+/// Time for handshakes to end before a planned move. The kernel copies a connection only after that.
+const HANDSHAKE: Duration = Duration::from_millis(200);
+/// How long after a takeover unknown connections are adopted: if all nodes are there, and if the
+/// newest connections may have been lost with one.
+const ADOPT: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
 const KEY_PID1: u64 = 0;
 const KEY_PEERS: u64 = 1;
 
-/// Settings below `/proc/sys/net/ipv4/vs` (`Documentation/networking/ipvs-sysctl.rst`).
-const SETTINGS: [(&str, &str); 9] = [
-    // The clients of a removed server are reset, and sticky clients leave a drained one.
-    ("expire_nodest_conn", "1"),
-    ("expire_quiescent_template", "1"),
-    // A connection that the standby did not know may still find its server.
-    ("sloppy_tcp", "1"),
-    // Each change of a connection is sent, and then one message a minute.
-    ("sync_threshold", "0 0"),
-    ("sync_refresh_period", "60"),
-    ("sync_retries", "1"),
-    ("sync_sock_size", "1048576"),
-    // A full-size packet is fragmented in a tunnel, because many clients never get ICMP.
-    ("pmtu_disc", "0"),
-    ("run_estimation", "0"),
-];
+fn seconds(time: Duration) -> u32 {
+    time.as_secs().try_into().unwrap_or(u32::MAX)
+}
 
-/// Why the table is sent.
-#[derive(Clone, Copy, Debug)]
-enum Purpose {
-    Request(u64),
-    Move(Token),
+/// Whether entries of the table belong to a balancer.
+fn owns(balancer: &Balancer, service: table::Service) -> bool {
+    balancer.address == service.address || balancer.mark() == Some(service.mark)
 }
 
 pub(crate) fn run() -> Result<()> {
     let mut pid1 = Link::inherit("kodo-balancer")?;
     let Some((ToBalancer::Setup(setup), _)) = pid1.receive()? else { return Ok(()) };
-    load(&setup.balancers)?;
-    let (done, sent) = mpsc::channel();
+    kernel::load(&setup.balancers)?;
+    // Every new connection passes through this process on its way to the standby.
+    kodo_sys::schedule::go_before_others()?;
+    let (poller, mut ipvs) = (Poller::new()?, Ipvs::open(PATIENCE)?);
+    let id = setup.cluster.to_le_bytes()[0].max(1);
+    let relay = (!setup.peers.is_empty()).then(|| Relay::start(&mut ipvs, &poller, id));
     let mut helper = Helper {
         pid1,
-        poller: Poller::new()?,
-        ipvs: Ipvs::open(PATIENCE)?,
+        poller,
+        ipvs,
         targets: targets(&setup.balancers),
         setup,
         situation: Situation::default(),
@@ -86,33 +73,19 @@ pub(crate) fn run() -> Result<()> {
         rules: Rules::default(),
         failure: None,
         peers: Peers::new(kodo_sys::machine::unique()?),
-        crossover: None,
-        sending: 0,
-        done,
-        sent,
+        relay: relay.transpose()?,
+        connected_at: None,
+        flushes: Vec::new(),
+        flush_at: None,
+        taken_over_at: Duration::ZERO,
+        adopts: false,
+        is_full: false,
         connections: 0,
+        unserved: BTreeSet::new(),
         named: BTreeSet::new(),
         is_ready: false,
     };
     helper.serve()
-}
-
-/// Loads the kernel's modules, and sets them up.
-fn load(balancers: &[Balancer]) -> Result<()> {
-    let mut index = Index::of_this_kernel();
-    index.set_parameters("ip_vs", "conn_tab_bits=16".into());
-    let ftp: Vec<String> = ftp_ports(balancers).iter().map(u16::to_string).collect();
-    if !ftp.is_empty() {
-        index.set_parameters("ip_vs_ftp", format!("ports={}", ftp.join(",")));
-        // Rewriting the address in an answer to PASV needs connection tracking.
-        index.set_parameters("nf_conntrack", "enable_hooks=1".into());
-    }
-    for module in modules(balancers) {
-        index.load_with_dependencies(&module)?;
-    }
-    SETTINGS.iter().try_for_each(|(name, value)| {
-        std::fs::write(format!("/proc/sys/net/ipv4/vs/{name}"), value)
-    })
 }
 
 struct Helper {
@@ -127,71 +100,136 @@ struct Helper {
     /// Why the kernel does not have the rules.
     failure: Option<String>,
     peers: Peers,
-    /// The socket on the crossover, and since when it is open.
-    crossover: Option<(UdpSocket, Duration)>,
-    /// Threads that send the table, and their results.
-    sending: usize,
-    done: Sender<(Purpose, bool)>,
-    sent: Receiver<(Purpose, bool)>,
+    /// `None` if no other node shares the table.
+    relay: Option<Relay>,
+    /// Since when it has the crossover.
+    connected_at: Option<Duration>,
+    /// The planned moves that wait for the newest connections, and when those are sent.
+    flushes: Vec<Token>,
+    flush_at: Option<Duration>,
+    taken_over_at: Duration,
+    /// Whether the kernel adopts unknown connections.
+    adopts: bool,
+    /// Whether the table has reached its limit.
+    is_full: bool,
     connections: u64,
+    /// The balancers that were logged for having no server.
+    unserved: BTreeSet<String>,
     /// The hardware addresses of the servers that were logged for answering ARP.
     named: BTreeSet<String>,
     is_ready: bool,
 }
 
 impl Helper {
+    /// Ends only with PID 1. Other errors are logged, and what failed is tried again.
     fn serve(&mut self) -> Result<()> {
         self.poller.add(&self.pid1, KEY_PID1, Interest::Read)?;
-        let (mut ready, mut due) = (Ready::new(), Duration::ZERO);
+        let (mut ready, mut due, mut logged) = (Ready::new(), Duration::ZERO, String::new());
         self.update()?;
         loop {
-            let wait =
-                if self.sending > 0 { SENDING } else { due.saturating_sub(clock::boottime()) };
-            self.poller.wait(&mut ready, Some(wait))?;
-            for wake in ready.iter() {
-                if wake.key == KEY_PEERS {
-                    self.listen()?;
-                } else if let Some((request, _)) = self.pid1.receive()? {
-                    self.request(request)?;
-                } else {
-                    return Ok(());
-                }
-            }
-            while let Ok((purpose, sent)) = self.sent.try_recv() {
-                self.sending -= 1;
-                self.finish(purpose, sent)?;
+            let now = clock::boottime();
+            let relay = self.relay.as_ref().and_then(|relay| relay.deadline(now));
+            let until = relay.into_iter().chain(self.flush_at).fold(due, Duration::min);
+            self.poller.wait(&mut ready, Some(until.saturating_sub(now)))?;
+            let mut request = None;
+            if ready.iter().any(|wake| wake.key == KEY_PID1) {
+                let Some((message, _)) = self.pid1.receive()? else { return Ok(()) };
+                request = Some(message);
             }
             let now = clock::boottime();
-            if now >= due {
-                due = now + TICK;
-                if self.failure.is_some() {
-                    self.update()?;
+            let ticks = now >= due;
+            due = if ticks { now + TICK } else { due };
+            if let Err(error) = self.turn(now, request, ticks) {
+                let text = format!("balancer helper: {error}; it goes on");
+                if std::mem::replace(&mut logged, text.clone()) != text {
+                    self.log(Level::Alert, Fact::default(), text)?;
                 }
-                self.report(now)?;
-                self.announce();
-            }
-            if !self.is_ready && self.has_everything(now) {
-                self.is_ready = true;
-                self.report(now)?;
-                self.announce();
-                self.pid1.send(&FromBalancer::Ready)?;
             }
         }
     }
 
+    fn turn(&mut self, now: Duration, request: Option<ToBalancer>, ticks: bool) -> Result<()> {
+        request.map_or(Ok(()), |request| self.request(now, request))?;
+        self.replicate(now)?;
+        let is_due = !self.is_ready && self.has_everything(now);
+        if ticks {
+            if self.failure.is_some() {
+                self.update()?;
+            }
+            self.relay.iter_mut().for_each(|relay| relay.table.sweep(seconds(now)));
+            self.limit_adoption(now)?;
+        }
+        if ticks || is_due {
+            self.report(now)?;
+            self.announce(now);
+        }
+        if is_due {
+            self.is_ready = true;
+            self.pid1.send(&FromBalancer::Ready)?;
+        }
+        Ok(())
+    }
+
     /// Whether all servers were checked, and all nodes that run have sent their connections.
     fn has_everything(&self, now: Duration) -> bool {
-        let waited = self.crossover.as_ref().is_some_and(|(_, since)| now >= *since + SILENCE);
+        let waited = self.connected_at.is_some_and(|since| now >= since + SILENCE);
         self.health.len() == self.targets.len()
             && (waited || self.peers.hears_all(now, &self.setup))
             && self.peers.is_complete(now)
+    }
+
+    /// Passes connections on, and goes on with transfers and planned moves.
+    fn replicate(&mut self, now: Duration) -> Result<()> {
+        let Some(relay) = &mut self.relay else { return Ok(()) };
+        let news = relay.exchange(now, self.peers.request);
+        news.reports.into_iter().for_each(|it| self.peers.receive(now, &self.setup, it));
+        relay.transfer.take_if(|it| self.peers.waiting(now).all(|wanted| wanted != it.request));
+        if relay.transfer.is_none() {
+            relay.transfer = self.peers.waiting(now).next().map(Transfer::new);
+        }
+        let held = |it: &&Balancer| self.situation.groups.contains(&it.group);
+        let selected =
+            |service| self.setup.balancers.iter().filter(held).any(|it| owns(it, service));
+        let answered = relay.send_part(now, selected).inspect(|it| self.peers.answered(*it));
+        // Before its servers are known, the kernel would not count their connections.
+        let is_checked = self.is_ready || self.health.len() == self.targets.len();
+        if (is_checked && self.peers.renew(now)) || answered.is_some() {
+            self.announce(now);
+        }
+        if news.loading && !self.is_ready {
+            self.pid1.send(&FromBalancer::Loading)?;
+        }
+        if news.flushed && self.flush_at.is_none() {
+            self.flushes.drain(..).try_for_each(|it| self.pid1.send(&FromBalancer::Flushed(it)))?;
+        }
+        self.flush_at.take_if(|at| now >= *at).map_or(Ok(()), |_| Relay::flush())
+    }
+
+    /// Lets the kernel adopt unknown connections only for a while after a takeover. A standby has no
+    /// traffic, and must be ready for its first packet.
+    fn limit_adoption(&mut self, now: Duration) -> Result<()> {
+        let time = match self.relay {
+            None => self.setup.timeouts.tcp_timeout,
+            Some(_) => ADOPT[usize::from(!self.peers.hears_all(now, &self.setup))],
+        };
+        let is_active = self.situation.active.contains(&self.setup.node);
+        let adopts = !is_active || (self.adopts && now < self.taken_over_at + time);
+        self.adopt(adopts)
+    }
+
+    fn adopt(&mut self, adopts: bool) -> Result<()> {
+        if adopts != self.adopts {
+            kernel::adopt_unknown(adopts)?;
+            self.adopts = adopts;
+        }
+        Ok(())
     }
 
     fn log(&mut self, level: Level, fact: Fact, text: String) -> Result<()> {
         self.pid1.send(&FromBalancer::Log(level, fact, text))
     }
 
-    fn request(&mut self, request: ToBalancer) -> Result<()> {
+    fn request(&mut self, now: Duration, request: ToBalancer) -> Result<()> {
         match request {
             ToBalancer::Setup(setup) => {
                 // A server whose check has changed keeps its state until the new check has a result.
@@ -206,13 +244,25 @@ impl Helper {
             ToBalancer::Health(verdicts) => self.checked(verdicts)?,
             ToBalancer::Cluster(situation) => self.situation = situation,
             ToBalancer::Crossover(link) => {
-                return self.connect(link).or_else(|error| {
-                    let text = format!("the connection table cannot use the crossover: {error}");
-                    self.log(Level::Alert, Fact::default(), text)
-                });
+                let Some(relay) = &mut self.relay else { return Ok(()) };
+                relay.connect(&mut self.ipvs, &self.poller, link).map_err(|error| {
+                    std::io::Error::other(format!("the crossover cannot be used: {error}"))
+                })?;
+                self.connected_at = Some(now);
+                self.peers.restart();
+                return Ok(());
             }
-            ToBalancer::Send(token, addresses) => {
-                return self.send(Purpose::Move(token), |it| addresses.contains(&it.address));
+            ToBalancer::Takeover => {
+                self.taken_over_at = now;
+                return self.adopt(true);
+            }
+            ToBalancer::Flush(token) if !self.peers.hears_any(now) => {
+                return self.pid1.send(&FromBalancer::Flushed(token));
+            }
+            ToBalancer::Flush(token) => {
+                self.flushes.push(token);
+                self.flush_at = Some(now + HANDSHAKE);
+                return Ok(());
             }
         }
         self.update()
@@ -263,161 +313,39 @@ impl Helper {
 
     /// Brings the kernel's rules up to date.
     fn update(&mut self) -> Result<()> {
-        match self.rules.update(
-            &mut self.ipvs,
-            &self.setup.balancers,
-            &self.health,
-            &self.situation.marks,
-        ) {
-            Ok(added) => {
-                self.failure = None;
-                if added {
-                    // The kernel has dropped that server's connections, or did not count them.
-                    self.peers.ask();
-                    self.announce();
-                }
-                Ok(())
-            }
+        let (setup, marks) = (&self.setup, &self.situation.marks);
+        let updated = self.ipvs.set_timeouts(setup.timeouts.all().map(|(_, time)| seconds(time)));
+        let updated = updated.and_then(|()| {
+            self.rules.update(&mut self.ipvs, &setup.balancers, &self.health, marks, self.is_full)
+        });
+        let changes = match updated {
+            Ok(changes) => changes,
             Err(error) => {
                 let text = format!("the kernel refuses a balancer's rules: {error}");
-                match self.failure.replace(text.clone()) {
+                return match self.failure.replace(text.clone()) {
                     None => self.log(Level::Alert, Fact::default(), text),
                     Some(_) => Ok(()),
-                }
+                };
             }
+        };
+        self.failure = None;
+        if changes.added {
+            // The kernel has dropped that server's connections, or did not count them.
+            self.peers.ask();
         }
-    }
-
-    fn sync_id(&self) -> u8 {
-        self.setup.cluster.to_le_bytes()[0].max(1)
-    }
-
-    fn connect(&mut self, link: u32) -> Result<()> {
-        if let Some((old, _)) = self.crossover.take() {
-            self.poller.remove(&old)?;
+        for (position, server) in changes.removed {
+            let selected = |service| owns(&setup.balancers[position], service);
+            self.relay
+                .iter_mut()
+                .for_each(|it| it.table.forget(selected, server.ip(), server.port()));
         }
-        let links = inventory::links(&mut Route::open(PATIENCE)?)?;
-        let found =
-            links.iter().find(|it| it.state.index == link).ok_or(std::io::ErrorKind::NotFound)?;
-        self.ipvs.synchronize(&found.name, self.sync_id())?;
-        let socket = multicast(link, REPORT_PORT)?;
-        socket.set_read_timeout(Some(SENDING))?;
-        socket.set_write_timeout(Some(TICK))?;
-        self.poller.add(&socket, KEY_PEERS, Interest::Read)?;
-        self.crossover = Some((socket, clock::boottime()));
-        self.peers.ask();
-        self.announce();
         Ok(())
     }
 
     /// Sends this node's report to the others. A lost one is repeated within a second.
-    fn announce(&self) {
-        let report = self.peers.report(clock::boottime(), &self.setup, self.connections);
-        if let (Some((socket, _)), Ok(bytes)) =
-            (&self.crossover, wire::encode(&report, &mut [0; REPORT]))
-        {
-            let _ = socket.send_to(bytes, (GROUP, REPORT_PORT));
+    fn announce(&self, now: Duration) {
+        if let Some(relay) = &self.relay {
+            relay.announce(&self.peers.report(now, &self.setup, self.connections));
         }
-    }
-
-    fn listen(&mut self) -> Result<()> {
-        let mut buffer = [0; REPORT];
-        let length = self.crossover.as_ref().and_then(|(socket, _)| socket.recv(&mut buffer).ok());
-        let report = length.and_then(|length| wire::decode::<Report>(&buffer[..length]).ok());
-        let Some(request) =
-            report.and_then(|it| self.peers.receive(clock::boottime(), &self.setup, it))
-        else {
-            return Ok(());
-        };
-        let held = self.situation.groups.clone();
-        self.send(Purpose::Request(request), |balancer| held.contains(&balancer.group))
-    }
-
-    /// Sends the connections of some balancers, in a thread: a large table takes seconds.
-    fn send(&mut self, purpose: Purpose, selected: impl Fn(&Balancer) -> bool) -> Result<()> {
-        let socket = self.crossover.as_ref().and_then(|(socket, _)| socket.try_clone().ok());
-        let Some(socket) = socket.filter(|_| self.sending <= 2 * self.setup.peers.len()) else {
-            return self.finish(purpose, false);
-        };
-        let balancers: Vec<Balancer> =
-            self.setup.balancers.iter().filter(|it| selected(it)).cloned().collect();
-        let (id, done) = (self.sync_id(), self.done.clone());
-        let work = move || done.send((purpose, table::send(&socket, id, &balancers).is_ok()));
-        match std::thread::Builder::new().spawn(work) {
-            Ok(_) => self.sending += 1,
-            Err(_) => self.finish(purpose, false)?,
-        }
-        Ok(())
-    }
-
-    fn finish(&mut self, purpose: Purpose, sent: bool) -> Result<()> {
-        match purpose {
-            Purpose::Move(token) => return self.pid1.send(&FromBalancer::Sent(token)),
-            Purpose::Request(request) if sent => {
-                self.peers.answered(request);
-                self.announce();
-            }
-            Purpose::Request(request) => self.peers.failed(request),
-        }
-        Ok(())
-    }
-
-    /// Sends the servers' states and connections to the API.
-    fn report(&mut self, now: Duration) -> Result<()> {
-        let mut balancers = Vec::new();
-        for balancer in &self.setup.balancers {
-            let loads = self.ipvs.servers(rules::key(balancer)).unwrap_or_default();
-            let servers = rules::servers(balancer, &self.health, &self.situation.marks);
-            let counted = |(address, server): (_, kodo_api::Server)| {
-                let load = loads.iter().find(|load| load.address == address);
-                let open = load.map_or(0, |it| {
-                    if balancer.protocol == Protocol::Udp { it.inactive } else { it.active }
-                });
-                kodo_api::Server { connections: open.into(), ..server }
-            };
-            balancers.push(kodo_api::Balancer {
-                name: balancer.name.clone(),
-                proxy: false,
-                address: balancer.listens(),
-                method: balancer.method(),
-                group: balancer.group.clone(),
-                servers: servers.into_iter().map(counted).collect(),
-            });
-        }
-        self.connections =
-            balancers.iter().flat_map(|it| &it.servers).map(|it| it.connections).sum();
-        let report = Balancing {
-            balancers,
-            tables: self.peers.tables(now, &self.setup, self.connections),
-            conflicts: self.conflicts()?,
-            failure: self.failure.clone(),
-        };
-        let memory =
-            crate::reader::share(&postcard::to_allocvec(&report).map_err(std::io::Error::other)?)?;
-        self.pid1.send_with(&FromBalancer::Report, Some(memory.as_fd()))
-    }
-
-    /// The real servers that answer ARP for a VIP, by their hardware addresses. Logs new ones.
-    fn conflicts(&mut self) -> Result<Vec<(String, String)>> {
-        if self.situation.conflicts.is_empty() {
-            self.named.clear();
-            return Ok(Vec::new());
-        }
-        let neighbours = Route::open(PATIENCE).and_then(|mut it| inventory::neighbours(&mut it));
-        let mut found = Vec::new();
-        for neighbour in neighbours.unwrap_or_default() {
-            let (server, mac) = (neighbour.address, neighbour.mac.map(|it| Mac(it).to_string()));
-            let conflict = self.situation.conflicts.iter().find(|(_, it)| Some(it) == mac.as_ref());
-            let is_server = self.targets.iter().any(|(checked, _)| checked.ip() == server);
-            let Some((vip, mac)) = conflict.filter(|_| is_server).cloned() else { continue };
-            if self.named.insert(mac.clone()) {
-                let text = format!(
-                    "the real server {server} answers ARP for {vip}: set arp_ignore=1 and arp_announce=2 there"
-                );
-                self.log(Level::Alert, Fact::default(), text)?;
-            }
-            found.push((mac, server.to_string()));
-        }
-        Ok(found)
     }
 }

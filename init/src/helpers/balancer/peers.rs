@@ -24,9 +24,22 @@ pub(super) struct Report {
     table: ConnectionTable,
 }
 
+/// The shortest time between two requests, if servers flap or the tables keep differing.
+const PAUSE: Duration = Duration::from_secs(10);
+/// A table with too few connections for this long has lost some.
+const LAG: Duration = Duration::from_secs(8);
+/// Connections by which a table may always lag behind: those that the kernel still collects.
+const SLACK: u64 = 100;
+
 #[derive(Debug)]
 pub(super) struct Peers {
-    request: u64,
+    pub(super) request: u64,
+    /// The request is out of date, and is renewed when that is allowed.
+    is_stale: bool,
+    /// No new request is made before this time.
+    quiet_until: Duration,
+    /// Since when this node has far fewer connections than the active one.
+    behind_since: Option<Duration>,
     /// By node: its newest report, when that came, and its newest request that was answered here.
     known: BTreeMap<String, (Report, Duration, Option<u64>)>,
 }
@@ -34,31 +47,56 @@ pub(super) struct Peers {
 impl Peers {
     /// `request` is random, so that it differs from those of other nodes and earlier boots.
     pub(super) fn new(request: u64) -> Peers {
-        Peers { request, known: BTreeMap::new() }
+        let (quiet_until, known) = (Duration::ZERO, BTreeMap::new());
+        Peers { request, is_stale: true, quiet_until, behind_since: None, known }
     }
 
-    /// Asks all nodes for their connections again.
+    /// This node may lack connections.
     pub(super) fn ask(&mut self) {
-        self.request = self.request.wrapping_add(1);
+        self.is_stale = true;
     }
 
-    /// Takes a report. Returns its request if that is new.
-    pub(super) fn receive(
-        &mut self,
-        now: Duration,
-        setup: &BalancerSetup,
-        report: Report,
-    ) -> Option<u64> {
+    /// Makes a new request if one is needed and allowed: a transfer is never begun anew. Returns
+    /// whether it did.
+    pub(super) fn renew(&mut self, now: Duration) -> bool {
+        let is_due = self.is_stale && now >= self.quiet_until && self.is_answered(now);
+        if is_due {
+            (self.request, self.is_stale) = (self.request.wrapping_add(1), false);
+            self.quiet_until = now + PAUSE;
+        }
+        is_due
+    }
+
+    /// Compares the connections of this node with those of the active nodes, unless it is one.
+    pub(super) fn compare(&mut self, now: Duration, own: (&String, u64), active: &[String]) {
+        let (name, ours) = own;
+        let theirs =
+            self.heard(now).filter(|it| active.contains(&it.node) && !active.contains(name));
+        // A copied entry expires up to a minute before the original.
+        let is_behind = theirs.map(|it| it.table.connections).max() > Some((ours + SLACK) * 4 / 3);
+        self.behind_since = is_behind.then(|| self.behind_since.unwrap_or(now));
+        self.is_stale |= self.is_behind(now) && self.is_answered(now);
+    }
+
+    fn is_behind(&self, now: Duration) -> bool {
+        self.behind_since.is_some_and(|since| now >= since + LAG)
+    }
+
+    /// Takes a report.
+    pub(super) fn receive(&mut self, now: Duration, setup: &BalancerSetup, report: Report) {
         if report.cluster != setup.cluster || !setup.peers.contains(&report.node) {
-            return None;
+            return;
         }
-        let (request, old) = (report.request, self.known.remove(&report.node));
-        if old.as_ref().is_some_and(|(_, at, _)| now >= *at + SILENCE) {
-            self.ask();
-        }
-        let answered = old.as_ref().and_then(|(.., answered)| *answered);
+        let old = self.known.get(&report.node);
+        self.is_stale |= old.is_some_and(|(_, at, _)| now >= *at + SILENCE);
+        let answered = old.and_then(|(.., answered)| *answered);
         self.known.insert(report.node.clone(), (report, now, answered));
-        old.is_none_or(|(old, ..)| old.request != request).then_some(request)
+    }
+
+    /// The requests of other nodes that this one has not answered.
+    pub(super) fn waiting(&self, now: Duration) -> impl Iterator<Item = u64> {
+        let heard = self.known.values().filter(move |(_, at, _)| now < *at + SILENCE);
+        heard.filter(|(it, _, done)| *done != Some(it.request)).map(|(it, ..)| it.request)
     }
 
     /// The connections were sent for this request.
@@ -68,9 +106,8 @@ impl Peers {
         }
     }
 
-    /// Lets the next report of a node count as a new request, because the answer failed.
-    pub(super) fn failed(&mut self, request: u64) {
-        self.known.retain(|_, (report, ..)| report.request != request);
+    pub(super) fn hears_any(&self, now: Duration) -> bool {
+        self.heard(now).next().is_some()
     }
 
     fn heard(&self, now: Duration) -> impl Iterator<Item = &Report> {
@@ -82,8 +119,18 @@ impl Peers {
     }
 
     /// Whether every node that is heard has answered the newest request.
-    pub(super) fn is_complete(&self, now: Duration) -> bool {
+    fn is_answered(&self, now: Duration) -> bool {
         self.heard(now).all(|report| report.answered.contains(&self.request))
+    }
+
+    /// Whether this node has the connections of every node that is heard.
+    pub(super) fn is_complete(&self, now: Duration) -> bool {
+        (!self.is_stale || !self.hears_any(now)) && self.is_answered(now) && !self.is_behind(now)
+    }
+
+    /// Lets the next request be made at once, because no transfer can be under way.
+    pub(super) fn restart(&mut self) {
+        *self = Peers::new(self.request);
     }
 
     /// This node's report.
@@ -108,5 +155,59 @@ impl Peers {
         let own = (!setup.peers.is_empty()).then(|| self.report(now, setup, connections));
         let heard = self.heard(now).chain(&own).map(|it| (it.node.clone(), it.table));
         silent.chain(heard).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A standby beside an active node that answers each request within a second.
+    struct Pair {
+        setup: BalancerSetup,
+        standby: Peers,
+        now: Duration,
+    }
+
+    impl Pair {
+        fn new() -> Pair {
+            let setup = BalancerSetup { peers: vec!["active".into()], ..BalancerSetup::default() };
+            let mut pair = Pair { setup, standby: Peers::new(0), now: Duration::ZERO };
+            pair.run(20, 0, false);
+            pair
+        }
+
+        /// Returns the number of requests in this time. The active node has 1,000 connections.
+        fn run(&mut self, seconds: u32, missing: u64, flaps: bool) -> u64 {
+            let first = self.standby.request;
+            for _ in 0..seconds {
+                self.now += Duration::from_secs(1);
+                self.standby.is_stale |= flaps;
+                self.standby.renew(self.now);
+                let table = ConnectionTable { connections: 1000, complete: true };
+                let (node, answered) = ("active".to_owned(), vec![self.standby.request]);
+                let report = Report { cluster: 0, node, request: 0, answered, table };
+                self.standby.receive(self.now, &self.setup, report);
+                let own = (&self.setup.node, 1000 - missing);
+                self.standby.compare(self.now, own, &self.setup.peers);
+            }
+            self.standby.request - first
+        }
+    }
+
+    #[test]
+    fn standby_that_lost_connections_says_so_and_asks_again() {
+        let mut pair = Pair::new();
+        assert_eq!(pair.run(60, 50, false), 0);
+        assert!(pair.standby.is_complete(pair.now));
+        assert_eq!(pair.run(12, 600, false), 1);
+        assert!(!pair.standby.is_complete(pair.now));
+        pair.run(12, 0, false);
+        assert!(pair.standby.is_complete(pair.now));
+    }
+
+    #[test]
+    fn flapping_server_causes_few_transfers() {
+        assert_eq!(Pair::new().run(60, 0, true), 6);
     }
 }

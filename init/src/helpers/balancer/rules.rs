@@ -16,7 +16,7 @@ pub(super) const UDP: u8 = 17;
 pub(super) type Health = BTreeMap<Target, std::result::Result<(), Failure>>;
 type Servers = BTreeMap<SocketAddr, Destination>;
 
-pub(super) fn protocol(balancer: &Balancer) -> u8 {
+fn protocol(balancer: &Balancer) -> u8 {
     if balancer.protocol == Protocol::Udp { UDP } else { TCP }
 }
 
@@ -28,7 +28,7 @@ pub(super) fn key(balancer: &Balancer) -> Match {
 }
 
 /// How packets reach a server. The node's own service is reached by NAT, whatever the others use.
-pub(super) fn method(balancer: &Balancer, server: SocketAddr) -> Method {
+fn method(balancer: &Balancer, server: SocketAddr) -> Method {
     match balancer.forward {
         Forward::Direct if server.ip() != balancer.address => Method::Route,
         Forward::Tunnel if server.ip() != balancer.address => Method::Tunnel,
@@ -67,6 +67,14 @@ pub(super) fn servers(
     all
 }
 
+/// How an update changed the servers.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    pub(super) added: bool,
+    /// Each with its balancer's position.
+    pub(super) removed: Vec<(usize, SocketAddr)>,
+}
+
 /// The rules in the kernel.
 #[derive(Debug, Default)]
 pub(super) struct Rules {
@@ -75,17 +83,18 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    /// Changes what differs, and nothing else. Returns whether a server was added. After an error,
-    /// the next call goes on where this one ended.
+    /// Changes what differs, and nothing else. While the table `is_full`, no server gets new
+    /// connections. After an error, the next call goes on where this one ended.
     pub(super) fn update(
         &mut self,
         ipvs: &mut Ipvs,
         balancers: &[Balancer],
         health: &Health,
         drained: &[u32],
-    ) -> Result<bool> {
-        let mut added = false;
-        for balancer in balancers {
+        is_full: bool,
+    ) -> Result<Changes> {
+        let mut changes = Changes::default();
+        for (position, balancer) in balancers.iter().enumerate() {
             let persistence =
                 balancer.sticky.map_or(0, |time| time.as_secs().try_into().unwrap_or(u32::MAX));
             let (key, service) =
@@ -103,13 +112,14 @@ impl Rules {
                     ServerState::Drained => 0,
                     ServerState::Down | ServerState::Unknown | ServerState::Spare => continue,
                 };
-                wanted.insert(address, Destination { method: method(balancer, address), weight });
+                let method = method(balancer, address);
+                wanted.insert(address, Destination { method, weight, limit: is_full.into() });
             }
             // New servers come first, so that the service is never without one.
             for (address, settings) in &wanted {
                 if present.get(address) != Some(settings) {
                     ipvs.set_server(key, *address, Some(*settings))?;
-                    added |= present.insert(*address, *settings).is_none();
+                    changes.added |= present.insert(*address, *settings).is_none();
                 }
             }
             for address in
@@ -117,6 +127,7 @@ impl Rules {
             {
                 ipvs.set_server(key, address, None)?;
                 present.remove(&address);
+                changes.removed.push((position, address));
             }
         }
         self.update_marks(balancers)?;
@@ -125,7 +136,7 @@ impl Rules {
             ipvs.set_service(key, None)?;
             self.services.remove(&key);
         }
-        Ok(added)
+        Ok(changes)
     }
 
     fn update_marks(&mut self, balancers: &[Balancer]) -> Result<()> {

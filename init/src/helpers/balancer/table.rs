@@ -1,112 +1,291 @@
-//! Sends this node's whole connection table as messages of the kernel's sync daemon (version 1,
-//! `net/netfilter/ipvs/ip_vs_sync.c`). The daemon itself sends only connections with traffic.
+//! A copy of the kernel's connection table, made from the messages of its sync daemon (version 1,
+//! `net/netfilter/ipvs/ip_vs_sync.c`), and sent to other nodes as such messages. No I/O.
+//!
+//! The daemon sends only connections with traffic, and the time to read `/proc/net/ip_vs_conn` grows
+//! with the square of its length. So a node that boots gets the table from this copy.
 
-use std::io::{BufRead as _, BufReader};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::ops::Bound::{Excluded, Unbounded};
 
-use kodo_config::cluster::{Balancer, Protocol};
-use kodo_sys::Result;
-use kodo_sys::ipvs::{GROUP, SYNC_PORT};
+use kodo_sys::ipvs::DATAGRAM;
 
-use super::rules::{TCP, UDP, method, protocol};
+use super::rules::TCP;
 
-const TABLE: &str = "/proc/net/ip_vs_conn";
-/// Connections in one datagram. Those of IPv6 still fit into the smallest MTU.
-const PER_DATAGRAM: usize = 16;
-/// A pause after this many datagrams keeps the receiver's buffer from overflowing.
-const BURST: usize = 16;
-const PAUSE: Duration = Duration::from_millis(1);
-const INACTIVE: u32 = 0x100;
-const TEMPLATE: u32 = 0x1000;
+/// Bytes of a message's header, and of an entry before its addresses.
+const HEADER: usize = 8;
+const FIXED: usize = 24;
+/// The flags that are kept: forwarding method, no output, inactive, template.
+const FLAGS: u16 = 0x7 | 0x80 | 0x100 | TEMPLATE;
+const TEMPLATE: u16 = 0x1000;
+/// The states of a TCP connection that may still carry data: established, and half closed.
+const OPEN: [u8; 3] = [1, 4, 7];
+/// Expired entries are removed in this many steps.
+const SWEEPS: usize = 60;
 
-/// Sends the connections of these balancers.
-pub(super) fn send(socket: &UdpSocket, id: u8, balancers: &[Balancer]) -> Result<()> {
-    if balancers.is_empty() {
-        return Ok(());
+/// An IPv4 address is mapped.
+type Address = [u8; 16];
+
+/// What many entries have in common.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Service {
+    /// The VIP. A sticky client of a balancer with several ports has the mark here too.
+    pub(super) address: IpAddr,
+    pub(super) mark: u32,
+    protocol: u8,
+}
+
+/// Identifies a connection, or a sticky client. `service` is a number of [`Table::services`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    ports: [u16; 2],
+    service: u16,
+    client: Address,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    /// In seconds since the boot.
+    expires: u32,
+    timeout: u32,
+    /// A number of [`Table::servers`], and the port.
+    server: [u16; 2],
+    flags: u16,
+    state: u8,
+}
+
+/// Values that entries refer to by a number.
+#[derive(Debug)]
+struct Numbered<T> {
+    values: Vec<T>,
+    numbers: BTreeMap<T, u16>,
+}
+
+impl<T: Copy + Ord> Numbered<T> {
+    fn new() -> Self {
+        Numbered { values: Vec::new(), numbers: BTreeMap::new() }
     }
-    let lines = BufReader::new(std::fs::File::open(TABLE)?).lines().map_while(Result::ok);
-    let mut entries = lines.filter_map(|line| encode(&line, balancers));
-    for sent in 1.. {
-        let batch: Vec<Vec<u8>> = entries.by_ref().take(PER_DATAGRAM).collect();
-        let (Ok(count @ 1..), body) = (u8::try_from(batch.len()), batch.concat()) else { break };
-        let [high, low] = u16::try_from(8 + body.len()).unwrap_or(0).to_be_bytes();
-        let datagram = [&[0, id, high, low, count, 1, 0, 0][..], &body].concat();
-        socket.send_to(&datagram, (GROUP, SYNC_PORT))?;
-        if sent % BURST == 0 {
-            kodo_sys::clock::sleep(PAUSE);
+
+    /// `None` if the numbers are used up.
+    fn number(&mut self, value: T) -> Option<u16> {
+        if let Some(known) = self.numbers.get(&value) {
+            return Some(*known);
+        }
+        let number = u16::try_from(self.values.len()).ok()?;
+        self.values.push(value);
+        self.numbers.insert(value, number);
+        Some(number)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Table {
+    entries: BTreeMap<Key, Entry>,
+    services: Numbered<Service>,
+    servers: Numbered<IpAddr>,
+    /// The most entries.
+    limit: usize,
+    /// The cluster's number in each message.
+    id: u8,
+    swept: Key,
+}
+
+/// The entries of a message.
+fn entries(message: &[u8], id: u8) -> impl Iterator<Item = &[u8]> {
+    let mut rest = match message.split_first_chunk::<HEADER>() {
+        Some(([0, theirs, _, _, _, 1, _, _], rest)) if *theirs == id => rest,
+        _ => &[],
+    };
+    std::iter::from_fn(move || {
+        let size = usize::from(u16::from_be_bytes(*rest.get(2..)?.first_chunk()?));
+        let entry = rest.get(..size).filter(|_| size >= FIXED)?;
+        rest = rest.get(size.next_multiple_of(4)..).unwrap_or_default();
+        Some(entry)
+    })
+}
+
+/// The n-th address of an entry: client, VIP or server.
+fn address(entry: &[u8], n: usize) -> Option<IpAddr> {
+    Some(match entry[0] {
+        0 => IpAddr::from(*entry.get(FIXED + 4 * n..)?.first_chunk::<4>()?),
+        _ => IpAddr::from(*entry.get(FIXED + 16 * n..)?.first_chunk::<16>()?),
+    })
+}
+
+fn mapped(address: IpAddr) -> Address {
+    match address {
+        IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
+        IpAddr::V6(address) => address.octets(),
+    }
+}
+
+/// The number that [`Table::write`] gave a message. The kernel's own have 0.
+pub(super) fn tag(message: &[u8]) -> u16 {
+    message.get(6..).and_then(<[u8]>::first_chunk).map_or(0, |it| u16::from_be_bytes(*it))
+}
+
+impl Table {
+    pub(super) fn new(id: u8, limit: usize) -> Table {
+        let (services, servers) = (Numbered::new(), Numbered::new());
+        Table { entries: BTreeMap::new(), services, servers, limit, id, swept: Key::default() }
+    }
+
+    /// Whether a message has an entry for this VIP.
+    pub(super) fn mentions(&self, message: &[u8], vip: IpAddr) -> bool {
+        entries(message, self.id).any(|entry| address(entry, 1) == Some(vip))
+    }
+
+    /// Takes a message of any node.
+    pub(super) fn read(&mut self, now: u32, message: &[u8]) {
+        for entry in entries(message, self.id) {
+            self.enter(now, entry);
         }
     }
-    Ok(())
-}
 
-fn socket(address: &str, port: &str) -> Option<SocketAddr> {
-    let address = match u32::from_str_radix(address, 16) {
-        Ok(bits) => Ipv4Addr::from_bits(bits).into(),
-        Err(_) => address.parse().ok()?,
-    };
-    Some(SocketAddr::new(address, u16::from_str_radix(port, 16).ok()?))
-}
+    fn enter(&mut self, now: u32, bytes: &[u8]) -> Option<()> {
+        let half = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
+        let word = |at: usize| u32::from(half(at)) << 16 | u32::from(half(at + 2));
+        let (protocol, flags, state, timeout) = (bytes[1], half(6) & FLAGS, bytes[9], word(20));
+        let service = Service { address: address(bytes, 1)?, mark: word(16), protocol };
+        let (client, service) = (mapped(address(bytes, 0)?), self.services.number(service)?);
+        let key = Key { ports: [half(10), half(12)], service, client };
+        if protocol == TCP && flags & TEMPLATE == 0 && !OPEN.contains(&state) {
+            self.entries.remove(&key);
+        } else if self.entries.len() < self.limit || self.entries.contains_key(&key) {
+            let server = [self.servers.number(address(bytes, 2)?)?, half(14)];
+            let expires = now.saturating_add(timeout);
+            self.entries.insert(key, Entry { expires, timeout, server, flags, state });
+        }
+        Some(())
+    }
 
-fn octets(address: SocketAddr) -> Vec<u8> {
-    match address.ip() {
-        IpAddr::V4(address) => address.octets().into(),
-        IpAddr::V6(address) => address.octets().into(),
+    /// Removes a part of the expired entries. Called every second.
+    pub(super) fn sweep(&mut self, now: u32) {
+        let part = self.entries.range((Excluded(self.swept), Unbounded));
+        let mut expired = Vec::new();
+        self.swept = Key::default();
+        for (key, entry) in part.take(self.entries.len() / SWEEPS + 100) {
+            expired.extend((entry.expires <= now).then_some(*key));
+            self.swept = *key;
+        }
+        for key in expired {
+            self.entries.remove(&key);
+        }
+    }
+
+    /// Removes the entries of a server that has failed, as the kernel does. Port 0 means all.
+    pub(super) fn forget(&mut self, selected: impl Fn(Service) -> bool, server: IpAddr, port: u16) {
+        let Some(&number) = self.servers.numbers.get(&server) else { return };
+        self.entries.retain(|key, entry| {
+            entry.server[0] != number
+                || ![0, entry.server[1]].contains(&port)
+                || !selected(self.services.values[usize::from(key.service)])
+        });
+    }
+
+    /// A message with the next entries of some services after `cursor`, which is moved on. `None` at
+    /// the table's end.
+    pub(super) fn write(
+        &self,
+        now: u32,
+        cursor: &mut Key,
+        selected: impl Fn(Service) -> bool,
+        tag: u16,
+    ) -> Option<Vec<u8>> {
+        let (mut message, mut count) = (vec![0; HEADER], 0);
+        for (key, entry) in self.entries.range((Excluded(*cursor), Unbounded)) {
+            if message.len() + FIXED + 48 > usize::from(DATAGRAM) {
+                break;
+            }
+            *cursor = *key;
+            let service = self.services.values[usize::from(key.service)];
+            if entry.expires > now && selected(service) {
+                self.encode(&mut message, now, service, key, entry);
+                count += 1;
+            }
+        }
+        let [high, low] = u16::try_from(message.len()).ok()?.to_be_bytes();
+        let [first, second] = tag.to_be_bytes();
+        message[..HEADER].copy_from_slice(&[0, self.id, high, low, count, 1, first, second]);
+        (count > 0).then_some(message)
+    }
+
+    fn encode(&self, out: &mut Vec<u8>, now: u32, service: Service, key: &Key, entry: &Entry) {
+        let ipv6 = service.address.is_ipv6();
+        let (size, unused) = if ipv6 { (72, 0) } else { (36, 12) };
+        // The kernel keeps a sticky client's timeout for all its later connections.
+        let timeout = if entry.flags & TEMPLATE == 0 { entry.expires - now } else { entry.timeout };
+        out.extend_from_slice(&[u8::from(ipv6), service.protocol]);
+        let [client, port] = key.ports;
+        for half in [size, 0, entry.flags, entry.state.into(), client, port, entry.server[1]] {
+            out.extend_from_slice(&half.to_be_bytes());
+        }
+        out.extend_from_slice(&service.mark.to_be_bytes());
+        out.extend_from_slice(&timeout.to_be_bytes());
+        let server = self.servers.values[usize::from(entry.server[0])];
+        for address in [key.client, mapped(service.address), mapped(server)] {
+            out.extend_from_slice(&address[unused..]);
+        }
     }
 }
 
-/// One line of the table as the sync daemon would send it, if it belongs to one of these balancers
-/// and is worth sending.
-fn encode(line: &str, balancers: &[Balancer]) -> Option<Vec<u8>> {
-    let words: Vec<&str> = line.split_ascii_whitespace().collect();
-    let [kind, client, client_port, to, port, server, server_port, state, expires, ..] = words[..]
-    else {
-        return None;
-    };
-    let (client, to, server) =
-        (socket(client, client_port)?, socket(to, port)?, socket(server, server_port)?);
-    let kind = match kind {
-        "TCP" => TCP,
-        "UDP" => UDP,
-        // A sticky client of a balancer with several ports. Its address is the firewall mark.
-        _ => 0,
-    };
-    let is_template = client.port() == 0;
-    let balancer =
-        balancers.iter().filter(|it| it.address.is_ipv6() == to.is_ipv6()).find(|it| {
-            let is_data = it.protocol == Protocol::Ftp
-                && !is_template
-                && !balancers
-                    .iter()
-                    .any(|it| it.address == to.ip() && it.ports.contains(&to.port()));
-            match kind {
-                0 => it.mark().is_some_and(|mark| octets(to).starts_with(&mark.to_be_bytes())),
-                _ => {
-                    it.address == to.ip()
-                        && protocol(it) == kind
-                        && (is_data || it.ports.contains(&to.port()))
-                }
-            }
-        })?;
-    let (state, flags): (u16, _) = match state {
-        "ASSURED" if is_template => (1, TEMPLATE),
-        _ if is_template => (0, TEMPLATE),
-        "UDP" => (0, INACTIVE),
-        "ESTABLISHED" => (1, 0),
-        "SYN_RECV" => (3, INACTIVE),
-        "FIN_WAIT" => (4, INACTIVE),
-        "CLOSE_WAIT" => (7, INACTIVE),
-        _ => return None,
-    };
-    let size: u16 = if to.is_ipv6() { 72 } else { 36 };
-    let entry = [
-        &[u8::from(to.is_ipv6()), kind][..],
-        &size.to_be_bytes(),
-        &(flags | method(balancer, server) as u32).to_be_bytes(),
-        &[state, client.port(), to.port(), server.port()].map(u16::to_be_bytes).concat(),
-        &balancer.mark().unwrap_or(0).to_be_bytes(),
-        &expires.parse::<u32>().ok()?.max(1).to_be_bytes(),
-        &[client, to, server].map(octets).concat(),
-    ];
-    Some(entry.concat())
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: u8 = 7;
+    const SERVER: [u8; 4] = [10, 1, 0, 21];
+
+    /// A message with one TCP entry for 192.168.0.33:80, and a timeout of 900 s.
+    fn message(client: u32, flags: u16, state: u8) -> Vec<u8> {
+        let head = [0, ID, 0, 44, 1, 1, 0, 0, 0, TCP, 0, 36, 0, 0];
+        let rest = [0, state, 0x9c, 0x40, 0, 80, 0x1f, 0x90, 0, 0, 0, 0, 0, 0, 0x03, 0x84];
+        let addresses = [client.to_be_bytes(), [192, 168, 0, 33], SERVER].concat();
+        [&head[..], &flags.to_be_bytes(), &rest, &addresses].concat()
+    }
+
+    fn all(table: &Table, now: u32) -> Vec<Vec<u8>> {
+        let mut cursor = Key::default();
+        std::iter::from_fn(|| table.write(now, &mut cursor, |_| true, 0)).collect()
+    }
+
+    #[test]
+    fn connection_is_sent_with_its_remaining_time_until_it_closes_or_expires() {
+        let mut table = Table::new(ID, 10);
+        table.read(100, &message(1, 0, 1));
+        assert_eq!(all(&table, 100), [message(1, 0, 1)]);
+        assert_eq!(all(&table, 990)[0][28..32], [0, 0, 0, 10]);
+        table.sweep(1000);
+        assert!(table.entries.is_empty());
+        table.read(100, &message(1, 0, 1));
+        table.read(101, &message(1, 0x100, 5));
+        assert!(table.entries.is_empty());
+    }
+
+    #[test]
+    fn sticky_client_is_sent_with_its_whole_time() {
+        let mut table = Table::new(ID, 10);
+        table.read(100, &message(1, TEMPLATE, 0));
+        assert_eq!(all(&table, 990), [message(1, TEMPLATE, 0)]);
+    }
+
+    #[test]
+    fn large_table_is_copied_whole_and_keeps_its_limit() {
+        let (mut table, mut copy) = (Table::new(ID, 50_000), Table::new(ID, 60_000));
+        (0..60_000).for_each(|client| table.read(0, &message(client, 0, 1)));
+        all(&table, 0).iter().for_each(|message| copy.read(0, message));
+        assert_eq!(copy.entries.len(), 50_000);
+        copy.forget(|_| true, SERVER.into(), 8081);
+        assert_eq!(copy.entries.len(), 50_000);
+        copy.forget(|_| true, SERVER.into(), 8080);
+        assert!(copy.entries.is_empty());
+    }
+
+    #[test]
+    fn cut_and_foreign_messages_are_ignored() {
+        let (mut table, whole) = (Table::new(ID, 10), message(1, 0, 1));
+        (0..whole.len()).for_each(|length| table.read(0, &whole[..length]));
+        table.read(0, &[&[0, ID + 1], &whole[2..]].concat());
+        assert!(table.entries.is_empty());
+    }
 }

@@ -27,7 +27,7 @@ pub(crate) enum ToFiles {
     /// `Done`.
     Transfer(Token),
     /// The result of a service's health check, or its exit. Sent only while a report asks for it.
-    Health(ServiceId, Result<(), String>),
+    Health(ServiceId, Result<kodo_probe::messages::Routes, String>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use kodo_config::update::transfer::Trial;
 use kodo_node::io::ServiceId;
+use kodo_probe::messages::Routes;
 use kodo_sys::{Result, clock};
 
 use super::messages::Delivery;
@@ -136,7 +137,10 @@ impl Helper {
     }
 
     /// Takes the result of a health check, if there is one, and the passing of time.
-    pub(super) fn watch(&mut self, health: Option<&(ServiceId, std::result::Result<(), String>)>) {
+    pub(super) fn watch(
+        &mut self,
+        health: Option<&(ServiceId, std::result::Result<Routes, String>)>,
+    ) {
         let now = clock::boottime();
         let Some(offer) = &mut self.offer else { return };
         let plan = std::sync::Arc::clone(&offer.update.plan);

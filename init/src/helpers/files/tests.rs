@@ -185,7 +185,11 @@ impl Node {
                 other => panic!("{other:?}"),
             }
             let fails = self.file("html/index.html").is_some_and(|page| page == b"500");
-            let health = if fails { Err("its health check failed".into()) } else { Ok(()) };
+            let health = if fails {
+                Err("its health check failed".into())
+            } else {
+                Ok(kodo_probe::messages::Routes::default())
+            };
             self.helper.send(&ToFiles::Health(WEB, health)).unwrap();
             std::thread::park_timeout(Duration::from_millis(50));
         }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use kodo_probe::messages::Routes;
+
 /// Time after the reload signal in which a successful check may still be the old configuration's.
 const RELOADING: Duration = Duration::from_secs(3);
 /// Successful checks after that time.
@@ -18,6 +20,8 @@ pub(super) struct Watch {
     /// ones: otherwise a failure would say nothing, and a repair would be rolled back.
     installed: Option<Duration>,
     successes: u8,
+    /// The routes of a proxy that had no server with the old files.
+    unserved: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,17 +37,31 @@ pub(super) enum Verdict {
 
 impl Watch {
     pub(super) fn new(now: Duration, period: Duration) -> Watch {
-        Watch { period, deadline: now + period + SLACK, installed: None, successes: 0 }
+        Watch { period, deadline: now + period + SLACK, installed: None, successes: 0, unserved: 0 }
     }
 
-    pub(super) fn handle_health(&mut self, now: Duration, result: Result<(), String>) -> Verdict {
+    pub(super) fn handle_health(
+        &mut self,
+        now: Duration,
+        result: Result<Routes, String>,
+    ) -> Verdict {
         self.deadline = now + self.period + SLACK;
         match (self.installed, result) {
-            (None, Ok(())) => Verdict::Install,
+            (None, Ok(routes)) => {
+                self.unserved = routes.unserved;
+                Verdict::Install
+            }
             (None, Err(_)) => Verdict::NotRunning,
             (Some(_), Err(why)) => Verdict::Unhealthy(why),
-            (Some(installed), Ok(())) => {
-                self.successes += u8::from(now >= installed + RELOADING);
+            (Some(_), Ok(routes)) if routes.unserved > self.unserved => {
+                Verdict::Unhealthy(format!(
+                    "no server of the route {} takes clients: correct its address, start it first, or \
+                 give the route an `emergency` server",
+                    routes.example
+                ))
+            }
+            (Some(installed), Ok(routes)) => {
+                self.successes += u8::from(now >= installed + RELOADING && !routes.unchecked);
                 if self.successes >= SUCCESSES { Verdict::Healthy } else { Verdict::Wait }
             }
         }
@@ -73,12 +91,25 @@ mod tests {
         let mut watch = Watch::new(Duration::ZERO, SECOND);
         assert_eq!(watch.handle_time(3 * SECOND), Verdict::NotRunning);
         assert_eq!(watch.handle_health(SECOND, Err("down".into())), Verdict::NotRunning);
-        assert_eq!(watch.handle_health(SECOND, Ok(())), Verdict::Install);
+        assert_eq!(watch.handle_health(SECOND, Ok(Routes::default())), Verdict::Install);
         watch.handle_installed(SECOND);
         for second in 2..5 {
-            assert_eq!(watch.handle_health(second * SECOND, Ok(())), Verdict::Wait);
+            assert_eq!(watch.handle_health(second * SECOND, Ok(Routes::default())), Verdict::Wait);
         }
         assert!(matches!(watch.handle_time(7 * SECOND), Verdict::Unhealthy(_)));
-        assert_eq!(watch.handle_health(5 * SECOND, Ok(())), Verdict::Healthy);
+        assert_eq!(watch.handle_health(5 * SECOND, Ok(Routes::default())), Verdict::Healthy);
+    }
+
+    #[test]
+    fn change_must_not_leave_one_more_route_without_a_server() {
+        let routes =
+            |unserved, unchecked| Ok(Routes { unserved, unchecked, example: "a.1".into() });
+        let mut watch = Watch::new(Duration::ZERO, SECOND);
+        assert_eq!(watch.handle_health(SECOND, routes(1, false)), Verdict::Install);
+        watch.handle_installed(SECOND);
+        for second in 2..9 {
+            assert_eq!(watch.handle_health(second * SECOND, routes(1, true)), Verdict::Wait);
+        }
+        assert!(matches!(watch.handle_health(9 * SECOND, routes(2, false)), Verdict::Unhealthy(_)));
     }
 }

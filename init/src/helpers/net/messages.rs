@@ -61,6 +61,8 @@ pub(crate) struct PortSetup {
     /// Whether clients are behind it. VIPs are bound there, and it gets a gate.
     pub(crate) public: bool,
     pub(crate) forward: bool,
+    /// Whether a balancer's packets pass it.
+    pub(crate) balanced: bool,
     pub(crate) addresses: Vec<Prefixed>,
     pub(crate) gateways: Vec<IpAddr>,
     /// Networks and their routers.

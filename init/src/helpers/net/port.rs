@@ -48,6 +48,14 @@ fn settings<'a>(setup: &PortSetup, link: &'a str) -> Vec<(&'a str, &'a str, &'a 
         // Without carrier, the gateway of another port is used.
         all.extend(["ipv4", "ipv6"].map(|it| (it, link, "ignore_routes_with_linkdown", "1")));
     }
+    if setup.balanced && setup.forward {
+        // With direct routing or a tunnel, servers answer from the VIP, an address of this node.
+        all.push(("ipv4", link, "accept_local", "1"));
+    } else if setup.balanced {
+        // The kernel turns LRO off for good on a link that forwards, even for a moment. IPVS drops
+        // the oversized packets that LRO makes. The link is still down.
+        all.extend(["1", "0"].map(|value| ("ipv4", link, "forwarding", value)));
+    }
     if setup.forward {
         all.push(("ipv4", link, "forwarding", "1"));
         // A redirect names this node's own address, which does not fail over.

@@ -39,6 +39,7 @@ fn prefixed(text: &str) -> Prefixed {
 
 fn port(addresses: &[&str], gateways: &[&str]) -> PortSetup {
     PortSetup {
+        balanced: false,
         port: Port(0),
         name: "lan".into(),
         vlan: None,
@@ -117,6 +118,20 @@ fn a_port_gets_its_settings_addresses_and_routes() {
         let settings =
             ["port/arp_ignore", "port/arp_announce", "port/forwarding", "plug/forwarding"];
         assert_eq!(settings.map(|it| setting(&format!("ipv4/conf/{it}"))), ["1", "2", "1", "0"]);
+    });
+}
+
+#[test]
+fn balancer_accepts_its_servers_answers_from_the_vip_and_opens_no_other_port() {
+    in_new_network(|bench| {
+        let wire = VethPair::new(&[]).unwrap();
+        let settings =
+            || ["forwarding", "accept_local"].map(|it| setting(&format!("ipv4/conf/port/{it}")));
+        for (forward, expected) in [(false, ["0", "0"]), (true, ["1", "1"])] {
+            let setup = PortSetup { balanced: true, forward, ..port(&["192.168.0.18/24"], &[]) };
+            assert_eq!(bench.set_up(wire.nic(), setup).1, None);
+            assert_eq!(settings(), expected);
+        }
     });
 }
 

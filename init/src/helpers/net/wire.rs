@@ -56,6 +56,14 @@ pub(super) fn attach(route: &mut Route, nic: u32, wire: &WireSetup) -> Result<Op
     Ok(Some(index))
 }
 
+/// Moves a NIC's packet processing from interrupts to threads, which PID 1 preempts. Nothing else
+/// slows down packets that the kernel forwards, so they could take all of the processor. The NIC must
+/// be up.
+pub(super) fn receive_in_threads(route: &mut Route, nic: u32) -> Result<()> {
+    let name = link(route, &link::of(nic))?.name;
+    std::fs::write(format!("/sys/class/net/{name}/threaded"), "1")
+}
+
 /// The index of a port's topmost link. Makes it if it is a VLAN.
 pub(super) fn top(route: &mut Route, lower: u32, port: &PortSetup) -> Result<u32> {
     let Some(id) = port.vlan else { return Ok(lower) };

@@ -49,12 +49,17 @@ impl Tree {
         Tree { root }
     }
 
-    fn services(&self) -> PathBuf {
+    pub(super) fn services(&self) -> PathBuf {
         self.root.join("services")
     }
 
     fn children(&self) -> PathBuf {
         self.root.join("children")
+    }
+
+    /// The cgroup of the process that runs health checks.
+    pub(super) fn checks(&self) -> PathBuf {
+        self.children().join(Child::Probe.name())
     }
 
     /// For the children that anybody on the network can keep busy.
@@ -74,10 +79,8 @@ impl Tree {
                 }
             }
         }
-        let bound = memory_total().map(|total| (total / 2).max(total.saturating_sub(RESERVE * 2)));
-        if let Some(bound) = bound {
-            limit(&self.services(), "memory.max", bound)?;
-        }
+        let total = kodo_sys::memory::total();
+        limit(&self.services(), "memory.max", (total / 2).max(total.saturating_sub(RESERVE * 2)))?;
         // On a busy processor, services get the smaller share: else the log would lag by seconds.
         // `nice` has no effect between cgroups.
         limit(&self.children(), "cpu.weight", 400)?;
@@ -113,10 +116,11 @@ fn limit(directory: &Path, file: &str, value: impl Display) -> Result<()> {
     if path.exists() { fs::write(path, value.to_string()) } else { Ok(()) }
 }
 
-fn memory_total() -> Option<u64> {
-    let text = fs::read_to_string("/proc/meminfo").ok()?;
-    let kilobytes = text.lines().next()?.split_whitespace().nth(1)?.parse::<u64>().ok()?;
-    Some(kilobytes * 1024)
+/// The last number of the line that begins with `key` in a file of a cgroup.
+pub(super) fn figure(cgroup: &Path, file: &str, key: &str) -> Option<u64> {
+    let text = fs::read_to_string(cgroup.join(file)).ok()?;
+    let line = text.lines().find(|line| line.starts_with(key))?;
+    line.rsplit([' ', '=']).next()?.parse().ok()
 }
 
 #[derive(Debug)]
@@ -125,7 +129,7 @@ pub(super) struct Cgroup {
     pub(super) directory: File,
     /// Signals a priority event when the cgroup becomes empty or populated.
     pub(super) events: File,
-    path: PathBuf,
+    pub(super) path: PathBuf,
 }
 
 impl Cgroup {

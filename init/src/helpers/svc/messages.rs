@@ -2,7 +2,7 @@
 
 use kodo_config::cluster::{Bounds, Signal};
 use kodo_config::start::Identity;
-use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
+use kodo_node::io::{ActError, Action, Exit, Finding, ProbeError, ServiceId, Symptom, Token};
 use serde::{Deserialize, Serialize};
 
 use crate::child::messages::Child;
@@ -13,12 +13,14 @@ pub(crate) enum ToSvc {
     /// changes. Running services continue, and use the new settings from their next start on.
     Setup(Vec<Option<ServiceSetup>>),
     /// Act on a service. Answered when that is done: when its program runs or reports that it is
-    /// ready, when no process is left after a kill, and when the hook or the agent's action that
+    /// ready, when no process can run again after a kill, and when the hook or the agent's action that
     /// changes its role has ended.
     Act(Token, Action),
     /// Check a service through its agent or a program beside it. Answered by `Probed`, or not at
     /// all.
     Probe(Token, ServiceId),
+    /// Find out whether a service is busy or has failed. Answered by `Examined`.
+    Examine(ServiceId, Symptom),
     /// Send a service its reload signal. Not answered.
     Reload(ServiceId),
     /// Start the files helper. Its channel is attached. Not answered.
@@ -30,6 +32,8 @@ pub(crate) enum ToSvc {
     Child(Child),
     /// Kill all processes of a child.
     KillChild(Child),
+    /// A child's answer is overdue: for the first time in a row, or not. Answered by `Late`.
+    Overdue { child: Child, first: bool },
     /// Answer with `Pong`, as a sign that the helper still works.
     Ping,
 }
@@ -98,6 +102,15 @@ pub(crate) enum FromSvc {
     Done(Token, Result<(), ActError>),
     /// To `Probe`: its promotion score if it is healthy, else why it is not.
     Probed(Token, Result<i16, ProbeError>),
+    /// To `Examine`.
+    Examined(ServiceId, Finding),
+    /// To `Overdue`. A child that is `starved` has lacked the processor time to answer.
+    Late {
+        child: Child,
+        starved: bool,
+    },
+    /// The use of the services' limits. Sent regularly.
+    Limits(Vec<kodo_api::Limit>),
     /// The main process of a service ended.
     Exited(ServiceId, Exit),
     ChildEnded(Child, String),

@@ -8,6 +8,8 @@
 
 mod cgroup;
 pub(crate) mod check;
+mod evidence;
+mod examiner;
 pub(crate) mod messages;
 mod output;
 mod room;
@@ -17,6 +19,8 @@ mod talk;
 pub(crate) use service::BOOTED;
 
 use std::os::fd::OwnedFd;
+use std::sync::mpsc::Sender;
+use std::time::Duration;
 
 use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
 use kodo_sys::poll::{Interest, Poller, Ready};
@@ -26,12 +30,15 @@ use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{AsFd, Result};
 
 use self::cgroup::Tree;
+use self::examiner::{Subject, Task};
 use self::room::Rooms;
-use self::service::{OwnChild, Purpose, Service};
+use self::service::{EXIT, OwnChild, Purpose, Service};
 use self::talk::Closed;
 use super::{CHANNEL, Link, PRIORITY, exit, give, own_process};
 use crate::child::messages::Child;
 use crate::helpers::svc::messages::{FromSvc, ServiceSetup, ToSvc};
+
+const SIGKILL: i32 = 9;
 
 const KEY_PID1: u64 = 0;
 /// A process below this one ended.
@@ -47,8 +54,9 @@ const KEY_READY: u64 = 0x400;
 
 pub(crate) fn run() -> Result<()> {
     let mut helper = Helper::new(Link::inherit("kodo-svc")?, Tree::standard())?;
-    // The processes that it starts have normal priority again.
+    // The processes and threads that it starts have normal priority again.
     kodo_sys::schedule::real_time(PRIORITY)?;
+    helper.examiner = Some(examiner::start(helper.pid1.try_clone()?, helper.tree.clone())?);
     process::adopt_orphans()?;
     helper.serve()
 }
@@ -61,6 +69,7 @@ struct Helper {
     services: Vec<Service>,
     children: [OwnChild; Child::ALL.len()],
     rooms: Rooms,
+    examiner: Option<Sender<Task>>,
 }
 
 impl Helper {
@@ -77,13 +86,17 @@ impl Helper {
             services: Vec::new(),
             children: Child::ALL.map(OwnChild::new),
             rooms: Rooms::default(),
+            examiner: None,
         })
     }
 
     fn serve(&mut self) -> Result<()> {
         let mut ready = Ready::new();
         loop {
-            let look = self.rooms.wake_in(kodo_sys::clock::boottime());
+            let now = kodo_sys::clock::boottime();
+            let kills = self.services.iter().filter_map(|service| service.killed);
+            let kills = kills.map(|(_, due)| due.saturating_sub(now));
+            let look = kills.fold(self.rooms.wake_in(now), Duration::min);
             self.poller.wait(&mut ready, Some(look))?;
             for wake in ready.iter() {
                 match wake.key {
@@ -104,6 +117,7 @@ impl Helper {
                 }
             }
             let now = kodo_sys::clock::boottime();
+            (0..self.services.len()).try_for_each(|position| self.end_long_kill(position, now))?;
             for alert in self.rooms.look(now, &self.services) {
                 self.trouble(&alert)?;
             }
@@ -132,7 +146,18 @@ impl Helper {
                         }
                     }
                 }
-                Ok(())
+                let subject = |service: &Service| Subject {
+                    name: service.setup.name.clone(),
+                    cgroup: service.cgroup.path.clone(),
+                    user: service.setup.identity.user,
+                    open_files: service.setup.open_files,
+                };
+                self.assign(Task::Setup(self.services.iter().map(subject).collect()))
+            }
+            ToSvc::Examine(id, symptom) => self.assign(Task::Examine(id, symptom)),
+            ToSvc::Overdue { child, first } => {
+                let starved = self.children[child as usize].is_starved(first);
+                self.pid1.send(&FromSvc::Late { child, starved })
             }
             ToSvc::Act(token, action) => self.act(token, &action),
             ToSvc::Probe(token, id) => {
@@ -168,6 +193,11 @@ impl Helper {
         }
     }
 
+    fn assign(&self, task: Task) -> Result<()> {
+        let examiner = self.examiner.as_ref();
+        examiner.map_or(Ok(()), |it| it.send(task).map_err(std::io::Error::other))
+    }
+
     /// Begins an action on a service. Answers at once, unless the action has an end of its own.
     fn act(&mut self, token: Token, action: &Action) -> Result<()> {
         let (Action::Spawn(id, _)
@@ -181,8 +211,16 @@ impl Helper {
         let Some(service) = self.services.get_mut(usize::from(id.0)) else {
             return self.done(token, Err(ActError::Absent));
         };
+        // A start that still waits is no longer wanted.
+        if let Some((start, _)) = service.next.take() {
+            self.pid1.send(&FromSvc::Done(start, Err(ActError::Overdue)))?;
+        }
         let errno = |error: kodo_sys::Error| ActError::Errno(kodo_sys::errno(&error));
         let result = match action {
+            Action::Spawn(..) if service.is_exiting => {
+                service.next = Some((token, action.clone()));
+                return Ok(());
+            }
             Action::Spawn(_, reason) => match service.spawn(token, *reason) {
                 Ok(true) => {
                     let id = u64::from(id.0);
@@ -286,10 +324,44 @@ impl Helper {
         let Some(service) = self.services.get_mut(position) else {
             return Ok(());
         };
-        if service.cgroup.is_empty()
-            && let Some(token) = service.killed.take()
-        {
-            return self.done(token, Ok(()));
+        if !service.cgroup.is_empty() {
+            return Ok(());
+        }
+        service.is_exiting = false;
+        match (service.killed.take(), service.next.take()) {
+            (Some((token, _)), _) => self.done(token, Ok(())),
+            (None, Some((token, start))) => self.act(token, &start),
+            (None, None) => Ok(()),
+        }
+    }
+
+    /// Completes the kill of a service whose processes need long to exit, as large ones do.
+    fn end_long_kill(&mut self, position: usize, now: Duration) -> Result<()> {
+        let service = &mut self.services[position];
+        let Some((token, _)) = service.killed.take_if(|(_, due)| now >= *due) else {
+            return Ok(());
+        };
+        if service.resists_kill() {
+            service.killed = Some((token, now + EXIT / 4));
+            return Ok(());
+        }
+        service.is_exiting = !service.cgroup.is_empty();
+        if service.main.is_some() {
+            self.main_ended(position, Exit::Signal(SIGKILL))?;
+        }
+        self.done(token, Ok(()))
+    }
+
+    fn main_ended(&mut self, position: usize, exit: Exit) -> Result<()> {
+        self.hang_up_talk(position)?;
+        self.services[position].main_ended();
+        let id = ServiceId(u8::try_from(position).unwrap_or(u8::MAX));
+        // Its last output is reported before its end.
+        self.output(position)?;
+        self.pid1.send(&FromSvc::Exited(id, exit))?;
+        if let Some((token, says)) = self.services[position].awaited.take() {
+            self.poller.remove(&says)?;
+            self.done(token, Err(ActError::Ended(exit)))?;
         }
         Ok(())
     }
@@ -299,16 +371,7 @@ impl Helper {
             let exit = exit(ended);
             let services = &mut self.services;
             if let Some(position) = services.iter().position(|service| service.is_main(pid)) {
-                self.hang_up_talk(position)?;
-                self.services[position].main_ended();
-                let id = ServiceId(u8::try_from(position).unwrap_or(u8::MAX));
-                // Its last output is reported before its end.
-                self.output(position)?;
-                self.pid1.send(&FromSvc::Exited(id, exit))?;
-                if let Some((token, says)) = self.services[position].awaited.take() {
-                    self.poller.remove(&says)?;
-                    self.done(token, Err(ActError::Ended(exit)))?;
-                }
+                self.main_ended(position, exit)?;
             } else if let Some((service, purpose)) = services
                 .iter_mut()
                 .find_map(|service| service.companion_ended(pid).map(|purpose| (service, purpose)))

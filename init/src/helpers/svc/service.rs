@@ -14,7 +14,7 @@ use std::time::Duration;
 use kodo_config::cluster::{self as config, Agent, Signal};
 use kodo_config::start::{BOOT, COMMON_FILTER};
 use kodo_engine::surface::Reason;
-use kodo_node::io::{ActError, ProbeError, Token};
+use kodo_node::io::{ActError, Action, ProbeError, Token};
 use kodo_sys::Result;
 use kodo_sys::confine::{Confinement, Files, Identity};
 use kodo_sys::process::{self, Send, Spawn};
@@ -22,8 +22,9 @@ use kodo_sys::ready::{self, Listener};
 use kodo_sys::root::{Home, Root};
 use kodo_sys::seccomp::Filter;
 use kodo_sys::seqpacket::{self, Channel};
+use kodo_sys::threads::{self, Doing};
 
-use super::cgroup::{Cgroup, Tree, Whose};
+use super::cgroup::{Cgroup, Tree, Whose, figure};
 use super::output::Lines;
 use super::talk::Talk;
 use crate::child::messages::Child;
@@ -31,6 +32,8 @@ use crate::helpers::svc::messages::ServiceSetup;
 use crate::helpers::volume::MOUNTED;
 use crate::helpers::{CHANNEL, SELF, give, own_process};
 
+const EAGAIN: i32 = 11;
+const ENOMEM: i32 = 12;
 const EBUSY: i32 = 16;
 /// The initramfs from which this node booted. The kernel keeps it with `retain_initrd`.
 pub(crate) const BOOTED: &str = "/sys/firmware/initrd";
@@ -40,14 +43,22 @@ const NOTIFY: &str = "/lib/notify";
 const ROOM: u64 = 16 << 20;
 /// Bytes of its `/dev/shm`, the same as in container engines. They also count as its memory.
 const SHARED: u64 = 64 << 20;
+/// Time after a kill in which a service of ordinary size is gone.
+pub(super) const EXIT: Duration = Duration::from_millis(400);
+/// Processor time in which any child answers, unless it spins.
+const ANSWER: Duration = Duration::from_secs(2);
 
 pub(super) struct Service {
     pub(super) setup: ServiceSetup,
     pub(super) cgroup: Cgroup,
     /// Its main process, while it runs.
     pub(super) main: Option<process::Child>,
-    /// The kill that is answered when no process is left.
-    pub(super) killed: Option<Token>,
+    /// The kill that is answered when no process can run again, and when to look for that next.
+    pub(super) killed: Option<(Token, Duration)>,
+    /// Its kill was answered, and the kernel is still freeing what its processes had.
+    pub(super) is_exiting: bool,
+    /// The start that waits for the end of that.
+    pub(super) next: Option<(Token, Action)>,
     pub(super) output: Option<(OwnedFd, Lines)>,
     /// The hooks' end of their channel to the main process, if that has a role.
     roles: Option<Channel>,
@@ -108,6 +119,8 @@ impl Service {
             cgroup,
             main: None,
             killed: None,
+            is_exiting: false,
+            next: None,
             output: None,
             roles: None,
             talk: None,
@@ -282,7 +295,10 @@ impl Service {
             let _ = process::kill_session(&self.companions.swap_remove(at).1);
         }
         let asked = self.accompany(Purpose::Probe(token));
-        asked.map_err(|_| ProbeError::Refused)?;
+        asked.map_err(|error| match error {
+            ActError::Errno(EAGAIN | ENOMEM) => ProbeError::NotRun,
+            _ => ProbeError::Refused,
+        })?;
         Ok(self.newest())
     }
 
@@ -361,11 +377,17 @@ impl Service {
         }
     }
 
-    /// Kills all its processes. `token` is answered when none is left.
+    /// Kills all its processes. `token` is answered when none can run again.
     pub(super) fn kill(&mut self, token: Token) -> Result<()> {
         self.cgroup.kill()?;
-        self.killed = Some(token);
+        self.killed = Some((token, kodo_sys::clock::boottime() + EXIT));
         Ok(())
+    }
+
+    /// Whether a killed process is inside a system call that no signal ends. All others never run
+    /// their program again, however long it takes to close their sockets and free their memory.
+    pub(super) fn resists_kill(&self) -> bool {
+        threads::of(&self.cgroup.path).contains(&Doing::Blocked)
     }
 
     /// Kills the main process only.
@@ -407,11 +429,24 @@ pub(super) struct OwnChild {
     which: Child,
     main: Option<process::Child>,
     cgroup: Option<Cgroup>,
+    /// Its processor time when its answer first was overdue.
+    used_when_late: Duration,
 }
 
 impl OwnChild {
     pub(super) fn new(which: Child) -> OwnChild {
-        OwnChild { which, main: None, cgroup: None }
+        OwnChild { which, main: None, cgroup: None, used_when_late: Duration::ZERO }
+    }
+
+    /// Whether a child that does not answer waits for a processor, and has had too little of one.
+    pub(super) fn is_starved(&mut self, first: bool) -> bool {
+        let Some(cgroup) = &self.cgroup else { return false };
+        let used =
+            Duration::from_micros(figure(&cgroup.path, "cpu.stat", "usage_usec").unwrap_or(0));
+        if first {
+            self.used_when_late = used;
+        }
+        used < self.used_when_late + ANSWER && threads::of(&cgroup.path).contains(&Doing::Runs)
     }
 
     pub(super) fn is_main(&self, pid: i32) -> bool {

@@ -298,8 +298,9 @@ fn missing_optional_partition_is_no_fault_and_a_late_one_is_used() {
     let (mut bench, disk) = Bench::with_disk();
     bench.pid1.reload.partition.optional = true;
     let state = |bench: &Bench| kodo_api::Status::from(&bench.pid1.node.status()).nodes[0].disk;
-    assert_eq!(state(&bench), kodo_api::Disk::Failing);
+    assert_eq!(state(&bench), kodo_api::Disk::None, "a node that boots is still looking for it");
     bench.pid1.watch_partition(bench.pid1.start + Duration::from_secs(15));
+    assert!(bench.lines().iter().any(|line| line.contains("no state partition so far")));
     assert_eq!(state(&bench), kodo_api::Disk::None);
     helper::send(&disk, &found()).unwrap();
     bench.turn();

@@ -26,10 +26,14 @@
 //! connection that reaches the old node, only the new node's gate decides: once it is open, the new
 //! node answers; until then, the old one does. Segments cannot loop: that would need two nodes that
 //! both do not share the VIP, and that each take the other one for its holder.
+//!
+//! A balancer's port has no socket at all, not even a listening one. Both nodes know its connections,
+//! so each accepts their segments. The old node only drops SYNs: the new node must not get the VIP
+//! before it knows the last connection.
 
 use std::os::fd::{AsRawFd, BorrowedFd};
 
-use super::{NEIGHBOUR, SHARED, UNTIL};
+use super::{BALANCED, NEIGHBOUR, SHARED, UNTIL};
 use crate::bpf::Hook;
 use crate::bpf::code::{Code, Function, Instruction, Label, Register, Size, When};
 use Register::{R0, R1, R2, R3, R4, R5, R6, R7, R8, R9, R10};
@@ -261,6 +265,14 @@ fn drop_if_closed(code: &mut Code, drop: Label) {
     code.go_if_register(R0, When::AtLeast, R1, drop);
 }
 
+/// Jumps if the segment opens a connection.
+fn go_if_syn(code: &mut Code, tcp: &Tcp, to: Label, ends: Ends) {
+    field(code, tcp.flags, Size::Byte, ends.pass);
+    code.load(R1, Size::Byte, R10, FIELD);
+    code.and(R1, SYN_ACK);
+    code.go_if(R1, When::Equal, SYN, to);
+}
+
 /// Decides on TCP from or to the VIP in R9. Jumps to `plain` for all other frames.
 fn speak(code: &mut Code, hook: Hook, tcp: &Tcp, plain: Label, ends: Ends) {
     // The usual case: without a neighbour, nothing is shared.
@@ -305,10 +317,7 @@ fn speak(code: &mut Code, hook: Hook, tcp: &Tcp, plain: Label, ends: Ends) {
     code.go_if(R8, When::NotEqual, 0, ends.pass);
     code.load(R1, Size::Double, R9, UNTIL);
     code.go_if_register(R0, When::AtLeast, R1, own);
-    field(code, tcp.flags, Size::Byte, ends.pass);
-    code.load(R1, Size::Byte, R10, FIELD);
-    code.and(R1, SYN_ACK);
-    code.go_if(R1, When::Equal, SYN, ends.pass);
+    go_if_syn(code, tcp, ends.pass, ends);
 
     // Look for the connection's socket on this node.
     code.place(own);
@@ -320,7 +329,13 @@ fn speak(code: &mut Code, hook: Hook, tcp: &Tcp, plain: Label, ends: Ends) {
     code.set(R4, -1);
     code.set(R5, 0);
     code.call(Function::LookupTcp);
-    code.go_if(R0, When::Equal, 0, forward);
+    let found = code.label();
+    code.go_if(R0, When::NotEqual, 0, found);
+    code.load(R1, Size::Double, R9, BALANCED);
+    code.go_if(R1, When::Equal, 0, forward);
+    go_if_syn(code, tcp, ends.drop, ends);
+    code.go(ends.pass);
+    code.place(found);
     code.load(R8, Size::Word, R0, STATE);
     code.copy(R1, R0);
     code.call(Function::Release);

@@ -377,6 +377,7 @@ impl World {
             | Output::Staged(..)
             | Output::Adopted(_)
             | Output::FeedWatchdog
+            | Output::Examine(..)
             | Output::Reload(_)
             | Output::Drill(_)
             | Output::GoAlone(_)

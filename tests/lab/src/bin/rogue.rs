@@ -20,6 +20,8 @@ use rustix::net::{AddressFamily, SocketType};
 
 /// Bytes that `/eat` allocates at a time.
 const MOUTHFUL: usize = 1 << 20;
+/// Threads with the argument `pool`.
+const POOL: usize = 24;
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
@@ -43,7 +45,7 @@ fn main() -> ExitCode {
     }
     let port = words.iter().find_map(|word| word.strip_prefix("port="));
     let port = port.and_then(|port| port.parse().ok()).unwrap_or(80);
-    match serve(port) {
+    match if is("pool") { pool(port) } else { serve(port) } {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("rogue: port {port}: {error}");
@@ -65,6 +67,26 @@ fn serve(port: u16) -> io::Result<()> {
         // A client that disconnects is no error.
         let _ = answer(stream, &hung);
     }
+    Ok(())
+}
+
+/// An ordinary small server: each of its threads serves one connection for as long as that lasts.
+fn pool(port: u16) -> io::Result<()> {
+    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?;
+    let converse = |mut stream: &TcpStream| -> io::Result<()> {
+        for line in BufReader::new(stream).lines() {
+            if line?.is_empty() {
+                stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\nserved\n")?;
+            }
+        }
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..POOL {
+            // A client that disconnects is no error.
+            scope.spawn(|| listener.incoming().flatten().for_each(|it| drop(converse(&it))));
+        }
+    });
     Ok(())
 }
 

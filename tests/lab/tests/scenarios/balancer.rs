@@ -230,14 +230,15 @@ fn connections_survive_failovers_by_nat_direct_routing_and_tunnel() {
         PORTS.into_iter().for_each(|port| drop(Echo::open(&client, vip(port), 2)));
     };
 
+    // Before the moves: a client that gives up during one leaves a half-open connection.
+    knows(&story, &second, 3 * EACH);
+    story.served_by(&first, SOON);
     for (from, to) in [(&first, &second), (&second, &first)] {
         story.moves(GROUP, from, to, SOON);
         all_work(&format!("a move to {to}"));
         story.settled();
     }
 
-    knows(&story, &second, 3 * EACH);
-    story.served_by(&first, SOON);
     story.power_loss(&first, &second, SOON);
     all_work("a power loss");
 

@@ -6,6 +6,7 @@
 pub(crate) mod changes;
 pub(crate) mod check;
 pub(crate) mod endpoint;
+pub(crate) mod timeouts;
 mod topology;
 
 use core::fmt;
@@ -33,6 +34,8 @@ const BALANCERS: usize = 256;
 const SERVERS: usize = 2048;
 /// Ports of one balancer.
 const PORTS: usize = 16;
+/// Slots that the scheduler `sh` fills, one for each unit of weight.
+const SH_SLOTS: u32 = 256;
 /// Control ports that the kernel's FTP helper takes.
 const FTP_PORTS: usize = 8;
 
@@ -200,6 +203,16 @@ impl Balancer {
     }
 }
 
+impl Cluster {
+    /// The name of a service that listens on a TCP port of this balancer, on every address.
+    #[must_use]
+    pub fn listener_on_port_of(&self, balancer: &Balancer) -> Option<&str> {
+        let is_tcp = balancer.protocol != Protocol::Udp;
+        let found = self.services.iter().find(|it| is_tcp && balancer.ports.contains(&it.port));
+        found.map(|service| service.name.as_str())
+    }
+}
+
 /// The kernel modules that these balancers need, with all schedulers, so that `kodo apply` can
 /// change one.
 #[must_use]
@@ -246,6 +259,11 @@ pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) 
             sink.error(&port, "another balancer has this address, port and protocol")
                 .see(first, "this one")
                 .help("list all servers in one balancer");
+        }
+        if let Some(service) = cluster.listener_on_port_of(&balancer) {
+            sink.warning(&port, "a planned move ends the connections to this group's services and proxies")
+                .because(format!("the service `{service}` has this port too, so a node cannot tell their connections from the balancer's"))
+                .help("give the service another `port`");
         }
         all.push(balancer);
         if ftp_ports(&all).len() > FTP_PORTS {
@@ -322,6 +340,12 @@ fn balancer(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<Ba
             check: at,
         });
         placed.push(written);
+    }
+    let weights: u32 = balancer.servers.iter().map(|it| u32::from(it.weight)).sum();
+    if balancer.schedule == "sh" && weights > SH_SLOTS {
+        sink.warning(&span, format!("with `sh`, weights that add up to {weights} are not honoured"))
+            .because(format!("the kernel fills {SH_SLOTS} slots in the servers' order, so the last ones may get no clients"))
+            .help("write `schedule = \"mh\"`, which also keeps its clients' servers after a failover");
     }
     if let Some(text) = raw.emergency {
         balancer.emergency = emergency(sink, cluster, (&balancer, group), &text);

@@ -82,6 +82,10 @@ pub(super) fn routes(
                     "add a VIP on its LAN to the group `{}`, and make that its default gateway",
                     group.name
                 ));
+        } else if balancer.forward == Forward::Nat && !near && !is_routed(port, address) {
+            sink.warning(server, format!("this server is on no LAN of {name}"))
+                .because("it is reached by the default gateway, and with NAT its answers must return through the active node")
+                .help("correct the address; or add its network to the port's `routes`");
         } else {
             continue;
         }
@@ -92,8 +96,13 @@ pub(super) fn routes(
 /// The port through which a node reaches a server.
 fn port_to<'n>(node: &'n Node, server: &Endpoint) -> Option<&'n Nic> {
     let reaching = node.nics.iter().filter(|nic| nic.config().next_hop(server.address).is_some());
-    let routed = |nic: &Nic| nic.routes.iter().any(|route| route.to.contains(server.address));
-    reaching.min_by_key(|nic| (!nic.is_on_link(server.address), !routed(nic)))
+    reaching
+        .min_by_key(|nic| (!nic.is_on_link(server.address), !is_routed(Some(nic), server.address)))
+}
+
+/// Whether a port has a static route to an address.
+fn is_routed(port: Option<&Nic>, address: core::net::IpAddr) -> bool {
+    port.is_some_and(|nic| nic.routes.iter().any(|route| route.to.contains(address)))
 }
 
 /// Warns if the nodes cannot share the connection table.

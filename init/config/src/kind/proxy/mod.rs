@@ -48,6 +48,7 @@ pub(crate) struct Table {
     methods: Option<Vec<Spanned<String>>>,
     max_body: Option<Text<Size>>,
     max_url: Option<u32>,
+    max_connections: Option<Spanned<u32>>,
     client_timeout: Option<Text<Duration>>,
     remove_headers: Option<Vec<Spanned<String>>>,
     set_headers: Option<Headers>,
@@ -77,6 +78,9 @@ pub struct Proxy {
     pub max_body: Option<u64>,
     /// The longest URL, in bytes.
     pub max_url: Option<u32>,
+    /// The most client connections of its group's proxies together.
+    #[serde(skip)]
+    pub max_connections: Option<u32>,
     /// How long a client may be silent.
     pub client_timeout: Duration,
     /// Request headers to remove.
@@ -166,6 +170,11 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
     let (methods, remove_headers) = (tokens(raw.methods), tokens(raw.remove_headers));
     let (set_headers, set_response_headers) =
         (headers(sink, raw.set_headers, false), headers(sink, raw.set_response_headers, false));
+    let allowed = 1..=haproxy::MAX_CONNECTIONS;
+    if let Some(most) = raw.max_connections.as_ref().filter(|it| !allowed.contains(it.get_ref())) {
+        sink.error(most, format!("`max_connections` cannot be {}", most.get_ref()))
+            .help(format!("write 1 to {}, or omit it to follow the node's memory", allowed.end()));
+    }
     let (group, addresses) = listener?;
     Some(Proxy {
         group: cluster.groups[group].name.clone(),
@@ -175,6 +184,7 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
         methods: methods.iter().map(|method| method.to_uppercase()).collect(),
         max_body: value(sink, raw.max_body).map(|size| size.0),
         max_url: raw.max_url,
+        max_connections: raw.max_connections.map(Spanned::into_inner),
         client_timeout: duration(sink, raw.client_timeout, "client_timeout", 30_000)?,
         remove_headers,
         set_headers,

@@ -14,6 +14,7 @@ use crate::diagnostic::Sink;
 use crate::entry::Entry;
 use crate::kind::Resources;
 use crate::kind::service::bounds::PIDS;
+use crate::kind::service::probe::BUSY_TIMEOUT;
 use crate::lists::too_many;
 use crate::raw;
 use crate::value::{NAME_MAX, Name, Parsed, Text};
@@ -75,6 +76,7 @@ pub(crate) fn add(
                 timeout: Duration::from_secs(3),
                 rise: 1,
                 fall: 3,
+                busy_timeout: BUSY_TIMEOUT,
             },
             start_timeout: Duration::from_secs(30),
             stop_timeout: Duration::from_secs(2),

@@ -76,8 +76,8 @@ fn kind(kind: &ServiceKind) -> &'static str {
     }
 }
 
-fn asked(probe: &Probe) -> [Row; 5] {
-    let Probe { kind, interval, timeout, rise, fall } = probe;
+fn asked(probe: &Probe) -> [Row; 6] {
+    let Probe { kind, interval, timeout, rise, fall, busy_timeout } = probe;
     let asks = match kind {
         ProbeKind::Tcp => "a connection".to_owned(),
         ProbeKind::Http { secure, path, status, body } => {
@@ -97,6 +97,7 @@ fn asked(probe: &Probe) -> [Row; 5] {
         ("probe timeout", live, time(*timeout)),
         ("probe rise", live, rise.to_string()),
         ("probe fall", live, fall.to_string()),
+        ("probe busy_timeout", live, time(*busy_timeout)),
     ]
 }
 

@@ -393,6 +393,7 @@ impl Service {
                 timeout: self.probe.timeout,
                 rise: self.probe.rise,
                 fall: self.probe.fall,
+                busy_timeout: self.probe.busy_timeout,
             }),
             reloads: self.reload_signal.is_some(),
             told: self.promotable,

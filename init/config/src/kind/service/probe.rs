@@ -25,6 +25,7 @@ pub(crate) struct Table {
     pub(crate) timeout: Option<Text<Duration>>,
     pub(crate) rise: Option<Spanned<u8>>,
     pub(crate) fall: Option<Spanned<u8>>,
+    pub(crate) busy_timeout: Option<Text<Duration>>,
 }
 
 /// The kind of a probe in the cluster file.
@@ -60,7 +61,13 @@ pub struct Probe {
     pub rise: u8,
     /// The number of bad answers in a row that make it failed.
     pub fall: u8,
+    /// How long it may give no sign of work while it may be busy. Zero: it is never taken for busy.
+    #[serde(skip)]
+    pub busy_timeout: Duration,
 }
+
+/// The default of [`Probe::busy_timeout`]. Servers drop idle clients after about a minute.
+pub(crate) const BUSY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A kind of health check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,6 +127,7 @@ pub(crate) fn read(
         timeout: own.timeout.or(advised.timeout),
         rise: own.rise.or(advised.rise),
         fall: own.fall.or(advised.fall),
+        busy_timeout: own.busy_timeout.or(advised.busy_timeout),
     };
     let (often, long, lost) = match agent {
         Some(_) => (10_000, 20_000, 1),
@@ -127,6 +135,7 @@ pub(crate) fn read(
     };
     let interval = at_least(sink, table.interval.clone(), "interval", often, 50);
     let timeout = at_least(sink, table.timeout.clone(), "timeout", long, 50);
+    let busy_timeout = value(sink, table.busy_timeout.clone()).unwrap_or(BUSY_TIMEOUT);
     let mut count = |value: Option<&Spanned<u8>>, what: &str| {
         let value = value?;
         if *value.get_ref() == 0 {
@@ -140,7 +149,7 @@ pub(crate) fn read(
         Some(agent) => by_agent(sink, agent, kinds, written),
         None => kind(sink, kinds, &written, table),
     };
-    Some(Probe { kind, interval: interval?, timeout: timeout?, rise, fall })
+    Some(Probe { kind, interval: interval?, timeout: timeout?, rise, fall, busy_timeout })
 }
 
 /// Refuses all settings about the kind of check: the agent's own action does it.

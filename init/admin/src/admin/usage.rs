@@ -1,0 +1,83 @@
+//! Collects the use of the node's limits, and logs when one is near, and when that is over.
+
+use std::sync::Arc;
+
+use kodo_api::{EventKind, Limit, LimitKind};
+use kodo_engine::surface::Level;
+use kodo_node::fact::Fact;
+use tokio::time::sleep;
+
+use super::app::{App, lock};
+use super::{limits, proxies};
+
+/// Below this percentage a limit is no longer near. Use often hovers at the threshold.
+const EASED: u64 = 75;
+
+/// The kernel's own tables.
+fn tables() -> impl Iterator<Item = Limit> {
+    let read = |path: &str| std::fs::read_to_string(format!("/proc/{path}")).ok();
+    let setting = |name: &str| read(&format!("sys/net/{name}"))?.trim().parse::<u64>().ok();
+    let entries = |table: &str| {
+        let text = read(&format!("net/stat/{table}"))?;
+        u64::from_str_radix(text.lines().nth(1)?.split(' ').next()?, 16).ok()
+    };
+    let neighbours = entries("arp_cache").max(entries("ndisc_cache"));
+    let tracked = setting("netfilter/nf_conntrack_count");
+    [
+        (LimitKind::NeighbourTable, neighbours, setting("ipv4/neigh/default/gc_thresh3")),
+        (LimitKind::ConntrackTable, tracked, setting("netfilter/nf_conntrack_max")),
+    ]
+    .into_iter()
+    .filter_map(|(kind, used, limit)| Some(Limit::new(kind, "", used?, limit?)))
+}
+
+/// Measures for ever.
+pub(super) async fn watch(app: Arc<App>) {
+    let mut near = Vec::new();
+    while app.config().boot != 0 {
+        sleep(limits::USAGE).await;
+        let config = app.config();
+        let mut all: Vec<Limit> = {
+            let told = app.node.told();
+            told.limits.iter().chain(&told.balancing.entries).cloned().chain(tables()).collect()
+        };
+        for proxy in &config.proxies {
+            let is_its =
+                |it: &&Limit| it.kind == LimitKind::Connections && it.service == proxy.service;
+            match proxies::info(proxy).await {
+                Some(it) => {
+                    all.push(Limit::new(
+                        LimitKind::Connections,
+                        &proxy.service,
+                        it.connections,
+                        it.limit,
+                    ));
+                }
+                // A busy proxy may be late. Only one that runs has other limits.
+                None if all.iter().any(|it| it.service == proxy.service) => {
+                    all.extend(lock(&app.limits).iter().find(is_its).cloned());
+                }
+                None => {}
+            }
+        }
+        lock(&app.limits).clone_from(&all);
+        let subject = |kind: LimitKind, service: &str| match service {
+            "" => kind.word().to_owned(),
+            _ => format!("{}/{service}", kind.word()),
+        };
+        for limit in &all {
+            let name = subject(limit.kind, &limit.service);
+            if let Some(text) = limit.concern(&config.node).filter(|_| !near.contains(&name)) {
+                near.push(name.clone());
+                app.node.note(Level::Warn, Fact::of(EventKind::Overloaded, &name), &text).await;
+            }
+        }
+        let is_high = |name: &String| {
+            all.iter().any(|it| it.reaches(EASED) && subject(it.kind, &it.service) == *name)
+        };
+        for name in near.extract_if(.., |name| !is_high(name)).collect::<Vec<_>>() {
+            let text = format!("the limit {name} is no longer near");
+            app.node.note(Level::Info, Fact::of(EventKind::LoadNormal, &name), &text).await;
+        }
+    }
+}

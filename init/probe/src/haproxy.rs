@@ -1,0 +1,138 @@
+//! Queries the read-only command sockets of a proxy's HAProxy: the worker's, which answers even at the
+//! limit of connections, and the master's, which reaches the workers from before a reload.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use kodo_config::haproxy::{MASTER, STATISTICS};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use crate::messages::Routes;
+
+/// Bytes of an answer: thousands of servers.
+const ANSWER: u64 = 4 << 20;
+/// Type 4 selects the servers.
+const SERVERS: &str = "show stat -1 4 -1";
+
+async fn ask(address: Ipv4Addr, port: u16, command: &str) -> io::Result<String> {
+    let mut stream = TcpStream::connect(SocketAddr::from((address, port))).await?;
+    stream.write_all(format!("{command}\n").as_bytes()).await?;
+    if address == MASTER {
+        // The master waits for further commands.
+        stream.shutdown().await?;
+    }
+    let mut answer = String::new();
+    stream.take(ANSWER).read_to_string(&mut answer).await?;
+    Ok(answer)
+}
+
+/// The state of the newest worker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Info {
+    /// Its clients' connections.
+    pub connections: u64,
+    /// Their limit.
+    pub limit: u64,
+    /// The `description` of its configuration; empty without one.
+    pub description: String,
+}
+
+/// The state of the newest worker of the proxy service with this port, if it answers.
+pub async fn info(port: u16) -> Option<Info> {
+    let text = ask(STATISTICS, port, "show info").await.ok()?;
+    let value = |key: &str| text.lines().find_map(|it| it.strip_prefix(key)?.strip_prefix(": "));
+    Some(Info {
+        connections: value("CurrConns")?.parse().ok()?,
+        limit: value("Maxconn")?.parse().ok()?,
+        description: value("description").unwrap_or_default().to_owned(),
+    })
+}
+
+/// One worker's table of servers.
+#[derive(Clone, Debug, Default)]
+pub struct Servers(String);
+
+/// One line of that table.
+#[derive(Clone, Copy, Debug)]
+pub struct Row<'t> {
+    head: &'t str,
+    line: &'t str,
+}
+
+impl<'t> Row<'t> {
+    /// A column; empty if there is none.
+    #[must_use]
+    pub fn get(self, column: &str) -> &'t str {
+        let mut fields = self.head.split(',').zip(self.line.split(','));
+        fields.find(|(name, _)| *name == column).map_or("", |(_, value)| value)
+    }
+
+    /// Whether the server has failed its health check.
+    #[must_use]
+    pub fn is_down(self) -> bool {
+        self.get("status").starts_with("DOWN")
+    }
+
+    /// The result of its last health check, as HAProxy names it.
+    #[must_use]
+    pub fn check(self) -> &'t str {
+        self.get("check_status").trim_start_matches("* ")
+    }
+
+    /// Whether its first health check has not ended.
+    #[must_use]
+    pub fn is_unchecked(self) -> bool {
+        self.check() == "INI"
+    }
+}
+
+impl Servers {
+    /// Those of the newest worker.
+    ///
+    /// # Errors
+    /// When HAProxy does not run.
+    pub async fn of(port: u16) -> io::Result<Servers> {
+        ask(STATISTICS, port, SERVERS).await.map(Servers)
+    }
+
+    /// Those of the workers that still finish their connections after a reload.
+    pub async fn of_old_workers(port: u16) -> Vec<Servers> {
+        let processes = ask(MASTER, port, "show proc").await.unwrap_or_default();
+        let old = processes.lines().skip_while(|line| *line != "# old workers");
+        let mut all = Vec::new();
+        for pid in old.filter_map(|line| line.split(' ').next()?.parse::<u32>().ok()) {
+            // It may have ended meanwhile.
+            all.extend(ask(MASTER, port, &format!("@!{pid} {SERVERS}")).await.map(Servers));
+        }
+        all
+    }
+
+    /// All servers, each with the names of its backend and of itself.
+    pub fn rows(&self) -> impl Iterator<Item = ((&str, &str), Row<'_>)> {
+        let mut lines = self.0.lines();
+        let head = lines.next().unwrap_or_default();
+        lines.filter_map(move |line| {
+            let mut names = line.split(',');
+            Some(((names.next()?, names.next()?), Row { head, line }))
+        })
+    }
+
+    /// Which routes could not serve a request.
+    pub(crate) fn routes(&self) -> Routes {
+        // A backend with a colon in its name is no route.
+        let rows: Vec<_> = self.rows().filter(|((route, _), _)| !route.contains(':')).collect();
+        let mut routes = Routes::default();
+        for route in rows.chunk_by(|one, other| one.0.0 == other.0.0) {
+            let mut usable =
+                route.iter().filter(|(_, it)| !it.is_down() && it.get("weight") != "0");
+            if usable.clone().next().is_none() {
+                routes.unserved += 1;
+                route[0].0.0.clone_into(&mut routes.example);
+            } else {
+                routes.unchecked |= usable.all(|(_, it)| it.is_unchecked());
+            }
+        }
+        routes
+    }
+}

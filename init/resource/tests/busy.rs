@@ -1,0 +1,132 @@
+//! A service whose probes get no answer: the examination decides whether it is killed.
+
+use std::time::Duration;
+
+use kodo_resource::service::{
+    Action, ActionKind, Config, Event, FailedWhy, Finding, ProbeConfig, Probed, ServiceConfig,
+    ServiceIndex, Supervisor,
+};
+
+const WEB: ServiceIndex = ServiceIndex(0);
+const SECOND: Duration = Duration::from_secs(1);
+const FULL: Finding = Finding::Full { connections: 1000 };
+const SERVING: Finding = Finding::Serving { connections: 150 };
+
+/// How the service behaves.
+#[derive(Clone, Copy)]
+enum Behaviour {
+    Answers(Probed),
+    /// With the finding of each examination, if that is answered.
+    Silent(Option<Finding>),
+}
+
+struct Node {
+    supervisor: Supervisor,
+    now: Duration,
+}
+
+impl Node {
+    fn starting() -> Node {
+        let probe = ProbeConfig {
+            interval: SECOND,
+            timeout: SECOND,
+            rise: 1,
+            fall: 2,
+            busy_timeout: 120 * SECOND,
+        };
+        let web = ServiceConfig {
+            name: "web".try_into().expect("a short name"),
+            start_timeout: 10 * SECOND,
+            stop_timeout: SECOND,
+            probe: Some(probe),
+            reloads: false,
+            told: false,
+            backoff_min: SECOND,
+            backoff_max: SECOND,
+        };
+        let mut supervisor = Supervisor::new(Config { services: [web].into_iter().collect() }, 1);
+        supervisor.start(Duration::ZERO, WEB, 0);
+        Node { supervisor, now: Duration::ZERO }
+    }
+
+    fn running() -> Node {
+        let mut node = Node::starting();
+        assert_eq!(node.run(1, Behaviour::Answers(Probed::Good)), [(0, Event::Started(WEB))]);
+        node
+    }
+
+    /// The events of so many seconds, each with its second.
+    fn run(&mut self, seconds: u64, behaviour: Behaviour) -> Vec<(u64, Event)> {
+        let mut events = Vec::new();
+        for second in 0..seconds {
+            let (now, it) = (self.now, &mut self.supervisor);
+            it.handle_timer(now);
+            while let Some(action) = it.poll_action() {
+                match (action, behaviour) {
+                    (Action::Spawn(..), _) => it.handle_acted(now, WEB, ActionKind::Spawn, Ok(())),
+                    (Action::Kill(_), _) => it.handle_acted(now, WEB, ActionKind::Kill, Ok(())),
+                    (Action::Probe(_), Behaviour::Answers(result)) => {
+                        it.handle_probed(now, WEB, result);
+                    }
+                    (Action::Examine(..), Behaviour::Silent(Some(finding))) => {
+                        it.handle_examined(now, WEB, finding);
+                    }
+                    _ => {}
+                }
+            }
+            events.extend(std::iter::from_fn(|| it.poll_event()).map(|event| (second, event)));
+            self.now += SECOND;
+        }
+        events
+    }
+}
+
+#[test]
+fn service_that_works_is_busy_for_as_long_as_it_takes() {
+    for finding in [SERVING, Finding::Starved] {
+        let mut node = Node::running();
+        let events = node.run(7200, Behaviour::Silent(Some(finding)));
+        assert_eq!(events, [(1, Event::Busy(WEB, Some(finding)))]);
+        assert_eq!(node.run(60, Behaviour::Answers(Probed::Good)), [(14, Event::Busy(WEB, None))]);
+    }
+}
+
+#[test]
+fn hung_service_is_killed_after_fall_timeouts() {
+    for finding in [Finding::Stopped, Finding::Spinning, Finding::Stuck] {
+        let events = Node::running().run(3, Behaviour::Silent(Some(finding)));
+        assert_eq!(events, [(2, Event::Failed(WEB, FailedWhy::Probe))]);
+    }
+}
+
+#[test]
+fn busy_service_that_then_fails_is_killed_as_soon() {
+    // A refusal needs no timeout.
+    let (stopped, refuses) =
+        (Behaviour::Silent(Some(Finding::Stopped)), Behaviour::Answers(Probed::Bad));
+    for (behaviour, second) in [(stopped, 1), (refuses, 0)] {
+        let mut node = Node::running();
+        node.run(30, Behaviour::Silent(Some(FULL)));
+        assert_eq!(node.run(2, behaviour)[0], (second, Event::Failed(WEB, FailedWhy::Probe)));
+    }
+}
+
+#[test]
+fn doubt_ends_at_the_busy_timeout_and_a_useless_kill_is_not_repeated() {
+    let events = Node::running().run(3600, Behaviour::Silent(Some(FULL)));
+    let kills: Vec<_> = events.iter().filter(|(_, it)| matches!(it, Event::Failed(..))).collect();
+    assert_eq!(kills, [&(121, Event::Failed(WEB, FailedWhy::Busy))]);
+    assert!(events.contains(&(123, Event::Recovered(WEB))), "{events:?}");
+}
+
+#[test]
+fn service_that_cannot_be_examined_is_killed_at_the_busy_timeout() {
+    let events = Node::running().run(122, Behaviour::Silent(None));
+    assert_eq!(events, [(121, Event::Failed(WEB, FailedWhy::Busy))]);
+}
+
+#[test]
+fn service_that_is_filled_before_its_first_probe_has_started() {
+    let events = Node::starting().run(20, Behaviour::Silent(Some(SERVING)));
+    assert_eq!(events, [(1, Event::Started(WEB)), (1, Event::Busy(WEB, Some(SERVING)))]);
+}

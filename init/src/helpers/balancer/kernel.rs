@@ -1,0 +1,54 @@
+//! The kernel's modules and settings for balancers.
+
+use kodo_config::cluster::Balancer;
+use kodo_config::ipvs::{ftp_ports, modules};
+use kodo_sys::Result;
+use kodo_sys::ipvs::BUFFER;
+
+use crate::helpers::Index;
+use crate::sizes::Sizes;
+
+/// Settings below `/proc/sys/net/ipv4/vs` (`Documentation/networking/ipvs-sysctl.rst`).
+const SETTINGS: [(&str, &str); 7] = [
+    // The clients of a removed server are reset, and sticky clients leave a drained one.
+    ("expire_nodest_conn", "1"),
+    ("expire_quiescent_template", "1"),
+    // Each change of a connection is sent, and then one message a minute.
+    ("sync_threshold", "0 0"),
+    ("sync_refresh_period", "60"),
+    ("sync_retries", "1"),
+    // A full-size packet is fragmented in a tunnel, because many clients never get ICMP.
+    ("pmtu_disc", "0"),
+    ("run_estimation", "0"),
+];
+
+fn set(name: &str, value: impl std::fmt::Display) -> Result<()> {
+    std::fs::write(format!("/proc/sys/net/{name}"), value.to_string())
+}
+
+/// Loads the modules, and sets them up.
+pub(super) fn load(balancers: &[Balancer]) -> Result<()> {
+    let (mut index, sizes) = (Index::of_this_kernel(), Sizes::of_this_machine());
+    index.set_parameters("ip_vs", format!("conn_tab_bits={}", sizes.ipvs_bits()));
+    let ftp: Vec<String> = ftp_ports(balancers).iter().map(u16::to_string).collect();
+    if !ftp.is_empty() {
+        index.set_parameters("ip_vs_ftp", format!("ports={}", ftp.join(",")));
+        // Rewriting the address in an answer to PASV needs connection tracking.
+        let buckets = sizes.conntrack_entries() / 4;
+        index.set_parameters("nf_conntrack", format!("enable_hooks=1 hashsize={buckets}"));
+    }
+    for module in modules(balancers) {
+        index.load_with_dependencies(&module)?;
+    }
+    set("netfilter/nf_conntrack_max", sizes.conntrack_entries())?;
+    for name in ["core/rmem_max", "core/wmem_max", "ipv4/vs/sync_sock_size"] {
+        set(name, BUFFER)?;
+    }
+    SETTINGS.iter().try_for_each(|(name, value)| set(&format!("ipv4/vs/{name}"), value))
+}
+
+/// Sets whether a TCP segment without SYN may begin an entry. A connection that this node did not
+/// know may then still find its server, but so may any stray segment fill the table.
+pub(super) fn adopt_unknown(on: bool) -> Result<()> {
+    set("ipv4/vs/sloppy_tcp", u8::from(on))
+}

@@ -1,0 +1,218 @@
+//! Copies connections between the nodes: the sockets, and what passes through them.
+//!
+//! The kernel's sending daemon talks to this process over loopback, so that the [`Table`] also gets
+//! the connections that begin while the crossover has no carrier. Its receiving daemon reads the
+//! crossover itself, beside this process.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::time::Duration;
+
+use kodo_sys::ipvs::{self, Daemon, Destination, GROUP, Ipvs, Match, Method, SYNC_PORT, multicast};
+use kodo_sys::netlink::Route;
+use kodo_sys::poll::{Interest, Poller};
+use kodo_sys::{Result, inventory};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::peers::Report;
+use super::rules::UDP;
+use super::table::{self, Service, Table};
+use super::transfer::{Control, Transfer};
+use super::{KEY_PEERS, PATIENCE, seconds};
+use crate::sizes::Sizes;
+use crate::wire;
+
+/// The UDP ports of the nodes' reports, of [`Control`], and of the sending daemon.
+const REPORT_PORT: u16 = SYNC_PORT + 1;
+const CONTROL_PORT: u16 = SYNC_PORT + 2;
+const OWN_PORT: u16 = SYNC_PORT + 3;
+const LOOPBACK: u32 = 1;
+/// Bytes of a report with 31 answered requests.
+const REPORT: usize = 512;
+/// Datagrams that are read from one socket at a time.
+const BATCH: usize = 128;
+/// Interval of looks at the receiving daemon's backlog.
+const LOOK: Duration = Duration::from_millis(5);
+/// The address of a virtual service whose connections push all others out of the sending daemon,
+/// which holds them back for up to three seconds until a datagram is full.
+const FILLER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 4);
+/// More of them than fit into a datagram.
+const FILLERS: usize = 40;
+
+#[derive(Debug)]
+struct Crossover {
+    sync: UdpSocket,
+    reports: UdpSocket,
+    control: UdpSocket,
+}
+
+#[derive(Debug)]
+pub(super) struct Relay {
+    id: u8,
+    own: UdpSocket,
+    crossover: Option<Crossover>,
+    pub(super) table: Table,
+    /// The transfer to another node.
+    pub(super) transfer: Option<Transfer>,
+    /// The datagrams of parts that have arrived, by their tags.
+    arrived: BTreeMap<u16, usize>,
+    /// An answer that waits until the kernel has worked off what has arrived.
+    answer: Option<Control>,
+    buffer: Vec<u8>,
+}
+
+/// What has happened in one turn.
+#[derive(Debug, Default)]
+pub(super) struct News {
+    /// The connections before [`Relay::flush`] have been sent.
+    pub(super) flushed: bool,
+    /// A part of the table has arrived.
+    pub(super) loading: bool,
+    pub(super) reports: Vec<Report>,
+}
+
+/// A datagram that cannot be sent is lost. Reports and parts are repeated.
+fn send(socket: &UdpSocket, port: u16, message: &impl Serialize) {
+    if let Ok(bytes) = wire::encode(message, &mut [0; REPORT]) {
+        let _ = socket.send_to(bytes, (GROUP, port));
+    }
+}
+
+fn messages<T: DeserializeOwned>(socket: &UdpSocket) -> Vec<T> {
+    let mut buffer = [0; REPORT];
+    let next = || socket.recv(&mut buffer).ok().map(|length| wire::decode(&buffer[..length]));
+    std::iter::from_fn(next).take(BATCH).flatten().collect()
+}
+
+/// Bytes that wait in the receiving daemon's socket.
+fn backlog() -> usize {
+    let text = std::fs::read_to_string("/proc/net/udp").unwrap_or_default();
+    let port = format!(":{SYNC_PORT:04X}");
+    let queue = |line: &str| {
+        let mut words = line.split_ascii_whitespace();
+        words.nth(1).filter(|local| local.ends_with(&port))?;
+        usize::from_str_radix(words.nth(2)?.split_once(':')?.1, 16).ok()
+    };
+    text.lines().filter_map(queue).sum()
+}
+
+impl Relay {
+    /// Starts the sending daemon. `id` tells this cluster's messages from those of others.
+    pub(super) fn start(ipvs: &mut Ipvs, poller: &Poller, id: u8) -> Result<Relay> {
+        let own = multicast(LOOPBACK, OWN_PORT)?;
+        poller.add(&own, KEY_PEERS, Interest::Read)?;
+        ipvs.start_daemon(Daemon::Sender, "lo", OWN_PORT, id)?;
+        let (filler, scheduler) = (Match::Port(UDP, (FILLER, OWN_PORT).into()), "rr".to_owned());
+        ipvs.set_service(filler, Some(&ipvs::Service { scheduler, persistence: 0 }))?;
+        let itself = Destination { method: Method::Route, weight: 1, limit: 0 };
+        ipvs.set_server(filler, (FILLER, OWN_PORT).into(), Some(itself))?;
+        // The kernel's limit is checked only once a second.
+        let limit = Sizes::of_this_machine().ipvs_entries() * 5 / 4;
+        Ok(Relay {
+            id,
+            own,
+            crossover: None,
+            table: Table::new(id, limit.try_into().unwrap_or(usize::MAX)),
+            transfer: None,
+            arrived: BTreeMap::new(),
+            answer: None,
+            buffer: vec![0; 1 << 16],
+        })
+    }
+
+    /// Uses the link with this index as the crossover.
+    pub(super) fn connect(&mut self, ipvs: &mut Ipvs, poller: &Poller, link: u32) -> Result<()> {
+        self.crossover = None;
+        let links = inventory::links(&mut Route::open(PATIENCE)?)?;
+        let found = links.iter().find(|it| it.state.index == link);
+        let name = &found.ok_or(std::io::ErrorKind::NotFound)?.name;
+        ipvs.start_daemon(Daemon::Receiver, name, SYNC_PORT, self.id)?;
+        let open = |port| {
+            let socket = multicast(link, port)?;
+            poller.add(&socket, KEY_PEERS, Interest::Read).map(|()| socket)
+        };
+        let (sync, reports, control) = (open(SYNC_PORT)?, open(REPORT_PORT)?, open(CONTROL_PORT)?);
+        self.crossover = Some(Crossover { sync, reports, control });
+        Ok(())
+    }
+
+    pub(super) fn announce(&self, report: &Report) {
+        self.crossover.iter().for_each(|it| send(&it.reports, REPORT_PORT, report));
+    }
+
+    /// Makes the sending daemon give out all that it holds back.
+    pub(super) fn flush() -> Result<()> {
+        let clients = (0..FILLERS).map(|_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)));
+        let clients = clients.collect::<Result<Vec<_>>>()?;
+        clients.iter().try_for_each(|it| it.send_to(&[], (FILLER, OWN_PORT)).map(drop))
+    }
+
+    /// When [`Relay::exchange`] or [`Relay::send_part`] has work, even without a datagram.
+    pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
+        self.transfer.iter().map(|it| it.due).chain(self.answer.map(|_| now + LOOK)).min()
+    }
+
+    /// Reads all sockets. `request` is this node's request for the table.
+    pub(super) fn exchange(&mut self, now: Duration, request: u64) -> News {
+        let mut news = News::default();
+        for _ in 0..BATCH {
+            let Ok(length) = self.own.recv(&mut self.buffer) else { break };
+            let message = &self.buffer[..length];
+            if let Some(crossover) = &self.crossover {
+                // A node that has missed some asks for the table.
+                let _ = crossover.sync.send_to(message, (GROUP, SYNC_PORT));
+            }
+            self.table.read(seconds(now), message);
+            news.flushed |= self.table.mentions(message, IpAddr::V4(FILLER));
+        }
+        let Some(crossover) = &self.crossover else { return news };
+        // First, so that the datagrams before these messages are read in the same turn.
+        let controls = messages(&crossover.control);
+        for _ in 0..BATCH {
+            let Ok(length) = crossover.sync.recv(&mut self.buffer) else { break };
+            self.table.read(seconds(now), &self.buffer[..length]);
+            if let tag @ 1.. = table::tag(&self.buffer[..length]) {
+                *self.arrived.entry(tag).or_default() += 1;
+            }
+        }
+        for control in controls {
+            match (control, &mut self.transfer) {
+                (Control::Sent { request: theirs, tag, datagrams }, _) => {
+                    let whole = self.arrived.remove(&tag) >= Some(datagrams);
+                    if theirs == request {
+                        self.answer = Some(Control::Got { request, tag, whole });
+                        news.loading |= whole;
+                    }
+                }
+                (Control::Got { request, tag, whole }, Some(it)) if it.request == request => {
+                    it.got(tag, whole);
+                }
+                (Control::Got { .. }, _) => {}
+            }
+        }
+        if let Some(answer) = self.answer.take_if(|_| backlog() < ipvs::BUFFER / 4) {
+            send(&crossover.control, CONTROL_PORT, &answer);
+        }
+        news.reports = messages(&crossover.reports);
+        news
+    }
+
+    /// Sends the next part of the transfer, if that is due. Returns its request once it is complete.
+    pub(super) fn send_part(
+        &mut self,
+        now: Duration,
+        selected: impl Fn(Service) -> bool,
+    ) -> Option<u64> {
+        let transfer = self.transfer.as_mut().filter(|it| now >= it.due)?;
+        let Some((part, sent)) = transfer.next(now, &self.table, selected) else {
+            return self.transfer.take().map(|it| it.request);
+        };
+        let crossover = self.crossover.as_ref()?;
+        for datagram in part {
+            let _ = crossover.sync.send_to(&datagram, (GROUP, SYNC_PORT));
+        }
+        send(&crossover.control, CONTROL_PORT, &sent);
+        None
+    }
+}

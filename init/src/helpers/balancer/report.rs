@@ -1,0 +1,99 @@
+//! What the helper reads from the kernel every second, and tells the API and the log.
+
+use std::os::fd::AsFd as _;
+use std::time::Duration;
+
+use kodo_admin::relay::Balancing;
+use kodo_api::{Limit, LimitKind};
+use kodo_config::cluster::{Mac, Protocol};
+use kodo_engine::surface::Level;
+use kodo_node::fact::{EventKind, Fact};
+use kodo_sys::netlink::Route;
+use kodo_sys::{Result, inventory};
+
+use super::messages::FromBalancer;
+use super::{Helper, PATIENCE, rules};
+use crate::sizes::Sizes;
+
+impl Helper {
+    /// Sends the servers' states and connections to the API.
+    pub(super) fn report(&mut self, now: Duration) -> Result<()> {
+        let (mut balancers, mut entries) = (Vec::new(), 0);
+        for balancer in &self.setup.balancers {
+            let loads = self.ipvs.servers(rules::key(balancer)).unwrap_or_default();
+            entries +=
+                loads.iter().map(|it| u64::from(it.active + it.inactive + it.sticky)).sum::<u64>();
+            let servers = rules::servers(balancer, &self.health, &self.situation.marks);
+            let counted = |(address, server): (_, kodo_api::Server)| {
+                let load = loads.iter().find(|load| load.address == address);
+                let open = load.map_or(0, |it| {
+                    if balancer.protocol == Protocol::Udp { it.inactive } else { it.active }
+                });
+                kodo_api::Server { connections: open.into(), ..server }
+            };
+            balancers.push(kodo_api::Balancer {
+                name: balancer.name.clone(),
+                proxy: false,
+                address: balancer.listens(),
+                method: balancer.method(),
+                group: balancer.group.clone(),
+                servers: servers.into_iter().map(counted).collect(),
+            });
+        }
+        self.connections =
+            balancers.iter().flat_map(|it| &it.servers).map(|it| it.connections).sum();
+        self.peers.compare(now, (&self.setup.node, self.connections), &self.situation.active);
+        let most = Sizes::of_this_machine().ipvs_entries();
+        let is_full = entries >= if self.is_full { most / 100 * 98 } else { most };
+        if std::mem::replace(&mut self.is_full, is_full) != is_full {
+            self.update()?;
+        }
+        self.log_outages(&balancers)?;
+        let report = Balancing {
+            entries: Some(Limit::new(LimitKind::IpvsTable, "", entries, most)),
+            balancers,
+            tables: self.peers.tables(now, &self.setup, self.connections),
+            conflicts: self.conflicts()?,
+            failure: self.failure.clone(),
+        };
+        let memory =
+            crate::reader::share(&postcard::to_allocvec(&report).map_err(std::io::Error::other)?)?;
+        self.pid1.send_with(&FromBalancer::Report, Some(memory.as_fd()))
+    }
+
+    fn log_outages(&mut self, balancers: &[kodo_api::Balancer]) -> Result<()> {
+        let before = std::mem::take(&mut self.unserved);
+        for (name, text) in balancers.iter().filter_map(|it| Some((&it.name, it.outage()?))) {
+            self.unserved.insert(name.clone());
+            if !before.contains(name) {
+                let fact = Fact::of(EventKind::NoServer, name);
+                self.log(Level::Alert, fact, format!("balancer {text}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The real servers that answer ARP for a VIP, by their hardware addresses. Logs new ones.
+    fn conflicts(&mut self) -> Result<Vec<(String, String)>> {
+        if self.situation.conflicts.is_empty() {
+            self.named.clear();
+            return Ok(Vec::new());
+        }
+        let neighbours = Route::open(PATIENCE).and_then(|mut it| inventory::neighbours(&mut it));
+        let mut found = Vec::new();
+        for neighbour in neighbours.unwrap_or_default() {
+            let (server, mac) = (neighbour.address, neighbour.mac.map(|it| Mac(it).to_string()));
+            let conflict = self.situation.conflicts.iter().find(|(_, it)| Some(it) == mac.as_ref());
+            let is_server = self.targets.iter().any(|(checked, _)| checked.ip() == server);
+            let Some((vip, mac)) = conflict.filter(|_| is_server).cloned() else { continue };
+            if self.named.insert(mac.clone()) {
+                let text = format!(
+                    "the real server {server} answers ARP for {vip}: set arp_ignore=1 and arp_announce=2 there"
+                );
+                self.log(Level::Alert, Fact::default(), text)?;
+            }
+            found.push((mac, server.to_string()));
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,114 @@
+//! Sends the whole table to a node that asked for it, in parts that this node acknowledges. So a busy
+//! receiver slows the sender down, and a lost datagram is sent again. No I/O.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::table::{Key, Service, Table};
+
+/// Datagrams in one part. They fit into a NIC's ring, and into a socket's default buffer.
+const PART: usize = 64;
+/// Time after which a part is sent again.
+const AGAIN: Duration = Duration::from_secs(1);
+/// A node that answers none of so many tries runs 0.2.0, which does not acknowledge.
+const TRIES: u8 = 3;
+/// Time between two parts for such a node.
+const PACE: Duration = Duration::from_millis(50);
+
+/// A message about the part with a tag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Control {
+    /// Follows its datagrams.
+    Sent { request: u64, tag: u16, datagrams: usize },
+    /// The answer: whether they all arrived.
+    Got { request: u64, tag: u16, whole: bool },
+}
+
+#[derive(Debug)]
+pub(super) struct Transfer {
+    pub(super) request: u64,
+    /// Where the present part begins and ends.
+    begin: Key,
+    end: Key,
+    /// Changes with each try, and is never 0.
+    tag: u16,
+    /// Tries without any answer. `None` after the first answer.
+    unanswered: Option<u8>,
+    pub(super) due: Duration,
+}
+
+impl Transfer {
+    pub(super) fn new(request: u64) -> Transfer {
+        let [low, high, ..] = request.to_le_bytes();
+        let (begin, tag) = (Key::default(), u16::from_le_bytes([low, high]));
+        Transfer { request, begin, end: begin, tag, unanswered: Some(0), due: Duration::ZERO }
+    }
+
+    /// The datagrams to send now, and the message that follows them. `None` when all have arrived.
+    pub(super) fn next(
+        &mut self,
+        now: Duration,
+        table: &Table,
+        selected: impl Fn(Service) -> bool,
+    ) -> Option<(Vec<Vec<u8>>, Control)> {
+        let is_deaf = self.unanswered == Some(TRIES);
+        if is_deaf {
+            self.begin = self.end;
+        }
+        self.unanswered = self.unanswered.map(|tries| (tries + 1).min(TRIES));
+        (self.end, self.tag) = (self.begin, self.tag.checked_add(1).unwrap_or(1));
+        self.due = now + if is_deaf { PACE } else { AGAIN };
+        let write = || table.write(super::seconds(now), &mut self.end, &selected, self.tag);
+        let part: Vec<Vec<u8>> = std::iter::from_fn(write).take(PART).collect();
+        let sent = Control::Sent { request: self.request, tag: self.tag, datagrams: part.len() };
+        (!part.is_empty()).then_some((part, sent))
+    }
+
+    /// Takes an answer.
+    pub(super) fn got(&mut self, tag: u16, whole: bool) {
+        self.unanswered = None;
+        if tag == self.tag {
+            (self.begin, self.due) = (if whole { self.end } else { self.begin }, Duration::ZERO);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The distinct datagrams that arrive, and the time, if every so many-th is lost.
+    fn copied(acknowledges: bool, lost: usize) -> (usize, Duration) {
+        let mut table = Table::new(1, usize::MAX);
+        for client in 0..32_000_u32 {
+            let head = [0, 1, 0, 44, 1, 1, 0, 0, 0, 17, 0, 36];
+            table.read(0, &[&head[..], &[1; 20], &client.to_be_bytes(), &[2; 8]].concat());
+        }
+        let (mut transfer, mut now) = (Transfer::new(9), Duration::ZERO);
+        let (mut arrived, mut count) = (std::collections::BTreeSet::new(), 0);
+        while let Some((part, _)) = transfer.next(now, &table, |_| true) {
+            let mut whole = true;
+            for datagram in part {
+                count += 1;
+                whole &= count % lost != 0;
+                arrived.extend((count % lost != 0).then(|| datagram[32..36].to_vec()));
+            }
+            if acknowledges {
+                transfer.got(transfer.tag, whole);
+            }
+            now = now.max(transfer.due);
+        }
+        (arrived.len(), now)
+    }
+
+    #[test]
+    fn lost_datagrams_are_sent_again_without_a_wait() {
+        assert_eq!(copied(true, 100), (1000, Duration::ZERO));
+    }
+
+    #[test]
+    fn node_that_never_acknowledges_gets_the_table_at_a_pace() {
+        assert_eq!(copied(false, usize::MAX), (1000, 3 * AGAIN + 15 * PACE));
+    }
+}

@@ -1,0 +1,294 @@
+//! Tells a busy service from a failed one, by two samples of its cgroup and its sockets.
+//!
+//! Only data that the program writes to a client proves that it works. Reading proves nothing: a
+//! deadlocked server may still read each request. Nor does data on the wire: the kernel goes on
+//! sending for a stopped process.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
+use std::time::Duration;
+
+use kodo_node::io::{Finding, Symptom};
+use kodo_sys::sockets::{self, Socket, State};
+use kodo_sys::threads::{self, Doing};
+use kodo_sys::{Result, clock};
+
+use super::cgroup::figure;
+
+/// Limit for an answer of the kernel.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// With fewer connections, a service that turns a client away is not full.
+const CROWD: u32 = 8;
+/// Processor time without a byte for any client, after which even a starved service spins.
+const SPIN: Duration = Duration::from_secs(2);
+/// The same for a crowd of threads that share the processor, so that none is done soon.
+const CROWD_SPIN: Duration = Duration::from_secs(10);
+
+/// The counters of a service at one moment.
+#[derive(Debug, Default)]
+pub(super) struct Sample {
+    pub(super) at: Duration,
+    /// The processor time that it has had.
+    pub(super) used: Duration,
+    /// How long it has waited for a processor, and for disks or memory.
+    starved: Duration,
+    stalled: Duration,
+    /// How long the process that runs the health checks has waited for a processor.
+    checks_starved: Duration,
+    pub(super) threads: Vec<Doing>,
+    /// Its clients' connections, by their cookies.
+    connections: Vec<Socket>,
+}
+
+impl Sample {
+    /// Samples the service with this cgroup and user. `checks` is the health checks' cgroup.
+    pub(super) fn take(cgroup: &Path, checks: &Path, user: u32) -> Result<Sample> {
+        let time =
+            |cgroup, file, key| Duration::from_micros(figure(cgroup, file, key).unwrap_or(0));
+        let waited = |cgroup, file| time(cgroup, file, "full");
+        Ok(Sample {
+            connections: clients(|listener| listener.user == Some(user))?,
+            at: clock::boottime(),
+            used: time(cgroup, "cpu.stat", "usage_usec"),
+            starved: waited(cgroup, "cpu.pressure"),
+            stalled: waited(cgroup, "io.pressure").max(waited(cgroup, "memory.pressure")),
+            checks_starved: waited(checks, "cpu.pressure"),
+            threads: threads::of(cgroup),
+        })
+    }
+
+    fn find(&self, cookie: u64) -> Option<&Socket> {
+        let at = self.connections.binary_search_by_key(&cookie, |it| it.cookie).ok()?;
+        Some(&self.connections[at])
+    }
+}
+
+/// The connections to the ports of some listeners, but not those to a proxy's command sockets.
+fn clients(selected: impl Fn(&Socket) -> bool) -> Result<Vec<Socket>> {
+    let is_private = |address: IpAddr| {
+        address.is_ipv4() && address.is_loopback() && address != Ipv4Addr::LOCALHOST
+    };
+    let (mut ports, mut all) = (Vec::new(), Vec::new());
+    sockets::listeners(PATIENCE, |it| ports.extend(selected(&it).then_some(it.local.port())))?;
+    sockets::connections(PATIENCE, |it| {
+        all.extend((ports.contains(&it.local.port()) && !is_private(it.local.ip())).then_some(it));
+    })?;
+    all.sort_unstable_by_key(|it| it.cookie);
+    Ok(all)
+}
+
+/// Numbers of connections, by what the service did with them between two samples.
+#[derive(Debug, Default)]
+struct Traffic {
+    /// It has them open.
+    held: u32,
+    /// It wrote to them.
+    written: u32,
+    /// It accepted and closed them.
+    passed: u32,
+    /// It closed them, and they were there before.
+    closed: u32,
+    /// Their clients do not take what it wrote.
+    slow: u32,
+    /// It has not accepted them, or not begun to read them.
+    queued: u32,
+    /// It waits for their clients, or owes them an answer.
+    idle: u32,
+    /// It answered them earlier, and now leaves their requests unread.
+    ignored: u32,
+    /// It read their requests, sent nothing, and has not noticed that their clients are gone.
+    abandoned: u32,
+}
+
+fn traffic(before: &Sample, after: &Sample) -> Traffic {
+    let mut count = Traffic::default();
+    for new in &after.connections {
+        let old = before.find(new.cookie);
+        let was_gone = old.is_some_and(|it| it.state == State::PeerClosed);
+        count.written += u32::from(new.written > old.map_or(0, |it| it.written));
+        count.held += u32::from(new.user.is_some());
+        *match (new.state, new.user) {
+            (State::Closed, _) => match old {
+                Some(Socket { state: State::Closed, .. }) => continue,
+                Some(Socket { user: Some(_), .. }) => &mut count.closed,
+                _ => &mut count.passed,
+            },
+            (_, None) => &mut count.queued,
+            _ if new.unsent > 0 => &mut count.slow,
+            _ if new.unread > 0 && new.written == 0 => &mut count.queued,
+            _ if new.unread > 0 && old.is_some_and(|it| it.unread > 0) => &mut count.ignored,
+            _ if was_gone && new.written == 0 => &mut count.abandoned,
+            _ => &mut count.idle,
+        } += 1;
+    }
+    // After both sides have closed a connection, nothing is left of it.
+    let was_left = |it: &&Socket| it.state == State::PeerClosed;
+    for old in before.connections.iter().filter(was_left) {
+        count.closed += u32::from(after.find(old.cookie).is_none());
+    }
+    count
+}
+
+/// Judges a service by two samples. `fruitless` is its processor time since it last served.
+pub(super) fn judge(
+    symptom: Symptom,
+    before: &Sample,
+    after: &Sample,
+    fruitless: Duration,
+) -> Finding {
+    let count = traffic(before, after);
+    let window = after.at.saturating_sub(before.at);
+    let grown = |time: fn(&Sample) -> Duration| time(after).saturating_sub(time(before));
+    let any = |doing| after.threads.contains(&doing);
+    let running = after.threads.iter().filter(|it| **it == Doing::Runs).count();
+    let started = after.threads.len().saturating_sub(before.threads.len());
+    let works = grown(|it| it.used) * 10 >= window * 3 || fruitless >= SPIN;
+    let connections = count.held;
+    let (serving, full) = (Finding::Serving { connections }, Finding::Full { connections });
+    match symptom {
+        Symptom::Closed | Symptom::Unavailable if connections < CROWD => Finding::Stuck,
+        Symptom::Closed if count.written > 0 => serving,
+        // A broken server writes its error pages too, so data proves nothing here.
+        Symptom::Closed | Symptom::Unavailable => full,
+        Symptom::Silent if count.written + count.passed > 0 => serving,
+        _ if any(Doing::Stopped) => Finding::Stopped,
+        // Closing thousands of connections takes seconds.
+        _ if count.closed >= CROWD => full,
+        _ if running.max(started) >= CROWD as usize && fruitless < CROWD_SPIN => Finding::Starved,
+        // What it writes to a client that has given up leaves no trace, but the end of the connection does.
+        _ if works && count.closed > 0 => full,
+        _ if works => Finding::Spinning,
+        _ if grown(|it| it.starved) * 2 >= window => Finding::Starved,
+        _ if grown(|it| it.stalled) * 2 >= window => Finding::Stalled,
+        _ if after.threads.iter().all(|it| *it == Doing::Locked) => Finding::Stuck,
+        _ if count.slow > 0 => full,
+        _ if count.abandoned > 0 || (count.ignored > 0 && !any(Doing::Polls)) => Finding::Stuck,
+        _ if count.idle > 0 && count.queued + count.ignored > 0 => full,
+        _ if grown(|it| it.checks_starved) * 2 >= window => Finding::Starved,
+        _ => Finding::Stuck,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+    const FULL: Finding = Finding::Full { connections: 10 };
+
+    /// A server on real sockets, with ten accepted connections and one that waits.
+    struct Server {
+        listener: TcpListener,
+        clients: Vec<TcpStream>,
+        accepted: Vec<TcpStream>,
+    }
+
+    impl Server {
+        fn new() -> Server {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let connect = |_| TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let clients = (0..11).map(connect).collect();
+            let accepted = listener.incoming().take(10).map(Result::unwrap).collect();
+            Server { listener, clients, accepted }
+        }
+
+        fn sample(&self, thread: Doing) -> Sample {
+            let own = self.listener.local_addr().unwrap();
+            let connections = clients(|it| it.local == own).unwrap();
+            Sample { connections, threads: vec![thread], ..Sample::default() }
+        }
+
+        /// The finding for a silent health check, if the server does this between two samples.
+        fn finding(&mut self, thread: Doing, act: impl FnOnce(&mut Server)) -> Finding {
+            let before = self.sample(thread);
+            act(self);
+            let after = Sample { at: SECOND, ..self.sample(thread) };
+            judge(Symptom::Silent, &before, &after, Duration::ZERO)
+        }
+
+        fn exchange(&mut self) {
+            self.accepted[0].write_all(b"!").unwrap();
+            self.clients[0].read_exact(&mut [0]).unwrap();
+        }
+    }
+
+    #[test]
+    fn server_that_writes_is_busy_and_an_idle_one_may_be() {
+        let mut server = Server::new();
+        assert_eq!(server.finding(Doing::Polls, |_| {}), FULL);
+        let serving = Finding::Serving { connections: 10 };
+        assert_eq!(server.finding(Doing::Polls, Server::exchange), serving);
+    }
+
+    #[test]
+    fn clients_do_not_protect_a_stopped_or_deadlocked_server() {
+        let mut server = Server::new();
+        assert_eq!(server.finding(Doing::Stopped, |_| {}), Finding::Stopped);
+        assert_eq!(server.finding(Doing::Locked, |_| {}), Finding::Stuck);
+        server.exchange();
+        server.clients[0].write_all(b"?").unwrap();
+        server.accepted[0].peek(&mut [0]).unwrap();
+        assert_eq!(server.finding(Doing::Sleeps, |_| {}), Finding::Stuck, "a request is ignored");
+    }
+
+    #[test]
+    fn server_that_took_a_request_and_forgot_it_is_stuck() {
+        let mut server = Server::new();
+        server.clients.remove(0).write_all(b"?").unwrap();
+        server.accepted[0].read_to_end(&mut Vec::new()).unwrap();
+        assert_eq!(server.finding(Doing::Polls, |_| {}), Finding::Stuck);
+    }
+
+    #[test]
+    fn processor_time_tells_spinning_from_starving() {
+        let server = Server::new();
+        let finding = |used, starved, fruitless| {
+            let [used, starved, fruitless] = [used, starved, fruitless].map(Duration::from_millis);
+            let after = Sample { at: SECOND, used, starved, ..server.sample(Doing::Runs) };
+            judge(Symptom::Silent, &server.sample(Doing::Runs), &after, fruitless)
+        };
+        assert_eq!(finding(990, 10, 990), Finding::Spinning);
+        assert_eq!(finding(500, 500, 500), Finding::Spinning, "with `cpu = 50`");
+        assert_eq!(finding(50, 950, 50), Finding::Starved);
+        assert_eq!(finding(50, 950, 2000), Finding::Spinning);
+    }
+
+    #[test]
+    fn server_that_works_off_clients_that_gave_up_does_not_spin() {
+        let mut server = Server::new();
+        server.clients.remove(0);
+        server.accepted[0].read_to_end(&mut Vec::new()).unwrap();
+        let before = server.sample(Doing::Runs);
+        server.accepted.remove(0);
+        let after = Sample { at: SECOND, used: SECOND, ..server.sample(Doing::Runs) };
+        let finding = judge(Symptom::Silent, &before, &after, SPIN);
+        assert_eq!(finding, Finding::Full { connections: 9 });
+    }
+
+    #[test]
+    fn crowd_of_workers_gets_longer_for_its_first_answer() {
+        let server = Server::new();
+        let finding = |worker, fruitless| {
+            let (threads, before) = (vec![worker; 25], server.sample(Doing::Runs));
+            let after = Sample { at: SECOND, used: SECOND, threads, ..server.sample(Doing::Runs) };
+            judge(Symptom::Silent, &before, &after, fruitless * SECOND)
+        };
+        assert_eq!([finding(Doing::Runs, 3), finding(Doing::Locked, 3)], [Finding::Starved; 2]);
+        assert_eq!(finding(Doing::Runs, 10), Finding::Spinning);
+    }
+
+    #[test]
+    fn only_a_crowded_server_may_turn_the_health_check_away() {
+        let mut server = Server::new();
+        let finding = |server: &Server, symptom| {
+            let before = server.sample(Doing::Polls);
+            judge(symptom, &before, &server.sample(Doing::Polls), Duration::ZERO)
+        };
+        assert_eq!(finding(&server, Symptom::Closed), FULL);
+        server.accepted.truncate(2);
+        assert_eq!(finding(&server, Symptom::Unavailable), Finding::Stuck);
+    }
+}

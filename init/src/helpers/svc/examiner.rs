@@ -1,0 +1,147 @@
+//! A thread that examines services, and measures how near they are to their limits.
+//!
+//! Reading thousands of sockets takes long, so it has normal priority, and no start or kill waits for
+//! it.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::time::Duration;
+
+use kodo_api::{Limit, LimitKind};
+use kodo_node::io::{Finding, ServiceId, Symptom};
+use kodo_sys::{Result, clock};
+
+use super::cgroup::{Tree, figure};
+use super::evidence::{Sample, judge};
+use super::messages::FromSvc;
+use crate::helpers::{Index, Link};
+
+/// The shortest time between the two samples of an examination.
+const WINDOW: Duration = Duration::from_millis(250);
+/// An older sample is from before the present trouble, if the health check runs as often as usual.
+const RECENT: Duration = Duration::from_secs(4);
+/// Interval of the measurements.
+const MEASURE: Duration = Duration::from_secs(5);
+
+/// What the thread knows of a service.
+#[derive(Clone, Debug)]
+pub(super) struct Subject {
+    pub(super) name: String,
+    pub(super) cgroup: PathBuf,
+    pub(super) user: u32,
+    pub(super) open_files: u64,
+}
+
+#[derive(Debug)]
+pub(super) enum Task {
+    /// All services, by their ids.
+    Setup(Vec<Subject>),
+    Examine(ServiceId, Symptom),
+}
+
+/// Starts the thread, which sends its results to PID 1.
+pub(super) fn start(pid1: Link, tree: Tree) -> Result<Sender<Task>> {
+    let (sender, tasks) = mpsc::channel();
+    let mut examiner = Examiner { pid1, tree, subjects: Vec::new(), last: Vec::new() };
+    std::thread::Builder::new().spawn(move || examiner.serve(&tasks))?;
+    Ok(sender)
+}
+
+struct Examiner {
+    pid1: Link,
+    tree: Tree,
+    subjects: Vec<Subject>,
+    /// The newest sample of each service, and its processor time when it last served.
+    last: Vec<(ServiceId, Sample, Duration)>,
+}
+
+impl Examiner {
+    fn serve(&mut self, tasks: &Receiver<Task>) -> Result<()> {
+        let mut due = clock::boottime() + MEASURE;
+        let mut is_loaded = false;
+        loop {
+            let first = match tasks.recv_timeout(due.saturating_sub(clock::boottime())) {
+                Err(RecvTimeoutError::Disconnected) => return Ok(()),
+                first => first.ok(),
+            };
+            // Of several requests for one service, only the newest counts.
+            let mut wanted = Vec::new();
+            for task in first.into_iter().chain(tasks.try_iter()) {
+                match task {
+                    Task::Setup(subjects) => self.subjects = subjects,
+                    Task::Examine(id, symptom) => {
+                        wanted.retain(|(other, _)| *other != id);
+                        wanted.push((id, symptom));
+                    }
+                }
+            }
+            let now = clock::boottime();
+            // After the boot, and before the node is busy. A failure shows in the examination.
+            if !is_loaded && (now >= due || !wanted.is_empty()) {
+                is_loaded = true;
+                let _ = Index::of_this_kernel().load_with_dependencies("tcp_diag");
+            }
+            self.last.retain(|(_, sample, _)| now < sample.at + RECENT);
+            for (id, symptom) in wanted {
+                let message = match self.examine(id, symptom) {
+                    Ok(finding) => FromSvc::Examined(id, finding),
+                    Err(error) => {
+                        FromSvc::Trouble(format!("a service cannot be examined: {error}"))
+                    }
+                };
+                self.pid1.send(&message)?;
+            }
+            if now >= due {
+                due = now + MEASURE;
+                self.pid1.send(&FromSvc::Limits(self.limits()))?;
+            }
+        }
+    }
+
+    fn examine(&mut self, id: ServiceId, symptom: Symptom) -> Result<Finding> {
+        let subject = self.subjects.get(usize::from(id.0)).ok_or(std::io::ErrorKind::NotFound)?;
+        let sample = || Sample::take(&subject.cgroup, &self.tree.checks(), subject.user);
+        let last = self.last.iter().position(|(other, ..)| *other == id);
+        let (before, served) = match last.map(|at| self.last.swap_remove(at)) {
+            Some((_, sample, served)) => (sample, served),
+            None => {
+                let first = sample()?;
+                let used = first.used;
+                (first, used)
+            }
+        };
+        clock::sleep((before.at + WINDOW).saturating_sub(clock::boottime()));
+        let after = sample()?;
+        let finding = judge(symptom, &before, &after, after.used.saturating_sub(served));
+        let is_fruitless = matches!(finding, Finding::Starved | Finding::Spinning);
+        let served = if is_fruitless { served } else { after.used };
+        self.last.push((id, after, served));
+        Ok(finding)
+    }
+
+    /// The use of every limit of the services that run.
+    fn limits(&self) -> Vec<Limit> {
+        let mut all = Vec::from_iter(memory(&self.tree.services(), ""));
+        for Subject { name, cgroup, open_files, .. } in &self.subjects {
+            let processes = fs::read_to_string(cgroup.join("cgroup.procs")).unwrap_or_default();
+            // The size of that directory is the number of open files.
+            let open = |pid| Some(fs::metadata(format!("/proc/{pid}/fd")).ok()?.len());
+            let Some(open) = processes.lines().filter_map(open).max() else { continue };
+            all.push(Limit::new(LimitKind::OpenFiles, name, open, *open_files));
+            let pids = figure(cgroup, "pids.current", "").zip(figure(cgroup, "pids.max", ""));
+            all.extend(pids.map(|(used, most)| Limit::new(LimitKind::Processes, name, used, most)));
+            all.extend(memory(cgroup, name));
+        }
+        all
+    }
+}
+
+/// The memory of a cgroup that has a limit, without the cache that the kernel can drop.
+fn memory(cgroup: &std::path::Path, service: &str) -> Option<Limit> {
+    let most = figure(cgroup, "memory.max", "")?;
+    let cache = ["active_file", "inactive_file", "slab_reclaimable"];
+    let cache: u64 = cache.iter().filter_map(|key| figure(cgroup, "memory.stat", key)).sum();
+    let used = figure(cgroup, "memory.current", "")?.saturating_sub(cache);
+    Some(Limit::new(LimitKind::Memory, service, used, most))
+}

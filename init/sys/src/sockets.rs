@@ -1,0 +1,102 @@
+//! The kernel's TCP sockets, by sock_diag(7). Needs the module `tcp_diag`.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use rustix::net::netlink::SOCK_DIAG;
+
+use crate::Result;
+use crate::netlink::{Route, find};
+
+const BY_FAMILY: u16 = 20;
+/// The attribute with `struct tcp_info`.
+const INFO: u16 = 2;
+/// Bytes of `struct inet_diag_msg`, and of the `inet_diag_sockid` in it.
+const MESSAGE: usize = 72;
+const ID: usize = 48;
+
+/// The state of a socket, as far as it tells what its program did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// It listens.
+    Listening,
+    /// Neither side has closed it.
+    Open,
+    /// Only the other side has closed it.
+    PeerClosed,
+    /// This side has closed it.
+    Closed,
+}
+
+/// One TCP socket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Socket {
+    /// Unique since the boot.
+    pub cookie: u64,
+    /// Its own address and port. A mapped IPv4 address is given as IPv4.
+    pub local: SocketAddr,
+    /// Its state.
+    pub state: State,
+    /// The user whose program has it open. `None` before it is accepted, and after it is closed.
+    pub user: Option<u32>,
+    /// Bytes that the program has written to it.
+    pub written: u64,
+    /// Those that the other side has not acknowledged.
+    pub unsent: u32,
+    /// Bytes that have arrived and were not read.
+    pub unread: u32,
+}
+
+fn parse(message: &[u8]) -> Option<Socket> {
+    let word = |at: usize| Some(u32::from_ne_bytes(*message.get(at..)?.first_chunk()?));
+    let address = match i32::from(*message.first()?) {
+        libc::AF_INET => IpAddr::from(*message.get(8..)?.first_chunk::<4>()?),
+        _ => IpAddr::from(*message.get(8..)?.first_chunk::<16>()?).to_canonical(),
+    };
+    let state = match *message.get(1)? {
+        10 => State::Listening,
+        1 => State::Open,
+        8 => State::PeerClosed,
+        _ => State::Closed,
+    };
+    // `tcpi_bytes_acked`. A socket in TIME_WAIT has no such figures.
+    let acked = find(message.get(MESSAGE..)?, INFO).and_then(|it| it.get(120..)?.first_chunk());
+    // A FIN counts as one byte.
+    let [theirs, ours] = [State::PeerClosed, State::Closed].map(|it| u8::from(state == it));
+    let unsent = word(60)?;
+    let written = acked.map_or(0, |it| u64::from_ne_bytes(*it) + u64::from(unsent));
+    Some(Socket {
+        cookie: u64::from(word(44)?) | u64::from(word(48)?) << 32,
+        local: SocketAddr::new(address, u16::from_be_bytes(*message.get(4..)?.first_chunk()?)),
+        state,
+        user: (word(68)? != 0).then_some(word(64)?),
+        written: written.saturating_sub(ours.into()),
+        unsent,
+        unread: word(56)?.saturating_sub(theirs.into()),
+    })
+}
+
+fn dump(states: u32, patience: Duration, mut each: impl FnMut(Socket)) -> Result<()> {
+    let mut socket = Route::of(Some(SOCK_DIAG), patience)?;
+    for family in [libc::AF_INET, libc::AF_INET6] {
+        let [family, tcp] = [family, libc::IPPROTO_TCP].map(|it| it.to_le_bytes()[0]);
+        let head = [family, tcp, 1 << (INFO - 1), 0];
+        let request = [&head[..], &states.to_ne_bytes(), &[0; ID]].concat();
+        socket.dump(BY_FAMILY, &request, |it| parse(it).into_iter().for_each(&mut each))?;
+    }
+    Ok(())
+}
+
+const LISTEN: u32 = 1 << 10;
+
+/// Calls `each` for every listening socket.
+pub fn listeners(patience: Duration, each: impl FnMut(Socket)) -> Result<()> {
+    dump(LISTEN, patience, each)
+}
+
+/// Calls `each` for every connection whose handshake is complete.
+pub fn connections(patience: Duration, each: impl FnMut(Socket)) -> Result<()> {
+    const HANDSHAKE: u32 = 1 << 2 | 1 << 3;
+    const CLOSE: u32 = 1 << 7;
+    dump(0xfff & !(LISTEN | HANDSHAKE | CLOSE), patience, each)
+}

@@ -1,0 +1,113 @@
+//! What the threads of a cgroup are doing at this moment, from `/proc`.
+
+use std::fs;
+use std::path::Path;
+
+/// `PF_EXITING`, among the flags of a thread.
+const EXITING: u32 = 4;
+const ENDLESS: [i64; 5] =
+    [libc::SYS_flock, libc::SYS_pause, libc::SYS_rt_sigsuspend, libc::SYS_wait4, libc::SYS_waitid];
+const ON_DESCRIPTORS: [i64; 17] = [
+    libc::SYS_epoll_wait,
+    libc::SYS_epoll_pwait,
+    libc::SYS_epoll_pwait2,
+    libc::SYS_poll,
+    libc::SYS_ppoll,
+    libc::SYS_select,
+    libc::SYS_pselect6,
+    libc::SYS_io_uring_enter,
+    libc::SYS_read,
+    libc::SYS_readv,
+    libc::SYS_recvfrom,
+    libc::SYS_recvmsg,
+    libc::SYS_write,
+    libc::SYS_writev,
+    libc::SYS_sendto,
+    libc::SYS_sendmsg,
+    libc::SYS_sendfile,
+];
+
+/// What a thread does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Doing {
+    /// It runs, or waits for a processor.
+    Runs,
+    /// It is ending, and never runs its program again.
+    Exits,
+    /// A signal or a debugger has stopped it.
+    Stopped,
+    /// It waits in the kernel, where no signal wakes it.
+    Blocked,
+    /// It waits for data on a descriptor, or for room in one.
+    Polls,
+    /// It waits for a lock, a child or a signal, without a time limit.
+    Locked,
+    /// It waits for something else, such as a timer.
+    Sleeps,
+}
+
+/// All threads of the cgroup in this directory.
+#[must_use]
+pub fn of(cgroup: &Path) -> Vec<Doing> {
+    let threads = fs::read_to_string(cgroup.join("cgroup.threads")).unwrap_or_default();
+    // A thread may end meanwhile.
+    threads.lines().filter_map(doing).collect()
+}
+
+fn doing(thread: &str) -> Option<Doing> {
+    let read = |name: &str| fs::read_to_string(format!("/proc/{thread}/task/{thread}/{name}")).ok();
+    let stat = read("stat")?;
+    let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace();
+    let (state, flags) = (fields.next()?, fields.nth(5)?.parse::<u32>().ok()?);
+    Some(match state {
+        _ if flags & EXITING != 0 => Doing::Exits,
+        "R" => Doing::Runs,
+        "T" | "t" => Doing::Stopped,
+        "D" => Doing::Blocked,
+        _ => waiting_in(&read("syscall").unwrap_or_default()),
+    })
+}
+
+/// Reads a system call's number and arguments, see proc_pid_syscall(5).
+fn waiting_in(call: &str) -> Doing {
+    let mut words = call.split_ascii_whitespace();
+    match words.next().and_then(|number| number.parse().ok()) {
+        Some(libc::SYS_futex) if words.nth(3) == Some("0x0") => Doing::Locked,
+        Some(call) if ENDLESS.contains(&call) => Doing::Locked,
+        Some(call) if ON_DESCRIPTORS.contains(&call) => Doing::Polls,
+        _ => Doing::Sleeps,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+    use std::sync::{Arc, Mutex, mpsc};
+    use std::time::{Duration, Instant};
+
+    use super::*;
+
+    /// Waits until a thread with this work is seen doing that.
+    fn shows(expected: Doing, work: impl FnOnce() + Send + 'static) {
+        let (tell, told) = mpsc::channel();
+        std::thread::spawn(move || {
+            tell.send(rustix::thread::gettid().as_raw_nonzero().to_string()).unwrap();
+            work();
+        });
+        let (thread, end) = (told.recv().unwrap(), Instant::now() + Duration::from_secs(10));
+        while doing(&thread) != Some(expected) {
+            assert!(Instant::now() < end, "{:?}, not {expected:?}", doing(&thread));
+            std::thread::yield_now();
+        }
+    }
+
+    #[test]
+    fn waiting_for_a_lock_differs_from_waiting_for_data_or_time() {
+        let lock = Arc::new(Mutex::new(()));
+        let (other, _held) = (Arc::clone(&lock), lock.lock());
+        shows(Doing::Locked, move || drop(other.lock()));
+        let (mut reader, _writer) = std::io::pipe().unwrap();
+        shows(Doing::Polls, move || drop(reader.read(&mut [0])));
+        shows(Doing::Sleeps, || std::thread::park_timeout(Duration::from_secs(20)));
+    }
+}

@@ -1,0 +1,90 @@
+//! What a site has beside its cluster, for scenarios under load: a client with curl, and a receiver
+//! of alerts.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use rustix::net::sockopt::{Timeout, set_socket_timeout};
+use serde_json::Value;
+
+use crate::hosts::Host;
+use crate::story::{Story, TOKEN};
+use crate::traffic::Running;
+
+/// Adds the receiver to an example's cluster file.
+pub const WEBHOOK: (&str, &str) = (
+    "\n[watchdog]",
+    concat!(
+        "\n[[webhook]]\nurl_file = \"",
+        env!("CARGO_MANIFEST_DIR"),
+        "/src/webhook.url\"\n\n[watchdog]"
+    ),
+);
+
+/// curl, with its options for the lab and further words.
+pub fn curl(words: &str) -> Command {
+    let mut curl = Command::new("curl");
+    curl.args(["-qfsSk", "--noproxy", "*"]).args(words.split(' '));
+    curl
+}
+
+/// The host 192.168.0.5, which receives the webhook.
+#[derive(Debug)]
+pub struct Monitor {
+    alerts: Arc<Mutex<Vec<Value>>>,
+    _server: Running,
+    host: Host,
+}
+
+fn body(mut stream: &TcpStream) -> Option<Value> {
+    stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
+    let mut reader = BufReader::new(stream);
+    let head = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+    let length = |line: String| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok();
+    let length = head.filter_map(length).last()?;
+    let alert = serde_json::from_reader(reader.take(length)).ok()?;
+    stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").ok().map(|()| alert)
+}
+
+impl Monitor {
+    /// Connects the host to the first LAN.
+    pub fn join(story: &Story) -> Monitor {
+        let host = Host::join(&story.lab, "lan", "monitor", &["192.168.0.5/24"]);
+        let listener = host.enter(|| TcpListener::bind("0.0.0.0:80")).expect("a free port");
+        let tick = Some(Duration::from_millis(100));
+        set_socket_timeout(&listener, Timeout::Recv, tick).expect("a timeout");
+        let alerts = Arc::new(Mutex::new(Vec::<Value>::new()));
+        let shared = Arc::clone(&alerts);
+        let server = Running::on(&host, move || {
+            let alert = listener.accept().ok().and_then(|(stream, _)| body(&stream));
+            let mut all = shared.lock().expect("no panic");
+            // An alert whose acknowledgement was late comes again.
+            let alert = alert.filter(|new| all.iter().all(|old| old["id"] != new["id"]));
+            all.extend(alert);
+        });
+        Monitor { alerts, _server: server, host }
+    }
+
+    /// The kinds of all alerts so far that are warnings or critical.
+    pub fn problems(&self) -> Vec<String> {
+        let all = self.alerts.lock().expect("no panic");
+        let problems = all.iter().filter(|alert| alert["severity"] != "info");
+        problems.map(|alert| alert["kind"].as_str().expect("a kind").to_owned()).collect()
+    }
+
+    /// The values of some series in the metrics of a node of the examples.
+    pub fn metrics<const N: usize>(&self, node: &str, series: [&str; N]) -> [f64; N] {
+        let last = if node == "node1" { 18 } else { 19 };
+        let words =
+            format!("-m30 --retry 3 --oauth2-bearer {TOKEN} http://192.168.0.{last}:5580/metrics");
+        let text = String::from_utf8(self.host.run(&mut curl(&words)).stdout).expect("text");
+        series.map(|name| {
+            let value =
+                text.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+            value.unwrap_or_else(|| panic!("no {name} in\n{text}"))
+        })
+    }
+}

@@ -1,0 +1,52 @@
+//! A node's own load must not delay its heartbeats.
+
+use std::time::{Duration, Instant};
+
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::load::Requests;
+use kodo_tests_lab::{Cluster, PAIR, Story};
+
+const SOON: Duration = Duration::from_secs(90);
+/// On a slow host this is more than an emulated node can answer.
+const RATE: u32 = 200;
+/// The times for real machines, and a hot standby. There is no serial link: at these times, emulating
+/// it byte by byte takes the processor time of the host that the nodes need.
+const PROMPT: Cluster = PAIR.with(&[
+    ("profile = \"lab\"", "profile = \"prompt\""),
+    ("kind = \"builtin\"", "mode = \"everywhere\"\nkind = \"builtin\""),
+    ("[[node.serial]]\ndevice", "# device"),
+    ("baud =", "# baud ="),
+]);
+
+#[test]
+#[ignore = "long"]
+fn prompt_pair_under_load_stays_put_while_its_standby_boots() {
+    if let Some(reason) = hosts::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    let story = Story::dark_on(PROMPT, |options| {
+        (options.memory_mb, options.probe.every) = (256, Duration::from_millis(500));
+    });
+    let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
+    let story = story.up();
+    let (active, standby) = story.roles(SOON);
+    let (began, before) = (Instant::now(), story.now());
+    let requests = Requests::start(&client, (story.vip(), 80).into(), RATE);
+    for _ in 0..10 {
+        let off = story.now();
+        story.lab.power_off(&standby).expect("power");
+        story.says(&active, "is dead", off, SOON);
+        story.lab.power_on(&standby).expect("power");
+        story.says(&standby, "web: started", off, SOON);
+        story.says(&standby, "modules loaded", off, SOON);
+    }
+    story.watch(Duration::from_secs(300));
+    println!("answered and unanswered requests: {:?}", requests.counts(began));
+    drop(requests);
+    story.settled();
+    for text in ["www: stopping", "www: starting", "killed"] {
+        assert!(!story.nodes().iter().any(|node| story.said(node, text, before)), "{text}");
+    }
+    assert!(!story.said(&standby, "is dead", before));
+    story.measured();
+}

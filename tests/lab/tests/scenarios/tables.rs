@@ -1,0 +1,208 @@
+//! A connection table of real size, and a proxy beside its balancers.
+
+use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
+use std::time::{Duration, Instant};
+
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::load::{Flood, Packet};
+use kodo_tests_lab::site::{Monitor, WEBHOOK};
+use kodo_tests_lab::traffic::{Echo, Page, clock, connect, echo_server, line, web_server};
+use kodo_tests_lab::{Cluster, DIRECTORS, Desk, Story, named};
+
+const SOON: Duration = Duration::from_secs(60);
+const LONG: Duration = Duration::from_secs(400);
+const GROUP: &str = "director";
+const ECHO: u16 = 7000;
+const FLOWS: u16 = 7001;
+const PROXY: u16 = 8080;
+/// Packets a second that an emulated pair handles.
+const RATE: u32 = 3000;
+
+const WORDS: [(&str, &str); 3] = [
+    WEBHOOK,
+    ("port = 21\nprotocol = \"ftp\"", "port = 7000"),
+    (
+        "[[group]]",
+        r#"[balancing]
+udp_timeout = "1h"
+
+[[balancer]]
+name = "flows"
+vip = "outside"
+port = 7001
+protocol = "udp"
+server = [{ address = "10.1.0.21" }]
+probe = { kind = "none" }
+
+[[proxy]]
+name = "site"
+vip = "outside"
+port = 8080
+route = [{ server = [{ address = "10.1.0.21:80", weight = 1 }, { address = "10.1.0.22:80", weight = 0 }] }]
+
+[[group]]"#,
+    ),
+];
+const CLUSTER: Cluster = DIRECTORS.with(&WORDS);
+
+fn vip(port: u16) -> SocketAddrV4 {
+    SocketAddrV4::new(Ipv4Addr::new(192, 168, 0, 33), port)
+}
+
+/// Runs a scenario on a pair with this much memory. It gets the client, and a way to end all servers.
+fn with_pair(memory_mb: u32, scenario: impl FnOnce(&Story, &Host, &Monitor, &mut dyn FnMut())) {
+    if let Some(reason) = hosts::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    let story = Story::sized(CLUSTER.serving(&[]), memory_mb);
+    let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
+    let hosts = [("a", "10.1.0.21/24"), ("b", "10.1.0.22/24")].map(|(name, address)| {
+        let host = Host::join(&story.lab, "lan2", name, &[address]);
+        host.ip("route add default via 10.1.0.1");
+        (name, host)
+    });
+    let _sink = hosts[0].1.enter(|| UdpSocket::bind(("0.0.0.0", FLOWS))).expect("a free port");
+    let start = |(name, host): &(&'static str, Host)| {
+        [echo_server(host, ECHO, name), web_server(host, 80, name)]
+    };
+    let mut servers = Vec::from(hosts.each_ref().map(start));
+    let monitor = Monitor::join(&story);
+    let story = story.up();
+    scenario(&story, &client, &monitor, &mut || servers.clear());
+    story.end();
+}
+
+/// The connections that a node has, once it reports the table as complete.
+fn known(story: &Story, node: &str, least: u64) -> u64 {
+    story.status(node, &format!("{least} connections"), LONG, |status| {
+        let table = &named(&status["nodes"], node)?["table"];
+        table["connections"].as_u64().filter(|it| *it >= least && table["complete"] == true)
+    })
+}
+
+/// Moves the group with connections that were opened just before, which the kernel has not sent yet.
+fn move_keeps_all(story: &Story, client: &Host, [from, to]: [&str; 2], old: &mut [Echo]) {
+    let mut download = client.enter(|| connect(vip(PROXY).into())).expect("a connection");
+    Page::get(&mut download, "/clock", "").expect("the beginning");
+    story.simulate(&format!("--move {GROUP}={to}"));
+    let (mut new, before) = (Echo::open(client, vip(ECHO).into(), 20), story.now());
+    // Sorted, so that taking the servers in turn again cannot look like survival.
+    new.sort_by(|one, other| one.server.cmp(&other.server));
+    story.admin(from).move_group(GROUP, to).expect("accepted");
+    story.says(to, &format!("{GROUP}: started"), before, SOON);
+    assert_eq!([Echo::working(&mut new), Echo::working(old)], [20, old.len()], "on {to}");
+    drop(Echo::open(client, vip(ECHO).into(), 2));
+    let after = clock() + 1000;
+    while line(&mut download).expect("the proxy's download goes on").parse().unwrap_or(0) < after {}
+    story.settled();
+}
+
+/// Reboots the standby. Returns the time from the start of its program until it has the table.
+fn reboot_standby(story: &Story) -> Duration {
+    story.simulate("--fail node2");
+    let before = story.now();
+    story.lab.power_off("node2").expect("power");
+    story.says("node1", "node2 is dead", before, SOON);
+    story.simulate("--join node2");
+    story.lab.power_on("node2").expect("power");
+    story.says("node2", "crossover: carrier", before, SOON);
+    let began = Instant::now();
+    story.says("node2", "the connection table is here", before, LONG);
+    let took = began.elapsed();
+    assert!(!story.said("node2", "joining without", before));
+    story.settled();
+    took
+}
+
+#[test]
+#[ignore = "long"]
+fn half_a_million_entries_survive_moves_and_reach_a_rebooted_standby() {
+    with_pair(768, |story, client, monitor, _| {
+        let mut old = Echo::open(client, vip(ECHO).into(), 100);
+        old.sort_by(|one, other| one.server.cmp(&other.server));
+        // For five seconds after a takeover, the active node adopts unknown connections.
+        story.watch(Duration::from_secs(6));
+        let before = story.now();
+        // More than it can handle.
+        Flood::new(client, vip(ECHO), Packet::Ack).send(150_000, 2 * RATE);
+        assert!(!story.said("node1", "lease expired", before));
+        for node in story.nodes() {
+            let [entries] =
+                monitor.metrics(&node, ["kodo_limit_used{limit=\"ipvs-table\",service=\"\"}"]);
+            println!("{node} has {entries} entries after 150,000 lone ACKs");
+            assert!(entries < 200.0);
+        }
+        let mut flows = Flood::new(client, vip(FLOWS), Packet::Udp);
+        for size in [50_000, 500_000] {
+            while let missing @ 1.. = u64::saturating_sub(size, known(story, "node1", 0)) {
+                flows.send(missing.clamp(1000, 50_000).try_into().expect("few"), RATE);
+            }
+            let took = reboot_standby(story);
+            let counts = [known(story, "node1", size), known(story, "node2", 0)];
+            println!("{counts:?} entries; the standby had them after {took:?}");
+            assert_eq!(counts[0], counts[1]);
+        }
+        move_keeps_all(story, client, ["node1", "node2"], &mut old);
+        move_keeps_all(story, client, ["node2", "node1"], &mut old);
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn full_table_refuses_new_clients_and_keeps_the_others() {
+    with_pair(224, |story, client, monitor, _| {
+        let mut old = Echo::open(client, vip(ECHO).into(), 10);
+        let series = ["kodo_limit", "kodo_limit_used"]
+            .map(|it| format!("{it}{{limit=\"ipvs-table\",service=\"\"}}"));
+        let table = || monitor.metrics("node1", series.each_ref().map(String::as_str));
+        let mut flows = Flood::new(client, vip(FLOWS), Packet::Udp);
+        while let [limit, used] = table()
+            && used < limit
+        {
+            flows.send(10_000, RATE);
+        }
+        flows.send(30_000, RATE);
+        let [limit, used] = table();
+        assert!(used < limit + 3.0 * f64::from(RATE), "{used} of {limit}");
+        assert!(story.kodo(&["status"]).text.contains("entries of the connection table"));
+        assert!(client.enter(|| connect(vip(ECHO).into())).is_err());
+        assert_eq!(Echo::working(&mut old), 10);
+    });
+}
+
+#[test]
+fn proxy_beside_balancers_is_moved_drained_and_loses_its_servers() {
+    with_pair(256, |story, client, monitor, end_servers| {
+        move_keeps_all(story, client, ["node1", "node2"], &mut []);
+
+        let desk = Desk::new("tables", CLUSTER);
+        let apply = |old: &'static str, new: &'static str| {
+            let file = desk.file([&WORDS[..], &[(old, new)]].concat().leak(), "");
+            (Desk::kodo(story, &["apply", "--yes"], &file), file)
+        };
+        let (typo, _) = apply("10.1.0.21:80\", weight = 1", "10.1.0.12:81\", weight = 1");
+        assert!(typo.code == 1 && typo.text.contains("no server of the route site.1"));
+
+        let mut download = client.enter(|| connect(vip(PROXY).into())).expect("a connection");
+        Page::get(&mut download, "/clock", "").expect("the beginning");
+        let swapped = "weight = 0 }, { address = \"10.1.0.22:80\", weight = 1";
+        let (done, file) = apply("weight = 1 }, { address = \"10.1.0.22:80\", weight = 0", swapped);
+        assert_eq!(done.code, 0);
+        assert_eq!(Page::fetch(client, vip(PROXY).into(), "/", "").expect("a page").body, "b");
+        story.goes_on_with(&file);
+        story.status("node2", "the old worker's connection", SOON, |status| {
+            let drained = &named(&status["balancers"], "site.1")?["servers"][0];
+            (drained["state"] == "drained" && drained["connections"] == 1).then_some(())
+        });
+
+        assert_eq!(monitor.problems(), [""; 0]);
+        let before = story.now();
+        end_servers();
+        for kind in ["balancer web", "proxy site.1"] {
+            story.says("node2", &format!("{kind} has no server"), before, SOON);
+        }
+        story.waits("a critical alert", SOON, |_| {
+            monitor.problems().contains(&"no-server".into()).then_some(())
+        });
+    });
+}
