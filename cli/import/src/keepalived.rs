@@ -159,6 +159,26 @@ fn name(draft: &mut Draft, views: &mut [View]) -> Result<(), Fault> {
     Ok(())
 }
 
+/// Converts `lvs_timeouts tcp SECONDS tcpfin SECONDS udp SECONDS`, in which each part is optional.
+fn timeouts(draft: &mut Draft, line: &Statement) {
+    let seconds = |(word, key)| {
+        let at = [1, 3, 5].into_iter().find(|at| line.word(*at) == word)?;
+        // With 0, the kernel's own time stays.
+        let seconds = line.word(at + 1).parse::<u32>().ok().filter(|it| *it > 0)?;
+        Some((key, format!("\"{seconds}s\"")))
+    };
+    let names = [("tcp", "tcp_timeout"), ("tcpfin", "tcp_fin_timeout"), ("udp", "udp_timeout")];
+    let keys: Vec<_> = names.into_iter().filter_map(seconds).collect();
+    let (place, was, header) = (line.place.clone(), shown(line), "[balancing]");
+    // Each node's file has the line.
+    match draft.tables.iter().find(|it| it.header == header) {
+        Some(known) if known.keys == keys => {}
+        Some(_) => draft.dropped(&place, &was, "another file has other timeouts"),
+        None if keys.is_empty() => draft.dropped(&place, &was, "it names no time in seconds"),
+        None => draft.table(super::draft::Table { place, was, header, keys, groups: Vec::new() }),
+    }
+}
+
 /// Reports a block or line outside of the instances.
 fn foreign(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
     match block.word(0) {
@@ -168,7 +188,13 @@ fn foreign(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
         "global_defs" => {
             let mut rest = block.clone();
             let inside = rest.block.get_or_insert_default();
-            inside.retain(|line| line.word(0) != "router_id");
+            inside.retain(|line| match line.word(0) {
+                "lvs_timeouts" => {
+                    timeouts(draft, line);
+                    false
+                }
+                other => other != "router_id",
+            });
             if !inside.is_empty() {
                 let why = "not imported; for alerts add `[[mail]]` or `[[snmp.trap]]` (docs/monitoring.md)";
                 draft.note(&block.place, &shown(&rest), why);

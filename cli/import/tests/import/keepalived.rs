@@ -160,6 +160,14 @@ fn a_takeover_is_no_quicker_than_three_missed_adverts() {
 }
 
 #[test]
+fn lvs_timeouts_are_kept() {
+    let conf = "global_defs {\n lvs_timeouts tcp 7200 udp 10\n}\n".to_owned() + &instance("");
+    let text = text_of(&[("k.conf", &conf), ("l.conf", &conf)]);
+    has(&text, &["[balancing]", "tcp_timeout = \"7200s\"\nudp_timeout = \"10s\"\n"]);
+    lacks(&text, &["[[mail]]"]);
+}
+
+#[test]
 fn a_router_id_names_a_machine_and_says_whose_it_is() {
     let conf = "global_defs {\n router_id LVS_DEVEL\n}\n".to_owned() + &instance("");
     has(
