@@ -68,6 +68,7 @@ enum Work {
 const SIMULATION: &str = "tests/sim scenarios";
 const MODEL: &str = "tests/model quick";
 const LAB: &str = "tests/lab scenarios";
+const SOAK: &str = "tests/lab soak";
 
 const LINTS: &str = "clippy --quiet --locked --workspace --all-targets -- -D warnings";
 /// The binaries `init` and `kodo` are documented too. `RUSTDOCFLAGS` makes warnings errors.
@@ -87,6 +88,7 @@ const PARTS: &[Part] = &[
     part("image", Needs::Machines, Work::Image),
     part("lab", Needs::Machines, Work::Program(LAB, &[ALONE])),
     part("lab-long", Needs::Hours, Work::Program(LAB, &[ALONE, "--ignored"])),
+    part("soak", Needs::Hours, Work::Program(SOAK, &["--ignored"])),
     part("seeds", Needs::Hours, Work::Xtask("sim --seeds 1000")),
     part("canaries", Needs::Hours, Work::Xtask("sim --canaries")),
     part("deep-model", Needs::Hours, Work::Xtask("model --deep")),
@@ -221,7 +223,7 @@ impl Part {
                 let all = all()?;
                 meanwhile();
                 for binary in all {
-                    if ![SIMULATION, MODEL, LAB].contains(&binary.name.as_str()) {
+                    if ![SIMULATION, MODEL, LAB, SOAK].contains(&binary.name.as_str()) {
                         passed &= binary.run(&[], Show::Program, tally)?;
                     }
                 }

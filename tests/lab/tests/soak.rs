@@ -1,0 +1,222 @@
+//! One pair with balancer, proxy, TLS and alerts goes through seeded faults, applies and moves under
+//! load. Clients and the webhook judge it. `KODO_SEED` chooses another sequence.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::{Duration, Instant};
+
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::load::Requests;
+use kodo_tests_lab::site::{Monitor, WEBHOOK, curl};
+use kodo_tests_lab::traffic::{Echo, Running, echo_server, web_server};
+use kodo_tests_lab::{DIRECTORS, Desk, Story, Variant};
+
+const LENGTH: Duration = Duration::from_secs(15 * 60);
+const SOON: Duration = Duration::from_secs(60);
+const GROUP: &str = "director";
+const VIP: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 33);
+/// S of `kodo explain timing` under emulation, and a client's repeated SYN.
+const START: Duration = Duration::from_millis(1500);
+/// A longer time without an answer is an outage.
+const PAUSE: Duration = Duration::from_secs(1);
+/// Longer than a node collects the events of one alert.
+const ALERTS: Duration = Duration::from_secs(12);
+/// The connection table has its final size after this time, and the memory is measured.
+const WARM: Duration = Duration::from_secs(240);
+/// Bytes by which the free memory varies with logs and caches.
+const SLACK: f64 = 8e6;
+
+const PROXIES: &str = r#"[[proxy]]
+name = "plain"
+vip = "outside"
+port = 8080
+route = [{ server = [{ address = "10.1.0.21:80" }, { address = "10.1.0.22:80" }] }]
+
+[[proxy]]
+name = "secure"
+vip = "outside"
+certificates = ["CERTIFICATE"]
+set_response_headers = { X-Version = "0" }
+route = [{ server = [{ address = "10.1.0.21:80" }, { address = "10.1.0.22:80" }] }]
+
+[[group]]"#;
+
+fn seed() -> u64 {
+    std::env::var("KODO_SEED").map_or(1, |it| it.parse().expect("a number"))
+}
+
+/// The cluster file in a version. Each has another header, and every second one another weight.
+fn words(version: usize) -> Variant {
+    let certificate = format!("{}/soak-{}.pem", env!("CARGO_TARGET_TMPDIR"), seed());
+    if version == 0 {
+        let made = rcgen::generate_simple_self_signed(["lab.test".to_owned()]).expect("a key");
+        std::fs::write(&certificate, made.cert.pem() + &made.signing_key.serialize_pem())
+            .expect("written");
+    }
+    let proxies =
+        PROXIES.replace("CERTIFICATE", &certificate).replace("\"0\"", &format!("\"{version}\""));
+    let weight = ("weight = 2", ["weight = 2", "weight = 1"][version % 2]);
+    let echo = ("port = 21\nprotocol = \"ftp\"", "port = 7000");
+    vec![WEBHOOK, echo, weight, ("[[group]]", proxies.leak())].leak()
+}
+
+/// The first figure after a label in the output of `kodo explain timing`.
+fn explained(text: &str, label: &str) -> Duration {
+    let line = text.lines().find_map(|line| line.trim_start().strip_prefix(label));
+    let figure = line.and_then(|it| it.split_whitespace().next()).expect("the label");
+    let number = figure.trim_end_matches(['m', 's']).parse::<f64>().expect("a number");
+    Duration::from_secs_f64(if figure.ends_with("ms") { number / 1000.0 } else { number })
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Move,
+    Apply,
+    /// Always of node2, so that the other one runs long enough to show a leak.
+    PowerLoss,
+    ProxyCrash,
+    CrossoverCut,
+    ServerLoss,
+}
+
+struct Soak<'s> {
+    story: &'s Story,
+    client: &'s Host,
+    monitor: &'s Monitor,
+    desk: Desk,
+    version: usize,
+    failover: Duration,
+}
+
+impl Soak<'_> {
+    fn healthy(&self) {
+        for node in self.story.nodes() {
+            self.story
+                .status(&node, "health", SOON, |it| (it["health"] == "healthy").then_some(()));
+        }
+    }
+
+    fn active(&self) -> String {
+        let holder = |it: &serde_json::Value| {
+            Some(kodo_tests_lab::named(&it["groups"], GROUP)?["holder"].as_str()?.to_owned())
+        };
+        self.story.status("node1", "the active node", SOON, holder)
+    }
+
+    /// Takes a step. Returns the longest outage that it may cause, and whether it is a fault.
+    fn take(&mut self, step: Step) -> (Duration, bool) {
+        let (story, active, alerts) = (self.story, self.active(), self.monitor.problems().len());
+        let (standby, before) = (story.other(&active), story.now());
+        let alerted = || {
+            story.waits("an alert", SOON, |_| {
+                (self.monitor.problems().len() > alerts).then_some(())
+            });
+        };
+        match step {
+            Step::Move | Step::Apply => {
+                let mut open = Echo::open(self.client, (VIP, 7000).into(), 20);
+                if let Step::Move = step {
+                    assert_eq!(story.kodo(&["move", GROUP, &standby, "--once"]).code, 0);
+                    story.says(&standby, &format!("{GROUP}: started"), before, SOON);
+                } else {
+                    self.version += 1;
+                    let file = self.desk.file(words(self.version), "");
+                    assert_eq!(Desk::kodo(story, &["apply", "--yes"], &file).code, 0);
+                    let head = self.client.run(&mut curl(&format!("-m9 -i https://{VIP}/"))).stdout;
+                    let version = format!("x-version: {}\r", self.version);
+                    assert!(String::from_utf8_lossy(&head).contains(&version), "an old route");
+                }
+                assert_eq!(Echo::working(&mut open), open.len());
+                return (PAUSE, false);
+            }
+            Step::PowerLoss => {
+                story.lab.power_off("node2").expect("power");
+                alerted();
+                story.lab.power_on("node2").expect("power");
+                return (if active == "node2" { self.failover + START } else { PAUSE }, true);
+            }
+            Step::ProxyCrash => {
+                story.drill(&active, "service-kill");
+                story.says(&standby, "failover alert was accepted", before, SOON);
+                assert_eq!(story.kodo(&["cleanup", &format!("{GROUP}-proxy")]).code, 0);
+                assert_eq!(story.kodo(&["cleanup", GROUP]).code, 0);
+                return (self.failover + START, true);
+            }
+            Step::CrossoverCut | Step::ServerLoss => {
+                let cable = if let Step::ServerLoss = step { "lan2-b" } else { "crossover" };
+                story.cut(&[cable]);
+                alerted();
+                story.watch(ALERTS);
+                story.heal(&[cable]);
+            }
+        }
+        (PAUSE, true)
+    }
+}
+
+#[test]
+#[ignore = "a part of its own"]
+fn pair_under_load_has_outages_and_alerts_only_for_its_faults() {
+    if let Some(reason) = hosts::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    let seed = seed();
+    let cluster = DIRECTORS.with(words(0)).serving(&[]);
+    let story = Story::sized(cluster, 384);
+    let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
+    let _servers = [("a", "10.1.0.21/24"), ("b", "10.1.0.22/24")].map(|(name, address)| {
+        let host = Host::join(&story.lab, "lan2", name, &[address]);
+        host.ip("route add default via 10.1.0.1");
+        (web_server(&host, 80, name), echo_server(&host, 7000, name), host)
+    });
+    let monitor = Monitor::join(&story);
+    let story = story.up();
+    let failover =
+        explained(&story.kodo(&["explain", "timing", story.cluster_file()]).text, "failover ");
+    let desk = Desk::new(&format!("soak-{seed}"), cluster);
+    let mut soak =
+        Soak { story: &story, client: &client, monitor: &monitor, desk, version: 0, failover };
+    let load = [(80, 40), (8080, 5)]
+        .map(|(port, rate)| Requests::start(&client, SocketAddr::from((VIP, port)), rate));
+    let _tls = Running::on(&client, || {
+        drop(curl(&format!("-m3 --rate 2/s https://{VIP}/?[1-8]")).output());
+    });
+    story.watch(ALERTS);
+
+    let free = || monitor.metrics("node1", ["kodo_memory_available_bytes"])[0];
+    let (began, mut random, mut free_when_warm) =
+        (Instant::now(), fastrand::Rng::with_seed(seed), None);
+    let (mut steps, mut previous, mut broken) = (Vec::new(), Duration::ZERO, Vec::new());
+    while began.elapsed() < LENGTH {
+        if steps.is_empty() {
+            use Step::{Apply, CrossoverCut, Move, PowerLoss, ProxyCrash, ServerLoss};
+            steps = vec![Move, Move, Apply, Apply, PowerLoss, ProxyCrash, CrossoverCut, ServerLoss];
+            random.shuffle(&mut steps);
+        }
+        let (step, since, alerts) = (steps.remove(0), Instant::now(), monitor.problems().len());
+        let (allowed, is_fault) = soak.take(step);
+        soak.healthy();
+        story.watch(ALERTS);
+        let gaps = load.each_ref().map(|it| it.longest_gap(since));
+        let (counts, alerts) =
+            (load.each_ref().map(|it| it.counts(since)), &monitor.problems()[alerts..]);
+        println!(
+            "seed {seed}, {previous:.0?}: {step:?}: gaps {gaps:.0?}, good and failed {counts:?}, {alerts:?}"
+        );
+        // The node that has lost its proxy says why, and the other one that it has taken over.
+        let expected = if let Step::ProxyCrash = step { 2 } else { usize::from(is_fault) };
+        let rules = [
+            (gaps.iter().all(|gap| *gap <= allowed), "an outage is too long"),
+            (is_fault || counts.iter().all(|(_, failed)| *failed == 0), "requests failed"),
+            (alerts.len() == expected, "too few or too many alerts"),
+        ];
+        let failed = rules.iter().filter(|(holds, _)| !holds);
+        broken.extend(failed.map(|(_, rule)| format!("{previous:.0?}, {step:?}: {rule}")));
+        previous = began.elapsed();
+        free_when_warm = free_when_warm.or_else(|| (previous >= WARM).then(free));
+    }
+    let grown = free_when_warm.expect("a measurement") - free();
+    println!("seed {seed}: node1 uses {:.1} MB more than after {WARM:?}", grown / 1e6);
+    assert!(grown < SLACK && broken.is_empty(), "{broken:#?}");
+    assert_eq!(story.two_owners(), Duration::ZERO);
+    story.measured();
+}
