@@ -172,7 +172,7 @@ impl Relay {
         for _ in 0..BATCH {
             let Ok(length) = crossover.sync.recv(&mut self.buffer) else { break };
             self.table.read(seconds(now), &self.buffer[..length]);
-            if let tag @ 1.. = table::tag(&self.buffer[..length]) {
+            if let tag @ table::FIRST_TAG.. = table::tag(&self.buffer[..length]) {
                 *self.arrived.entry(tag).or_default() += 1;
             }
         }

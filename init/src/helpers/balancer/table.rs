@@ -15,6 +15,11 @@ use super::rules::TCP;
 /// Bytes of a message's header, and of an entry before its addresses.
 const HEADER: usize = 8;
 const FIXED: usize = 24;
+/// The place of a message's tag: the upper half of its first entry's flags, which the receiving kernel
+/// ignores. It would drop a message whose header has the spare field set.
+const TAG: usize = HEADER + 4;
+/// The kernel's own messages have the flag for connection tracking there.
+pub(super) const FIRST_TAG: u16 = 2;
 /// The flags that are kept: forwarding method, no output, inactive, template.
 const FLAGS: u16 = 0x7 | 0x80 | 0x100 | TEMPLATE;
 const TEMPLATE: u16 = 0x1000;
@@ -119,9 +124,9 @@ fn mapped(address: IpAddr) -> Address {
     }
 }
 
-/// The number that [`Table::write`] gave a message. The kernel's own have 0.
+/// The number that [`Table::write`] gave a message. The kernel's own have one below [`FIRST_TAG`].
 pub(super) fn tag(message: &[u8]) -> u16 {
-    message.get(6..).and_then(<[u8]>::first_chunk).map_or(0, |it| u16::from_be_bytes(*it))
+    message.get(TAG..).and_then(<[u8]>::first_chunk).map_or(0, |it| u16::from_be_bytes(*it))
 }
 
 impl Table {
@@ -205,9 +210,9 @@ impl Table {
             }
         }
         let [high, low] = u16::try_from(message.len()).ok()?.to_be_bytes();
-        let [first, second] = tag.to_be_bytes();
-        message[..HEADER].copy_from_slice(&[0, self.id, high, low, count, 1, first, second]);
-        (count > 0).then_some(message)
+        message[..HEADER].copy_from_slice(&[0, self.id, high, low, count, 1, 0, 0]);
+        message.get_mut(TAG..TAG + 2)?.copy_from_slice(&tag.to_be_bytes());
+        Some(message)
     }
 
     fn encode(&self, out: &mut Vec<u8>, now: u32, service: Service, key: &Key, entry: &Entry) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::table::{Key, Service, Table};
+use super::table::{FIRST_TAG, Key, Service, Table};
 
 /// Datagrams in one part. They fit into a NIC's ring, and into a socket's default buffer.
 const PART: usize = 64;
@@ -57,7 +57,7 @@ impl Transfer {
             self.begin = self.end;
         }
         self.unanswered = self.unanswered.map(|tries| (tries + 1).min(TRIES));
-        (self.end, self.tag) = (self.begin, self.tag.checked_add(1).unwrap_or(1));
+        (self.end, self.tag) = (self.begin, self.tag.wrapping_add(1).max(FIRST_TAG));
         self.due = now + if is_deaf { PACE } else { AGAIN };
         let write = || table.write(super::seconds(now), &mut self.end, &selected, self.tag);
         let part: Vec<Vec<u8>> = std::iter::from_fn(write).take(PART).collect();
