@@ -70,7 +70,7 @@ impl Helper {
             ToNet::Ungate => gates.take_off(),
             ToNet::Nic(index, wire) => {
                 self.nic(index, &wire)?;
-                if wire.ports.iter().any(|port| port.balanced || port.forward) {
+                if wire.ports.iter().any(|port| port.public || port.forward) {
                     // Not every driver can.
                     let _ = wire::receive_in_threads(&mut self.route, index);
                 }

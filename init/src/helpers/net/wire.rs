@@ -56,9 +56,8 @@ pub(super) fn attach(route: &mut Route, nic: u32, wire: &WireSetup) -> Result<Op
     Ok(Some(index))
 }
 
-/// Moves a NIC's packet processing from interrupts to threads, which PID 1 preempts. Nothing else
-/// slows down packets that the kernel forwards, so they could take all of the processor. The NIC must
-/// be up.
+/// Moves a NIC's packet processing from interrupts to threads, which PID 1 preempts. Otherwise a
+/// flood takes all of the processor, at any priority of PID 1. The NIC must be up.
 pub(super) fn receive_in_threads(route: &mut Route, nic: u32) -> Result<()> {
     let name = link(route, &link::of(nic))?.name;
     std::fs::write(format!("/sys/class/net/{name}/threaded"), "1")
