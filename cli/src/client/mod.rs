@@ -269,7 +269,12 @@ impl Client {
         let mut response = match method {
             "OPTIONS" => self.agent.run(request.body(())?)?,
             "GET" => self.agent.run(request.header("Authorization", token).body(())?)?,
-            _ => self.agent.run(request.header("Authorization", token).body(body)?)?,
+            _ => {
+                let request = request.header("Authorization", token).body(body)?;
+                let limit = Some(WHOLE + api::transfer_time(body.len()));
+                self.agent
+                    .run(self.agent.configure_request(request).timeout_global(limit).build())?
+            }
         };
         let status = response.status().as_u16();
         let body = response.body_mut().with_config().limit(ANSWER);

@@ -48,6 +48,15 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+/// The time that a request gets for a body of this length, beyond its usual limit. A busy node gives
+/// transfers little of its processor.
+#[must_use]
+pub fn transfer_time(bytes: usize) -> core::time::Duration {
+    const BYTES_PER_SECOND: usize = 32 << 10;
+    const MOST_SECONDS: usize = 40;
+    core::time::Duration::from_secs((bytes / BYTES_PER_SECOND).min(MOST_SECONDS) as u64)
+}
+
 /// `GET`: the node's [`Status`].
 pub const STATUS: &str = "/v1/status";
 /// `GET`: a page of the node's [`Log`], from line `?from=N`.

@@ -137,6 +137,8 @@ impl Helper {
 
     fn write(&mut self, at: u64, signers: &[Signer], memory: Option<OwnedFd>) -> Outcome {
         let mut part = content(memory.ok_or("the request has no data")?, SEALED_PART)?;
+        // Decrypting and hashing an image must not slow the services down.
+        let _ = kodo_sys::schedule::yield_to_others();
         self.found()?.write(clock::boottime(), at, &mut part, signers)
     }
 }

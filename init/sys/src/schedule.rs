@@ -15,7 +15,7 @@ pub fn real_time(priority: u8) -> Result<()> {
 
 /// Lowers the priority of this thread, and of what it starts: others get nine tenths of the processor if they need it.
 pub fn yield_to_others() -> Result<()> {
-    rustix::process::nice(10)?;
+    rustix::process::setpriority_process(None, 10)?;
     Ok(())
 }
 

@@ -15,7 +15,7 @@ pub const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 pub const HEAD: usize = 8 * 1024;
 /// Header lines of a request.
 pub const HEADERS: usize = 32;
-/// Time to receive the body and to answer.
+/// Time to receive the body and to answer. A large body adds [`kodo_api::transfer_time`].
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 /// Bytes of a request's body: two names and some JSON.
 pub const BODY: usize = 1024;

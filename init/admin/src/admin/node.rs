@@ -131,7 +131,8 @@ impl Node {
         sealed: &[u8],
     ) -> Result<Result<Bytes, String>, NoAnswer> {
         let memory = memory(sealed).map_err(|_| NoAnswer::Busy)?;
-        match self.exchange_with(message, Some(&memory), limits::FILE_TIMEOUT).await? {
+        let limit = limits::FILE_TIMEOUT + api::transfer_time(sealed.len());
+        match self.exchange_with(message, Some(&memory), limit).await? {
             FromNode::Done { result: Err(why), .. } => Ok(Err(why)),
             FromNode::Done { .. } => content(memory).map(Ok).map_err(|_| NoAnswer::Silent),
             _ => Err(NoAnswer::Silent),
@@ -159,6 +160,7 @@ impl Node {
         limit: Duration,
     ) -> Result<FromNode, NoAnswer> {
         let memory = bytes.map(memory).transpose().map_err(|_| NoAnswer::Busy)?;
+        let limit = limit + api::transfer_time(bytes.map_or(0, <[u8]>::len));
         self.exchange_with(message, memory.as_ref(), limit).await
     }
 

@@ -210,7 +210,11 @@ async fn frame(State(app): Shared, request: Request, next: Next) -> Response {
             "send it at once; nothing was done",
         )
     };
-    let answer = timeout(limits::REQUEST_TIMEOUT, next.run(request)).await;
+    // Only a route that has checked the token reads a large body.
+    let length = request.headers().get(header::CONTENT_LENGTH);
+    let length = length.and_then(|it| it.to_str().ok()?.parse().ok()).unwrap_or(0);
+    let limit = limits::REQUEST_TIMEOUT + api::transfer_time(length);
+    let answer = timeout(limit, next.run(request)).await;
     let headers = [
         (header::CACHE_CONTROL, "no-store"),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
