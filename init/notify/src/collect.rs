@@ -54,12 +54,37 @@ impl Collector {
         })
     }
 
-    pub(crate) fn has(&self, kind: EventKind) -> bool {
+    fn has(&self, kind: EventKind) -> bool {
         self.batch.iter().any(|event| event.kind == kind)
     }
 
+    /// Whether [`Collector::close`] needs the events of the other nodes.
+    pub(crate) fn concerns_others(&self) -> bool {
+        self.has(EventKind::SplitBrain) || self.has(EventKind::Failover) || self.gave_up().is_some()
+    }
+
+    /// The stop of a group after one of this node's services has failed.
+    fn gave_up(&self) -> Option<&Event> {
+        let mut after = self.batch.iter().skip_while(|it| it.kind != EventKind::ServiceFailed);
+        after.find(|it| it.kind == EventKind::GroupStopped)
+    }
+
+    /// Whether a group has failed over between two live nodes, and the other one's events are missing.
+    fn awaits_other_side(&self, status: &Status, others: &[Event]) -> bool {
+        let has_moved = |stop: &&Event| {
+            let holder = status.groups.iter().find(|it| it.name == stop.subject);
+            holder.and_then(|it| it.holder.as_ref()).is_some_and(|it| *it != status.node)
+        };
+        let mut failovers = self.batch.iter().filter(|it| it.kind == EventKind::Failover);
+        self.gave_up().filter(has_moved).is_some_and(|stop| !was_taken_over(stop, others))
+            || failovers.any(|it| {
+                is_alive(status, &it.peer)
+                    && of_former(it, EventKind::GroupStopped, others).is_none()
+            })
+    }
+
     /// Ends the collection, unless a failover may be about to follow. `others` are recent events of
-    /// all nodes; they matter only for a split brain.
+    /// all nodes.
     pub(crate) fn close(
         &mut self,
         status: &Status,
@@ -70,6 +95,10 @@ impl Collector {
         if now - first < limits::VERDICT_WAIT && self.awaits_verdict(status, now - first) {
             return None;
         }
+        if now - first < limits::OTHER_SIDE_WAIT && self.awaits_other_side(status, others) {
+            return None;
+        }
+        let is_failover = self.gave_up().is_some_and(|stop| was_taken_over(stop, others));
         self.arrived = None;
         let batch = std::mem::take(&mut self.batch);
         let mut causes = Vec::new();
@@ -87,6 +116,8 @@ impl Collector {
                     is_new
                 }
                 Some(problem) => self.open.remove(&problem),
+                // The alert of the node that took over names it.
+                None if event.kind == EventKind::ServiceFailed && is_failover => false,
                 // A path to a node that boots works one way for a moment.
                 None if event.kind == EventKind::PathDown
                     && batch[at..].iter().any(|it| ended_by(it) == Some(problem(event))) =>
@@ -100,8 +131,17 @@ impl Collector {
             };
             causes.extend(sends.then_some(event));
         }
-        let cause = causes.into_iter().min_by_key(|event| rank(event.kind))?;
-        Alert::new(&status.cluster, cause, &batch)
+        let mut cause = causes.into_iter().min_by_key(|event| rank(event.kind))?.clone();
+        let failure = of_former(&cause, EventKind::ServiceFailed, others);
+        let failure = failure.filter(|_| cause.kind == EventKind::Failover);
+        if let Some(Event { node, text, .. }) = failure {
+            cause.text = format!("{}, after {node}: {text}", cause.text);
+        }
+        Alert::new(
+            &status.cluster,
+            &cause,
+            &Vec::from_iter(failure.cloned().into_iter().chain(batch)),
+        )
     }
 
     fn is_overloaded(&self) -> bool {
@@ -122,6 +162,27 @@ impl Collector {
                     && (cut_off || node.silent_ms >= Some(limits::SILENT_MS))
             })
     }
+}
+
+fn is_near(a: &Event, b: &Event) -> bool {
+    a.time_ms.abs_diff(b.time_ms) < limits::SAME_INCIDENT_MS
+}
+
+fn is_alive(status: &Status, name: &str) -> bool {
+    status.nodes.iter().any(|node| node.name == name && node.role != ClusterRole::Dead)
+}
+
+/// Whether another node reports the failover of the group that this node stopped.
+fn was_taken_over(stop: &Event, others: &[Event]) -> bool {
+    others.iter().any(|it| {
+        (it.kind, &it.subject, &it.peer) == (EventKind::Failover, &stop.subject, &stop.node)
+            && is_near(it, stop)
+    })
+}
+
+/// The newest event of a kind that the formerly active node logged around a failover.
+fn of_former<'e>(failover: &Event, kind: EventKind, others: &'e [Event]) -> Option<&'e Event> {
+    others.iter().rfind(|it| it.kind == kind && it.node == failover.peer && is_near(it, failover))
 }
 
 fn problem(event: &Event) -> Problem {
@@ -145,9 +206,8 @@ fn ended_by(event: &Event) -> Option<Problem> {
 fn is_sender(event: &Event, status: &Status, others: &[Event]) -> bool {
     let me = &status.node;
     let node = |name: &String| status.nodes.iter().find(|node| node.name == *name);
-    let is_alive = |name: &&String| node(name).is_some_and(|it| it.role != ClusterRole::Dead);
     let mut members = status.view.iter().flat_map(|view| &view.members);
-    let speaker = members.find(is_alive).unwrap_or(me);
+    let speaker = members.find(|name| is_alive(status, name)).unwrap_or(me);
     match event.kind {
         EventKind::NodeDead | EventKind::GroupDown => speaker == me,
         EventKind::PathDown => {
@@ -165,7 +225,7 @@ fn is_sender(event: &Event, status: &Status, others: &[Event]) -> bool {
         EventKind::SplitBrain => !others.iter().any(|other| {
             (other.kind, &other.node, &other.subject) == (event.kind, &event.peer, &event.subject)
                 && other.node < *me
-                && other.time_ms.abs_diff(event.time_ms) < limits::SAME_SPLIT_MS
+                && is_near(other, event)
         }),
         _ => true,
     }

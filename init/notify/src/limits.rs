@@ -21,8 +21,10 @@ pub(crate) const VERDICT_WAIT: Duration = Duration::from_secs(30);
 pub(crate) const BATCH: usize = 256;
 /// Events that one alert lists.
 pub(crate) const LISTED: usize = 32;
-/// Reports of a split brain by two nodes within this time are about the same one.
-pub(crate) const SAME_SPLIT_MS: u64 = 30_000;
+/// The longest wait for the events of the other node in a failover. Nodes exchange them every 2 s.
+pub(crate) const OTHER_SIDE_WAIT: Duration = Duration::from_secs(6);
+/// Events of two nodes within this time can belong to one incident.
+pub(crate) const SAME_INCIDENT_MS: u64 = 30_000;
 /// The newest events of all nodes that are searched for the other report.
 pub(crate) const SEARCHED: usize = 100;
 

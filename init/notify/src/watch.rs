@@ -71,6 +71,6 @@ pub(crate) fn run(api: &Api, setup: &Setup, channels: &Channels) -> ! {
 
 fn due(collector: &mut Collector, api: &Api) -> Option<Alert> {
     let status = collector.is_due(Instant::now()).then(|| api.status())??;
-    let others = collector.has(EventKind::SplitBrain).then(|| api.cluster_events());
+    let others = collector.concerns_others().then(|| api.cluster_events());
     collector.close(&status, &others.unwrap_or_default(), Instant::now())
 }

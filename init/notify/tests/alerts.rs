@@ -49,6 +49,26 @@ fn power_loss_and_return_give_one_alert_each_and_a_restart_none() {
 }
 
 #[test]
+fn failed_service_and_its_failover_are_one_alert_that_names_the_cause() {
+    let Some(site) = site() else { return };
+    let server = web(&site, "http", &[]);
+    let [a, b] = ["a", "b"].map(|name| Node::start(name, &site, HOOK));
+    a.log("service-failed", "web", "", "web has exited");
+    a.log("group-stopped", "www", "", "www: stopped");
+    b.state().others = a.state().events.clone();
+    b.log("failover", "www", "a", "www: starting");
+    a.state().others = b.state().events.clone();
+    assert_eq!(
+        server.json("")["body"]["text"],
+        "[web] failover (b): www: starting, after a: web has exited"
+    );
+    a.decided();
+    assert_eq!(alerts(&server, 1), ["b failover"]);
+    a.log("service-failed", "web", "", "restarted in place");
+    assert_eq!(alerts(&server, 2), ["a service-failed", "b failover"]);
+}
+
+#[test]
 fn overload_is_one_alert_however_many_limits_it_reaches() {
     let Some(site) = site() else { return };
     let server = web(&site, "http", &[]);

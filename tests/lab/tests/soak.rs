@@ -202,12 +202,10 @@ fn pair_under_load_has_outages_and_alerts_only_for_its_faults() {
         println!(
             "seed {seed}, {previous:.0?}: {step:?}: gaps {gaps:.0?}, good and failed {counts:?}, {alerts:?}"
         );
-        // The node that has lost its proxy says why, and the other one that it has taken over.
-        let expected = if let Step::ProxyCrash = step { 2 } else { usize::from(is_fault) };
         let rules = [
             (gaps.iter().all(|gap| *gap <= allowed), "an outage is too long"),
             (is_fault || counts.iter().all(|(_, failed)| *failed == 0), "requests failed"),
-            (alerts.len() == expected, "too few or too many alerts"),
+            (alerts.len() == usize::from(is_fault), "too few or too many alerts"),
         ];
         let failed = rules.iter().filter(|(holds, _)| !holds);
         broken.extend(failed.map(|(_, rule)| format!("{previous:.0?}, {step:?}: {rule}")));
