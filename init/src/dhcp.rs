@@ -178,6 +178,13 @@ mod tests {
     const SOON: Duration = Duration::from_secs(10);
 
     #[test]
+    fn first_of_several_routers_is_taken() {
+        let options = [99, 130, 83, 99, ROUTERS, 8, 10, 0, 0, 1, 10, 0, 0, 2, 255];
+        let message = [&[0; 236][..], &options].concat();
+        assert_eq!(option(&DhcpPacket::new_unchecked(&message), ROUTERS), Some([10, 0, 0, 1]));
+    }
+
+    #[test]
     fn lease_lasts_until_its_end_while_no_server_answers() {
         if !kodo_tests_skip::require_root() {
             return;

@@ -225,6 +225,35 @@ fn a_service_that_left_something_behind_does_not_start_beside_it() {
     });
 }
 
+/// A tracer holds the killed process at its exit, as the sockets of a large service would.
+#[test]
+fn slow_exit_does_not_delay_the_end_of_a_kill_and_the_next_start_waits_for_it() {
+    // ptrace(PTRACE_SEIZE, pid, 0, PTRACE_O_TRACEEXIT)
+    const TRACER: &str =
+        "syscall(101, 0x4206, 0 + shift, 0, 0x40) and die $!; close STDOUT; <STDIN>";
+    bench("echo $$; exec sleep 1000", |bench| {
+        bench.spawn(1);
+        let FromSvc::Said { line: pid, .. } = bench.hear() else { panic!("no process id") };
+        let (input, release) = std::io::pipe().unwrap();
+        let mut perl = std::process::Command::new("perl");
+        perl.args(["-e", TRACER, &pid]).stdin(input).stdout(std::process::Stdio::piped());
+        // The helper reaps it.
+        std::io::read_to_string(perl.spawn().map(|it| it.stdout).unwrap().unwrap()).unwrap();
+
+        bench.tell(&ToSvc::Act(Token(2), Action::Kill(WEB)));
+        let before = bench.until(|heard| matches!(heard, FromSvc::Done(Token(2), Ok(()))));
+        assert!(matches!(before[..], [FromSvc::Exited(WEB, Exit::Signal(9))]), "{before:?}");
+        let left = std::fs::read_to_string(bench.tree.join("services/web/cgroup.procs")).unwrap();
+        assert_eq!(left.trim(), pid);
+
+        bench.tell(&ToSvc::Act(Token(3), Action::Spawn(WEB, REASON)));
+        bench.tell(&ToSvc::Ping);
+        assert!(matches!(bench.hear(), FromSvc::Pong), "it started beside the old process");
+        drop(release);
+        bench.until(|heard| matches!(heard, FromSvc::Done(Token(3), Ok(()))));
+    });
+}
+
 #[test]
 fn every_action_may_be_asked_twice() {
     bench("exec sleep 1000", |bench| {

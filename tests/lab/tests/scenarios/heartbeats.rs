@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::load::Requests;
+use kodo_tests_lab::site::curl;
 use kodo_tests_lab::{Cluster, PAIR, Story};
 
 const SOON: Duration = Duration::from_secs(90);
@@ -41,6 +42,14 @@ fn prompt_pair_under_load_stays_put_while_its_standby_boots() {
         story.says(&standby, "modules loaded", off, SOON);
     }
     story.watch(Duration::from_secs(300));
+    // The queue of an overloaded node is longer than the other clients wait.
+    story.waits("a page for a patient client", 2 * SOON, |_| {
+        client
+            .run(&mut curl(&format!("-m40 http://{}/", story.vip())))
+            .status
+            .success()
+            .then_some(())
+    });
     println!("answered and unanswered requests: {:?}", requests.counts(began));
     drop(requests);
     story.settled();
