@@ -175,12 +175,13 @@ fn install_page_tools() -> Result {
     is_installed.then_some(()).ok_or_else(|| "`npm ci` failed in tests/page".into())
 }
 
-/// Compiles the node's program at a low priority. The part `image` waits for cargo's lock, and
-/// reports errors.
+/// Compiles the node's programs at a low priority. The parts `image` and `lab` wait for cargo's lock,
+/// and report errors.
 fn compile_ahead() {
     // On Linux this concerns only the thread and its children.
     let _ = rustix::process::nice(10);
-    let _ = Programs::checkout(workspace()).node(&mut Silent);
+    let programs = Programs::checkout(workspace());
+    let _ = programs.node(&mut Silent).and_then(|_| programs.notify(&mut Silent));
 }
 
 impl Part {

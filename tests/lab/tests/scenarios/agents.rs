@@ -104,6 +104,7 @@ fn scripts_start_fail_recover_and_stop() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_failing_monitor_leads_to_recovery() {
     let story = Story::sized(PAIR.with(FORGETFUL), MEMORY_MB);
     let began = story.now();

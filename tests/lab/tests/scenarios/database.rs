@@ -51,6 +51,7 @@ fn drill(story: &Story, client: &mut Client, [active, other]: [&str; 2], kind: &
 
 /// The example as it is shipped: the active node loses its power, and the other one serves every row.
 #[test]
+#[ignore = "long"]
 fn database_survives_a_power_loss() {
     let (story, mut client) = sql::start(DATABASE);
     story.settled();

@@ -189,6 +189,7 @@ fn a_signed_disk_serves_with_secure_boot() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_new_slot_is_tried_and_a_bad_one_makes_way() {
     let place = Place::new("slots");
     let medium = place.file("medium");

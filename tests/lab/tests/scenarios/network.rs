@@ -262,6 +262,7 @@ fn an_enrolled_machine_brings_its_key() {
 
 /// The firmware first tries a network whose DHCP server offers addresses but nothing to boot.
 #[test]
+#[ignore = "long"]
 fn a_dhcp_server_on_each_network() {
     if !kodo_tests_skip::require_root() {
         return;

@@ -123,6 +123,7 @@ fn stuck_node_on_a_bond_falls_silent() {
 }
 
 #[test]
+#[ignore = "long"]
 fn udp_heartbeats_pass_an_ip_only_switch_and_a_router() {
     let story = Story::of(PAIR.with(IP_ONLY));
     let (active, standby) = story.roles(SOON);

@@ -22,6 +22,8 @@ fn pair(cluster: Cluster, image: &Path, device: &str) -> Story {
         options.disk_image = Some(image.to_owned());
         options.disk_device = device.to_owned();
         options.memory_mb = 256;
+        // The usual rate takes most of an emulated processor on a slow host.
+        options.probe.every *= 2;
         if device == USB {
             options.machine += ",usb=on";
         }

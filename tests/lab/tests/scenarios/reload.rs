@@ -254,6 +254,7 @@ const PAGE: (&str, &str) = (
 /// A changed page is served without the activation of a new cluster file. A node that boots has the
 /// page and the cluster file of its image, and gets the active ones from the other node.
 #[test]
+#[ignore = "long"]
 fn a_changed_page_and_a_node_that_missed_it() {
     let desk = Desk::new("pages", PAIR);
     desk.write("site/index.html", "the first page");

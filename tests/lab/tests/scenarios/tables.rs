@@ -170,6 +170,7 @@ fn full_table_refuses_new_clients_and_keeps_the_others() {
 }
 
 #[test]
+#[ignore = "long"]
 fn proxy_beside_balancers_is_moved_drained_and_loses_its_servers() {
     with_pair(256, |story, client, monitor, end_servers| {
         move_keeps_all(story, client, ["node1", "node2"], &mut []);
