@@ -98,6 +98,9 @@ impl Collector {
         if now - first < limits::OTHER_SIDE_WAIT && self.awaits_other_side(status, others) {
             return None;
         }
+        if now - first < limits::SERVER_WAIT && self.worst() == rank(EventKind::ServerDown) {
+            return None;
+        }
         let is_failover = self.gave_up().is_some_and(|stop| was_taken_over(stop, others));
         self.arrived = None;
         let batch = std::mem::take(&mut self.batch);
@@ -144,6 +147,11 @@ impl Collector {
         )
     }
 
+    /// The rank of the most important event so far.
+    fn worst(&self) -> Option<usize> {
+        self.batch.iter().filter_map(|event| rank(event.kind)).min()
+    }
+
     fn is_overloaded(&self) -> bool {
         self.open.iter().any(|(kind, ..)| *kind == rank(EventKind::Overloaded))
     }
@@ -151,11 +159,10 @@ impl Collector {
     /// Whether only paths have failed so far, to a peer that is silent but not yet declared dead. On a
     /// busy node the status may have that verdict before its event has arrived.
     fn awaits_verdict(&self, status: &Status, waited: Duration) -> bool {
-        let worst = self.batch.iter().filter_map(|event| rank(event.kind)).min();
         let may_lag = waited < limits::BUSY_WAIT;
         let mut peers =
             status.nodes.iter().filter(|node| may_lag || node.role != ClusterRole::Dead);
-        worst == rank(EventKind::PathDown)
+        self.worst() == rank(EventKind::PathDown)
             && peers.any(|node| {
                 let cut_off = node.paths.iter().all(|path| path.state != PathState::Up);
                 self.batch.iter().any(|event| event.peer == node.name)

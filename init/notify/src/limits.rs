@@ -23,6 +23,8 @@ pub(crate) const BATCH: usize = 256;
 pub(crate) const LISTED: usize = 32;
 /// The longest wait for the events of the other node in a failover. Nodes exchange them every 2 s.
 pub(crate) const OTHER_SIDE_WAIT: Duration = Duration::from_secs(6);
+/// The time in which all balancers and proxies notice the loss of one machine, each by its own checks.
+pub(crate) const SERVER_WAIT: Duration = Duration::from_secs(10);
 /// Events of two nodes within this time can belong to one incident.
 pub(crate) const SAME_INCIDENT_MS: u64 = 30_000;
 /// The newest events of all nodes that are searched for the other report.

@@ -99,6 +99,18 @@ fn alert_waits_for_the_verdict_on_a_silent_node() {
 }
 
 #[test]
+fn server_that_a_proxy_misses_later_than_a_balancer_is_one_alert() {
+    let Some(site) = site() else { return };
+    let server = web(&site, "http", &[]);
+    let a = Node::start("a", &site, HOOK);
+    a.log("server-down", "shop", "", "the balancer's check");
+    a.decided();
+    a.log("server-down", "shop", "", "the proxy's check");
+    let first = server.json("")["body"].to_string();
+    assert!(first.contains("the balancer's") && first.contains("the proxy's"), "{first}");
+}
+
+#[test]
 fn one_node_reports_what_several_observe() {
     let Some(site) = site() else { return };
     let server = web(&site, "http", &[]);
@@ -115,7 +127,8 @@ fn one_node_reports_what_several_observe() {
     for kind in ["node-up", "path-down", "path-up"] {
         booted.log(kind, "lan", "b", "usual at a boot");
     }
-    booted.decided();
+    // A lost server takes the longest.
+    (0..4).for_each(|_| c.decided());
     assert_eq!(alerts(&server, 3), ["b path-down", "b split-brain", "c node-dead"]);
 }
 
