@@ -271,7 +271,7 @@ impl Client {
             "GET" => self.agent.run(request.header("Authorization", token).body(())?)?,
             _ => {
                 let request = request.header("Authorization", token).body(body)?;
-                let limit = Some(WHOLE + api::transfer_time(body.len()));
+                let limit = Some(WHOLE + api::extra_time(path, body.len()));
                 self.agent
                     .run(self.agent.configure_request(request).timeout_global(limit).build())?
             }

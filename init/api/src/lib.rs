@@ -45,16 +45,28 @@ pub use volume::{
 };
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The time that a request gets for a body of this length, beyond its usual limit. A busy node gives
-/// transfers little of its processor.
+/// The most time that a request gets beyond its usual limit. A busy node gives transfers and the check
+/// of a cluster file little of its processor.
+pub const MOST_EXTRA_TIME: Duration = Duration::from_secs(40);
+
+/// The extra time for a body of this length.
 #[must_use]
-pub fn transfer_time(bytes: usize) -> core::time::Duration {
+pub fn transfer_time(bytes: usize) -> Duration {
     const BYTES_PER_SECOND: usize = 32 << 10;
-    const MOST_SECONDS: usize = 40;
-    core::time::Duration::from_secs((bytes / BYTES_PER_SECOND).min(MOST_SECONDS) as u64)
+    Duration::from_secs((bytes / BYTES_PER_SECOND) as u64).min(MOST_EXTRA_TIME)
+}
+
+/// The extra time for a request with a body of this length.
+#[must_use]
+pub fn extra_time(path: &str, bytes: usize) -> Duration {
+    match [FILE, FILE_DIFF, FILES_OFFER].contains(&path) {
+        true => MOST_EXTRA_TIME,
+        false => transfer_time(bytes),
+    }
 }
 
 /// `GET`: the node's [`Status`].

@@ -28,9 +28,10 @@ use crate::helpers::svc::messages::ToSvc;
 use crate::reader::messages::{FromReader, Part, Read, ToReader};
 use crate::setup::Duties;
 
-/// Time after which a reader is killed. It starts a process and checks a file, which takes an
-/// emulated machine less than one second.
-pub(super) const PATIENCE: Duration = Duration::from_secs(4);
+/// Time after which a reader is killed. Checking a file takes an emulated machine up to two seconds of
+/// its processor, and the services come first.
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+const _: () = assert!(PATIENCE.as_secs() < kodo_api::MOST_EXTRA_TIME.as_secs(), "clients wait");
 
 /// Data that this process keeps of cluster files.
 #[derive(Debug)]

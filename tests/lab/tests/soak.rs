@@ -175,10 +175,11 @@ fn pair_under_load_has_outages_and_alerts_only_for_its_faults() {
     let desk = Desk::new(&format!("soak-{seed}"), cluster);
     let mut soak =
         Soak { story: &story, client: &client, monitor: &monitor, desk, version: 0, failover };
-    let load = [(80, 40), (8080, 5)]
+    // An emulated node on a slow host must not be overloaded for good: that would be an alert.
+    let load = [(80, 20), (8080, 5)]
         .map(|(port, rate)| Requests::start(&client, SocketAddr::from((VIP, port)), rate));
     let _tls = Running::on(&client, || {
-        drop(curl(&format!("-m3 --rate 2/s https://{VIP}/?[1-8]")).output());
+        drop(curl(&format!("-m3 --rate 1/s https://{VIP}/?[1-4]")).output());
     });
     story.watch(ALERTS);
 
@@ -214,6 +215,9 @@ fn pair_under_load_has_outages_and_alerts_only_for_its_faults() {
     }
     let grown = free_when_warm.expect("a measurement") - free();
     println!("seed {seed}: node1 uses {:.1} MB more than after {WARM:?}", grown / 1e6);
+    let times = ["kodo_cpu_seconds_total{mode=\"idle\"}", "kodo_uptime_seconds"];
+    let [idle, uptime] = monitor.metrics("node1", times);
+    println!("seed {seed}: node1 was idle for {:.0} % of the time", 100.0 * idle / uptime);
     assert!(grown < SLACK && broken.is_empty(), "{broken:#?}");
     assert_eq!(story.two_owners(), Duration::ZERO);
     story.measured();

@@ -15,14 +15,13 @@ pub const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 pub const HEAD: usize = 8 * 1024;
 /// Header lines of a request.
 pub const HEADERS: usize = 32;
-/// Time to receive the body and to answer. A large body adds [`kodo_api::transfer_time`].
+/// Time to receive the body and to answer. Some requests get [`kodo_api::extra_time`].
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 /// Bytes of a request's body: two names and some JSON.
 pub const BODY: usize = 1024;
 /// Bytes of a sealed update. The nodes' `reader` child accepts no more.
 pub const FILE: usize = (4 << 20) + 128 * 1024;
-/// Time for PID 1 to answer about a cluster file. The process that reads the file is killed after 4
-/// s.
+/// Time for PID 1 to answer a request that a helper carries out, without the extra time for its data.
 pub const FILE_TIMEOUT: Duration = Duration::from_secs(6);
 /// Time for PID 1 to answer an operator. It normally takes microseconds. A command without an
 /// answer by then may never get one.

@@ -117,8 +117,8 @@ impl Node {
         message: impl FnOnce(Token) -> ToNode,
         bytes: Option<&[u8]>,
     ) -> Result<Result<(), String>, NoAnswer> {
-        let answer = self.exchange(message, bytes, limits::FILE_TIMEOUT);
-        match answer.await? {
+        let limit = limits::FILE_TIMEOUT + api::transfer_time(bytes.map_or(0, <[u8]>::len));
+        match self.exchange(message, bytes, limit).await? {
             FromNode::Done { result, .. } => Ok(result),
             _ => Err(NoAnswer::Silent),
         }
@@ -146,8 +146,8 @@ impl Node {
         message: impl FnOnce(Token) -> ToNode,
         sealed: &[u8],
     ) -> Result<Result<FileRead, FileRefused>, NoAnswer> {
-        let answer = self.exchange(message, Some(sealed), limits::FILE_TIMEOUT);
-        match answer.await? {
+        let limit = limits::FILE_TIMEOUT + api::MOST_EXTRA_TIME;
+        match self.exchange(message, Some(sealed), limit).await? {
             FromNode::File { verdict, .. } => Ok(verdict),
             _ => Err(NoAnswer::Silent),
         }
@@ -160,7 +160,6 @@ impl Node {
         limit: Duration,
     ) -> Result<FromNode, NoAnswer> {
         let memory = bytes.map(memory).transpose().map_err(|_| NoAnswer::Busy)?;
-        let limit = limit + api::transfer_time(bytes.map_or(0, <[u8]>::len));
         self.exchange_with(message, memory.as_ref(), limit).await
     }
 

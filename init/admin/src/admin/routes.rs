@@ -213,7 +213,7 @@ async fn frame(State(app): Shared, request: Request, next: Next) -> Response {
     // Only a route that has checked the token reads a large body.
     let length = request.headers().get(header::CONTENT_LENGTH);
     let length = length.and_then(|it| it.to_str().ok()?.parse().ok()).unwrap_or(0);
-    let limit = limits::REQUEST_TIMEOUT + api::transfer_time(length);
+    let limit = limits::REQUEST_TIMEOUT + api::extra_time(request.uri().path(), length);
     let answer = timeout(limit, next.run(request)).await;
     let headers = [
         (header::CACHE_CONTROL, "no-store"),

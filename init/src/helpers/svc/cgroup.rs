@@ -62,7 +62,7 @@ impl Tree {
         self.children().join(Child::Probe.name())
     }
 
-    /// For the children that anybody on the network can keep busy.
+    /// For the children that requests from the network keep busy.
     fn listeners(&self) -> PathBuf {
         self.root.join("listeners")
     }
@@ -92,7 +92,7 @@ impl Tree {
     pub(super) fn make(&self, name: &str, whose: Whose) -> Result<Cgroup> {
         let (branch, bounds) = match whose {
             Whose::Service(bounds) => (self.services(), bounds),
-            Whose::Child(Child::Reader) => (self.children(), READER),
+            Whose::Child(Child::Reader) => (self.listeners(), READER),
             Whose::Child(child) => {
                 let listens = matches!(child, Child::Admin | Child::Boot | Child::Notify);
                 let branch = if listens { self.listeners() } else { self.children() };

@@ -198,6 +198,9 @@ fn a_reader_that_gives_no_answer_changes_nothing_and_the_next_file_is_read() {
     let mut bench = Bench::new();
     let (sent, _) = bench.sent(("split_brain", "drills = true\nsplit_brain"));
     // The reader hangs, and is killed in the end.
+    bench.pid1.start_due_children(clock::boottime() + Duration::from_secs(15));
+    assert!(next::<ToSvc>(&bench.svc).is_none(), "a busy node needs that long");
+    bench.pid1.start_due_children(clock::boottime() + crate::pid1::reload::PATIENCE);
     assert!(matches!(bench.asked(), ToSvc::KillChild(Child::Reader)));
     let ended = FromSvc::ChildEnded(Child::Reader, "signal 9".into());
     helper::send(&bench.svc, &ended).unwrap();

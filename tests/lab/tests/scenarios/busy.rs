@@ -6,10 +6,10 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use kodo_tests_lab::hosts::{self, Daemon, Host};
-use kodo_tests_lab::load::{Crowd, saturate};
+use kodo_tests_lab::load::{Crowd, Requests, saturate};
 use kodo_tests_lab::sabotage::{self, SPINS, STOPS};
 use kodo_tests_lab::site::{Monitor, WEBHOOK, curl};
-use kodo_tests_lab::{Cluster, GROUP, PAIR, PROXY, Story};
+use kodo_tests_lab::{Cluster, Desk, GROUP, PAIR, PROXY, Story};
 use rcgen::{CertificateParams, KeyPair};
 
 const SOON: Duration = Duration::from_secs(60);
@@ -249,4 +249,25 @@ fn apache_by_its_ocf_agent() {
 #[ignore = "long"]
 fn haproxy() {
     day("recipe = \"haproxy\"", (1500, UNFINISHED), &[]).run();
+}
+
+#[test]
+#[ignore = "long"]
+fn cluster_file_is_applied_on_a_saturated_node() {
+    if let Some(reason) = hosts::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    let cluster = PROXY.serving(&[]);
+    let story = Story::sized(cluster, 384);
+    let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
+    let story = story.up();
+    healthy(&story);
+    let file = Desk::new("saturated", cluster).file(&[("max_url = 4096", "max_url = 2048")], "");
+    let before = story.now();
+    let load = (saturate(&client, VIP), Requests::start(&client, (VIP, 80).into(), 20));
+    assert_eq!(Desk::kodo(&story, &["apply", "--yes"], &file).code, 0);
+    drop(load);
+    healthy(&story);
+    assert!(!story.nodes().iter().any(|node| story.said(node, "failover", before)));
+    story.measured();
 }
