@@ -248,7 +248,14 @@ fn apache_by_its_ocf_agent() {
 #[test]
 #[ignore = "long"]
 fn haproxy() {
-    day("recipe = \"haproxy\"", (1500, UNFINISHED), &[]).run();
+    // With the recipe's timeouts, the crowd's first clients are gone before it is full.
+    let own = include_str!("../../../../image/recipes/haproxy/overlay/etc/haproxy/haproxy.cfg");
+    let own = own.replace("@NAME@", "web").replace("@PORT@", "80");
+    let desk = Desk::new("busy-haproxy", PAIR);
+    desk.write("files/haproxy.cfg", &own.replace(" 10s", " 5m").replace(" 30s", " 5m"));
+    let files = desk.file(&[], "").with_file_name("files");
+    let service = format!("recipe = \"haproxy\"\nfiles = {files:?}");
+    Day { downloads: false, ..day(&service, (1500, UNFINISHED), &[]) }.run();
 }
 
 #[test]
