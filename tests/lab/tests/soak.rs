@@ -4,11 +4,12 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
+use kodo_qemu::Boot;
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::load::Requests;
 use kodo_tests_lab::site::{Monitor, WEBHOOK, curl};
 use kodo_tests_lab::traffic::{Echo, Running, echo_server, web_server};
-use kodo_tests_lab::{DIRECTORS, Desk, Story, Variant};
+use kodo_tests_lab::{DIRECTORS, Desk, Story, Variant, boot_json};
 
 const LENGTH: Duration = Duration::from_secs(15 * 60);
 const SOON: Duration = Duration::from_secs(60);
@@ -161,7 +162,11 @@ fn pair_under_load_has_outages_and_alerts_only_for_its_faults() {
     }
     let seed = seed();
     let cluster = DIRECTORS.with(words(0)).serving(&[]);
-    let story = Story::sized(cluster, 384);
+    let mut boot = Boot::read(&boot_json(cluster)).expect("a boot.json");
+    // At a reload, HAProxy's old worker stops accepting just before the new one runs. That takes
+    // milliseconds, but a second if QEMU must translate the program again for new addresses.
+    boot.nodes.values_mut().for_each(|node| node.append += " norandmaps");
+    let story = Story::dark_from(cluster, boot, |options| options.memory_mb = 384);
     let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
     let _servers = [("a", "10.1.0.21/24"), ("b", "10.1.0.22/24")].map(|(name, address)| {
         let host = Host::join(&story.lab, "lan2", name, &[address]);
@@ -178,8 +183,10 @@ fn pair_under_load_has_outages_and_alerts_only_for_its_faults() {
     // An emulated node on a slow host must not be overloaded for good: that would be an alert.
     let load = [(80, 20), (8080, 5)]
         .map(|(port, rate)| Requests::start(&client, SocketAddr::from((VIP, port)), rate));
+    // A handshake takes an emulated node half a second during a reload. With HTTP/1.1, the old worker
+    // answers one more request, so the handshake comes after the reload.
     let _tls = Running::on(&client, || {
-        drop(curl(&format!("-m3 --rate 1/s https://{VIP}/?[1-4]")).output());
+        drop(curl(&format!("-m3 --http1.1 --rate 30/m https://{VIP}/?[1-15]")).output());
     });
     story.watch(ALERTS);
 
@@ -201,7 +208,7 @@ fn pair_under_load_has_outages_and_alerts_only_for_its_faults() {
         let (counts, alerts) =
             (load.each_ref().map(|it| it.counts(since)), &monitor.problems()[alerts..]);
         println!(
-            "seed {seed}, {previous:.0?}: {step:?}: gaps {gaps:.0?}, good and failed {counts:?}, {alerts:?}"
+            "seed {seed}, {previous:.0?}: {step:?}: gaps {gaps:.1?}, good and failed {counts:?}, {alerts:?}"
         );
         let rules = [
             (gaps.iter().all(|gap| *gap <= allowed), "an outage is too long"),
