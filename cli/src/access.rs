@@ -78,6 +78,11 @@ impl Access {
     /// The same, with an authority for the case that the operator named none.
     pub(crate) fn login_or(&self, authority: Option<&Path>) -> Result<Login, Error> {
         let named = self.ca.as_deref().filter(|it| !it.is_empty()).map(Path::new);
+        self.login_with(named.or(authority))
+    }
+
+    /// The same, with this authority whatever the operator named.
+    pub(crate) fn login_with(&self, authority: Option<&Path>) -> Result<Login, Error> {
         let trust = |file: &Path| {
             let refused = |why: &dyn std::fmt::Display| {
                 Error::Usage(format!(
@@ -92,7 +97,7 @@ impl Access {
                 authority.ok_or_else(|| refused(&"it has no certificate in PEM format"))?;
             authority.client().map(Arc::new).map_err(|why| refused(&why))
         };
-        Ok(Login::new(self.token()?, named.or(authority).map(trust).transpose()?))
+        Ok(Login::new(self.token()?, authority.map(trust).transpose()?))
     }
 
     fn token(&self) -> Result<String, Error> {

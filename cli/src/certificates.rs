@@ -4,15 +4,12 @@
 //! browser that trusts it can be deceived about no other site. Files of another issuer are never
 //! replaced.
 
-use std::fs;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use kodo_config::admin::{Tls, TlsMode};
 use kodo_config::cluster::{Cidr, Node};
 use kodo_config::{Cluster, secrets};
-use kodo_tls::{Authority, Identity};
+use kodo_tls::{Authority, Identity, Permitted};
 use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, DnType, ExtendedKeyUsagePurpose,
     GeneralSubtree, IsCa, Issuer, KeyPair, KeyUsagePurpose, NameConstraints,
@@ -20,14 +17,23 @@ use rcgen::{
 use rustls::pki_types::ServerName;
 use time::{Duration, OffsetDateTime};
 
-use crate::offline::SECRET_MODE;
+use crate::file::{read, replace};
+use crate::offline::{SECRET_MODE, random};
+use crate::terminal::say;
 
 const KEY: &str = "authority.key";
 /// Safari refuses a longer validity.
 const NODE_DAYS: i64 = 825;
 const AUTHORITY_DAYS: i64 = 20 * 365;
-/// A certificate is renewed in its last days.
-const RENEW_DAYS: i64 = 30;
+/// Everybody may read the authority's certificate.
+pub(crate) const PUBLIC_MODE: u32 = 0o644;
+
+/// Verifies all certificates of a cluster file, and prints the warnings.
+pub(crate) fn check(cluster: &Cluster, file: &Path) -> Result<(), String> {
+    let warnings = kodo_image::certificates::check(cluster, file).map_err(|why| why.to_string())?;
+    warnings.iter().for_each(|warning| say(&format!("warning: {warning}\n")));
+    Ok(())
+}
 
 /// The certificates of one cluster file.
 pub(crate) struct Certificates<'a> {
@@ -51,6 +57,43 @@ impl<'a> Certificates<'a> {
         self.directory.join(Tls::AUTHORITY)
     }
 
+    /// The same files in another directory.
+    pub(crate) fn in_directory(&self, directory: PathBuf) -> Certificates<'a> {
+        Certificates { directory, ..*self }
+    }
+
+    /// The files with private keys: the authority's, and those of the nodes.
+    pub(crate) fn private_files(&self) -> impl Iterator<Item = PathBuf> {
+        let nodes = self.cluster.nodes.iter().map(|node| self.path(node));
+        [self.directory.join(KEY)].into_iter().chain(nodes)
+    }
+
+    /// Whether the authority's key is on this host.
+    pub(crate) fn can_issue(&self) -> bool {
+        let text = |path: PathBuf| read(&path).ok().flatten().unwrap_or_default();
+        let key = KeyPair::from_pem(&text(self.directory.join(KEY))).ok();
+        let both = Authority::read(&text(self.authority())).zip(key);
+        both.is_some_and(|(authority, key)| authority.has_key(key.public_key_raw()))
+    }
+
+    /// Why a node that got these certificates reports that its own is due for renewal.
+    pub(crate) fn why_not_renewed(&self, node: &str) -> Option<String> {
+        let pem = self.tls.certificates.get(self.cluster.node_by_name(node)?)?.as_ref()?;
+        let path = self.tls.path(node);
+        Some(match Identity::read(&pem.0).ok()?.validity().due() {
+            None => format!(
+                "{path} is not due for renewal by the clock of this host, so the clock of {node} \
+                 seems wrong\n  try: `kodo status` shows it; set `ntp` in [cluster]"
+            ),
+            Some(_) => format!(
+                "{path} was not renewed, because the key of its issuer is not in {}\n  try: run \
+                 this command on the host that has that file; renew the site's own certificate at \
+                 its issuer",
+                self.directory.join(KEY).display()
+            ),
+        })
+    }
+
     /// Creates what is missing, the authority included. Returns a line for each file written.
     pub(crate) fn create(&self) -> Result<String, String> {
         let path = self.directory.join(KEY);
@@ -68,7 +111,7 @@ impl<'a> Certificates<'a> {
                     path.display()
                 ));
             }
-            write(&path, &KeyPair::generate().map_err(failed)?.serialize_pem(), SECRET_MODE)?;
+            replace(&path, &KeyPair::generate().map_err(failed)?.serialize_pem(), SECRET_MODE)?;
             report += &format!("Wrote {}. Keep it secret, like the cluster key.\n", path.display());
         }
         self.issue(true).map(|issued| report + &issued)
@@ -76,7 +119,7 @@ impl<'a> Certificates<'a> {
 
     /// Renews the certificates of kodo's own authority that end soon.
     pub(crate) fn renew(&self) -> Result<String, String> {
-        match self.mode() != TlsMode::Off && self.directory.join(KEY).exists() {
+        match self.mode() != TlsMode::Off && self.can_issue() {
             true => self.issue(false),
             false => Ok(String::new()),
         }
@@ -91,9 +134,13 @@ impl<'a> Certificates<'a> {
         let path = self.directory.join(KEY);
         let key = KeyPair::from_pem(&read(&path)?.unwrap_or_default())
             .map_err(|why| format!("{} is not a private key: {why}", path.display()))?;
-        let own = self.own_parameters(&key);
-        let issuer = Issuer::from_params(&own, &key);
         let mut trusted = read(&self.authority())?.unwrap_or_default();
+        let is_ours =
+            |pem: &&str| Authority::read(pem).is_some_and(|it| it.has_key(key.public_key_raw()));
+        let (ours, others): (String, String) =
+            trusted.split_inclusive("-----END CERTIFICATE-----").partition(is_ours);
+        let own = self.own_parameters(&key, &ours)?;
+        let issuer = Issuer::from_params(&own, &key);
         let mut report = String::new();
         for node in &self.cluster.nodes {
             let path = self.path(node);
@@ -113,7 +160,7 @@ impl<'a> Certificates<'a> {
                     false
                 }
                 Some(old) => {
-                    old.days_left() < RENEW_DAYS
+                    old.validity().due().is_some()
                         || (complete && !is_valid(old, &trusted, &names(node)))
                 }
             };
@@ -122,7 +169,6 @@ impl<'a> Certificates<'a> {
             }
             let pem = certificate(node, &issuer).map_err(failed)?;
             if !is_valid(&Identity::read(&pem)?, &trusted, &names(node)) {
-                // The older constraints stay valid for the certificates that nodes still present.
                 report += &match trusted.is_empty() {
                     true => format!("Wrote {}, for clients.\n", self.authority().display()),
                     false => format!(
@@ -130,35 +176,66 @@ impl<'a> Certificates<'a> {
                         self.authority().display()
                     ),
                 };
-                trusted = own.self_signed(&key).map_err(failed)?.pem() + &trusted;
-                write(&self.authority(), &trusted, 0o644)?;
+                trusted = own.self_signed(&key).map_err(failed)?.pem() + others.trim_start();
+                replace(&self.authority(), &trusted, PUBLIC_MODE)?;
             }
-            write(&path, &pem, SECRET_MODE)?;
+            replace(&path, &pem, SECRET_MODE)?;
             let names = names(node).join(", ");
             report += &format!("Wrote {} for {names}: {NODE_DAYS} days.\n", path.display());
         }
         Ok(report)
     }
 
-    fn own_parameters(&self, key: &KeyPair) -> CertificateParams {
+    /// The authority's certificate. It keeps the names and networks of its `earlier` ones, because
+    /// nodes still present certificates for those.
+    fn own_parameters(&self, key: &KeyPair, earlier: &str) -> Result<CertificateParams, String> {
         // The name follows from the key, so it is the same at every renewal.
         let id = secrets::hex(&secrets::sha256(&key.public_key_pem())[..4]);
         let mut own = parameters(&format!("kodo authority {id}"), AUTHORITY_DAYS);
         own.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         own.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        own.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        // By default it follows from the key, and browsers refuse a second certificate with it.
+        own.serial_number = Some(random::<16>().map_err(failed)?.to_vec().into());
+        let earlier = Authority::read(earlier).into_iter().flat_map(|it| it.permitted());
         let nodes = &self.cluster.nodes;
         let networks = nodes.iter().flat_map(|node| &node.nics).flat_map(|nic| &nic.addresses);
         let names = nodes.iter().map(|node| GeneralSubtree::DnsName(node.name.clone()));
         let mut permitted_subtrees = Vec::new();
-        for subtree in names.chain(networks.map(network)) {
+        for subtree in names.chain(networks.map(network)).chain(earlier.filter_map(subtree)) {
             if !permitted_subtrees.contains(&subtree) {
                 permitted_subtrees.push(subtree);
             }
         }
-        own.name_constraints =
-            Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
-        own
+        let excluded_subtrees = excluded(&permitted_subtrees);
+        own.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees });
+        Ok(own)
     }
+}
+
+fn subtree(permitted: Permitted) -> Option<GeneralSubtree> {
+    let bytes = match permitted {
+        Permitted::Name(name) => return Some(GeneralSubtree::DnsName(name)),
+        Permitted::Network(bytes) => bytes,
+    };
+    Some(GeneralSubtree::IpAddress(match bytes.len() {
+        8 => CidrSubnet::V4(*bytes.first_chunk()?, *bytes.last_chunk()?),
+        _ => CidrSubnet::V6(*bytes.first_chunk()?, *bytes.last_chunk()?),
+    }))
+}
+
+/// A permitted name includes its subdomains, and without a permitted network all are allowed.
+fn excluded(permitted: &[GeneralSubtree]) -> Vec<GeneralSubtree> {
+    let subdomains = |subtree: &GeneralSubtree| match subtree {
+        GeneralSubtree::DnsName(name) => Some(GeneralSubtree::DnsName(format!(".{name}"))),
+        _ => None,
+    };
+    let mut all: Vec<_> = permitted.iter().filter_map(subdomains).collect();
+    if all.len() == permitted.len() {
+        let any = [CidrSubnet::V4([0; 4], [0; 4]), CidrSubnet::V6([0; 16], [0; 16])];
+        all.extend(any.map(GeneralSubtree::IpAddress));
+    }
+    all
 }
 
 fn network(cidr: &Cidr) -> GeneralSubtree {
@@ -178,11 +255,8 @@ fn names(node: &Node) -> Vec<String> {
 }
 
 fn is_valid(identity: &Identity, trusted: &str, names: &[String]) -> bool {
-    let (Some(authority), [leaf, rest @ ..]) = (Authority::read(trusted), identity.chain()) else {
-        return false;
-    };
-    let mut names = names.iter().filter_map(|name| ServerName::try_from(name.as_str()).ok());
-    names.all(|name| authority.verify(leaf, rest, &name).is_ok())
+    let mut names = names.iter().filter(|name| ServerName::try_from(name.as_str()).is_ok());
+    Authority::read(trusted).is_some_and(|it| names.all(|name| it.accepts(identity, name).is_ok()))
 }
 
 fn parameters(name: &str, days: i64) -> CertificateParams {
@@ -206,22 +280,4 @@ fn certificate(node: &Node, issuer: &Issuer<'_, &KeyPair>) -> Result<String, rcg
 
 fn failed(why: impl std::fmt::Display) -> String {
     format!("cannot make a certificate: {why}")
-}
-
-fn read(path: &Path) -> Result<Option<String>, String> {
-    let text = path.exists().then(|| kodo_config::text::read(path)).transpose();
-    text.map_err(|why| format!("cannot read {}: {why}", path.display()))
-}
-
-/// Replaces a file as a whole, so that a full disk leaves the old one.
-fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
-    let new = path.with_extension("new");
-    let written = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| {
-        let mut options = fs::OpenOptions::new();
-        let mut file = options.write(true).create(true).truncate(true).mode(mode).open(&new)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&new, path)
-    });
-    written.map_err(|error| format!("cannot write {}: {error}", path.display()))
 }

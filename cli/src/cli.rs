@@ -44,6 +44,7 @@ Change the configuration, or upgrade:
   kodo diff changed.toml         show the changes, and whether they need a new image
   kodo apply changed.toml        validate, confirm, then apply to the running nodes
   kodo update kodo.img           rolling upgrade, with rollback if a node stays unhealthy
+  kodo rotate cluster.toml --out new   replace all keys, after a disk or an image was lost
 
 Maintain node1:
   kodo drain node1       move its groups away, and wait until it can be powered off
@@ -350,6 +351,13 @@ pub(crate) enum Command {
     /// the next node follows. Otherwise the node rolls back, and the update ends. To finish an
     /// interrupted update, run the same command again.
     Update(Update),
+    /// Replace the cluster key, the API's certificate authority and the witness's key, while the
+    /// cluster serves.
+    ///
+    /// Afterwards a retired disk or an old image gives no access to the cluster. Rewrites the key
+    /// files and certificates beside FILE, applies them, then builds an image and installs it on
+    /// one node after the other. To finish an interrupted rotation, run the same command again.
+    Rotate(Installing<crate::rotate::Rotate>),
     /// Store the cluster's keys in the firmware of machines.
     ///
     /// For clusters whose file says `enrolled = true`. Boot each machine once from a kodo.img, by
@@ -452,9 +460,12 @@ pub(crate) struct Update {
     /// Reboot each node even if the other nodes cannot serve meanwhile.
     #[arg(long)]
     pub(crate) accept_outage: bool,
+    /// Send the image, with all its secrets, unencrypted to nodes that run release 0.1.0.
+    #[arg(long)]
+    pub(crate) allow_clear_text: bool,
     /// Install nothing: dismiss reported rollbacks, and images that were uploaded but not booted.
     #[arg(long, conflicts_with_all = ["image", "served", "accept_outage"])]
-    clear: bool,
+    pub(crate) clear: bool,
 }
 
 /// Arguments of a command that needs other programs on this host.

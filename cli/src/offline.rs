@@ -5,7 +5,7 @@
 //! node. Never overwrites a key, because the old one may be the only way to talk to a running
 //! cluster.
 
-use std::fs::{File, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
@@ -14,6 +14,7 @@ use itertools::Itertools as _;
 use kodo_api::Status;
 use kodo_config::report::{Style, load, summary};
 use kodo_config::{Cluster, explain, secrets, text, words};
+pub(crate) use kodo_sys::machine::random;
 
 use crate::cli::Import;
 use crate::exit::Error;
@@ -30,6 +31,7 @@ pub(crate) fn check(path: &Path) -> Result<(), Error> {
     let (cluster, remarks) = drawn(path)?;
     say(&remarks);
     crate::apply::check_published(path, &cluster).map_err(Error::Refused)?;
+    crate::certificates::check(&cluster, path).map_err(Error::Refused)?;
     say(&verdict(path, &cluster));
     Ok(())
 }
@@ -220,13 +222,6 @@ fn create(path: &Path, text: &str) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).create_new(true).mode(SECRET_MODE).open(path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()
-}
-
-/// Random bytes that nobody can guess.
-pub(crate) fn random<const N: usize>() -> io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    Ok(bytes)
 }
 
 #[cfg(test)]

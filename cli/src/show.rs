@@ -288,6 +288,7 @@ pub(crate) fn time_of_day(ms: u64) -> String {
 fn clock(status: &Status, clock: &Clock) -> String {
     let source = match clock.synchronized {
         Some(true) => ", set by NTP",
+        Some(false) if clock.problem.is_some() => ", NOT SYNCHRONIZED",
         Some(false) => ", NO ANSWER FROM NTP",
         None => "",
     };

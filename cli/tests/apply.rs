@@ -432,7 +432,7 @@ fn keys_change_in_three_steps_that_are_told() {
         assert!(text.contains(says), "{text}");
         // A node that boots the old image could not get this file.
         let last = says.contains("3 of 3");
-        assert_eq!(text.contains("or apply it again after it"), !last, "{text}");
+        assert_eq!(text.contains("in place before the next step"), !last, "{text}");
         assert_eq!(text.contains("cannot join the cluster"), last, "{text}");
         assert!(!text.contains(&old[..16]) && !text.contains(&new[..16]), "{text}");
     }

@@ -49,6 +49,26 @@ impl Site {
         fs::write(self.0.path().join(file), text).unwrap();
     }
 
+    /// Signs a node's certificate again: 100 days ago, for 120 days.
+    fn ending(&self, file: &str) {
+        assert!(self.openssl(&format!(
+            "x509 -x509toreq -in {file} -key {file} -copy_extensions copy -out request"
+        )));
+        let (code, text) = self.run(
+            "env",
+            &format!(
+                "LD_PRELOAD=/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1 FAKETIME=-100d \
+             openssl x509 -req -in request -copy_extensions copy -CA tls/authority.crt \
+                 -CAkey tls/authority.key -days 120 -out ending"
+            ),
+        );
+        assert_eq!(code, 0, "{text}");
+        self.write(
+            file,
+            &(self.read("ending") + &self.run("openssl", &format!("pkey -in {file}")).1),
+        );
+    }
+
     /// Makes the authority sign a certificate that kodo would not.
     fn forge(&self, file: &str, days: u32, names: &str) {
         assert!(self.openssl(&format!(
@@ -66,12 +86,21 @@ fn the_authority_vouches_for_the_nodes_and_for_nothing_else() {
     assert!(site.is_valid("tls/node1.pem", "-verify_ip 192.168.0.18"));
     assert!(site.is_valid("tls/node2.pem", "-verify_hostname node2"));
     assert!(!site.is_valid("tls/node1.pem", "-verify_ip 192.168.0.19"));
-    for (names, valid) in
-        [("IP:192.168.0.7", true), ("IP:10.9.9.9", false), ("DNS:bank.example", false)]
-    {
+    for (names, valid) in [
+        ("IP:192.168.0.7", true),
+        ("IP:10.9.9.9", false),
+        ("DNS:bank.example", false),
+        ("DNS:bank.node1", false),
+    ] {
         site.forge("other.pem", 9, names);
         assert_eq!(site.is_valid("other.pem", "-auth_level 2"), valid, "{names}");
     }
+    assert!(!site.is_valid("tls/authority.crt", "-purpose sslclient"));
+    assert!(
+        site.run("openssl", "x509 -in tls/authority.crt -noout -ext extendedKeyUsage")
+            .1
+            .contains("Web Server")
+    );
     let before = site.read("tls/node1.pem");
     assert!(site.kodo("keygen --tls cluster.toml").1.contains("nothing was written"));
     assert_eq!(site.read("tls/node1.pem"), before);
@@ -80,10 +109,15 @@ fn the_authority_vouches_for_the_nodes_and_for_nothing_else() {
 #[test]
 fn a_new_network_extends_the_authority_and_old_certificates_stay_valid() {
     let site = Site::new();
+    let serial = || site.run("openssl", "x509 -in tls/authority.crt -noout -serial");
+    let first = serial();
     site.write("old.pem", &site.read("tls/node1.pem"));
     site.write("cluster.toml", &site.read("cluster.toml").replace("192.168.0.", "10.7.0."));
     assert!(site.kodo("keygen --tls cluster.toml").1.contains("give clients a new copy"));
     assert!(site.is_valid("tls/node1.pem", "-verify_ip 10.7.0.18"));
+    assert!(site.is_valid("old.pem", "-verify_ip 192.168.0.18"));
+    assert_eq!(site.read("tls/authority.crt").matches("BEGIN").count(), 1);
+    assert_ne!(serial(), first);
     let server = Server::start(&site, "old.pem");
     assert!(server.status(&site).contains("HTTP status"));
 }
@@ -91,7 +125,9 @@ fn a_new_network_extends_the_authority_and_old_certificates_stay_valid() {
 #[test]
 fn a_certificate_near_its_end_is_renewed_and_a_foreign_one_is_kept() {
     let site = Site::new();
-    site.forge("tls/node2.pem", 20, "IP:192.168.0.19");
+    site.ending("tls/node2.pem");
+    let (code, text) = site.kodo("check cluster.toml");
+    assert!(code == 0 && text.contains("tls/node2.pem expires within"), "{text}");
     let (_, text) = site.kodo("apply cluster.toml --yes --node 127.0.0.1:1");
     assert!(text.contains("Wrote tls/node2.pem") && !text.contains("node1.pem"), "{text}");
     assert!(site.openssl("x509 -in tls/node2.pem -checkend 69000000"));
@@ -102,6 +138,63 @@ fn a_certificate_near_its_end_is_renewed_and_a_foreign_one_is_kept() {
     fs::remove_file(site.0.path().join("tls/authority.key")).unwrap();
     assert_eq!(site.kodo("keygen --tls cluster.toml").0, 1);
     assert_eq!(site.read("tls/node1.pem"), foreign);
+}
+
+#[test]
+fn certificates_that_would_lock_the_command_out_are_refused() {
+    let site = Site::new();
+    let refused = |why: &str| {
+        for line in [
+            "check cluster.toml",
+            "apply cluster.toml --yes --node 127.0.0.1:1",
+            "image --cluster cluster.toml --out out --no-disk",
+        ] {
+            let (code, text) = site.kodo(line);
+            assert!(
+                code == 1 && text.contains(why) && text.contains("locked out"),
+                "{line}: {text}"
+            );
+        }
+    };
+    site.write("cluster.toml", &site.read("cluster.toml").replace(".19/", ".29/"));
+    refused("not valid for the address 192.168.0.29");
+    site.write("tls/node1.pem", &Site::new().read("tls/node1.pem"));
+    refused("not issued by authority.crt");
+    site.write("cluster.toml", &site.read("cluster.toml").replace("\"required\"", "\"both\""));
+    let (code, text) = site.kodo("check cluster.toml");
+    assert!(code == 0 && text.contains("warning: tls/node1.pem"), "{text}");
+}
+
+#[test]
+fn listed_certificate_is_trusted_and_the_one_that_it_replaces_is_not() {
+    let site = Site::new();
+    let old = Server::start(&site, "tls/node1.pem");
+    assert!(site.openssl("req -x509 -newkey ed25519 -nodes -keyout key -out crt -subj /O=x -addext subjectAltName=DNS:a.example"));
+    site.write("tls/node1.pem", &(site.read("crt") + &site.read("key")));
+    site.write(
+        "tls/authority.crt",
+        &(site.read("crt") + &site.run("openssl", "x509 -in tls/node2.pem").1),
+    );
+    let (code, text) = site.kodo("check cluster.toml");
+    assert!(
+        code == 0 && text.contains("not valid for the address"),
+        "clients use its name: {text}"
+    );
+    for pem in ["tls/node1.pem", "tls/node2.pem"] {
+        assert!(Server::start(&site, pem).status(&site).contains("HTTP status 418"), "{pem}");
+    }
+    assert!(old.status(&site).contains("not from the authority"));
+}
+
+#[test]
+fn rotation_that_cannot_begin_changes_nothing() {
+    let site = Site::new();
+    let files = || ["cluster.key", "tls/authority.crt"].map(|file| site.read(file));
+    let (before, rotate) = (files(), "rotate cluster.toml --out new --yes --node 127.0.0.1:1");
+    assert!(matches!(site.kodo(rotate), (2, text) if text.contains("needs all nodes")));
+    site.write("cluster.toml", &site.read("cluster.toml").replace("\"required\"", "\"off\""));
+    assert!(matches!(site.kodo(rotate), (1, text) if text.contains("--allow-clear-text")));
+    assert!(files() == before && !site.0.path().join("cluster.toml.rotation").exists());
 }
 
 /// `openssl s_server`, which answers every request with a page that is not JSON.

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use kodo_config::update::member_token;
-use kodo_config::update::slot::{Label, PAGE, PLACE, open, signer};
+use kodo_config::update::slot::{Label, PAGE, PLACE, Uploads, open, signer};
 use kodo_engine::Key;
 use serde_json::{Value, json};
 
@@ -104,6 +104,7 @@ impl Node {
         let mut image = json!({"name": name, "slot": slot, "trial": trial});
         if self.guarded {
             image["guarded"] = true.into();
+            image["upload_id"] = name.into();
             image["next"] = (!self.uploaded.is_empty() && name != NEW).then_some(NEW).into();
         }
         json!({
@@ -139,7 +140,7 @@ fn serve(stream: &TcpStream, node: &Mutex<Node>) {
 }
 
 /// Runs the command. Returns its exit status, its output, and the node afterwards.
-fn update(guarded: bool, slot: &[u8]) -> (i32, String, Node) {
+fn update(guarded: bool, slot: &[u8], options: &[&str]) -> (i32, String, Node) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let node = Arc::new(Mutex::new(Node { guarded, ..Node::default() }));
@@ -149,7 +150,7 @@ fn update(guarded: bool, slot: &[u8]) -> (i32, String, Node) {
     file.write_all(&[&vec![0; usize::try_from(PLACE).unwrap()], slot].concat()).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_kodo"));
     command.args(["--node", &address, "update"]).arg(file.path()).env("KODO_TOKEN", "token");
-    let output = command.output().unwrap();
+    let output = command.args(options).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     let node = std::mem::take(&mut *node.lock().unwrap());
     (output.status.code().unwrap(), text, node)
@@ -158,24 +159,28 @@ fn update(guarded: bool, slot: &[u8]) -> (i32, String, Node) {
 #[test]
 fn the_image_is_sealed_and_success_waits_for_the_end_of_the_trial() {
     let slot = slot(&key(1));
-    let (code, text, mut node) = update(true, &slot);
+    let (code, text, mut node) = update(true, &slot, &[]);
     assert!(code == 0 && !text.contains("warning"), "{text}");
     assert!(node.since_reboot >= Some(3), "{text}");
     assert!(!node.uploaded.windows(SECRET.len()).any(|bytes| bytes == SECRET));
-    assert!(open(&mut node.uploaded, 0, &[signer(&key(1))]).unwrap() == slot);
+    let boot = |id: &str| Uploads { signers: vec![signer(&key(1))], id: id.into(), plain: false };
+    assert!(open(&mut node.uploaded, 0, &boot(NEW)).is_err(), "a replay after the reboot");
+    assert!(open(&mut node.uploaded, 0, &boot("00000000000000aa")).unwrap() == slot);
 }
 
 #[test]
-fn an_older_node_gets_clear_text_with_a_warning() {
+fn an_older_node_gets_clear_text_only_with_consent() {
     let slot = slot(&key(1));
-    let (code, text, node) = update(false, &slot);
+    let (code, text, node) = update(false, &slot, &[]);
+    assert!(code == 1 && text.contains("--allow-clear-text") && node.uploaded.is_empty(), "{text}");
+    let (code, text, node) = update(false, &slot, &["--allow-clear-text"]);
     assert!(code == 0 && text.contains("clear text") && text.contains("change the key"), "{text}");
     assert!(node.uploaded == slot);
 }
 
 #[test]
 fn an_older_node_gets_no_byte_of_a_foreign_image() {
-    let (code, text, node) = update(false, &slot(&key(2)));
+    let (code, text, node) = update(false, &slot(&key(2)), &["--allow-clear-text"]);
     assert!(code == 1 && text.contains("another cluster"), "{text}");
     assert!(node.uploaded.is_empty());
 }
@@ -184,7 +189,7 @@ fn an_older_node_gets_no_byte_of_a_foreign_image() {
 fn a_damaged_image_is_not_sent() {
     let mut slot = slot(&key(1));
     slot[PAGE - 1] ^= 1;
-    let (code, text, node) = update(true, &slot);
+    let (code, text, node) = update(true, &slot, &[]);
     assert!(code == 64 && text.contains("damaged"), "{text}");
     assert!(node.uploaded.is_empty());
 }

@@ -14,7 +14,7 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "{{ $labels.group }} runs on no node" }
       - alert: KodoBalancerEmpty
-        expr: max by (job, balancer) (kodo_server_state{state="up"}) == 0
+        expr: max by (job, balancer) (kodo_server_state{state="up", emergency=""}) == 0
         for: 30s
         labels: { severity: critical }
         annotations: { summary: "No real server of {{ $labels.balancer }} is up" }

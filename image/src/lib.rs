@@ -13,6 +13,7 @@ pub mod artefact;
 mod assemble;
 mod bzimage;
 pub mod cache;
+pub mod certificates;
 mod deb;
 pub mod disk;
 mod error;

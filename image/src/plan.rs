@@ -38,6 +38,8 @@ use std::path::Path;
 /// The cluster as the image builder needs it.
 #[derive(Clone, Debug)]
 pub struct Plan {
+    /// Warnings about certificates.
+    pub warnings: Vec<String>,
     pub(crate) cluster: String,
     pub(crate) vips: Vec<String>,
     pub(crate) vip_lans: Vec<usize>,
@@ -147,7 +149,8 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
     let (filters, remarks) = seccomp::filters(&cluster, &text, cluster_file).map_err(refuse)?;
     cluster.notes.extend(remarks);
     let mut files = secrets.into_inner();
-    crate::served::check_api_certificates(&cluster)?;
+    crate::certificates::require(&cluster)?;
+    let warnings = crate::certificates::check(&cluster, cluster_file)?;
     for (path, text) in sealed.into_inner() {
         let bytes = kodo_config::update::seal_secret(&cluster.keys[0], &text)
             .map_err(|why| Error::new(format!("cannot seal {path}")).because(why))?;
@@ -209,6 +212,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
         enrolled: cluster.enrolled,
         all_firmware: cluster.firmware == Firmware::All,
         image: cluster.image.clone(),
+        warnings,
     };
     Ok((plan, cluster.notes))
 }

@@ -33,7 +33,7 @@ fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<Fi
             let (identity, name) =
                 (certificate(&base.join(path)).map_err(of_proxy)?, haproxy::certificate(proxy, n));
             list += &format!("{name}\n");
-            expiries.push((identity.expires(), identity.pem()));
+            expiries.push((identity.validity().until, identity.pem()));
             files.push(file(name, identity.pem()));
         }
         files.extend((!list.is_empty()).then(|| file(format!("{}.list", proxy.name), list)));
@@ -48,7 +48,7 @@ fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<Fi
 }
 
 /// Reads a chain with its key, from one file or from a directory as certbot keeps it.
-fn certificate(path: &Path) -> Result<Identity> {
+pub(crate) fn certificate(path: &Path) -> Result<Identity> {
     let parts = match path.is_dir() {
         true => vec![path.join("fullchain.pem"), path.join("privkey.pem")],
         false => vec![path.to_owned()],
@@ -63,7 +63,7 @@ fn certificate(path: &Path) -> Result<Identity> {
         refused(&why)
             .next("put the chain and its own private key, without a passphrase, into one PEM file")
     })?;
-    match identity.days_left() {
+    match identity.validity().days_left() {
         ..0 => Err(refused(&"it has expired").next("renew it")),
         _ => Ok(identity),
     }
@@ -76,20 +76,6 @@ fn regexes(proxy: &Proxy) -> Result<()> {
             Error::new(format!("cannot use the regular expression {regex:?}"))
                 .because(why)
                 .next("correct it; look-around and back references are not supported")
-        })?;
-    }
-    Ok(())
-}
-
-/// Refuses a file that turns on TLS for the API without a usable certificate for every node.
-pub fn check_api_certificates(cluster: &Cluster) -> Result<()> {
-    let Some(tls) = cluster.admin.as_ref().map(|admin| &admin.tls) else { return Ok(()) };
-    for (node, pem) in cluster.nodes.iter().zip(&tls.certificates) {
-        let read = pem.as_ref().ok_or_else(|| "it cannot be read".to_owned());
-        read.and_then(|pem| Identity::read(&pem.0)).map_err(|why| {
-            Error::new(format!("cannot use the API's certificate {}", tls.path(&node.name)))
-                .because(why)
-                .next("run `kodo keygen --tls FILE`, or put the site's own chain and key there")
         })?;
     }
     Ok(())

@@ -58,9 +58,7 @@ pub(crate) fn keep(running: Option<OwnedFd>) -> Outcome {
 
 /// A key file without its comments, because firmware has little room.
 fn bare(text: &str) -> Result<String, String> {
-    let keys = secrets::parse_keys(text)?;
-    let lines = keys.iter().map(|key| secrets::hex(&key.0) + "\n");
-    Ok(lines.collect())
+    Ok(secrets::key_file(&secrets::parse_keys(text)?, secrets::witness_id(text).as_ref()))
 }
 
 #[cfg(test)]

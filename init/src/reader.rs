@@ -14,14 +14,15 @@ use std::io::{Read as _, Seek as _, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 
 use kodo_admin::relay::{Active, FILE_TEXT};
-use kodo_config::update::bundle::{LARGEST, NONCE};
+use kodo_config::update::bundle::LARGEST;
 use kodo_config::update::manifest::AnyUpdate;
 use kodo_config::{Bundle, Change, Diagnostic, Severity, Update, update};
 use kodo_engine::Key;
+use kodo_sys::machine::random;
 
 use crate::helpers::Link;
 use crate::helpers::files::messages::{Delivery, Plan};
-use crate::reader::messages::{FromReader, Part, Read, Running, ToReader};
+use crate::reader::messages::{FromReader, Part, Read, Running, Source, ToReader};
 use crate::wire::{self, MESSAGE};
 use crate::{Outcome, setup};
 
@@ -70,12 +71,12 @@ pub(crate) fn answer(link: &mut Link) -> Outcome {
         }
         other => return Err(format!("no running file came, but {other:?}").into()),
     };
-    let (kind, sealed) = match link.receive::<ToReader>() {
-        Ok(Some((kind, Some(memory)))) => (kind, memory),
+    let (source, sealed) = match link.receive() {
+        Ok(Some((ToReader::Update(source), Some(memory)))) => (source, memory),
         other => return Err(format!("no file came, but {other:?}").into()),
     };
     let sealed = content(sealed, update::LARGEST)?;
-    let made = read(&known, sealed, kind == ToReader::Kept).and_then(|made| {
+    let made = read(&known, sealed, source).and_then(|made| {
         let running = memory(&made.keeps)?;
         parts(&known, &made, &mut |part, bytes| {
             let memory = share(&bytes)?;
@@ -107,7 +108,7 @@ fn parts(known: &Known, made: &Made, send: &mut dyn FnMut(Part, Vec<u8>) -> Outc
     let Made { read, update, services, .. } = made;
     let image = &known.image.config.engine.keys;
     let seal = |update: &AnyUpdate, key: &Key| -> Outcome<Vec<u8>> {
-        Ok(update.keep(key, known.active.image, nonce()?).map_err(|why| why.to_string())?)
+        Ok(update.keep(key, known.active.image, random()?).map_err(|why| why.to_string())?)
     };
     let keeps_state = read.config.engine.keeps_state;
     if keeps_state || !services.is_empty() {
@@ -131,38 +132,32 @@ fn parts(known: &Known, made: &Made, send: &mut dyn FnMut(Part, Vec<u8>) -> Outc
         };
         send(Part::Files, postcard::to_allocvec(&plan)?)?;
     }
-    // A node whose keys are all dropped gets nothing.
-    let accepted = &read.config.engine.keys;
-    let key = image.iter().find(|key| accepted.contains(key));
-    send(Part::Nodes, seal(update, key.unwrap_or(&accepted[0]))?)
+    send(Part::Nodes, seal(update, &peer_key(image, &read.config.engine.keys))?)
 }
 
-/// A random nonce.
-pub(crate) fn nonce() -> kodo_sys::Result<[u8; NONCE]> {
-    random()
+/// The key of updates between nodes of one image. Only who has all `accepted` keys can derive it. If
+/// the image has those, a node that has just booted can.
+fn peer_key(image: &[Key], accepted: &[Key]) -> Key {
+    let has_all = accepted.iter().all(|key| image.contains(key));
+    update::peer_key(if has_all { image } else { accepted })
 }
 
-fn random<const N: usize>() -> kodo_sys::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    for part in bytes.chunks_mut(8) {
-        part.copy_from_slice(&kodo_sys::machine::unique()?.to_le_bytes()[..part.len()]);
-    }
-    Ok(bytes)
-}
-
-/// Reads a sealed update. `kept`: it was kept for nodes of this image. The error says what is wrong
-/// with it.
-fn read(known: &Known, sealed: Vec<u8>, kept: bool) -> Outcome<Made> {
+/// Reads a sealed update. The error says what is wrong with it.
+fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     let Known { node, image, running, active } = known;
     let old = running.bundle.cluster(NAME).map_err(|items| told(&items))?;
-    let mut update = match kept {
-        false => AnyUpdate::open(sealed, &old.keys, old.file_hash()).map_err(|why| why.to_string()),
-        true => {
-            let keys: Vec<Key> = [&image.config.engine.keys[..], &old.keys].concat();
-            AnyUpdate::kept(sealed, &keys, active.image)
-                .map_err(|_| "it was applied to another image than this node's".to_owned())
+    let image = &image.config.engine.keys;
+    let mut update = match source {
+        Source::Operator => AnyUpdate::open(sealed, &old.keys, old.file_hash())?,
+        Source::Disk => AnyUpdate::kept(sealed, image, active.image)
+            .map_err(|_| "it was applied to another image than this node's")?,
+        Source::Peer => {
+            let keys = [peer_key(image, &old.keys), update::peer_key(&old.keys)];
+            AnyUpdate::kept(sealed, &keys, active.image).map_err(|_| {
+                "it is sealed for another image or other keys than this node's: run `kodo apply`"
+            })?
         }
-    }?;
+    };
     let number = update.number().unwrap_or(active.number + 1);
     if number < active.number {
         return Err("a newer update is active on this node".into());
@@ -173,7 +168,7 @@ fn read(known: &Known, sealed: Vec<u8>, kept: bool) -> Outcome<Made> {
     let new = update.bundle().cluster(NAME).map_err(|items| told(&items))?;
     let changes = new.changes(&old);
     // No node counts on a node that boots, so all of its keys may change.
-    if !kept {
+    if source == Source::Operator {
         new.unfit(&old, &changes)?;
     }
     let position = new.node_by_name(node).ok_or("this node is not in it")?;

@@ -14,12 +14,13 @@ use std::time::Duration;
 
 use kodo_admin::admin::AdminConfig;
 use kodo_boot_server::BootServer;
+use kodo_config::admin::TlsMode;
 use kodo_config::cluster::{
     self, Agent, Cluster, NicId, Node, ProbeKind, Root, Service, ServiceKind,
 };
 use kodo_config::haproxy;
 use kodo_config::start::{BOOT, COMMON_FILTER, Identity, Start};
-use kodo_config::update::slot::{Signer, signer};
+use kodo_config::update::slot::{Uploads, signer};
 use kodo_node::ServiceSlots;
 use kodo_node::io::{Line, Port, ServiceId};
 use kodo_probe::{ProbeConfig, Target};
@@ -78,7 +79,7 @@ pub(crate) struct Duties {
     pub(crate) ntp: Vec<String>,
     pub(crate) probe: ProbeConfig,
     /// Signers whose images this node accepts.
-    pub(crate) signers: Vec<Signer>,
+    pub(crate) uploads: Uploads,
     /// Setup of the boot child. `None` if the file has no `boot_range`.
     pub(crate) boot: Option<BootServer>,
     /// Controllers of the other nodes, by `NodeId`.
@@ -187,7 +188,12 @@ pub(crate) fn duties(
         notify: admin::notify(cluster, node),
         ntp: cluster.ntp.clone(),
         probe: ProbeConfig { services: services.map(|known| known.map(target)).collect() },
-        signers: cluster.keys.iter().map(signer).collect(),
+        uploads: Uploads {
+            signers: cluster.keys.iter().map(signer).collect(),
+            // PID 1 adds it.
+            id: String::new(),
+            plain: cluster.admin.as_ref().is_some_and(|it| it.tls.mode != TlsMode::Required),
+        },
         boot: boot(cluster, node),
         fences: fences(cluster, node),
         balancers: balancers(cluster, node),

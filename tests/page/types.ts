@@ -41,6 +41,7 @@ declare namespace Api {
     balancers?: Balancer[];
     clock?: { time_ms: number; synchronized: boolean | null };
     certificate_days?: number;
+    certificate_due?: boolean;
   }
   interface Node {
     name: string;

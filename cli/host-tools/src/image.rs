@@ -12,7 +12,7 @@ use kodo_image::{Built, Request, apt, artefact, kernel, plan, report};
 use std::path::{Path, PathBuf};
 
 /// Build the boot image of a cluster
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub struct Args {
     /// Cluster file
     #[arg(long, value_name = "FILE", required_unless_present = "outdated")]
@@ -43,10 +43,17 @@ pub struct Args {
     #[arg(long, value_name = "SIZE", value_parser = size, conflicts_with = "no_disk")]
     state_size: Option<u64>,
     /// Do not build kodo.img, which boots from a disk, a USB drive or a CD (ISO)
-    #[arg(long)]
+    #[arg(long, conflicts_with = "secure_boot")]
     no_disk: bool,
+    #[command(flatten)]
+    content: Content,
+}
+
+/// The options that decide what an image contains, besides its cluster file.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct Content {
     /// Sign kodo.img for Secure Boot with the key in this directory; a missing key is created
-    #[arg(long, value_name = "DIR", conflicts_with = "no_disk")]
+    #[arg(long, value_name = "DIR")]
     secure_boot: Option<PathBuf>,
     /// Use exactly the packages of this kodo.lock, which an earlier build wrote
     #[arg(long, value_name = "FILE")]
@@ -76,9 +83,9 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
     if let Some(target) = target.as_ref().filter(|_| !args.yes) {
         target.confirm()?;
     }
-    let source = args.kernel.source(&tools.host)?;
+    let source = args.content.kernel.source(&tools.host)?;
     let disk = match disk(args, target.as_ref(), &tools.host) {
-        Err(why) if args.secure_boot.is_none() && target.is_none() => {
+        Err(why) if args.content.secure_boot.is_none() && target.is_none() => {
             eprintln!("  kodo.img is left out: {why}");
             None
         }
@@ -95,7 +102,7 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
         }
     };
     let has_disk = disk.is_some();
-    let lock = args.lock.as_deref().map(apt::Lock::read).transpose()?;
+    let lock = args.content.lock.as_deref().map(apt::Lock::read).transpose()?;
     let built = build_with(cluster, None, out, tools, |request| {
         (request.kernel, request.disk, request.lock) = (source, disk, lock);
     })?;
@@ -119,13 +126,29 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
     }
 }
 
+/// Builds a `kodo.img` for running nodes. Returns its path.
+pub fn for_update(cluster: &Path, out: &Path, content: &Content, tools: &Tools) -> Result<PathBuf> {
+    let source = content.kernel.source(&tools.host)?;
+    let disk = disk(&Args { content: content.clone(), ..Args::default() }, None, &tools.host)?;
+    let lock = content.lock.as_deref().map(apt::Lock::read).transpose()?;
+    build_with(cluster, None, out, tools, |request| {
+        (request.kernel, request.disk, request.lock) = (source, disk, lock);
+    })?;
+    Ok(out.join(artefact::name::DISK))
+}
+
+/// Builds such an image and discards it, to see that this host can.
+pub fn try_build(cluster: &Path, content: &Content, tools: &Tools) -> Result {
+    for_update(cluster, Cache::user()?.scratch()?.path(), content, tools).map(drop)
+}
+
 /// The settings for `kodo.img`. If the host cannot build it, the rest is built all the same.
 fn disk(args: &Args, target: Option<&TargetDisk>, host: &Host) -> Result<Option<Disk>> {
     if args.no_disk {
         return Ok(None);
     }
     host.require(&[Need::Grub])?;
-    if args.kernel.is_given() {
+    if args.content.kernel.is_given() {
         apt::check_installed()?;
     }
     let sizes = Sizes {
@@ -133,7 +156,7 @@ fn disk(args: &Args, target: Option<&TargetDisk>, host: &Host) -> Result<Option<
         state: args.state_size,
         total: args.disk_size.into_iter().chain(target.map(TargetDisk::room)).min(),
     };
-    let Some(directory) = &args.secure_boot else {
+    let Some(directory) = &args.content.secure_boot else {
         return Ok(Some(Disk { keys: None, sizes }));
     };
     host.require(&[Need::Openssl, Need::Sbsign])?;
@@ -169,6 +192,7 @@ fn build_with(
         Some(text) => plan::load_text(cluster, text)?,
         None => plan::load(cluster)?,
     };
+    plan.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     let mut request = Request::new(tools.programs.clone(), plan, out);
     options(&mut request);
     let (warnings, notes): (Vec<_>, Vec<_>) =

@@ -5,7 +5,7 @@ use kodo_image::kernel::Source;
 use std::path::PathBuf;
 
 /// The options for the kernel.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct KernelChoice {
     /// Debian's kernel, or a smaller one that boots faster. That one is compiled on this host from
     /// Debian's source, and has no modules and no signature

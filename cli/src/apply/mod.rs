@@ -13,11 +13,11 @@
 //! node refuses, nothing changes anywhere.
 
 mod delivery;
-mod nodes;
+pub(crate) mod nodes;
 mod served;
 mod storage;
 
-pub(crate) use served::{check_published, differences as file_differences};
+pub(crate) use served::{Served, check_published, differences as file_differences};
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -35,12 +35,11 @@ use kodo_engine::Key;
 
 use self::delivery::Delivery;
 use self::nodes::{Node, Nodes};
-use self::served::Served;
 use self::storage::{Stored, applied};
 use crate::access::Access;
 use crate::certificates::Certificates;
 use crate::cli::Apply;
-use crate::client::{Failure, NOBODY_ANSWERS};
+use crate::client::{Failure, Login, NOBODY_ANSWERS};
 use crate::exit::Error;
 use crate::offline::{loaded, random};
 use crate::terminal::{agrees, say};
@@ -61,16 +60,57 @@ const TRIES: usize = 5;
 pub(crate) fn run(asked: &Apply, look_only: bool, access: &Access) -> Result<(), Error> {
     let (cluster, bundle) = read(&asked.file, !look_only).map_err(Error::Refused)?;
     let certificates = Certificates::of(&cluster, &asked.file);
-    let required = certificates.filter(|it| it.mode() == TlsMode::Required);
-    let login = access.login_or(required.map(|it| it.authority()).as_deref())?;
+    let required = certificates.as_ref().filter(|it| it.mode() == TlsMode::Required);
+    let login = access.login_or(required.map(Certificates::authority).as_deref())?;
     let served = Served::read(&asked.file, &cluster).map_err(Error::Refused)?;
     let places = nodes::places(&cluster, &access.addresses()?).map_err(Error::Refused)?;
     let nodes = nodes::find(&cluster, places, &login)?;
     check_missing(asked, &nodes)?;
+    let mode = if look_only { Mode::Look } else { Mode::Apply };
+    change(asked, mode, (&cluster, bundle, &served), &nodes, &login)?;
+    for node in nodes.found.iter().filter(|it| it.status.certificate_due && !look_only) {
+        if node.client.status().is_ok_and(|status| status.certificate_due)
+            && let Some(why) = certificates.as_ref().and_then(|it| it.why_not_renewed(&node.name))
+        {
+            eprintln!("kodo: warning: {why}");
+        }
+    }
+    Ok(())
+}
+
+/// Applies a file as one step of another command, without advice. `yes`: also without a question.
+///
+/// # Errors
+/// As [`run`], and unless every node has stored it.
+pub(crate) fn store(file: &Path, yes: bool, nodes: &Nodes, login: &Login) -> Result<(), Error> {
+    let (cluster, bundle) = read(file, false).map_err(Error::Refused)?;
+    let served = Served::read(file, &cluster).map_err(Error::Refused)?;
+    let asked = Apply { file: file.to_owned(), yes, without: Vec::new() };
+    change(&asked, Mode::Step, (&cluster, bundle, &served), nodes, login)?;
+    let stored = Stored::awaited(&nodes.found);
+    stored.is_everywhere().then_some(()).ok_or_else(|| Error::Refused(stored.describe()))
+}
+
+/// Who changes the nodes: `kodo diff` does not, `kodo apply`, or another command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Look,
+    Apply,
+    Step,
+}
+
+fn change(
+    asked: &Apply,
+    mode: Mode,
+    (cluster, bundle, served): (&Cluster, Bundle, &Served),
+    nodes: &Nodes,
+    login: &Login,
+) -> Result<(), Error> {
+    let look_only = mode == Mode::Look;
     let statuses: Vec<_> = nodes.found.iter().map(|node| &node.status).collect();
     crate::many_groups::allow(cluster.groups.len(), &statuses, true).map_err(Error::Refused)?;
     let key = Key(random().map_err(|error| Error::Refused(error.to_string()))?);
-    let sealed = seal(bundle, &served, &cluster, &nodes, &key).map_err(Error::Refused)?;
+    let sealed = seal(bundle, served, cluster, nodes, &key).map_err(Error::Refused)?;
     let read = verdicts(&nodes.found, &sealed, Step::Compare)?;
     let hash = api::hash(cluster.file_hash());
     let same_file = nodes.found.iter().all(|node| node.status.file == hash);
@@ -84,10 +124,11 @@ pub(crate) fn run(asked: &Apply, look_only: bool, access: &Access) -> Result<(),
     };
     // Applying the same again is the way to retry a write that failed.
     let before = Stored::before(&nodes.found);
-    let retries_write = !look_only && before.has_failed();
+    let retries_write =
+        !look_only && (before.has_failed() || (mode == Mode::Step && !before.is_everywhere()));
     if nodes.found.iter().all(|node| is_done(&node.status)) && !retries_write {
         say("Every node runs this file already: nothing to do.\n");
-        say(&served.not_compared(&nodes));
+        say(&served.not_compared(nodes));
         if look_only || !before.is_unknown() {
             return Ok(());
         }
@@ -97,8 +138,8 @@ pub(crate) fn run(asked: &Apply, look_only: bool, access: &Access) -> Result<(),
         return stored.result();
     }
     say(&differences(&nodes.found, &read));
-    say(&moves(&cluster, &nodes));
-    let known = knows(&cluster, &login.token);
+    say(&moves(cluster, nodes));
+    let known = knows(cluster, &login.token);
     if !known {
         say("Your token is not in this file: the nodes refuse it once they run the file.\n");
     }
@@ -114,7 +155,7 @@ pub(crate) fn run(asked: &Apply, look_only: bool, access: &Access) -> Result<(),
     };
     let delivery = Delivery { nodes: &nodes.found, key: &key };
     let prepared = match nodes.take_manifests() {
-        true => delivery.prepare(&sealed, &cluster, &served, &read).map_err(unchanged),
+        true => delivery.prepare(&sealed, cluster, served, &read).map_err(unchanged),
         false => Ok(()),
     };
     if let Err(error) = prepared.and_then(|()| verdicts(&nodes.found, &sealed, step)) {
@@ -144,10 +185,13 @@ pub(crate) fn run(asked: &Apply, look_only: bool, access: &Access) -> Result<(),
             Err(failure) => return Err(failure.into()),
         }
     }
-    wait(&nodes.found, &is_done, known, patience(&cluster))?;
+    wait(&nodes.found, &is_done, known, patience(cluster))?;
+    if mode == Mode::Step {
+        return Ok(());
+    }
     let stored = Stored::awaited(&nodes.found);
-    say(&after(&asked.file, &stored, key_step(&cluster, &read), &nodes));
-    say(&served.not_compared(&nodes));
+    say(&after(&asked.file, &stored, key_step(cluster, &read), nodes));
+    say(&served.not_compared(nodes));
     if !known {
         say("From now on use a token of this file: --token-file FILE or KODO_TOKEN.\n");
     }
@@ -411,7 +455,16 @@ fn after(file: &Path, stored: &Stored<'_>, step: Option<KeyStep>, nodes: &Nodes)
     text += &stored.describe();
     let shared = nodes.share_updates();
     text += &match (stored.is_everywhere(), step) {
+        (true, Some(KeyStep::Remove)) => format!(
+            "The images still have the old key, and a node that cannot read its state partition \
+             returns to it: build a new image ({images}), and install it with `kodo update`.\n"
+        ),
         (true, _) => String::new(),
+        (false, Some(KeyStep::Add | KeyStep::Swap)) => format!(
+            "Unless the images have both keys, put images of {file} in place before the next step \
+             ({images}): a node that boots with only the old key does not get the new one from the \
+             others.\n"
+        ),
         (false, Some(KeyStep::Remove)) => format!(
             "Put images of {file} in place now ({images}): a node that boots an image with the old \
              key cannot join the cluster, and cannot be given this file.\n"
@@ -428,6 +481,12 @@ fn after(file: &Path, stored: &Stored<'_>, step: Option<KeyStep>, nodes: &Nodes)
     if !nodes.missing.is_empty() {
         let missing = and(&nodes.missing);
         let _ = match shared {
+            true if step.is_some() => {
+                writeln!(
+                    text,
+                    "{missing}: apply {file} again when it is back, before any further step."
+                )
+            }
             true => writeln!(text, "{missing}: gets it from the others when it is back."),
             false => writeln!(
                 text,
@@ -445,7 +504,7 @@ fn after(file: &Path, stored: &Stored<'_>, step: Option<KeyStep>, nodes: &Nodes)
              file, the old key, and apply again.\n"
         }
         Some(KeyStep::Remove) => {
-            "Keys, step 3 of 3 is done: no node accepts the old one any more.\n"
+            "Keys, step 3 of 3 is done: no running node accepts the old one any more.\n"
         }
         Some(KeyStep::Unknown) | None => "",
     }

@@ -14,6 +14,8 @@ use crate::client::{Authority, Client, Failure, Login};
 pub(crate) struct Node {
     /// Its name in the file.
     pub(crate) name: String,
+    /// Where it answered.
+    pub(crate) address: Authority,
     pub(crate) client: Client,
     /// Its status when it was found.
     pub(crate) status: Status,
@@ -66,14 +68,14 @@ pub(crate) fn find(
     let mut found: Vec<Node> = Vec::new();
     let mut silent = Vec::new();
     for addresses in places {
-        let client = Client::new(addresses.clone(), login);
-        match client.status() {
-            Ok(status) if status.cluster != cluster.name => {
+        let client = Client::new(addresses, login);
+        match client.locate() {
+            Ok((address, status)) if status.cluster != cluster.name => {
                 let what = format!("it is a node of cluster {}", status.cluster);
-                return Err(Failure::Foreign(addresses[0].clone(), what));
+                return Err(Failure::Foreign(address, what));
             }
-            Ok(status) if found.iter().all(|node| node.name != status.node) => {
-                found.push(Node { name: status.node.clone(), client, status });
+            Ok((address, status)) if found.iter().all(|node| node.name != status.node) => {
+                found.push(Node { name: status.node.clone(), address, client, status });
             }
             Ok(_) => {}
             Err(Failure::Unreachable(tried)) => {

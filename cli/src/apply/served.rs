@@ -14,7 +14,7 @@ use kodo_config::words::and;
 use super::nodes::{Node, Nodes};
 
 /// For each service, its files and their listing.
-pub(super) struct Served(BTreeMap<String, (Vec<File>, Listing)>);
+pub(crate) struct Served(BTreeMap<String, (Vec<File>, Listing)>);
 
 /// Reads the files of a service of the cluster file at `path`. `None` if it has no `files`.
 fn read(path: &Path, cluster: &Cluster, service: &Service) -> Option<Result<Vec<File>, String>> {
@@ -68,9 +68,10 @@ impl Served {
     ///
     /// # Errors
     /// The file that cannot be read, or would publish a secret.
-    pub(super) fn read(path: &Path, cluster: &Cluster) -> Result<Served, String> {
+    pub(crate) fn read(path: &Path, cluster: &Cluster) -> Result<Served, String> {
         let mut all = BTreeMap::new();
-        kodo_image::served::check_api_certificates(cluster).map_err(|error| error.to_string())?;
+        kodo_image::certificates::require(cluster).map_err(|error| error.to_string())?;
+        crate::certificates::check(cluster, path)?;
         for service in &cluster.services {
             if let Some(files) = read(path, cluster, service).transpose()? {
                 published::check(cluster, service, &files).map_err(|why| why.to_string())?;
@@ -82,7 +83,7 @@ impl Served {
     }
 
     /// Whether a node reports that it has exactly these files.
-    pub(super) fn is_on(&self, status: &Status) -> bool {
+    pub(crate) fn is_on(&self, status: &Status) -> bool {
         status.active.is_some() && self.0.keys().all(|service| !self.differ_on(service, status))
     }
 

@@ -141,6 +141,12 @@ impl Client {
         self.ask("GET", api::STATUS, b"")
     }
 
+    /// The status, and the address that answered with it.
+    pub(crate) fn locate(&self) -> Result<(Authority, api::Status), Failure> {
+        let (node, answer) = self.answer("GET", api::STATUS, b"")?;
+        Ok((node.clone(), answer.read(node)?))
+    }
+
     /// Sends any query.
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
         self.ask("GET", path, b"")

@@ -74,11 +74,25 @@ fn collect(node: &Client, with_output: bool) -> Result<(Vec<Entry>, Vec<String>)
     for (name, path) in PARTS.into_iter().chain(with_output.then_some(("output.json", api::OUTPUT)))
     {
         match node.bytes("GET", path, b"") {
+            Ok(content) if path == api::OVERVIEW && !with_output => {
+                entries.push((format!("{directory}/{name}"), without_output(&content)));
+            }
             Ok(content) => entries.push((format!("{directory}/{name}"), content)),
             Err(why) => missing.push(format!("{directory}/{name}: {why}").replace('\n', "")),
         }
     }
     Ok((entries, missing))
+}
+
+/// An overview without the lines of services that rollbacks quote.
+fn without_output(overview: &[u8]) -> Vec<u8> {
+    let mut overview: serde_json::Value = serde_json::from_slice(overview).unwrap_or_default();
+    let rollbacks =
+        overview.pointer_mut("/status/image/rollbacks").and_then(|it| it.as_array_mut());
+    for output in rollbacks.into_iter().flatten().filter_map(|it| it.get_mut("output")) {
+        *output = "".into();
+    }
+    overview.to_string().into()
 }
 
 fn write(file: File, entries: impl Iterator<Item = Entry>) -> io::Result<()> {
@@ -91,4 +105,14 @@ fn write(file: File, entries: impl Iterator<Item = Entry>) -> io::Result<()> {
         archive.append_data(&mut header, format!("kodo-support/{path}"), &content[..])?;
     }
     archive.into_inner()?.finish()?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn rollback_keeps_its_reason_and_loses_the_output() {
+        let overview = br#"{"status":{"image":{"rollbacks":[{"reason":"why","output":"pw"}]}}}"#;
+        let text = String::from_utf8(super::without_output(overview)).unwrap();
+        assert!(text.contains("why") && !text.contains("pw"), "{text}");
+    }
 }

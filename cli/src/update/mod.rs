@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 
 use kodo_api::{self as api, HaltKind, NETWORK, Order, Status};
 use kodo_config::update::member_token;
-use kodo_config::update::slot::{PART, seal, signer};
+use kodo_config::update::slot::{Label, PAGE, PART, Signer, bind, seal, signer};
+use kodo_engine::Key;
 
 use self::image::Image;
 use self::machine::{Action, Goal, Machine, Outcome, Request};
@@ -39,7 +40,12 @@ pub(crate) fn run(asked: &Update, nodes: Vec<Authority>, login: &Login) -> Resul
         return peers.iter().try_for_each(|peer| clear(peer, login));
     };
     let server = asked.served.as_ref().map(|served| Server::new(served, path)).transpose()?;
-    let upgrade = Upgrade { image: Image::read(path)?, server, login };
+    let upgrade = Upgrade {
+        image: Image::read(path)?,
+        server,
+        login,
+        allow_clear_text: asked.allow_clear_text,
+    };
     let mut machine = Machine::new(Goal {
         image: upgrade.image.name.clone(),
         nodes: peers.iter().map(|peer| peer.address.to_string()).collect(),
@@ -82,6 +88,22 @@ pub(crate) fn run(asked: &Update, nodes: Vec<Authority>, login: &Login) -> Resul
     }
 }
 
+/// Makes the image in a node's spare slot unbootable. The first part of any upload does that, and it
+/// takes the cluster key.
+pub(crate) fn erase_spare_slot(client: &Client, key: &Key) -> Result<(), Error> {
+    let mut page = [0; PAGE];
+    Label::write(&mut page, &api::hash(0), &signer(key));
+    let nonce = crate::offline::random().map_err(|why| Error::Refused(why.to_string()))?;
+    let part = seal(&page, 0, &upload_key(key, &client.status()?), nonce);
+    Ok(client.post(&format!("{}?at=0", api::IMAGE), &part)?)
+}
+
+/// The key that seals parts for the node with this status.
+fn upload_key(key: &Key, status: &Status) -> Signer {
+    let id = status.image.as_ref().and_then(|slots| slots.upload_id.as_ref());
+    id.map_or(signer(key), |id| bind(&signer(key), id))
+}
+
 fn clear(peer: &Peer, login: &Login) -> Result<(), Error> {
     let client = peer.client(login);
     let Status { node, image, .. } = client.status()?;
@@ -119,6 +141,7 @@ struct Upgrade<'a> {
     image: Image,
     server: Option<Server>,
     login: &'a Login,
+    allow_clear_text: bool,
 }
 
 impl Upgrade<'_> {
@@ -179,7 +202,6 @@ impl Upgrade<'_> {
             return Outcome::Lost("it never answered".to_owned());
         };
         let client = peer.client(self.login);
-        let guarded = status.image.as_ref().is_some_and(|slots| slots.guarded);
         let local =
             |done: Result<(), String>| done.map_or_else(Outcome::Refused, |()| Outcome::Done);
         outcome(match (request, &self.server) {
@@ -187,7 +209,7 @@ impl Upgrade<'_> {
             (Request::Clear, Some(server)) => return local(server.withdraw(&status.node)),
             (Request::Upload, None) => {
                 *progress = Progress::new();
-                return self.upload(peer, &status.node, guarded).err().unwrap_or(Outcome::Done);
+                return self.upload(peer, status).err().unwrap_or(Outcome::Done);
             }
             (Request::Clear, None) => client.post(api::IMAGE_CLEAR, b""),
             (Request::Check, _) => client.post(&format!("{}?check=true", api::IMAGE_REBOOT), b""),
@@ -197,19 +219,29 @@ impl Upgrade<'_> {
         })
     }
 
-    fn upload(&self, peer: &Peer, name: &str, sealed: bool) -> Result<(), Outcome> {
-        let client = peer.client(self.login);
+    fn upload(&self, peer: &Peer, status: &Status) -> Result<(), Outcome> {
+        let (client, name) = (peer.client(self.login), &status.node);
+        let sealed = status.image.as_ref().is_some_and(|slots| slots.guarded);
+        if !sealed && !self.allow_clear_text {
+            return Err(Outcome::Refused(format!(
+                "it claims to run release 0.1.0, which needs the image and its secrets in clear \
+                 text; nothing was sent\n  try: if {name} does run that release, add \
+                 --allow-clear-text; if not, another host answers at {}",
+                peer.address
+            )));
+        }
         if !sealed {
             self.check_key(peer)?;
             eprintln!(
                 "kodo: warning: {name} runs a release that cannot receive a sealed image. The \
                  image, with the cluster key and all other secrets in it, is sent in clear text.\n  \
                  try: if anybody else can read this network, change the key and the other secrets \
-                 once all nodes are updated: see \"Changing the key\" in docs/upgrading.md"
+                 once all nodes are updated: see docs/key-rotation.md"
             );
         }
         let (begun, mut progress) = (Instant::now(), Progress::new());
-        let (signer, total) = (signer(&self.image.key), self.image.bytes.len().div_ceil(PART));
+        let (signer, total) =
+            (upload_key(&self.image.key, status), self.image.bytes.len().div_ceil(PART));
         for (n, part) in self.image.bytes.chunks(PART).enumerate() {
             if n % 10 == 0 {
                 progress.say(&format!("{name}: uploaded {n} of {total} MB"), begun.elapsed());

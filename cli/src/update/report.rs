@@ -46,7 +46,8 @@ impl Report {
             leaving: slots.leaving || own.is_some_and(is_leaving),
             cancelled: slots.cancelled.clone(),
             defect: Defect::of(status).map(|defect| defect.to_string()),
-            rollback: rollback.map(|rollback| rollback.reason.clone()),
+            rollback: rollback
+                .map(|it| format!("{}\n  {}", it.reason, it.output).trim_end().to_owned()),
             holds: held(status).next().is_some(),
             obstacle: obstacle(status),
             peer_silent: dead.filter_map(|node| node.silent_ms).min().map(Duration::from_millis),

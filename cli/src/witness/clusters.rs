@@ -3,6 +3,7 @@
 //! A cluster file gets the usual checks, but its cluster key and tokens are not read: a witness
 //! needs neither and should not have them.
 
+use std::cell::Cell;
 use std::collections::HashSet;
 use std::path::Path;
 
@@ -99,9 +100,16 @@ fn listed(file: &Path, entry: Entry) -> Result<Served, String> {
 }
 
 fn cluster_file(file: &Path, text: &str) -> Result<Served, String> {
-    let here = secrets::beside(file);
+    let (here, accepted) = (secrets::beside(file), Cell::new(None));
     let load = |secret: Secret, path: &str| match secret {
-        Secret::Witness | Secret::Recipe => here(secret, path),
+        // Nodes have one key. The witness has two during a rotation.
+        Secret::Witness => {
+            let keys = secrets::parse_keys(&here(secret, path)?)?;
+            let first = secrets::key_file(&keys[..1], None);
+            accepted.set(Some(keys));
+            Ok(first)
+        }
+        Secret::Recipe => here(secret, path),
         // Placeholders of the right form. Nothing here uses them.
         Secret::Key => Ok((0..32).map(|byte| format!("{byte:02x}")).collect()),
         Secret::Sealed => Ok("https://127.0.0.1/nothing".to_owned()),
@@ -116,7 +124,7 @@ fn cluster_file(file: &Path, text: &str) -> Result<Served, String> {
     let witness =
         cluster.witness.ok_or("this cluster has no `[witness]` table: it would never ask")?;
     Ok(Served {
-        keys: vec![witness.key],
+        keys: accepted.take().unwrap_or_else(|| vec![witness.key]),
         nodes: cluster.nodes.into_iter().map(|node| node.name).collect(),
         name: cluster.name,
     })
@@ -182,8 +190,12 @@ mod tests {
             .replace("split_brain = \"ping\"", "split_brain = \"witness\"")
             .replace("ping = [\"192.168.0.1\"]\n", "")
             + "\n[witness]\naddress = \"192.168.0.5\"\nkey_file = \"witness.key\"\n";
-        let files = Files::new("file", &[("web.toml", &file), ("witness.key", &two())]);
+        let files = Files::new(
+            "file",
+            &[("web.toml", &file), ("witness.key", &format!("{ONE}\n{}", two()))],
+        );
         let served = files.read(&["web.toml"]).unwrap();
+        assert_eq!(served[0].keys.len(), 2);
         assert_eq!(served[0].name, "web");
         assert_eq!(served[0].nodes, ["node1", "node2"]);
         let files = Files::new("without", &[("web.toml", example)]);

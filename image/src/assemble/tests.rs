@@ -70,6 +70,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
         lock: None,
         out: dir.join(out),
         plan: Plan {
+            warnings: Vec::new(),
             notifies: false,
             cluster: "web".into(),
             vips: vec!["192.168.0.33/24".into()],

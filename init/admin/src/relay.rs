@@ -156,8 +156,13 @@ pub enum FromNode {
     },
     /// There is a state partition. The events that it has are attached, if any.
     Journal,
-    /// An NTP server has answered.
-    Synchronized,
+    /// What NTP servers have answered.
+    Clock {
+        /// The uptime at which they last confirmed the clock, unless they disputed it since.
+        synchronized_at: Option<std::time::Duration>,
+        /// What is wrong with their answers.
+        problem: Option<String>,
+    },
     /// The use of the services' limits.
     Limits(Vec<kodo_api::Limit>),
 }

@@ -69,3 +69,16 @@ fn a_failover_gives_one_alert_for_the_cluster() {
     let test = json!({"interval": "1m", "input_series": input, "promql_expr_test": [firing]});
     promtool("test", &json!({"rule_files": [RULES], "tests": [test]}));
 }
+
+#[test]
+fn emergency_server_does_not_hide_an_empty_balancer() {
+    let series = |labels: &str, values: &str| json!({"series": format!("kodo_server_state{{job=\"kodo\",balancer=\"b\",state=\"up\",{labels}}}"), "values": values});
+    let input = [series(r#"server="a""#, "0x5"), series(r#"server="s",emergency="true""#, "1x5")];
+    let firing = json!({
+        "expr": "count by (alertname) (ALERTS)",
+        "eval_time": "2m",
+        "exp_samples": [{"labels": "{alertname=\"KodoBalancerEmpty\"}", "value": 1}],
+    });
+    let test = json!({"interval": "1m", "input_series": input, "promql_expr_test": [firing]});
+    promtool("test", &json!({"rule_files": [RULES], "tests": [test]}));
+}

@@ -89,12 +89,26 @@ impl Applied {
                 "{node} does not keep the last `kodo apply` through a power loss: {why}"
             ));
         }
-        all.extend(self.certificates.iter().map(|(service, days)| {
-            let when = expiry(*days);
-            format!("the certificate of {service} on {node} {when}: renew it, then `kodo apply`")
-        }));
+        all.extend(
+            self.certificates
+                .iter()
+                .map(|(service, days)| certificate_concern(service, node, *days)),
+        );
         all
     }
+}
+
+/// Stands for a service's name in events about the API's own certificate.
+pub const API_CERTIFICATE: &str = "the API";
+
+/// The sentence for a certificate that is due for renewal.
+#[must_use]
+pub fn certificate_concern(of: &str, node: &str, days: i64) -> String {
+    let advice = match of {
+        API_CERTIFICATE => "`kodo apply` renews it, or explains why it cannot",
+        _ => "renew it, then `kodo apply`",
+    };
+    format!("the certificate of {of} on {node} {}: {advice}", expiry(days))
 }
 
 /// Describes when a certificate with this many whole days left expires.

@@ -65,6 +65,7 @@ impl From<&status::Status> for Status {
             loaded: std::collections::BTreeMap::new(),
             clock: None,
             certificate_days: None,
+            certificate_due: false,
             last_alert: node
                 .last_alert
                 .as_ref()

@@ -8,9 +8,6 @@ use crate::{
     NodeHealth, PathState, Slots, Status, Witness, WitnessWord,
 };
 
-/// Days before its expiry from which the API's certificate is a concern.
-const RENEWAL: i64 = 30;
-
 /// Fills `health`, `concerns` and `notes` from the other fields.
 pub fn judge(status: &mut Status) {
     let mut concerns = Vec::new();
@@ -40,13 +37,19 @@ pub fn judge(status: &mut Status) {
     concerns.extend(status.volumes.iter().filter_map(|volume| volume.concern(own)));
     concerns.extend(status.balancers.iter().flat_map(Balancer::concerns));
     concerns.extend(load_concerns(status));
-    if let Some(days) = status.certificate_days.filter(|days| *days < RENEWAL) {
-        let expiry = crate::expiry(days);
-        concerns.push(format!("the API's certificate on {own} {expiry}: `kodo apply` renews it"));
+    if let Some(days) = status.certificate_days.filter(|_| status.certificate_due) {
+        concerns.push(crate::certificate_concern(crate::API_CERTIFICATE, own, days));
     }
-    if status.clock.is_some_and(|clock| clock.synchronized == Some(false)) {
-        notes.push(format!("no NTP server answers {own}: its time of day may be wrong"));
-    }
+    notes.extend(status.clock.as_ref().and_then(|clock| {
+        match (clock.synchronized?, &clock.problem) {
+            (true, None) => None,
+            (true, Some(problem)) => Some(format!("{own}: {problem}")),
+            (false, Some(problem)) => Some(format!("{own} cannot know the time of day: {problem}")),
+            (false, None) => {
+                Some(format!("no NTP server answers {own}: its time of day may be wrong"))
+            }
+        }
+    }));
     let applied = status.active.iter().flat_map(|active| &active.applied);
     concerns.extend(applied.flat_map(|applied| applied.concerns(own)));
     concerns.extend(status.witness.as_ref().and_then(witness));

@@ -33,6 +33,10 @@ pub struct Slots {
     /// Whether the node takes sealed uploads and [`IMAGE_REBOOT`]; false from an older node.
     #[serde(default)]
     pub guarded: bool,
+    /// Differs at each boot. Parts that are sealed for it are useless afterwards. `null` from an
+    /// older node.
+    #[serde(default)]
+    pub upload_id: Option<String>,
     /// The other slot has a release that drops heartbeats with more than eight groups.
     #[serde(default)]
     pub old_fallback: bool,
@@ -82,12 +86,15 @@ pub struct Rollback {
     pub image: String,
     /// Why it failed.
     pub reason: String,
+    /// The last lines that services printed, which may contain secrets. Only that node reports them.
+    #[serde(default)]
+    pub output: String,
 }
 
 impl Slots {
     /// One sentence for each rollback.
     pub fn concerns(&self) -> impl Iterator<Item = String> {
-        self.rollbacks.iter().map(|Rollback { node, image, reason }| {
+        self.rollbacks.iter().map(|Rollback { node, image, reason, .. }| {
             format!(
                 "{node} rolled back from image {image}: {reason}; `kodo update` installs a \
                  corrected image, `kodo update --clear` dismisses this"

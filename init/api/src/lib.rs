@@ -16,13 +16,16 @@ mod net;
 mod order;
 mod overview;
 mod refusal;
+mod timeouts;
 mod volume;
 
 pub use balancer::{Balancer, ConnectionTable, Server, ServerState};
 pub use events::{
     ALERT_TEST, EVENTS, Event, EventKind, Events, Failover, KERNEL_LOG, OUTPUT, Output, OutputLine,
 };
-pub use files::{Applied, FILES, FILES_OFFER, Install, Storage, expiry};
+pub use files::{
+    API_CERTIFICATE, Applied, FILES, FILES_OFFER, Install, Storage, certificate_concern, expiry,
+};
 pub use health::{judge, load_concerns};
 pub use image::{
     ACTIVE_ROLLBACK, Defect, IMAGE, IMAGE_CLEAR, IMAGE_REBOOT, IMAGE_START, NETWORK, Rollback,
@@ -39,35 +42,15 @@ pub use overview::{
     OVERVIEW, Overview, Prediction, SIMULATE, Sample, Step,
 };
 pub use refusal::{Error, FileRefused};
+pub use timeouts::{MOST_EXTRA_TIME, extra_time, transfer_time};
 pub use volume::{
     ArchiveStep, Bytes, CopyState, Direction, Resync, VOLUME_ARCHIVE, Volume, VolumeAction,
     VolumeKind, VolumeOrder,
 };
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-
-/// The most time that a request gets beyond its usual limit. A busy node gives transfers and the check
-/// of a cluster file little of its processor.
-pub const MOST_EXTRA_TIME: Duration = Duration::from_secs(40);
-
-/// The extra time for a body of this length.
-#[must_use]
-pub fn transfer_time(bytes: usize) -> Duration {
-    const BYTES_PER_SECOND: usize = 32 << 10;
-    Duration::from_secs((bytes / BYTES_PER_SECOND) as u64).min(MOST_EXTRA_TIME)
-}
-
-/// The extra time for a request with a body of this length.
-#[must_use]
-pub fn extra_time(path: &str, bytes: usize) -> Duration {
-    match [FILE, FILE_DIFF, FILES_OFFER].contains(&path) {
-        true => MOST_EXTRA_TIME,
-        false => transfer_time(bytes),
-    }
-}
 
 /// `GET`: the node's [`Status`].
 pub const STATUS: &str = "/v1/status";
@@ -181,6 +164,9 @@ pub struct Status {
     /// Days until the API's certificate expires; absent without TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_days: Option<i64>,
+    /// Whether it is due for renewal: in its last 30 days, or in the last third of a shorter life.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub certificate_due: bool,
 }
 
 /// The version of all nodes that do not report one.

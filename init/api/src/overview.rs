@@ -69,6 +69,12 @@ pub struct NodeReport {
     /// Its busy services, and the limits that it is near.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub overload: Vec<String>,
+    /// Its bonds that have lost members.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub degraded_bonds: Vec<crate::DegradedBond>,
+    /// Its last rollback, unless that was cleared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<crate::Rollback>,
 }
 
 /// A node's load, averaged since the previous sample.
@@ -116,6 +122,9 @@ pub struct Machine {
     pub memory_available: u64,
     /// Bytes of the page cache, and of files in memory.
     pub memory_cached: u64,
+    /// Bytes of files in memory, such as the root file systems. They cannot be reclaimed.
+    #[serde(default)]
+    pub memory_shared: u64,
     /// Bytes that its disks have read and written.
     pub disk_bytes: u64,
     /// Its network interfaces.
@@ -152,6 +161,9 @@ pub struct Interface {
     pub mtu: u32,
     /// Its speed in Mbit/s; 0 if the driver does not report it.
     pub speed_mbps: u32,
+    /// Whether it is administratively down, as is a NIC that the cluster file does not use.
+    #[serde(default)]
+    pub disabled: bool,
     /// Whether it has carrier.
     pub carrier: bool,
     /// What it has received.
@@ -161,13 +173,17 @@ pub struct Interface {
 }
 
 /// A node's time of day.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Clock {
     /// Milliseconds since 1970 (UTC).
     pub time_ms: u64,
-    /// Whether an NTP server has answered within the last hour; `null` if the file names none.
+    /// Whether NTP servers have confirmed it within the last hour, and not disputed it since; `null`
+    /// if the file names none.
     pub synchronized: Option<bool>,
+    /// What is wrong with the servers' answers, if anything.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
 }
 
 /// What the cluster would do after a command.

@@ -221,6 +221,9 @@ pub struct Witness {
     /// The key that signs questions and answers. Never shown.
     #[serde(skip)]
     pub key: Key,
+    /// Its first key, once that was replaced. Nodes agree by it that they have the same witness.
+    #[serde(skip)]
+    pub id: Option<Key>,
 }
 
 /// The operators' API.

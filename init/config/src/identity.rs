@@ -84,7 +84,7 @@ impl Cluster {
         // 64 bits of a digest over them tell nothing about either.
         let mut digest =
             Sha256::new().chain_update(b"kodo cluster file 2\0").chain_update(encoded(self));
-        let witness = self.witness.iter().map(|witness| &witness.key);
+        let witness = self.witness.iter().flat_map(|it| core::iter::once(&it.key).chain(&it.id));
         for key in self.keys.iter().chain(witness) {
             digest.update(b"key");
             digest.update(key.0);

@@ -200,6 +200,7 @@ impl Cluster {
                 }),
             },
             witness_key: self.witness.as_ref().map(|witness| witness.key.clone()),
+            witness_id: self.witness.as_ref().and_then(|witness| witness.id.clone()),
             pings: !self.ping.is_empty(),
             paths: all(self.paths.iter().map(|path| engine::Path {
                 name: word(&path.name),

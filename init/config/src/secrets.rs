@@ -3,7 +3,8 @@
 //!
 //! A key file holds one or two keys, each a line of 64 hex digits. The first one signs, and both
 //! are accepted, so that a key is replaced without a missed heartbeat. The witness's key file holds
-//! one: the witness itself accepts two, so nodes need not. Each line of a tokens file is `name
+//! one: the witness itself accepts two, so nodes need not. After a rotation it also has a line `id HEX`.
+//! Each line of a tokens file is `name
 //! sha256hex`, and optionally a role. Both may have blank lines and `#` comments. No secret is ever shown: errors give the
 //! number of a line, not its text.
 
@@ -15,6 +16,9 @@ use sha2::{Digest, Sha256};
 
 use crate::cluster::Token;
 use crate::value::{Hex256, Name, Parse};
+
+/// Begins the line of a key file that has the witness's id.
+const ID: &str = "id ";
 
 /// The kind of a file that the cluster file names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +71,9 @@ fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
 pub fn parse_keys(text: &str) -> Result<Vec<Key>, String> {
     let mut keys = Vec::new();
     for (number, line) in lines(text) {
-        keys.push(parse_key(line).map_err(|why| format!("line {number}: {why}"))?);
+        let id = line.strip_prefix(ID).map(str::trim);
+        let key = parse_key(id.unwrap_or(line)).map_err(|why| format!("line {number}: {why}"))?;
+        keys.extend(id.is_none().then_some(key));
     }
     match keys.len() {
         0 => Err("it contains no key".into()),
@@ -76,6 +82,19 @@ pub fn parse_keys(text: &str) -> Result<Vec<Key>, String> {
             "it contains {n} keys; at most two are allowed, the new one and the old one"
         )),
     }
+}
+
+/// The witness's id in its key file. [`parse_keys`] reports a malformed one.
+#[must_use]
+pub fn witness_id(text: &str) -> Option<Key> {
+    lines(text).find_map(|(_, line)| parse_key(line.strip_prefix(ID)?.trim()).ok())
+}
+
+/// The text of a key file.
+#[must_use]
+pub fn key_file(keys: &[Key], witness_id: Option<&Key>) -> String {
+    let id = witness_id.map(|id| format!("{ID}{}\n", hex(&id.0)));
+    keys.iter().map(|key| hex(&key.0) + "\n").chain(id).collect()
 }
 
 /// The text of the key that a cluster file contains itself, if it does.
@@ -177,6 +196,14 @@ mod tests {
             "line 2: 4 characters where 64 hex digits are needed"
         );
         assert!(parse_keys(&"00".repeat(32)).unwrap_err().contains("not random"));
+    }
+
+    #[test]
+    fn witness_id_is_not_an_accepted_key() {
+        let [key, id] = [NEW, &NEW.replace("00", "ff")].map(|it| parse_keys(it).unwrap());
+        let text = key_file(&key, id.first());
+        assert_eq!((parse_keys(&text).unwrap(), witness_id(&text).as_ref()), (key, id.first()));
+        assert!(parse_keys(&format!("{NEW}\nid 12")).unwrap_err().starts_with("line 2"));
     }
 
     #[test]

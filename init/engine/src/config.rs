@@ -38,6 +38,8 @@ pub struct Config {
     pub split_brain: SplitBrain,
     /// Key of the witness, if one is configured; not a cluster key.
     pub witness_key: Option<Key>,
+    /// Identifies the witness once its key was replaced: its first key, which no longer signs.
+    pub witness_id: Option<Key>,
     /// True if ping targets are configured. Whether clients reach a node then depends on them too.
     pub pings: bool,
     /// Heartbeat paths, cluster-wide.
@@ -430,7 +432,8 @@ impl Config {
         let mix = |terms: u32, word: u32| (terms.rotate_left(7) ^ word).wrapping_mul(0x0100_0193);
         let nodes = self.nodes.iter().zip(&self.votes);
         let node = |(name, votes): (&Name, &u8)| operator::tag(name) ^ u32::from(*votes) << 8;
-        let witness = self.witness_key.iter().flat_map(|key| key.0).map(u32::from);
+        let witness = self.witness_id.as_ref().or(self.witness_key.as_ref());
+        let witness = witness.into_iter().flat_map(|key| key.0).map(u32::from);
         nodes.map(node).chain(witness).fold(policy, mix)
     }
 

@@ -205,6 +205,7 @@ fn fixed(old: &Config, new: &Config) -> Option<Fixed> {
         (old.split_brain == new.split_brain, Fixed::SplitBrain),
         (old.timing == new.timing, Fixed::Timing),
         (old.witness_key == new.witness_key, Fixed::Witness),
+        (old.witness_id == new.witness_id, Fixed::Witness),
         (old.pings == new.pings, Fixed::Ping),
         (wires(old) == wires(new), Fixed::Paths),
         (old.keeps_state == new.keeps_state, Fixed::State),

@@ -53,6 +53,7 @@ pub(crate) fn config(me: u8) -> Config {
         },
         split_brain: SplitBrain::Accept,
         witness_key: None,
+        witness_id: None,
         pings: false,
         paths: [path("lan", limits::FRAME, true), path("serial", 240, false)].into_iter().collect(),
         resources: [resource("web", Exclusivity::Shared), resource("front", Exclusivity::Gated)]

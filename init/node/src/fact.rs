@@ -79,6 +79,8 @@ pub enum EventKind {
     Overloaded,
     /// That is over.
     LoadNormal,
+    /// The certificate of the service `subject`, or of the API, is due for renewal or has expired.
+    CertificateExpiry,
     /// An operator asked for a test alert.
     AlertTest,
     /// An alert was delivered to the channel `subject`.

@@ -6,19 +6,15 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
-use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
-use tokio_rustls::rustls::server::ParsedCertificate;
-use tokio_rustls::rustls::{CertificateError, Error, RootCertStore};
+use tokio_rustls::rustls::Error;
+use tokio_rustls::rustls::pki_types::ServerName;
 
-/// Warn when a certificate has less time left than this: enough to renew it.
-const SOON: Duration = Duration::from_secs(14 * DAY);
-const DAY: u64 = 24 * 60 * 60;
+/// Warn only with fewer days left. ACME clients renew a service's certificate 30 days before its end.
+const SOON: i64 = 14;
 
 /// The client's side of every handshake.
 pub(crate) struct Client(TlsConnector);
@@ -43,20 +39,9 @@ impl Client {
     }
 }
 
-/// Whole days until the service's certificate ends, if it ends within [`SOON`]; below 0 when it has
+/// Whole days until the service's certificate ends, if its renewal is overdue; below 0 when it has
 /// ended.
 pub(crate) fn days_left(stream: &TlsStream<TcpStream>) -> Option<i64> {
     let shown = stream.get_ref().1.peer_certificates()?;
-    let certificate = ParsedCertificate::try_from(shown.first()?).ok()?;
-    let now = UnixTime::now().as_secs();
-    let soon = UnixTime::since_unix_epoch(Duration::from_secs(now) + SOON);
-    // The check looks at the end date before the issuer. No issuer is trusted here.
-    let nobody = RootCertStore::empty();
-    match verify_server_cert_signed_by_trust_anchor(&certificate, &nobody, &[], soon, &[]) {
-        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
-            let left = i128::from(not_after.as_secs()) - i128::from(now);
-            i64::try_from(left.div_euclid(DAY.into())).ok()
-        }
-        _ => None,
-    }
+    kodo_tls::Validity::of(shown.first()?)?.due().filter(|days| *days < SOON)
 }

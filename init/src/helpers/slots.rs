@@ -13,7 +13,7 @@ mod tests;
 
 use std::os::fd::OwnedFd;
 
-use kodo_config::update::slot::{SEALED_PART, Signer};
+use kodo_config::update::slot::{SEALED_PART, Uploads};
 use kodo_sys::{Result, clock};
 
 use self::disk::{BootDisk, NAMES};
@@ -98,7 +98,7 @@ impl Helper {
     fn answer(&mut self, asked: ToSlots, memory: Option<OwnedFd>) -> Result<()> {
         let (token, done) = match asked {
             ToSlots::Find(_) => return Ok(()),
-            ToSlots::Write { token, at, signers } => (token, self.write(at, &signers, memory)),
+            ToSlots::Write { token, at, accepted } => (token, self.write(at, &accepted, memory)),
             ToSlots::Try(token) => (token, self.found().and_then(BootDisk::try_next)),
             ToSlots::Clear(token) => (token, self.found().and_then(|disk| Ok(disk.clear()?))),
             ToSlots::Confirm => {
@@ -135,10 +135,10 @@ impl Helper {
         }
     }
 
-    fn write(&mut self, at: u64, signers: &[Signer], memory: Option<OwnedFd>) -> Outcome {
+    fn write(&mut self, at: u64, accepted: &Uploads, memory: Option<OwnedFd>) -> Outcome {
         let mut part = content(memory.ok_or("the request has no data")?, SEALED_PART)?;
         // Decrypting and hashing an image must not slow the services down.
         let _ = kodo_sys::schedule::yield_to_others();
-        self.found()?.write(clock::boottime(), at, &mut part, signers)
+        self.found()?.write(clock::boottime(), at, &mut part, accepted)
     }
 }

@@ -262,6 +262,7 @@ impl Pid1 {
                     self.tell_balancing();
                     self.tell_setup();
                     self.tell_journal();
+                    self.tell_clock();
                 }
             }
             Err(error) => self.child_ended(child, &format!("not started: {error}")),
@@ -301,6 +302,7 @@ impl Pid1 {
             Child::Notify => {
                 if let Some(mut setup) = self.plan.duties.notify.clone() {
                     setup.addresses.extend(self.ports.leased);
+                    setup.clock_set_back = self.observers.clock_set_back;
                     helper::send(&ours, &setup)?;
                 }
             }

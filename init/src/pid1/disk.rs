@@ -27,6 +27,8 @@ pub(super) struct Partition {
     pub(super) optional: bool,
     /// It was found at some time since boot.
     found: bool,
+    /// The time by which it is expected has passed.
+    pub(super) overdue: bool,
     /// The kernel's name for it, while it is there.
     pub(super) device: Option<String>,
 }
@@ -62,11 +64,18 @@ impl Pid1 {
         }
     }
 
+    /// Whether an update may be about to come from the state partition.
+    pub(super) fn awaits_stored_update(&self) -> bool {
+        let Partition { found, overdue, .. } = self.reload.partition;
+        self.reload.reads_disk() || (self.disk.is_some() && !found && !overdue)
+    }
+
     /// Gives up waiting for a partition that the cluster file does not name: a `kodo.img` on a CD
     /// has none. Called regularly.
     pub(super) fn watch_partition(&mut self, now: Duration) {
         let partition = &mut self.reload.partition;
-        if partition.optional && !partition.found && now >= self.start + OPTIONAL {
+        partition.overdue |= now >= self.start + OPTIONAL;
+        if partition.optional && !partition.found && partition.overdue {
             partition.optional = false;
             self.note(
                 Level::Info,

@@ -2,6 +2,7 @@
 //! the time of day and alerts. No decision depends on any of it.
 
 use std::os::fd::{AsFd as _, OwnedFd};
+use std::time::Duration;
 
 use kodo_admin::admin::AdminConfig;
 use kodo_admin::relay::FromNode;
@@ -16,9 +17,7 @@ use crate::child::messages::Child;
 use crate::helpers::dev::messages::ToDev;
 use crate::helpers::disk::messages::ToDisk;
 use crate::reader::share;
-
-/// A larger offset is corrected at once, in microseconds. Slewing it would take five hours.
-const STEP: u64 = 10_000_000;
+use crate::sntp::{Correction, Report};
 
 const _: () = assert!(
     kodo_sys::time_of_day::SLEW_PPM * 20 <= 10_000,
@@ -31,8 +30,11 @@ pub(super) struct Observers {
     journal: Option<Option<OwnedFd>>,
     /// Whether those are still to be written.
     unstored: bool,
-    /// Whether an NTP server has set the clock since the boot.
-    clock_is_set: bool,
+    /// The uptime at which NTP last confirmed the clock, unless it was disputed since.
+    synchronized_at: Option<Duration>,
+    clock_problem: Option<String>,
+    /// The sum of all steps of the clock into the past.
+    pub(super) clock_set_back: Duration,
 }
 
 impl Pid1 {
@@ -47,7 +49,7 @@ impl Pid1 {
     /// Sends the admin child its present settings. False if it does not take them.
     pub(super) fn tell_setup(&self) -> bool {
         let mut engine = Box::new(self.node.engine_config().clone());
-        (engine.keys, engine.witness_key) = Default::default();
+        (engine.keys, engine.witness_key, engine.witness_id) = Default::default();
         let bytes =
             self.admin_config().and_then(|config| postcard::to_allocvec(&(config, engine)).ok());
         let memory = bytes.and_then(|bytes| share(&bytes).ok());
@@ -63,10 +65,9 @@ impl Pid1 {
             _ => format!(" ({dropped} earlier lines dropped)"),
         };
         let whole = format!("{service} says{lost}: {line}");
-        self.quote_service(&whole);
-        let text = whole[..whole.floor_char_boundary(kodo_node::limits::LOG_TEXT)]
-            .try_into()
-            .unwrap_or_default();
+        let cut = &whole[..whole.floor_char_boundary(kodo_node::limits::LOG_TEXT)];
+        self.quote_service(cut);
+        let text = cut.try_into().unwrap_or_default();
         self.children.log(LogLine {
             seq: 0,
             at: clock::boottime(),
@@ -116,14 +117,36 @@ impl Pid1 {
 
     /// Handles a measurement of the time process.
     pub(super) fn time_event(&mut self) {
-        let Some((micros, _)) = self.hear::<i64>(Child::Time) else { return };
-        let step = !self.observers.clock_is_set || micros.unsigned_abs() > STEP;
-        if self.dev.send(&ToDev::Clock { micros, step }).is_ok() {
-            self.observers.clock_is_set = true;
-            self.children.send(Child::Admin, &FromNode::Synchronized);
-            if step {
-                self.note(Level::Info, &format!("the clock is set by NTP: {:+} ms", micros / 1000));
-            }
+        let Some((Report { correction, problem }, _)) = self.hear(Child::Time) else { return };
+        if let Some(text) = problem.as_ref().filter(|_| problem != self.observers.clock_problem) {
+            self.note(Level::Warn, text);
+        }
+        self.observers.clock_problem = problem;
+        if let Some(correction) = correction {
+            self.observers.synchronized_at = self.correct_clock(correction).then(clock::boottime);
+        }
+        self.tell_clock();
+    }
+
+    fn correct_clock(&mut self, correction: Correction) -> bool {
+        let (micros, step) = match correction {
+            Correction::Slew(micros) => (micros, false),
+            Correction::Step(micros) => (micros, true),
+            Correction::Unknown => return false,
+        };
+        let is_sent = self.dev.send(&ToDev::Clock { micros, step }).is_ok();
+        if is_sent && step {
+            self.observers.clock_set_back += Duration::from_micros(micros.min(0).unsigned_abs());
+            self.note(Level::Info, &format!("the clock is set by NTP: {:+} ms", micros / 1000));
+        }
+        is_sent
+    }
+
+    pub(super) fn tell_clock(&self) {
+        let (synchronized_at, problem) =
+            (self.observers.synchronized_at, self.observers.clock_problem.clone());
+        if !self.plan.duties.ntp.is_empty() {
+            self.children.send(Child::Admin, &FromNode::Clock { synchronized_at, problem });
         }
     }
 

@@ -25,7 +25,7 @@ use super::{OWN_TOKEN, Pid1};
 use crate::child::messages::Child;
 use crate::helpers::files::messages::ToFiles;
 use crate::helpers::svc::messages::ToSvc;
-use crate::reader::messages::{FromReader, Part, Read, ToReader};
+use crate::reader::messages::{FromReader, Part, Read, Source, ToReader};
 use crate::setup::Duties;
 
 /// Time after which a reader is killed. Checking a file takes an emulated machine up to two seconds of
@@ -183,13 +183,18 @@ impl Pid1 {
 
     /// Lets a reader read an update.
     pub(super) fn read_update(&mut self, asked: Asked, sealed: Option<OwnedFd>) {
-        let kind = match &asked {
-            Asked::Question(question) if !question.kept => ToReader::Sealed,
-            Asked::Question(_) | Asked::Disk(_) => ToReader::Kept,
+        let source = match &asked {
+            Asked::Question(question) if !question.kept => Source::Operator,
+            // The stored update may revoke the keys of the image.
+            Asked::Question(question) if self.awaits_stored_update() => {
+                return self.reply_file(question.token, Err(FileRefused::Busy));
+            }
+            Asked::Question(_) => Source::Peer,
+            Asked::Disk(_) => Source::Disk,
         };
         let begun = match sealed {
             _ if self.reload.is_busy() => Err(FileRefused::Busy),
-            Some(sealed) => self.ask_reader(&kind, &sealed).map_err(FileRefused::Wrong),
+            Some(sealed) => self.ask_reader(source, &sealed).map_err(FileRefused::Wrong),
             None => Err(FileRefused::Unread),
         };
         match begun {
@@ -198,7 +203,7 @@ impl Pid1 {
         }
     }
 
-    fn ask_reader(&mut self, kind: &ToReader, sealed: &OwnedFd) -> Result<(), String> {
+    fn ask_reader(&mut self, source: Source, sealed: &OwnedFd) -> Result<(), String> {
         let image = self.reload.image.as_ref().map_err(Clone::clone)?;
         let running = self.reload.running.as_ref().map_err(Clone::clone)?;
         let setup =
@@ -207,7 +212,7 @@ impl Pid1 {
             let (ours, theirs) = kodo_sys::seqpacket::pair()?;
             helper::send_with(&ours, &ToReader::Image, Some(image.as_fd()))?;
             helper::send_with(&ours, &setup, Some(running.as_fd()))?;
-            helper::send_with(&ours, kind, Some(sealed.as_fd()))?;
+            helper::send_with(&ours, &ToReader::Update(source), Some(sealed.as_fd()))?;
             self.listen(&ours, Key::Child(Child::Reader))?;
             self.svc.send_with(&ToSvc::Child(Child::Reader), Some(theirs.as_fd()))?;
             Ok(ours)
@@ -398,7 +403,7 @@ impl Pid1 {
             probe,
             fences,
             vips: _,
-            signers: _,
+            uploads: _,
             boot: _,
             secrets: _,
             balancers: _,

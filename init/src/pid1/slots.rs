@@ -8,6 +8,7 @@ use std::os::fd::OwnedFd;
 
 use kodo_admin::relay::{FromNode, ImageStep};
 use kodo_api::{Defect, GroupState, NETWORK, Rollback, Slots, Trial};
+use kodo_config::update::slot::Uploads;
 use kodo_engine::surface::Level;
 use kodo_node::io::{Halt, Input, Request, Token};
 use kodo_node::status::Status;
@@ -16,7 +17,7 @@ use kodo_sys::{AsFd, clock};
 use self::trial::{Judge, Sample, Verdict};
 use super::{Helper, OWN_TOKEN, Pid1};
 use crate::child::messages::Child;
-use crate::helpers::slots::messages::{Failed, FromSlots, State, ToSlots};
+use crate::helpers::slots::messages::{FromSlots, State, ToSlots};
 
 /// Lines of the services' output that the reason of a rollback quotes.
 const QUOTED: usize = 3;
@@ -82,7 +83,8 @@ impl Pid1 {
             (Trial::None, _) if before.trial == Trial::Running => {
                 Some((Level::Info, format!("image {image} is confirmed")))
             }
-            (_, Some(Failed { image, reason })) if found => {
+            (_, Some(failed)) if found => {
+                let (image, (reason, _)) = (&failed.image, failed.parts());
                 Some((Level::Alert, format!("rolled back from image {image}: {reason}")))
             }
             (Trial::Next, _) => {
@@ -116,13 +118,16 @@ impl Pid1 {
             None => (self.served.clone()?, served),
         };
         let node = self.plan.node.clone();
-        let rollback =
-            state.failed.map(|Failed { image, reason }| Rollback { node, image, reason });
+        let rollback = state.failed.map(|failed| {
+            let (reason, output) = failed.parts();
+            Rollback { node, reason: reason.into(), output: output.into(), image: failed.image }
+        });
         Some(Slots {
             image,
             slot: state.slot,
             trial: state.trial,
             guarded: true,
+            upload_id: Some(self.upload_id()),
             old_fallback: state.old_fallback,
             next: state.next,
             leaving: self.node.is_departing(),
@@ -130,6 +135,10 @@ impl Pid1 {
             awaits_peers: self.node.awaits_peers(),
             rollbacks: rollback.into_iter().collect(),
         })
+    }
+
+    fn upload_id(&self) -> String {
+        kodo_api::hash(self.node.boot())
     }
 
     /// Sends the state of the image to the admin child.
@@ -144,7 +153,8 @@ impl Pid1 {
     pub(super) fn image(&mut self, token: Token, step: ImageStep, memory: Option<&OwnedFd>) {
         let message = match step {
             ImageStep::Part(at) => {
-                ToSlots::Write { token, at, signers: self.plan.duties.signers.clone() }
+                let accepted = Uploads { id: self.upload_id(), ..self.plan.duties.uploads.clone() };
+                ToSlots::Write { token, at, accepted }
             }
             ImageStep::Start => ToSlots::Try(token),
             ImageStep::Clear => ToSlots::Clear(token),
@@ -221,7 +231,7 @@ impl Pid1 {
                 if matches!(defect, Defect::Failed(_)) && !disk.output.is_empty() {
                     reason += &format!(" ({})", disk.output.make_contiguous().join(" | "));
                 }
-                let text = format!("rolling back to the previous image: {reason}");
+                let text = format!("rolling back to the previous image: {defect}");
                 disk.judge = None;
                 let _ = disk.helper.send(&ToSlots::RollBack(reason));
                 self.note(Level::Alert, &text);

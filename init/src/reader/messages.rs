@@ -16,10 +16,18 @@ pub(crate) enum ToReader {
         /// The cluster file and the service files that are active here.
         active: Active,
     },
-    /// The update to read, as the operator sent it.
-    Sealed,
-    /// An update that was kept for nodes of this image, on this node's disk or by another node.
-    Kept,
+    /// The sealed update to read.
+    Update(Source),
+}
+
+/// Where an update comes from, which decides the keys that may open it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Source {
+    Operator,
+    /// This node's state partition.
+    Disk,
+    /// A host at the address of another node.
+    Peer,
 }
 
 /// Data about the running cluster file that a node keeps for the reader of the next one.

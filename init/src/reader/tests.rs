@@ -82,7 +82,7 @@ fn made(change: (&str, &str), old: &str, new: &str) -> Outcome<Made> {
     assert!(FILE.contains(change.0));
     let (bundle, next) = gathered(&FILE.replace(change.0, change.1), new);
     let sealed = bundle.seal(&next.keys[0], &[known.active.file], [1; 12]);
-    read(&known, sealed.unwrap(), false)
+    read(&known, sealed.unwrap(), Source::Operator)
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn a_file_that_the_node_can_run() {
     let (bundle, old) = gathered(FILE, "old");
     let sealed = bundle.seal(&old.keys[0], &[made.config.engine.file_hash], [2; 12]).unwrap();
     let known = node1(running(FILE, "old"), keeps);
-    let made = read(&known, sealed, false).unwrap().read;
+    let made = read(&known, sealed, Source::Operator).unwrap().read;
     assert_eq!(made.duties.services.len(), 2);
     assert_eq!(made.duties.services[1], None);
     assert_eq!(made.duties.probe.services[1], None);
@@ -162,7 +162,7 @@ fn a_file_that_is_none_is_told_with_its_lines() {
     bytes[at.unwrap() + name.len() - 2] = b'1';
     let bundle = Bundle::from_bytes(&bytes).unwrap();
     let sealed = bundle.seal(key, &[known.active.file], [1; 12]).unwrap();
-    let why = read(&known, sealed, false).unwrap_err().to_string();
+    let why = read(&known, sealed, Source::Operator).unwrap_err().to_string();
     assert!(why.starts_with("cluster file:"), "{why}");
     assert!(why.contains("error"), "{why}");
 }
@@ -196,28 +196,28 @@ fn parts_of(known: &Known, made: &Made) -> Vec<(Part, Vec<u8>)> {
 
 #[test]
 fn an_update_is_kept_for_nodes_of_one_image() {
-    let image = || running(FILE, "old");
+    let image = || running(FILE, "old+new");
     let port = |number: &str| FILE.replace("port = 80", &format!("port = {number}"));
     let before = node1(image(), running(FILE, "new+old"));
     let (bundle, next) = gathered(&port("81"), "new+old");
     let sealed = bundle.clone().seal(&next.keys[0], &[before.active.file], [1; 12]);
-    let made = read(&before, sealed.unwrap(), false).unwrap();
+    let made = read(&before, sealed.unwrap(), Source::Operator).unwrap();
     let parts = parts_of(&before, &made);
     let [(Part::Nodes, kept)] = &parts[..] else {
         panic!("{} parts", parts.len());
     };
 
     let known = node1(image(), image());
-    let again = read(&known, kept.clone(), true).unwrap();
+    let again = read(&known, kept.clone(), Source::Peer).unwrap();
     assert_eq!(again.read.config, made.read.config);
     assert_eq!(again.read.active, made.read.active);
     assert_eq!(again.keeps.bundle, bundle);
-    let as_an_operators = read(&known, kept.clone(), false).unwrap_err().to_string();
+    let as_an_operators = read(&known, kept.clone(), Source::Operator).unwrap_err().to_string();
     assert!(as_an_operators.contains("is not a cluster file"), "{as_an_operators}");
     // An image of another file is newer than an update for the old image.
     for other in [running(&port("82"), "old"), running(&port("81"), "new")] {
         let known = node1(other, image());
-        let why = read(&known, kept.clone(), true).unwrap_err().to_string();
+        let why = read(&known, kept.clone(), Source::Peer).unwrap_err().to_string();
         assert!(why.contains("another image"), "{why}");
     }
     // A recorded update has a lower number than the active one.
@@ -229,23 +229,40 @@ fn an_update_is_kept_for_nodes_of_one_image() {
         files: std::collections::BTreeMap::new(),
     };
     let recorded = update.seal(&next.keys[0], &[newer.active.file], [1; 12]);
-    let why = read(&newer, recorded.unwrap(), false).unwrap_err().to_string();
+    let why = read(&newer, recorded.unwrap(), Source::Operator).unwrap_err().to_string();
     assert!(why.contains("a newer update"), "{why}");
 }
 
 #[test]
-fn who_has_a_dropped_key_only_gets_nothing() {
-    let image = || running(FILE, "old");
-    let before = node1(image(), running(FILE, "new+old"));
-    let (bundle, next) = gathered(FILE, "new");
-    let sealed = bundle.seal(&next.keys[0], &[before.active.file], [1; 12]);
-    let made = read(&before, sealed.unwrap(), false).unwrap();
-    let [(Part::Nodes, kept)] = &parts_of(&before, &made)[..] else {
-        panic!("the update for other nodes");
-    };
-    assert!(read(&node1(image(), image()), kept.clone(), true).is_err());
-    let runs_it = node1(image(), running(FILE, "new"));
-    assert!(read(&runs_it, kept.clone(), true).is_ok());
+fn old_key_opens_no_update_of_a_rotation() {
+    for (from, to) in [("old", "old+new"), ("old+new", "new+old"), ("new+old", "new")] {
+        let for_peers = |image| {
+            let before = node1(running(FILE, image), running(FILE, from));
+            let (bundle, next) = gathered(FILE, to);
+            let sealed = bundle.seal(&next.keys[0], &[before.active.file], [1; 12]);
+            let made = read(&before, sealed.unwrap(), Source::Operator).unwrap();
+            parts_of(&before, &made).remove(0).1
+        };
+        let opens = |image, keys| {
+            let node = node1(running(FILE, image), running(FILE, keys));
+            read(&node, for_peers(image), Source::Peer).is_ok()
+        };
+        assert!(!opens("old", "old"), "{to}: a retired disk");
+        assert!(opens("old", to), "{to}: a node with these keys");
+        assert!(opens("old+new", "old+new"), "{to}: a diskless node whose image has both");
+    }
+}
+
+#[test]
+fn old_key_of_the_image_opens_only_the_own_disk() {
+    for keys in ["old+new", "new+old", "new"] {
+        let known = node1(running(FILE, "old"), running(FILE, keys));
+        let (bundle, old) = gathered(FILE, "old");
+        let update = Update::without_files(9, &bundle);
+        let sealed = update.keep(&old.keys[0], known.active.image, [1; 12]).unwrap();
+        assert!(read(&known, sealed.clone(), Source::Peer).is_err(), "{keys}");
+        assert!(read(&known, sealed, Source::Disk).is_ok(), "{keys}");
+    }
 }
 
 #[test]
@@ -259,7 +276,7 @@ fn new_files_of_a_service_come_along() {
     let update =
         Update { number: Some(7), bundle, files: [("docs".to_owned(), vec![page.clone()])].into() };
     let sealed = update.seal(&cluster.keys[0], &[cluster.file_hash()], [1; 12]);
-    let made = read(&known, sealed.unwrap(), false).unwrap();
+    let made = read(&known, sealed.unwrap(), Source::Operator).unwrap();
     assert_eq!(made.read.changes, ["service docs: files differ (1 in all)"]);
     let digest = Listing::of(&update.files["docs"]).digest;
     assert_eq!(made.read.active.files["docs"], digest);
@@ -276,7 +293,7 @@ fn new_files_of_a_service_come_along() {
     );
     let mut known = known;
     known.active = made.read.active.clone();
-    let again = read(&known, kept.clone(), true).unwrap();
+    let again = read(&known, kept.clone(), Source::Peer).unwrap();
     assert!(again.read.changes.is_empty());
 }
 
@@ -299,9 +316,9 @@ fn planned(before: &str, after: &str) -> Plan {
     let listings = [("web".to_owned(), Listing::of(&[]))].into();
     let manifest = AnyUpdate::Listed(Manifest { number: 1, bundle, key: Key([9; 32]), listings });
     let sealed = manifest.seal(&cluster.keys[0], &[known.active.file], [1; 12]).unwrap();
-    let made = read(&known, sealed, false).unwrap();
+    let made = read(&known, sealed, Source::Operator).unwrap();
     let plan: Plan = wire::decode(&parts_of(&known, &made)[0].1).unwrap();
-    assert_eq!(read(&known, plan.sealed.clone(), true).unwrap().update, manifest);
+    assert_eq!(read(&known, plan.sealed.clone(), Source::Disk).unwrap().update, manifest);
     plan
 }
 

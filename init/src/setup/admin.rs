@@ -74,6 +74,8 @@ pub(super) fn notify(cluster: &Cluster, node: &Node) -> Option<monitoring::Setup
         api_port: admin.port,
         token: local_token(cluster.keys.first()?),
         monitoring: cluster.monitoring.clone(),
+        // PID 1 adds it.
+        clock_set_back: std::time::Duration::ZERO,
     })
 }
 

@@ -44,6 +44,7 @@ pub mod seqpacket;
 pub mod signal;
 pub mod sockets;
 pub mod tap;
+pub mod tcp;
 pub mod threads;
 pub mod time_of_day;
 pub mod tty;

@@ -65,6 +65,16 @@ pub fn unique() -> Result<u64> {
     Ok(u64::from_le_bytes(bytes))
 }
 
+/// Random bytes for keys and nonces. Waits until the kernel's generator is seeded, so PID 1 must not
+/// call it.
+pub fn random<const N: usize>() -> Result<[u8; N]> {
+    const { assert!(N <= 256, "the kernel returns this many in full") };
+    let mut bytes = [0u8; N];
+    let flags = rustix::rand::GetRandomFlags::empty();
+    rustix::io::retry_on_intr(|| rustix::rand::getrandom(&mut bytes[..], flags))?;
+    Ok(bytes)
+}
+
 /// The process id of this process.
 #[must_use]
 pub fn pid() -> i32 {

@@ -32,6 +32,12 @@ pub fn slew(micros: i64) -> Result<()> {
     adjust(|request| (request.modes, request.offset) = (libc::ADJ_OFFSET_SINGLESHOT, micros))
 }
 
+/// Clears `STA_UNSYNC`. The kernel then copies the time to the hardware clock, as UTC: within a
+/// second, and every 11 minutes for the next hours. See adjtimex(2).
+pub fn mark_synchronized() -> Result<()> {
+    adjust(|request| request.modes = libc::ADJ_STATUS | libc::ADJ_MAXERROR)
+}
+
 /// The time of day, since 1970.
 #[must_use]
 pub fn now() -> Duration {

@@ -9,19 +9,30 @@ use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_na
 use rustls::crypto::{
     WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
 };
-use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
-use crate::validity::validity;
+use crate::Validity;
+use crate::der::{certificates, element};
+
+/// What an authority may issue certificates for (RFC 5280, 4.2.1.10).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Permitted {
+    /// A host name.
+    Name(String),
+    /// The bytes of a network's address, followed by those of its mask.
+    Network(Vec<u8>),
+}
 
 /// The certificates that a client trusts.
 #[derive(Debug)]
 pub struct Authority {
     roots: RootCertStore,
+    /// A server's own certificate among them is trusted without its issuer.
+    listed: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -30,10 +41,40 @@ impl Authority {
     #[must_use]
     pub fn read(pem: &str) -> Option<Authority> {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten());
+        let listed = certificates(pem);
+        roots.add_parsable_certificates(listed.iter().cloned());
         #[expect(deprecated, reason = "only its signature algorithms are used")]
         let algorithms = ring::default_provider().signature_verification_algorithms;
-        (!roots.is_empty()).then_some(Authority { roots, algorithms })
+        (!roots.is_empty()).then_some(Authority { roots, listed, algorithms })
+    }
+
+    /// Whether one of its certificates has this public key.
+    #[must_use]
+    pub fn has_key(&self, public: &[u8]) -> bool {
+        self.roots.roots.iter().any(|root| root.subject_public_key_info.ends_with(public))
+    }
+
+    /// The names and networks to which its certificates are constrained.
+    #[must_use]
+    pub fn permitted(&self) -> Vec<Permitted> {
+        const PERMITTED: u8 = 0xa0;
+        const NAME: u8 = 0x82;
+        const NETWORK: u8 = 0x87;
+        let mut all = Vec::new();
+        for constraints in self.roots.roots.iter().filter_map(|it| it.name_constraints.as_ref()) {
+            let Some((PERMITTED, mut list, _)) = element(constraints) else { continue };
+            while let Some((_, subtree, rest)) = element(list) {
+                all.extend(match element(subtree) {
+                    Some((NAME, name, _)) => {
+                        String::from_utf8(name.into()).ok().map(Permitted::Name)
+                    }
+                    Some((NETWORK, bytes, _)) => Some(Permitted::Network(bytes.into())),
+                    _ => None,
+                });
+                list = rest;
+            }
+        }
+        all
     }
 
     /// Checks that it issued a chain for this name. A loopback address stands for any name, because
@@ -41,29 +82,43 @@ impl Authority {
     ///
     /// # Errors
     /// Why the chain is refused.
-    pub fn verify(
+    fn verify(
         &self,
         leaf: &CertificateDer<'_>,
         rest: &[CertificateDer<'_>],
         name: &ServerName<'_>,
     ) -> Result<(), Error> {
-        let (issued, _) = validity(leaf).ok_or(CertificateError::BadEncoding)?;
-        let newest = rest.iter().filter_map(|it| validity(it)).fold(issued, |at, it| at.max(it.0));
+        let issued = Validity::of(leaf).ok_or(CertificateError::BadEncoding)?.from;
+        let newest =
+            rest.iter().filter_map(|it| Validity::of(it)).fold(issued, |at, it| at.max(it.from));
+        let is_listed = self.listed.contains(leaf);
         let then = UnixTime::since_unix_epoch(Duration::from_secs(newest.unsigned_abs()));
         let leaf = ParsedCertificate::try_from(leaf)?;
-        verify_server_cert_signed_by_trust_anchor(
-            &leaf,
-            &self.roots,
-            rest,
-            then,
-            self.algorithms.all,
-        )?;
+        if !is_listed {
+            verify_server_cert_signed_by_trust_anchor(
+                &leaf,
+                &self.roots,
+                rest,
+                then,
+                self.algorithms.all,
+            )?;
+        }
         match name {
             ServerName::IpAddress(address) if std::net::IpAddr::from(*address).is_loopback() => {
                 Ok(())
             }
             _ => verify_server_name(&leaf, name),
         }
+    }
+
+    /// Checks a server's identity as a client does that connects to this name or address.
+    ///
+    /// # Errors
+    /// Why the client would refuse it.
+    pub fn accepts(&self, identity: &crate::Identity, name: &str) -> Result<(), Error> {
+        let (leaf, rest) = identity.chain().split_first().ok_or(Error::NoCertificatesPresented)?;
+        let name = ServerName::try_from(name).map_err(|_| Error::UnsupportedNameType)?;
+        self.verify(leaf, rest, &name)
     }
 
     /// The settings of a client that trusts only this authority.

@@ -1,7 +1,6 @@
 //! A certificate chain with its private key, as a server presents it.
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use base64::Engine as _;
 use rustls::ServerConfig;
@@ -10,16 +9,14 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
-use crate::validity::validity;
-
-const DAY: i64 = 24 * 60 * 60;
+use crate::Validity;
 
 /// A chain whose first certificate belongs to the key.
 #[derive(Debug)]
 pub struct Identity {
     certified: Arc<CertifiedKey>,
     key: PrivateKeyDer<'static>,
-    expires: i64,
+    validity: Validity,
 }
 
 impl Identity {
@@ -28,13 +25,11 @@ impl Identity {
     /// # Errors
     /// What is missing or does not fit.
     pub fn read(pem: &str) -> Result<Identity, String> {
-        // Joined files may have a byte-order mark or indentation before any line.
-        let lines = pem.lines().map(|line| line.trim_start_matches('\u{feff}').trim());
-        let pem = lines.collect::<Vec<_>>().join("\n") + "\n";
+        let pem = crate::der::clean(pem);
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
         let chain = chain.map_err(|error| format!("it is not valid PEM: {error}"))?;
         let leaf = chain.first().ok_or("it contains no certificate in PEM format")?;
-        let (_, expires) = validity(leaf).ok_or("its first certificate is damaged")?;
+        let validity = Validity::of(leaf).ok_or("its first certificate is damaged")?;
         let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
             .map_err(|_| "it contains no private key without a passphrase")?;
         let signer = rustls::crypto::ring::sign::any_supported_type(&key)
@@ -44,20 +39,13 @@ impl Identity {
         if !public.is_some_and(|public| has(&public)) {
             return Err("its private key does not belong to its first certificate".into());
         }
-        Ok(Identity { certified: Arc::new(CertifiedKey::new(chain, signer)), key, expires })
+        Ok(Identity { certified: Arc::new(CertifiedKey::new(chain, signer)), key, validity })
     }
 
-    /// The end of its validity, in seconds since 1970.
+    /// The dates of its own certificate.
     #[must_use]
-    pub fn expires(&self) -> i64 {
-        self.expires
-    }
-
-    /// Whole days until it expires; below 0 when it has.
-    #[must_use]
-    pub fn days_left(&self) -> i64 {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        (self.expires - i64::try_from(now).unwrap_or(i64::MAX)).div_euclid(DAY)
+    pub fn validity(&self) -> Validity {
+        self.validity
     }
 
     /// Its chain, the server's own certificate first.

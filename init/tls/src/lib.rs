@@ -6,11 +6,13 @@
 //! server.
 
 mod authority;
+mod der;
 mod identity;
 mod validity;
 
-pub use authority::Authority;
+pub use authority::{Authority, Permitted};
 pub use identity::Identity;
+pub use validity::Validity;
 
 use std::sync::Arc;
 

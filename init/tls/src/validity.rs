@@ -1,33 +1,61 @@
 //! Reads the dates of an X.509 certificate (RFC 5280, 4.1), which rustls does not expose.
 
+use std::time::SystemTime;
+
+use crate::der::{certificates, element};
+
 const VERSION: u8 = 0xa0;
 const UTC_TIME: u8 = 0x17;
+const DAY: i64 = 24 * 60 * 60;
+/// Time before its end from which a long-lived certificate is due for renewal.
+const RENEWAL: i64 = 30 * DAY;
 
-/// Splits DER into the tag and content of its first element, and the rest.
-fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (&[tag, first], rest) = der.split_first_chunk()?;
-    let (length, rest) = match first {
-        0..=0x7f => (usize::from(first), rest),
-        0x81..=0x83 => {
-            let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-            (digits.iter().fold(0, |sum, digit| sum << 8 | usize::from(*digit)), rest)
-        }
-        _ => return None,
-    };
-    let (content, rest) = rest.split_at_checked(length)?;
-    Some((tag, content, rest))
+/// The dates of a certificate, in seconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Validity {
+    /// Its first second.
+    pub from: i64,
+    /// Its last second.
+    pub until: i64,
 }
 
-/// The first and the last second of a certificate's validity, since 1970.
-pub(crate) fn validity(certificate: &[u8]) -> Option<(i64, i64)> {
-    let mut fields = element(element(certificate)?.1)?.1;
-    // Serial number, signature algorithm and issuer come first.
-    for _ in 0..3 + usize::from(fields.first() == Some(&VERSION)) {
-        fields = element(fields)?.2;
+impl Validity {
+    /// Reads those of a certificate in DER.
+    #[must_use]
+    pub fn of(certificate: &[u8]) -> Option<Validity> {
+        let mut fields = element(element(certificate)?.1)?.1;
+        // Serial number, signature algorithm and issuer come first.
+        for _ in 0..3 + usize::from(fields.first() == Some(&VERSION)) {
+            fields = element(fields)?.2;
+        }
+        let (tag, from, rest) = element(element(fields)?.1)?;
+        let (second_tag, until, _) = element(rest)?;
+        Some(Validity { from: seconds(tag, from)?, until: seconds(second_tag, until)? })
     }
-    let (tag, from, rest) = element(element(fields)?.1)?;
-    let (second_tag, until, _) = element(rest)?;
-    Some((seconds(tag, from)?, seconds(second_tag, until)?))
+
+    /// Reads those of the first certificate in PEM.
+    #[must_use]
+    pub fn of_pem(pem: &str) -> Option<Validity> {
+        Validity::of(certificates(pem).first()?)
+    }
+
+    fn left(self) -> i64 {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        self.until - now.as_secs().cast_signed()
+    }
+
+    /// Whole days until it expires; below 0 when it has.
+    #[must_use]
+    pub fn days_left(self) -> i64 {
+        self.left().div_euclid(DAY)
+    }
+
+    /// The days left, if it is due for renewal: in its last 30 days, or in the last third of a
+    /// shorter life.
+    #[must_use]
+    pub fn due(self) -> Option<i64> {
+        (self.left() < RENEWAL.min((self.until - self.from) / 3)).then(|| self.days_left())
+    }
 }
 
 fn seconds(tag: u8, time: &[u8]) -> Option<i64> {
@@ -45,4 +73,20 @@ fn seconds(tag: u8, time: &[u8]) -> Option<i64> {
     let days =
         year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 719_469;
     Some(((days * 24 + hour) * 60 + minute) * 60 + second)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_lived_certificate_is_due_only_in_its_last_third() {
+        let now = -Validity { from: 0, until: 0 }.left();
+        let due = |(life, left): (i64, i64)| {
+            let until = now + left * DAY + DAY / 2;
+            Validity { from: until - life * DAY, until }.due()
+        };
+        let cases = [(825, 30), (825, 29), (6, 2), (6, 1), (6, -1)];
+        assert_eq!(cases.map(due), [None, Some(29), None, Some(1), Some(-1)]);
+    }
 }

@@ -73,12 +73,23 @@ impl Story {
         let nodes = self.nodes().into_iter();
         let places = nodes.map(|node| self.admin(&node).address().to_string());
         let places: Vec<String> = places.collect();
-        let done = Command::new(command())
-            .args(words)
-            .env("KODO_NODE", places.join(","))
-            .env("KODO_TOKEN", TOKEN)
-            .output()
-            .expect("kodo runs");
+        self.run_kodo(
+            Command::new(command())
+                .args(words)
+                .env("KODO_NODE", places.join(","))
+                .env("KODO_TOKEN", TOKEN),
+        )
+    }
+
+    /// Runs a `kodo` command, and notes it in the timeline.
+    pub fn run_kodo(&self, kodo: &mut Command) -> Told {
+        let done = kodo.output().expect("kodo runs");
+        self.note_kodo(kodo, done)
+    }
+
+    /// Notes a `kodo` command that has ended in the timeline.
+    pub fn note_kodo(&self, kodo: &Command, done: std::process::Output) -> Told {
+        let words: Vec<_> = kodo.get_args().map(|word| word.to_string_lossy()).collect();
         let text =
             [done.stdout, done.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
         let told = Told { code: done.status.code().unwrap_or(-1), text: text.concat() };

@@ -135,8 +135,18 @@ impl Story {
     /// A settled pair, and a third machine on its LAN, `twin`, which has the first node's identity
     /// and is off.
     pub fn with_twin() -> Story {
-        let mut boot = read(PAIR);
-        let mut twin = boot.nodes.values().next().expect("nodes").clone();
+        let story = Story::with(PAIR, Story::twinned(PAIR, "node1"), Options::default());
+        for node in story.nodes() {
+            story.lab.power_on(&node).expect("power");
+        }
+        story.settled();
+        story
+    }
+
+    /// A cluster's machines, and `twin` on its LAN, which has this node's identity.
+    pub fn twinned(cluster: Cluster, node: &str) -> Boot {
+        let mut boot = read(cluster);
+        let mut twin = boot.nodes[node].clone();
         // The third machine is not connected to the pair's direct cables.
         twin.nics.retain(|nic| nic.role == NicRole::Lan);
         for line in &mut twin.serial {
@@ -145,12 +155,7 @@ impl Story {
             }
         }
         boot.nodes.insert(TWIN.to_owned(), twin);
-        let story = Story::with(PAIR, boot, Options::default());
-        for node in story.nodes() {
-            story.lab.power_on(&node).expect("power");
-        }
-        story.settled();
-        story
+        boot
     }
 
     fn with(cluster: Cluster, boot: Boot, mut options: Options) -> Story {
@@ -476,6 +481,13 @@ impl Story {
     pub fn said(&self, node: &str, text: &str, since: Mark) -> bool {
         let lines = self.lab.console(node, since);
         lines.iter().any(|(_, line)| line.contains(text))
+    }
+
+    /// Whether a frame on any cable contained these bytes since a mark.
+    pub fn is_on_the_wire(&self, since: Mark, bytes: impl AsRef<[u8]>) -> bool {
+        let (bytes, cables) = (bytes.as_ref(), self.lab.wire().cables().into_iter());
+        let mut frames = cables.flat_map(|cable| self.lab.wire().frames(&cable.name, since.at));
+        frames.any(|frame| frame.data.windows(bytes.len()).any(|part| part == bytes))
     }
 
     /// The cluster's VIP.

@@ -201,6 +201,7 @@ impl Setting {
                 Policy::Quorum => SplitBrain::QUORUM,
             },
             witness_key: (self.policy == Policy::Witness).then_some(WITNESS_KEY),
+            witness_id: None,
             pings: self.policy == Policy::Ping,
             paths: [Path {
                 name: name("crossover"),

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use kodo_api::{self as api, Clock};
 use kodo_config::admin::TlsMode;
 use kodo_node::io::{Reply, Request};
-use kodo_tls::Identity;
+use kodo_tls::{Identity, Validity};
 use tokio_rustls::TlsAcceptor;
 
 use super::events::{Events, tell};
@@ -16,7 +16,7 @@ use super::node::Node;
 use super::others::Heard;
 use super::reply::Failure;
 use super::reports::Reports;
-use super::{AdminConfig, image, limits, proxies};
+use super::{AdminConfig, limits, proxies};
 
 /// State that all requests share.
 pub(super) struct App {
@@ -25,7 +25,6 @@ pub(super) struct App {
     pub(super) events: Arc<Events>,
     /// Answers of the other nodes.
     pub(super) heard: Heard,
-    pub(super) rollbacks: image::Rollbacks,
     pub(super) journal: Mutex<Journal>,
     pub(super) reports: Mutex<Reports>,
     pub(super) history: Mutex<Histories>,
@@ -35,7 +34,7 @@ pub(super) struct App {
 
 /// This node's certificate.
 pub(super) struct Tls {
-    identity: Identity,
+    pub(super) validity: Validity,
     pub(super) acceptor: TlsAcceptor,
 }
 
@@ -60,7 +59,6 @@ impl App {
             settings: Mutex::default(),
             events: Arc::new(Events::new(Arc::clone(&node))),
             heard: Heard::default(),
-            rollbacks: image::Rollbacks::default(),
             journal: Mutex::new(Journal::new(&config)),
             reports: Mutex::default(),
             history: Mutex::default(),
@@ -78,7 +76,10 @@ impl App {
         let tls = |pem: &str| {
             let identity = Identity::read(pem)?;
             let server = identity.server().map_err(|error| error.to_string())?;
-            Ok::<_, String>(Arc::new(Tls { identity, acceptor: Arc::new(server).into() }))
+            Ok::<_, String>(Arc::new(Tls {
+                validity: identity.validity(),
+                acceptor: Arc::new(server).into(),
+            }))
         };
         let pem = config.certificate.as_ref().filter(|_| config.tls != TlsMode::Off);
         let tls = pem.and_then(|pem| {
@@ -113,7 +114,9 @@ impl App {
         if let Some(active) = told.active {
             self.heard.complete(&mut status, active);
         }
-        self.heard.add_bonds(&mut status, &told.bonds);
+        if let Some(own) = status.nodes.iter_mut().find(|node| node.name == status.node) {
+            own.degraded_bonds = told.bonds;
+        }
         (status.image, status.devices) = (told.slots, told.devices);
         let failure = told.balancing.failure.clone();
         told.balancing.complete(&mut status);
@@ -124,12 +127,18 @@ impl App {
             status.loaded.extend(loaded.map(|it| (proxy.service.clone(), it)));
             status.balancers.extend(routes);
         }
-        self.rollbacks.complete(&mut status);
         lock(&self.reports).complete(&mut status);
-        let synchronized = told.synchronized.is_some_and(|at| at.elapsed() < limits::SYNCHRONIZED);
-        status.clock =
-            Some(Clock { time_ms: now_ms(), synchronized: config.ntp.then_some(synchronized) });
-        status.certificate_days = self.tls().map(|tls| tls.identity.days_left());
+        let synchronized = told
+            .synchronized_at
+            .is_some_and(|at| kodo_sys::clock::boottime() < at + limits::SYNCHRONIZED);
+        status.clock = Some(Clock {
+            time_ms: now_ms(),
+            synchronized: config.ntp.then_some(synchronized),
+            problem: told.clock_problem.filter(|_| config.ntp),
+        });
+        let validity = self.tls().map(|tls| tls.validity);
+        status.certificate_days = validity.map(Validity::days_left);
+        status.certificate_due = validity.and_then(Validity::due).is_some();
         api::judge(&mut status);
         status.concerns.extend(failure.map(|why| format!("{}: {why}", config.node)));
         status.concerns.extend(lock(&self.reports).concerns());

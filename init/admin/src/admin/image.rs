@@ -1,9 +1,6 @@
-//! The endpoints of a rolling upgrade, and the rollbacks of the other nodes.
+//! The endpoints of a rolling upgrade.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::rejection::QueryRejection;
@@ -13,15 +10,10 @@ use axum::routing::{get, post};
 use kodo_api::{self as api, Rollback};
 use kodo_config::update::slot::SEALED_PART;
 use serde::Deserialize;
-use tokio::time::{sleep, timeout};
 
 use super::reply::{Failure, Json};
 use super::routes::{App, Member, Operator, Sealed};
-use super::{Name, limits, others};
 use crate::relay::{ImageStep, ToNode};
-
-/// Time between two queries for the rollbacks of the other nodes.
-const LOOK: Duration = Duration::from_secs(5);
 
 const IMAGE_STAYS: &str = "the node keeps its image; correct this and run `kodo update` again";
 const NODE_STAYS: &str = "`kodo status` shows the cause; --accept-outage reboots the node anyway";
@@ -94,54 +86,13 @@ async fn ask(app: &App, step: ImageStep, bytes: Option<&[u8]>) -> Answer<()> {
     done.map(Json).map_err(|why| Failure::new(status, why, hint))
 }
 
+/// For nodes of earlier releases. Others read it in the sealed report.
 async fn own_rollback(State(app): State<Arc<App>>, _: Member) -> Json<Option<Rollback>> {
-    let told = app.node.told();
-    Json(told.slots.as_ref().and_then(|slots| slots.rollbacks.first().cloned()))
+    Json(rollback(&app))
 }
 
-/// The last known rollback of each other node.
-#[derive(Debug, Default)]
-pub(super) struct Rollbacks(Mutex<BTreeMap<Name, Rollback>>);
-
-impl Rollbacks {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<Name, Rollback>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Adds them to a status.
-    pub(super) fn complete(&self, status: &mut api::Status) {
-        if let Some(slots) = &mut status.image {
-            slots.rollbacks.extend(self.all().values().cloned());
-        }
-    }
-}
-
-/// Polls the other nodes for their rollbacks for ever, if this node can be updated itself.
-pub(super) async fn listen(app: Arc<App>) {
-    let config = app.config();
-    let Some(token) = config.others.tokens.first() else {
-        return;
-    };
-    loop {
-        sleep(LOOK).await;
-        if app.node.told().slots.is_none() {
-            continue;
-        }
-        for (name, addresses) in &config.others.nodes {
-            let mut found = None;
-            for address in addresses {
-                let address = SocketAddr::new(*address, config.port);
-                let query =
-                    others::request(address, api::ACTIVE_ROLLBACK, token, None, limits::ACTIVE);
-                if let Ok(Some(body)) = timeout(limits::OTHER_TIMEOUT, query).await {
-                    found = serde_json::from_slice::<Option<Rollback>>(&body).ok().flatten();
-                    break;
-                }
-            }
-            match found {
-                Some(rollback) => app.rollbacks.all().insert(name.clone(), rollback),
-                None => app.rollbacks.all().remove(name),
-            };
-        }
-    }
+/// This node's last rollback, without what its services printed.
+pub(super) fn rollback(app: &App) -> Option<Rollback> {
+    let own = app.node.told().slots.as_ref()?.rollbacks.first()?.clone();
+    Some(Rollback { output: String::new(), ..own })
 }

@@ -36,6 +36,8 @@ pub const FIRST_LOOK: Duration = Duration::from_secs(1);
 pub const OTHER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for another node to send an update.
 pub const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause before PID 1 is offered such an update again.
+pub const HAND_OVER: Duration = Duration::from_millis(250);
 /// Time in which all nodes have switched to an update that an operator applies.
 pub const SPREADING: Duration = Duration::from_secs(5);
 /// Bytes of another node's report on its active configuration.
@@ -83,6 +85,8 @@ pub const STORED_EVENTS: usize = 400;
 pub const STORE: Duration = Duration::from_secs(6);
 /// Lines that are kept of each service's output.
 pub const OUTPUT: usize = 500;
+/// Bytes of those lines.
+pub const OUTPUT_BYTES: usize = 96 << 10;
 /// Lines of output in one answer.
 pub const OUTPUT_PAGE: usize = 2_000;
 /// Time between two samples of the load.
@@ -93,7 +97,7 @@ pub const SAMPLES: usize = 120;
 pub const SAMPLED_SERVERS: usize = 64;
 /// Failovers in an overview.
 pub const FAILOVERS: usize = 10;
-/// How long a clock counts as synchronized after an answer of an NTP server.
+/// How long a clock counts as synchronized after NTP servers have confirmed it.
 pub const SYNCHRONIZED: Duration = Duration::from_secs(3600);
 /// Time for HAProxy to list its servers.
 pub const PROXY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -101,3 +105,5 @@ pub const PROXY_TIMEOUT: Duration = Duration::from_secs(1);
 pub const PROXY_LOOK: Duration = Duration::from_secs(3);
 /// Time between two measurements of the limits that load can reach.
 pub const USAGE: Duration = Duration::from_secs(3);
+/// Time between two looks at the certificates' dates.
+pub const EXPIRY: Duration = Duration::from_secs(15);

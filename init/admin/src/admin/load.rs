@@ -74,6 +74,7 @@ pub(super) fn machine() -> io::Result<Machine> {
         port: link.alias.unwrap_or_default(),
         mac: link.mac,
         mtu: link.mtu,
+        disabled: !link.is_up,
         carrier: link.state.carrier == Some(true),
         received: counters(link.received),
         sent: counters(link.sent),
@@ -86,6 +87,7 @@ pub(super) fn machine() -> io::Result<Machine> {
         memory_free: bytes("MemFree:"),
         memory_available: bytes("MemAvailable:"),
         memory_cached: bytes("Cached:"),
+        memory_shared: bytes("Shmem:"),
         disk_bytes: paged.sum::<u64>() * 1024,
         interfaces: inventory::links(&mut Route::open(limits::FILE_TIMEOUT)?)?
             .into_iter()

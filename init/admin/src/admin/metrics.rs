@@ -87,9 +87,12 @@ fn own(text: &mut Text, status: &Status) {
     if let Some(witness) = &status.witness {
         text.family("witness_up", "Whether the witness answers.").flag(&[], witness.reachable);
     }
-    if let Some(is) = status.clock.and_then(|clock| clock.synchronized) {
-        text.family("clock_synchronized", "Whether an NTP server answered within an hour.")
-            .flag(&[], is);
+    if let Some(is) = status.clock.as_ref().and_then(|clock| clock.synchronized) {
+        text.family(
+            "clock_synchronized",
+            "Whether NTP servers confirmed the clock within an hour.",
+        )
+        .flag(&[], is);
     }
     if let Some(days) = status.certificate_days {
         text.family("api_certificate_expiry_seconds", "Time until the API's certificate expires.")
@@ -178,9 +181,12 @@ fn balancers(text: &mut Text, status: &Status) {
         ("unknown", ServerState::Unknown),
     ];
     for ([balancer, address], server) in servers() {
-        states.iter().for_each(|(word, state)| {
-            text.flag(&[balancer, address, ("state", word)], server.state == *state);
-        });
+        // Regular servers have no such label.
+        let emergency = server.emergency.then_some(("emergency", "true"));
+        for (word, state) in states {
+            let labels = [&[balancer, address, ("state", word)], emergency.as_slice()].concat();
+            text.flag(&labels, server.state == state);
+        }
     }
     text.family("server_weight", "The weight of a real server.");
     servers().for_each(|(labels, server)| text.value(&labels, server.weight));

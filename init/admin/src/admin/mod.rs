@@ -12,6 +12,7 @@ mod archive;
 mod auth;
 mod config;
 mod events;
+mod expiry;
 mod files;
 mod gate;
 mod image;
@@ -75,11 +76,11 @@ pub fn run(
         tokio::spawn(journal::collect(Arc::clone(&app)));
         tokio::spawn(load::record(Arc::clone(&app)));
         tokio::spawn(usage::watch(Arc::clone(&app)));
+        tokio::spawn(expiry::watch(Arc::clone(&app)));
         loop {
             // These tasks end and begin again when the settings change.
             let mut tasks = JoinSet::new();
             tasks.spawn(files::fetch_missing(Arc::clone(&app)));
-            tasks.spawn(image::listen(Arc::clone(&app)));
             tasks.spawn(others::listen(Arc::clone(&app)));
             for other in app.config().others.nodes.clone() {
                 tasks.spawn(reports::poll(Arc::clone(&app), other));

@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::body::Bytes;
 use kodo_api::{self as api, Device, FileRefused, Slots};
@@ -47,8 +47,9 @@ pub(super) struct Told {
     pub(super) slots: Option<Slots>,
     /// Network cards and disk controllers of this machine.
     pub(super) devices: Vec<Device>,
-    /// When an NTP server answered last.
-    pub(super) synchronized: Option<Instant>,
+    /// As in [`FromNode::Clock`].
+    pub(super) synchronized_at: Option<Duration>,
+    pub(super) clock_problem: Option<String>,
     /// The use of the services' limits.
     pub(super) limits: Vec<api::Limit>,
     /// The state of the balancers.
@@ -253,8 +254,10 @@ impl Node {
                         Some(memory.and_then(|it| content(it).ok()).unwrap_or_default());
                     continue;
                 }
-                FromNode::Synchronized => {
-                    self.told().synchronized = Some(Instant::now());
+                FromNode::Clock { synchronized_at, problem } => {
+                    let mut told = self.told();
+                    (told.synchronized_at, told.clock_problem) =
+                        (*synchronized_at, problem.clone());
                     continue;
                 }
                 FromNode::Ping => {

@@ -41,16 +41,6 @@ impl Heard {
         }
     }
 
-    /// Adds to a status this node's degraded bonds, and those of the nodes that answer.
-    pub(super) fn add_bonds(&self, status: &mut api::Status, own: &[api::DegradedBond]) {
-        let heard = self.all();
-        for node in &mut status.nodes {
-            let theirs = heard.iter().find(|(name, _)| **name == *node.name);
-            let theirs = theirs.map_or(&[][..], |(_, (_, report))| &report.degraded_bonds);
-            node.degraded_bonds = if node.name == status.node { own } else { theirs }.to_vec();
-        }
-    }
-
     /// Adds to a status this node's active configuration, and the nodes that have other files.
     pub(super) fn complete(&self, status: &mut api::Status, active: Active) {
         let heard = self.all();
@@ -96,7 +86,6 @@ pub(super) async fn listen(app: Arc<App>) {
                 let answer = ask(api::ACTIVE, limits::OTHER_TIMEOUT, limits::ACTIVE).await?;
                 serde_json::from_slice::<PeerReport>(&answer).ok()
             };
-            let handed = |token| ToNode::Handed { token, node: name.clone() };
             let missed = |PeerReport { active: theirs, .. }: &PeerReport| {
                 let ours = &node.told().active;
                 ours.as_ref().is_some_and(|ours| ours.misses(theirs))
@@ -111,7 +100,7 @@ pub(super) async fn listen(app: Arc<App>) {
             if let Some(theirs) = theirs.as_ref().filter(|theirs| missed(theirs))
                 && let Some(update) =
                     ask(api::ACTIVE_UPDATE, limits::UPDATE_TIMEOUT, limits::FILE).await
-                && let Ok(Err(FileRefused::Wrong(_))) = node.file(handed, &update).await
+                && let Some(FileRefused::Wrong(_)) = hand_over(&app, name, &update).await
             {
                 refused = Some(theirs.active.clone());
             }
@@ -128,6 +117,17 @@ pub(super) async fn listen(app: Arc<App>) {
             false => limits::LOOK,
         };
         sleep(pause).await;
+    }
+}
+
+/// Passes an update to PID 1, which reads its own disk first. Returns its refusal.
+async fn hand_over(app: &App, from: &Name, update: &[u8]) -> Option<FileRefused> {
+    loop {
+        let handed = |token| ToNode::Handed { token, node: from.clone() };
+        match app.node.file(handed, update).await.ok()?.err()? {
+            FileRefused::Busy => sleep(limits::HAND_OVER).await,
+            refused => return Some(refused),
+        }
     }
 }
 

@@ -25,8 +25,11 @@ impl Outputs {
 
     pub(super) fn add(&mut self, service: &str, line: &str) {
         let lines = self.services.entry(service.to_owned()).or_default();
-        if lines.len() == limits::OUTPUT {
-            lines.pop_front();
+        let mut bytes = lines.iter().map(|(.., text)| text.len()).sum::<usize>() + line.len();
+        while (lines.len() == limits::OUTPUT || bytes > limits::OUTPUT_BYTES)
+            && let Some((.., oldest)) = lines.pop_front()
+        {
+            bytes -= oldest.len();
         }
         lines.push_back((self.next, uptime_ms(), line.to_owned()));
         self.next += 1;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use kodo_api::{self as api, GroupState, NodeReport};
 use kodo_config::update::{open_report, seal_report};
+use kodo_sys::machine::random;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
@@ -66,10 +67,17 @@ impl Reports {
             .collect()
     }
 
-    /// Adds the differences between the clocks to a status.
+    /// Adds the other nodes' clocks, degraded bonds and rollbacks to a status.
     pub(super) fn complete(&self, status: &mut api::Status) {
         for node in status.nodes.iter_mut().filter(|node| node.role != api::ClusterRole::Dead) {
-            node.clock_ahead_ms = self.0.get(&node.name).map(|(.., ahead)| *ahead);
+            let Some((report, at, ahead)) = self.0.get(&node.name) else { continue };
+            node.clock_ahead_ms = Some(*ahead);
+            if uptime_ms() < at + limits::FRESH_MS {
+                node.degraded_bonds.clone_from(&report.degraded_bonds);
+                if let Some(slots) = &mut status.image {
+                    slots.rollbacks.extend(report.rollback.clone());
+                }
+            }
         }
     }
 }
@@ -78,6 +86,7 @@ impl Reports {
 pub(super) fn own(app: &App, status: &api::Status) -> NodeReport {
     let members = status.groups.iter().flat_map(|group| &group.members);
     let failed = status.groups.iter().filter(|group| group.failures > 0);
+    let degraded_bonds = app.node.told().bonds.clone();
     NodeReport {
         age_ms: 0,
         uptime_ms: status.uptime_ms,
@@ -89,6 +98,8 @@ pub(super) fn own(app: &App, status: &api::Status) -> NodeReport {
         volumes: status.volumes.clone(),
         load: lock(&app.history).newest(&status.node),
         overload: api::load_concerns(status).collect(),
+        degraded_bonds,
+        rollback: super::image::rollback(app),
     }
 }
 
@@ -112,16 +123,8 @@ pub(super) async fn answer(
         past,
     };
     let seal = || {
-        let nonce = [kodo_sys::machine::unique().ok()?, kodo_sys::machine::unique().ok()?]
-            .map(u64::to_le_bytes);
         let json = serde_json::to_string(&report).ok()?;
-        seal_report(
-            config.others.keys.first()?,
-            question.request,
-            *nonce.as_flattened().first_chunk()?,
-            &json,
-        )
-        .ok()
+        seal_report(config.others.keys.first()?, question.request, random().ok()?, &json).ok()
     };
     Ok(seal().ok_or(NoAnswer::Busy)?)
 }
@@ -138,7 +141,7 @@ pub(super) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
     for address in addresses.iter().cycle() {
         loop {
             sleep(pause).await;
-            let request = kodo_sys::machine::unique().unwrap_or_default();
+            let Ok(request) = random().map(u64::from_le_bytes) else { continue };
             let past =
                 if boot.is_empty() { format!("&past={}", config.node) } else { String::new() };
             let path = format!("{PATH}?request={request}&boot={boot}&after={after}{past}");

@@ -85,12 +85,12 @@ export function banner(scene) {
 }
 
 /** @param {Api.Status} status */
-export function facts({ watchdog, witness, clock, certificate_days: days, file, release }) {
+export function facts({ watchdog, witness, clock, certificate_days: days, certificate_due: due, file, release }) {
   return h('footer', {},
     mark(watchdog ? ['ok', t('watchdog', duration(watchdog.timeout_ms))] : ['warn', t('noWatchdog')]),
     witness && mark(witness.reachable ? ['ok', t('witness', witness.address)] : ['warn', t('noWitness', witness.address)]),
     typeof clock?.synchronized === 'boolean' && mark(clock.synchronized ? ['ok', t('ntp')] : ['warn', t('noNtp')]),
-    days !== undefined && mark(days < 0 ? ['bad', t('expired')] : [days < 30 ? 'warn' : 'ok', t('certificate', days)]),
+    days !== undefined && mark(days < 0 ? ['bad', t('expired')] : [due ? 'warn' : 'ok', t('certificate', days)]),
     h('span', {}, t('file', file.slice(0, 8))),
     h('span', {}, `kodo ${release}`));
 }

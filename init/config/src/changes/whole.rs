@@ -167,14 +167,14 @@ fn timing(timing: &Timing) -> Vec<Row> {
 
 fn arbiter(list: &mut List, old: Option<&Witness>, new: Option<&Witness>) {
     let show = |witness: &Witness| {
-        let Witness { address, port, key: _ } = witness;
+        let Witness { address, port, key: _, id: _ } = witness;
         format!("{address} port {port}")
     };
     let images = Takes::Images;
     list.push("witness".to_owned(), old.map(show), new.map(show), images);
     if let (Some(old), Some(new)) = (old, new) {
         let key = |other| vec![("key", images, secret("key", other))];
-        list.rows("witness", [false, old.key != new.key].map(key));
+        list.rows("witness", [false, old.key != new.key || old.id != new.id].map(key));
     }
 }
 

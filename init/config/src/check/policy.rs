@@ -189,8 +189,11 @@ pub(crate) fn witness(
         (None, Some(file)) => file.span(),
         (None, None) => span.clone(),
     };
+    let text =
+        raw.key_file.as_ref().map_or(Ok(String::new()), |it| load(Secret::Witness, it.get_ref()));
+    let id = text.as_deref().ok().and_then(secrets::witness_id);
     let given = (raw.key, raw.key_file);
-    let own = self::keys(sink, &Wanted::WITNESS, &span, given, load);
+    let own = self::keys(sink, &Wanted::WITNESS, &span, given, &|_, _| text.clone());
     let key = match &own[..] {
         [_, _, ..] => {
             sink.error(place, "the witness key file contains two keys")
@@ -216,6 +219,7 @@ pub(crate) fn witness(
         address: *address.get_ref(),
         port,
         key,
+        id,
     });
     WitnessChecked { span, key: written, address, value }
 }

@@ -105,6 +105,18 @@ impl Update {
     }
 }
 
+/// The key that seals an update for other nodes. During a rotation it takes both cluster keys to
+/// derive it, so the old one can neither read nor forge such an update.
+///
+/// # Panics
+/// Without a key.
+#[must_use]
+pub fn peer_key(keys: &[Key]) -> Key {
+    let [one, other] = keys else { return keys[0].clone() };
+    let (low, high) = (one.0.min(other.0), one.0.max(other.0));
+    Key(derive(&Key(low), &[b"kodo both keys", &high[..]].concat()))
+}
+
 /// A token that proves to another node that this one has the cluster key, without revealing the
 /// key.
 #[must_use]

@@ -4,12 +4,13 @@
 //!
 //! An image contains the cluster key, so it is uploaded in sealed parts: a magic, a nonce, and
 //! ChaCha20-Poly1305 (RFC 8439) over the part, with its offset as associated data. The key is
-//! derived from the image's [`Signer`].
+//! derived from the image's [`Signer`], and [bound](bind) to one boot of the receiving node.
 
 use chacha20poly1305::aead::{AeadInOut, inout::InOutBuf};
 use chacha20poly1305::{ChaCha20Poly1305, Nonce, Tag};
 use hmac::{Hmac, KeyInit, Mac};
 use kodo_engine::Key;
+use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 
 use super::bundle::NONCE;
@@ -56,6 +57,24 @@ fn keyed(key: &[u8]) -> Hmac<Sha256> {
     mac.unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"))
 }
 
+/// The key that seals parts for the node with this upload id. A recording of them opens nowhere else,
+/// and not after its reboot.
+#[must_use]
+pub fn bind(signer: &Signer, id: &str) -> Signer {
+    keyed(signer).chain_update(b"kodo upload ").chain_update(id).finalize().into_bytes().into()
+}
+
+/// The uploads that a node accepts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Uploads {
+    /// One for each accepted cluster key.
+    pub signers: Vec<Signer>,
+    /// The node's upload id. The `kodo` of release 0.2.0 does not bind parts to it.
+    pub id: String,
+    /// Whether parts may be unsealed, as the `kodo` of release 0.1.0 sends them.
+    pub plain: bool,
+}
+
 fn cipher(signer: &Signer) -> ChaCha20Poly1305 {
     ChaCha20Poly1305::new(&keyed(signer).chain_update(SEALED).finalize().into_bytes())
 }
@@ -70,14 +89,15 @@ pub fn seal(part: &[u8], at: u64, signer: &Signer, nonce: [u8; NONCE]) -> Vec<u8
     sealed
 }
 
-/// Opens a part in place. A part that is not sealed, as older commands send it, is returned as it
-/// is.
+/// Opens a part in place.
 ///
 /// # Errors
-/// If none of these signers sealed it for this offset.
-pub fn open<'p>(part: &'p mut [u8], at: u64, signers: &[Signer]) -> Result<&'p [u8], String> {
+/// If it is not sealed as this node requires, or for another offset.
+pub fn open<'p>(part: &'p mut [u8], at: u64, accepted: &Uploads) -> Result<&'p [u8], String> {
+    let Uploads { signers, id, plain } = accepted;
     if !part.starts_with(SEALED) {
-        return Ok(part);
+        let why = "this node accepts only sealed images: use a `kodo` of release 0.2.0 or later";
+        return plain.then_some(&*part).ok_or_else(|| why.to_owned());
     }
     let refused = || match at {
         0 => "the image belongs to another cluster: this node does not have its key".to_owned(),
@@ -88,9 +108,9 @@ pub fn open<'p>(part: &'p mut [u8], at: u64, signers: &[Signer]) -> Result<&'p [
     let (body, tag) = rest.split_last_chunk_mut::<TAG>().ok_or_else(refused)?;
     let (nonce, tag) = (Nonce::from(*nonce), Tag::from(*tag));
     // An attempt with a wrong key leaves the bytes unchanged.
-    let opens = signers.iter().any(|signer| {
+    let opens = signers.iter().flat_map(|it| [bind(it, id), *it]).any(|signer| {
         let body = InOutBuf::from(&mut body[..]);
-        cipher(signer).decrypt_inout_detached(&nonce, &at.to_le_bytes(), body, &tag).is_ok()
+        cipher(&signer).decrypt_inout_detached(&nonce, &at.to_le_bytes(), body, &tag).is_ok()
     });
     if opens { Ok(body) } else { Err(refused()) }
 }
@@ -226,14 +246,28 @@ mod tests {
     }
 
     #[test]
+    fn recorded_and_unsealed_parts_are_refused() {
+        let node = |id: &str| Uploads { signers: vec![signer(&KEY)], id: id.into(), plain: false };
+        let mut sealed = seal(&made(), 0, &bind(&signer(&KEY), "one boot"), [3; NONCE]);
+        assert!(open(&mut sealed, 0, &node("the next")).is_err());
+        assert_eq!(open(&mut sealed, 0, &node("one boot")).unwrap(), made());
+        assert!(open(&mut made(), 0, &node("one boot")).unwrap_err().contains("only sealed"));
+    }
+
+    #[test]
     fn a_sealed_part_opens_only_with_its_key_and_offset() {
-        let (part, signers) = (made(), [signer(&Key([8; 32])), signer(&KEY)]);
+        let node = |keys: &[Key]| Uploads {
+            signers: keys.iter().map(signer).collect(),
+            plain: true,
+            ..Uploads::default()
+        };
+        let (part, signers) = (made(), node(&[Key([8; 32]), KEY]));
         let sealed = seal(&part, 0, &signer(&KEY), [3; NONCE]);
         assert!(!sealed.windows(16).any(|bytes| bytes == [1; 16] || bytes == IMAGE.as_bytes()));
         assert_eq!(open(&mut sealed.clone(), 0, &signers).unwrap(), part);
         assert_eq!(open(&mut part.clone(), 0, &signers).unwrap(), part, "plain parts still work");
 
-        let foreign = open(&mut sealed.clone(), 0, &signers[..1]).map(drop);
+        let foreign = open(&mut sealed.clone(), 0, &node(&[Key([8; 32])])).map(drop);
         assert!(foreign.unwrap_err().contains("another cluster"));
         assert!(open(&mut sealed.clone(), PAGE as u64, &signers).is_err());
         for length in SEALED.len()..SEALED.len() + 64 {

@@ -141,7 +141,9 @@ impl Helper {
                         }
                         Some((ToDev::Clock { micros, step }, _)) => {
                             let correct = if step { time_of_day::step } else { time_of_day::slew };
-                            if let Err(error) = correct(micros) {
+                            if let Err(error) =
+                                correct(micros).and_then(|()| time_of_day::mark_synchronized())
+                            {
                                 self.pid1.send(&FromDev::Trouble(format!(
                                     "cannot set the clock: {error}"
                                 )))?;

@@ -38,7 +38,7 @@ use self::site::Site;
 use self::store::{Store, Wanted};
 use super::Link;
 use super::svc::{self, messages::ServiceSetup};
-use crate::reader::{content, nonce};
+use crate::reader::content;
 use crate::wire;
 
 /// Size limit of a [`Plan`]: an update, sealed and in clear, with room to spare.
@@ -463,7 +463,7 @@ fn size(extents: &[Extent]) -> u64 {
 }
 
 fn seal(message: &Message, key: &Key) -> Result<Vec<u8>> {
-    message.seal(key, nonce()?).map_err(|_| ErrorKind::FileTooLarge.into())
+    message.seal(key, kodo_sys::machine::random()?).map_err(|_| ErrorKind::FileTooLarge.into())
 }
 
 /// The kernel's estimate of the memory that new processes and files can use, in bytes.

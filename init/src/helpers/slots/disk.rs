@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kodo_api::Trial;
-use kodo_config::update::slot::{self, Incoming, Label, PART, Signer};
+use kodo_config::update::slot::{self, Incoming, Label, PART, Uploads};
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE, Page};
 
@@ -107,15 +107,16 @@ impl BootDisk {
         now: Duration,
         at: u64,
         part: &mut [u8],
-        signers: &[Signer],
+        accepted: &Uploads,
     ) -> Outcome {
-        let part = slot::open(part, at, signers)?;
+        let part = slot::open(part, at, accepted)?;
         if part.len() > PART {
             return Err("the part is too long".into());
         }
         let mut pages: Vec<Page> = part.chunks(PAGE).map(Page::of).collect();
         if at == 0 {
-            let incoming = Incoming::begin(part, self.slots[self.other()].size()?, signers)?;
+            let incoming =
+                Incoming::begin(part, self.slots[self.other()].size()?, &accepted.signers)?;
             self.begin(now, &incoming.label)?;
             let first = core::mem::take(&mut pages[0]);
             self.upload = Some(Upload { incoming, first, heard_at: now });

@@ -1,7 +1,7 @@
 //! Messages between PID 1 and the slots helper.
 
 use kodo_api::Trial;
-use kodo_config::update::slot::Signer;
+use kodo_config::update::slot::Uploads;
 use kodo_node::io::Token;
 use serde::{Deserialize, Serialize};
 
@@ -15,8 +15,7 @@ pub(crate) enum ToSlots {
         token: Token,
         /// Offset of its first byte in the image.
         at: u64,
-        /// Signers whose images are accepted.
-        signers: Vec<Signer>,
+        accepted: Uploads,
     },
     /// All parts are written: boot this image next. Answered by `Done`.
     Try(Token),
@@ -58,4 +57,12 @@ pub(crate) struct State {
 pub(crate) struct Failed {
     pub(crate) image: String,
     pub(crate) reason: String,
+}
+
+impl Failed {
+    /// The defect, and the services' output that follows it in parentheses on the disk.
+    pub(crate) fn parts(&self) -> (&str, &str) {
+        let (defect, output) = self.reason.split_once(" (").unwrap_or((&self.reason, ""));
+        (defect, output.strip_suffix(')').unwrap_or(output))
+    }
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use kodo_api::Trial;
-use kodo_config::update::slot::{Label, PAGE, seal, signer};
+use kodo_config::update::slot::{Label, PAGE, Uploads, seal, signer};
 use kodo_engine::Key;
 
 use super::disk::{ABANDONED, BootDisk, TRIES};
@@ -79,10 +79,14 @@ impl Files {
     }
 }
 
+fn accepted() -> Uploads {
+    Uploads { signers: vec![signer(&KEY)], plain: true, ..Uploads::default() }
+}
+
 fn send_page(disk: &mut BootDisk, now: Duration, name: &str, key: &Key, page: usize) -> Outcome {
     let at = (page * PAGE) as u64;
     let mut part = seal(&image(name, key)[page * PAGE..][..PAGE], at, &signer(key), [9; 12]);
-    disk.write(now, at, &mut part, &[signer(&KEY)])
+    disk.write(now, at, &mut part, &accepted())
 }
 
 fn send(disk: &mut BootDisk, name: &str, key: &Key) -> Outcome {

@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
-/// Bytes of one line. The rest of a longer one is dropped.
-pub(super) const LINE: usize = 160;
+/// Bytes of one line. The rest of a longer one is replaced by [`CUT`].
+pub(super) const LINE: usize = 1024;
+const CUT: &str = " [cut]";
 /// Lines that may pass at once.
 const BURST: u32 = 40;
 /// Time after which one more line may pass.
@@ -42,6 +43,8 @@ impl Lines {
                 self.end_line(&mut give);
             } else if self.line.len() < LINE {
                 self.line.push(*byte);
+            } else if self.line.len() == LINE {
+                self.line.extend(CUT.bytes());
             }
         }
     }
@@ -95,7 +98,7 @@ mod tests {
             [("half done".into(), 0), ("red [31m".into(), 0)]
         );
         let long = [vec![b'x'; 10_000], vec![b'\n']].concat();
-        assert_eq!(given(&mut lines, Duration::ZERO, &long)[0].0.len(), LINE);
+        assert_eq!(given(&mut lines, Duration::ZERO, &long)[0].0, "x".repeat(1024) + " [cut]");
     }
 
     #[test]

@@ -254,11 +254,25 @@ fn kept(number: u64, operator: &str) -> (Vec<u8>, u64) {
     (sealed.unwrap(), file.file_hash())
 }
 
-fn hand_over(bench: &mut Bench, admin: &Channel, sealed: &[u8]) -> Channel {
+fn offer_as_peer(bench: &mut Bench, admin: &Channel, sealed: &[u8]) {
     let handed = relay::ToNode::Handed { token: Token(3), node: "node2".try_into().unwrap() };
     helper::send_with(admin, &handed, Some(memory(sealed).as_fd())).unwrap();
     bench.turn();
+}
+
+/// Hands an update over to a node whose disk is late.
+fn hand_over(bench: &mut Bench, admin: &Channel, sealed: &[u8]) -> Channel {
+    bench.pid1.reload.partition.overdue = true;
+    offer_as_peer(bench, admin, sealed);
     bench.child(Child::Reader)
+}
+
+#[test]
+fn update_from_a_peer_waits_for_the_stored_one() {
+    let (mut bench, _disk) = Bench::with_disk();
+    let admin = bench.admin();
+    offer_as_peer(&mut bench, &admin, &kept(1, "bob").0);
+    assert_eq!(verdict(&admin), Some(Err(kodo_api::FileRefused::Busy)));
 }
 
 #[test]

@@ -83,6 +83,7 @@ pub(crate) fn pair(me: u8) -> Config {
         },
         split_brain: SplitBrain::Accept,
         witness_key: None,
+        witness_id: None,
         pings: false,
         paths: [
             path("lan", limits::FRAME, true),

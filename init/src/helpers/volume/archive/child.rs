@@ -24,7 +24,7 @@ use super::staging::NEW;
 use super::{pack, unpack};
 use crate::helpers::Link;
 use crate::helpers::volume::Outcome;
-use crate::reader::{content, nonce};
+use crate::reader::content;
 
 /// Its user, `nobody`.
 const USER: u32 = 65534;
@@ -166,7 +166,8 @@ impl Session {
         let open = |key: &Key| Some((key.clone(), Request::open(sealed.to_vec(), key, 0)?));
         match self.setup.keys.iter().find_map(open) {
             Some((key, Request::Hello { answer, volume })) if volume == self.setup.volume => {
-                let first = machine::unique().map_err(|error| error.to_string())?;
+                let first =
+                    machine::random().map(u64::from_le_bytes).map_err(|error| error.to_string())?;
                 self.agreed = Some((key.clone(), first));
                 seal(&Answer::Session(first), &key, answer)
             }
@@ -261,7 +262,7 @@ impl Session {
 }
 
 fn seal(answer: &Answer, key: &Key, serial: u64) -> Outcome<Vec<u8>> {
-    let nonce = nonce().map_err(|error| error.to_string())?;
+    let nonce = machine::random().map_err(|error| error.to_string())?;
     answer.seal(key, serial, nonce).map_err(|_| "the answer is too long".to_owned())
 }
 

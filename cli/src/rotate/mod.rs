@@ -1,0 +1,313 @@
+//! `kodo rotate`: replaces the cluster key, the API's authority and the witness's key of a running
+//! cluster.
+//!
+//! Owns the order of the steps. Each writes the operator's files from the [`Secrets`], brings the
+//! nodes to that state, and is then recorded. Each can be repeated, so the same command finishes an
+//! interrupted rotation.
+
+mod remaining;
+mod secrets;
+mod witness;
+
+use std::fs::File;
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+
+use clap::Args;
+use kodo_api::{self as api, ClusterRole, Disk, NETWORK};
+use kodo_config::Cluster;
+use kodo_config::admin::TlsMode;
+use kodo_config::words::and;
+use kodo_host_tools::{Tools, image};
+use serde::{Deserialize, Serialize};
+
+use self::secrets::{Named, Secrets};
+use crate::access::Access;
+use crate::apply::nodes::{self, Node, Nodes};
+use crate::apply::{self, Served};
+use crate::certificates::Certificates;
+use crate::cli::Update;
+use crate::client::Login;
+use crate::exit::Error;
+use crate::offline::loaded;
+use crate::terminal::{agrees, say};
+
+/// Arguments of `kodo rotate`.
+#[derive(Debug, Args)]
+pub(crate) struct Rotate {
+    /// The cluster file that the nodes run.
+    file: PathBuf,
+    /// Directory for the new image.
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+    /// Go on without TLS. Whoever has the old key and reads this network then learns the new one.
+    #[arg(long)]
+    allow_clear_text: bool,
+    /// Reboot each node even if the other nodes cannot serve meanwhile.
+    #[arg(long)]
+    accept_outage: bool,
+    #[command(flatten)]
+    content: image::Content,
+}
+
+/// The steps, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Step {
+    /// Nodes pass an update with two keys on only to who has both. So the certificates must not come
+    /// earlier, and they come no later, so that no further step can reach an impostor.
+    AddKey,
+    SwapKeys,
+    RemoveKey,
+    AddWitnessKey,
+    /// The witness's key changes with the image.
+    Install,
+    RemoveWitnessKey,
+}
+
+const STEPS: [(Step, &str); 6] = [
+    (Step::AddKey, "the nodes get the new secrets"),
+    (Step::SwapKeys, "they sign with the new cluster key"),
+    (Step::RemoveKey, "they stop accepting the old cluster key"),
+    (Step::AddWitnessKey, "you give the witness its new key"),
+    (
+        Step::Install,
+        "a new image is built, the nodes reboot into it in turn; their old one is erased",
+    ),
+    (Step::RemoveWitnessKey, "you remove the old key from the witness"),
+];
+
+struct Rotation<'a> {
+    asked: &'a Rotate,
+    access: &'a Access,
+    tools: &'a Tools,
+    /// As it was when this command started.
+    cluster: &'a Cluster,
+    /// `None` without TLS.
+    certificates: Option<Certificates<'a>>,
+}
+
+pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), Error> {
+    let cluster = loaded(&asked.file).map_err(Error::Drawn)?;
+    let lock = File::open(&asked.file).map_err(|why| Error::Refused(why.to_string()))?;
+    if let Err(std::fs::TryLockError::WouldBlock) = lock.try_lock() {
+        return Err(Error::Refused("another `kodo rotate` is running for this file".to_owned()));
+    }
+    let named = Named::in_file(&asked.file, &cluster).map_err(Error::Refused)?;
+    let certificates =
+        Certificates::of(&cluster, &asked.file).filter(|it| it.mode() != TlsMode::Off);
+    let rotation = Rotation { asked, access, tools, cluster: &cluster, certificates };
+    let is_needed = |step| {
+        cluster.witness.is_some() || !matches!(step, Step::AddWitnessKey | Step::RemoveWitnessKey)
+    };
+    let steps: Vec<_> = STEPS.into_iter().filter(|(step, _)| is_needed(*step)).collect();
+    let resumed = Secrets::resume(&asked.file).map_err(Error::Refused)?;
+    // The cluster file may have been edited since an interruption.
+    let mut is_confirmed = asked.yes || resumed.is_none();
+    let mut secrets = match resumed {
+        Some(secrets) => {
+            say("Continuing the rotation that was interrupted.\n");
+            secrets
+        }
+        None => {
+            rotation.check()?;
+            rotation.confirm(&steps)?;
+            say("Testing that this host can build the image.\n");
+            image::try_build(&asked.file, &asked.content, tools)
+                .map_err(|why| Error::Refused(format!("{why}\nNothing was changed.")))?;
+            Secrets::create(&asked.file, &cluster, rotation.own_authority())
+                .map_err(Error::Refused)?
+        }
+    };
+    for (n, (step, what)) in (1..).zip(&steps) {
+        if secrets.is_done(*step) {
+            continue;
+        }
+        say(&format!("\nStep {n} of {}: {what}.\n", steps.len()));
+        rotation.take(*step, &secrets, &named, is_confirmed).map_err(|why| unfinished(&why))?;
+        is_confirmed = true;
+        secrets.record(*step).map_err(Error::Refused)?;
+    }
+    secrets.remove().map_err(Error::Refused)?;
+    say(&format!("\nReplaced on all nodes: {}.\n", rotation.replaced()));
+    if let Some(path) = rotation.own_authority().map(Certificates::authority) {
+        say(&format!(
+            "Replace every copy of {} now, in browsers, monitoring systems and other operators' \
+             hosts: a client with the old one still trusts an old disk.\n",
+            path.display()
+        ));
+    }
+    say(&remaining::describe(&cluster, &named, rotation.own_authority().is_some()));
+    Ok(())
+}
+
+fn unfinished(error: &Error) -> Error {
+    let text = error.text().trim_end().to_owned()
+        + "\nThe rotation is NOT finished. Correct this, and run the same command again.";
+    match error {
+        Error::Unknown(_) => Error::Unknown(text),
+        _ => Error::Refused(text),
+    }
+}
+
+impl Rotation<'_> {
+    /// The certificates, if this command replaces them.
+    fn own_authority(&self) -> Option<&Certificates<'_>> {
+        self.certificates.as_ref().filter(|it| it.can_issue())
+    }
+
+    fn replaced(&self) -> String {
+        let authority = self.own_authority().map(|_| "the API's authority with its certificates");
+        let witness = self.cluster.witness.as_ref().map(|_| "the witness's key");
+        and(&Vec::from_iter(["the cluster key"].into_iter().chain(authority).chain(witness)))
+    }
+
+    /// Trusts the authority as it is now, and not a copy that the operator named.
+    fn login(&self) -> Result<Login, Error> {
+        match (self.own_authority(), &self.certificates) {
+            (Some(own), _) => self.access.login_with(Some(&own.authority())),
+            (None, other) => {
+                self.access.login_or(other.as_ref().map(Certificates::authority).as_deref())
+            }
+        }
+    }
+
+    /// All nodes. Each must be the machine that the others have as a member.
+    fn members(&self, login: &Login) -> Result<Nodes, Error> {
+        let places = nodes::places(self.cluster, &self.access.addresses()?);
+        let nodes = nodes::find(self.cluster, places.map_err(Error::Refused)?, login)?;
+        if !nodes.missing.is_empty() {
+            let silent: String = nodes.silent.iter().map(|it| format!("\n  {it}")).collect();
+            return Err(Error::Unknown(format!(
+                "a rotation needs all nodes, and {} did not answer{silent}\n  try: wait for a node \
+                 that boots, and replace a dead one first; --node or KODO_NODE must name all nodes",
+                and(&nodes.missing)
+            )));
+        }
+        let boot = |seen_by: &Node, name: &str| {
+            let node = seen_by.status.nodes.iter().find(|node| node.name == name)?;
+            node.boot
+                .clone()
+                .filter(|_| matches!(node.role, ClusterRole::Active | ClusterRole::Standby))
+        };
+        let is_member = |node: &Node| {
+            let own = boot(node, &node.name);
+            own.is_some() && nodes.found.iter().all(|other| boot(other, &node.name) == own)
+        };
+        match nodes.found.iter().find(|node| !is_member(node)) {
+            None => Ok(nodes),
+            Some(Node { name, address, .. }) => Err(Error::Refused(format!(
+                "not all nodes have the machine at {address} as their member {name}\n  try: kodo \
+                 status; wait for a node that boots, and power off a machine with a retired disk"
+            ))),
+        }
+    }
+
+    /// Refuses a cluster on which the rotation could not finish, or would change anything else.
+    fn check(&self) -> Result<(), Error> {
+        const BY_HAND: &str = "follow \"By hand\" in docs/key-rotation.md";
+        let refuse = |why: &str, remedy: &str| {
+            Err(Error::Refused(format!("{why}; nothing was changed\n  try: {remedy}")))
+        };
+        if self.certificates.is_none() && !self.asked.allow_clear_text {
+            return refuse(
+                "without TLS, whoever has the old key and reads this network learns the new one",
+                "turn TLS on first, as docs/security.md describes; or add --allow-clear-text",
+            );
+        }
+        if self.cluster.boot_range.is_some() && !self.cluster.enrolled {
+            return refuse(
+                "with `boot_range`, every host on the LAN could fetch the new keys from the nodes",
+                "first install an image without it, or with `enrolled = true`",
+            );
+        }
+        if self.cluster.keys.len() > 1 {
+            return refuse(
+                "the key file has two keys",
+                &format!("to end that rotation, {BY_HAND}"),
+            );
+        }
+        let served = Served::read(&self.asked.file, self.cluster).map_err(Error::Refused)?;
+        for Node { name, status, client, .. } in self.members(&self.login()?)?.found {
+            let disk = status.nodes.iter().find(|node| node.name == name).map(|node| node.disk);
+            let Some(slots) = status.image.as_ref().filter(|it| it.slot != NETWORK) else {
+                return refuse(&format!("{name} did not boot from a disk with kodo.img"), BY_HAND);
+            };
+            if slots.upload_id.is_none() {
+                let why = format!(
+                    "{name} runs a release that passes the new key to the old one's holder"
+                );
+                return refuse(&why, "install this release first, with `kodo update`");
+            }
+            if matches!(disk, Some(Disk::None | Disk::Failing)) {
+                return refuse(&format!("{name} has no working state partition"), BY_HAND);
+            }
+            if status.file != api::hash(self.cluster.file_hash()) || !served.is_on(&status) {
+                let why = format!("{name} runs another cluster file, or other `files`");
+                return refuse(&why, "`kodo diff` shows the differences; apply them first");
+            }
+            if !self.asked.accept_outage {
+                client.post::<()>(&format!("{}?check=true", api::IMAGE_REBOOT), b"")?;
+            }
+        }
+        self.cluster.witness.iter().try_for_each(|it| witness::reach(self.cluster, it))
+    }
+
+    fn confirm(&self, steps: &[(Step, &str)]) -> Result<(), Error> {
+        say(&format!("This replaces {}:\n", self.replaced()));
+        (1..).zip(steps).for_each(|(n, (_, what))| say(&format!("  {n}. {what}\n")));
+        say(
+            "Groups move as in `kodo update`: clients of a volume or of a guarded group wait meanwhile.\n",
+        );
+        if self.certificates.is_some() && self.own_authority().is_none() {
+            say("The API's certificates are NOT replaced: their authority's key is not here.\n");
+        }
+        match self.asked.yes {
+            false if !std::io::stdin().is_terminal() => {
+                Err(Error::Usage("rotate needs --yes when there is no terminal".to_owned()))
+            }
+            false if !agrees("Begin?") => Err(Error::Refused("nothing was changed".to_owned())),
+            _ => Ok(()),
+        }
+    }
+
+    fn take(
+        &self,
+        step: Step,
+        secrets: &Secrets,
+        named: &Named,
+        is_confirmed: bool,
+    ) -> Result<(), Error> {
+        secrets.write(step, named, self.own_authority()).map_err(Error::Refused)?;
+        let login = self.login()?;
+        match step {
+            Step::AddKey | Step::SwapKeys | Step::RemoveKey => {
+                apply::store(&self.asked.file, is_confirmed, &self.members(&login)?, &login)
+            }
+            Step::AddWitnessKey | Step::RemoveWitnessKey => {
+                witness::hand_over(self.cluster, secrets, step == Step::AddWitnessKey)?;
+                witness::await_votes(&self.members(&login)?)
+            }
+            Step::Install => {
+                let Rotate { file, out, content, .. } = self.asked;
+                let image = image::for_update(file, out, content, self.tools);
+                let update = Update {
+                    image: Some(image.map_err(|why| Error::Refused(why.to_string()))?),
+                    served: None,
+                    accept_outage: self.asked.accept_outage,
+                    allow_clear_text: false,
+                    clear: false,
+                };
+                let nodes = self.members(&login)?.found.into_iter().map(|node| node.address);
+                crate::update::run(&update, nodes.collect(), &login)?;
+                // A rollback would bring the old keys back.
+                let erase =
+                    |node: &Node| crate::update::erase_spare_slot(&node.client, secrets.new_key());
+                self.members(&login)?.found.iter().try_for_each(erase)
+            }
+        }
+    }
+}

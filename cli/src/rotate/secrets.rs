@@ -1,0 +1,163 @@
+//! The old and the new secrets of a rotation, and its progress. They are kept in the directory
+//! `FILE.rotation` until it is finished.
+
+use std::cell::RefCell;
+use std::path::{Path, PathBuf};
+use std::slice;
+
+use kodo_config::secrets::{self, key_file};
+use kodo_config::{Cluster, Secret};
+use kodo_engine::Key;
+use serde::{Deserialize, Serialize};
+
+use super::Step;
+use crate::certificates::{Certificates, PUBLIC_MODE};
+use crate::file::{read, replace};
+use crate::offline::{SECRET_MODE, random};
+
+const STATE: &str = "state.json";
+const TLS: &str = "tls";
+
+/// The secret files that a cluster file names.
+pub(super) struct Named {
+    key: PathBuf,
+    witness: Option<PathBuf>,
+    /// All of them, as they are written there.
+    pub(super) all: Vec<(Secret, String)>,
+}
+
+impl Named {
+    pub(super) fn in_file(file: &Path, cluster: &Cluster) -> Result<Named, String> {
+        let (all, beside) = (RefCell::new(Vec::new()), secrets::beside(file));
+        let load = |secret, path: &str| {
+            all.borrow_mut().push((secret, path.to_owned()));
+            beside(secret, path)
+        };
+        // The caller has reported its errors.
+        let _ = Cluster::parse("", &required(file)?, &load);
+        let all = all.into_inner();
+        let path = |secret, table: &str| {
+            let found = all.iter().find(|(kind, _)| *kind == secret);
+            found.map(|(_, path)| file.with_file_name(path)).ok_or_else(|| {
+                format!(
+                    "[{table}] has its key in the cluster file, which this command does not edit\n  \
+                     try: move the 64 digits to a file {table}.key, and write key_file = \"{table}.key\""
+                )
+            })
+        };
+        let witness = cluster.witness.as_ref().map(|_| path(Secret::Witness, "witness"));
+        Ok(Named { key: path(Secret::Key, "cluster")?, witness: witness.transpose()?, all })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Secrets {
+    #[serde(skip)]
+    pub(super) directory: PathBuf,
+    done: Option<Step>,
+    /// The old key and the new one.
+    cluster: [Key; 2],
+    pub(super) witness: Option<[Key; 2]>,
+    witness_id: Option<Key>,
+    old_authority: Option<String>,
+}
+
+fn required(path: &Path) -> Result<String, String> {
+    read(path)?.ok_or_else(|| format!("{} is missing", path.display()))
+}
+
+fn directory(file: &Path) -> PathBuf {
+    file.with_added_extension("rotation")
+}
+
+impl Secrets {
+    /// Those of a rotation that was interrupted.
+    pub(super) fn resume(file: &Path) -> Result<Option<Secrets>, String> {
+        let path = directory(file).join(STATE);
+        let Some(text) = read(&path)? else { return Ok(None) };
+        let state = serde_json::from_str(&text).map_err(|_| {
+            let remedy = "delete its directory, and follow \"By hand\" in docs/key-rotation.md";
+            format!("{} is damaged\n  try: {remedy}", path.display())
+        })?;
+        Ok(Some(Secrets { directory: directory(file), ..state }))
+    }
+
+    /// Generates the new secrets. Changes none of the operator's files.
+    pub(super) fn create(
+        file: &Path,
+        cluster: &Cluster,
+        certificates: Option<&Certificates<'_>>,
+    ) -> Result<Secrets, String> {
+        let pair =
+            |old: &Key| random().map(|new| [old.clone(), Key(new)]).map_err(|why| why.to_string());
+        let witness = cluster.witness.as_ref();
+        let secrets = Secrets {
+            directory: directory(file),
+            done: None,
+            cluster: pair(&cluster.keys[0])?,
+            witness: witness.map(|it| pair(&it.key)).transpose()?,
+            witness_id: witness.map(|it| it.id.as_ref().unwrap_or(&it.key).clone()),
+            old_authority: certificates.map(|it| required(&it.authority())).transpose()?,
+        };
+        // An interrupted removal may have left the authority that is now to be replaced.
+        secrets.remove()?;
+        if let Some(certificates) = certificates {
+            certificates.in_directory(secrets.directory.join(TLS)).create()?;
+        }
+        secrets.save().map(|()| secrets)
+    }
+
+    fn save(&self) -> Result<(), String> {
+        let text = serde_json::to_string(self).map_err(|why| why.to_string())?;
+        replace(&self.directory.join(STATE), &text, SECRET_MODE)
+    }
+
+    pub(super) fn new_key(&self) -> &Key {
+        &self.cluster[1]
+    }
+
+    pub(super) fn is_done(&self, step: Step) -> bool {
+        Some(step) <= self.done
+    }
+
+    pub(super) fn record(&mut self, step: Step) -> Result<(), String> {
+        self.done = Some(step);
+        self.save()
+    }
+
+    pub(super) fn remove(&self) -> Result<(), String> {
+        match std::fs::remove_dir_all(&self.directory) {
+            Err(why) if why.kind() != std::io::ErrorKind::NotFound => {
+                Err(format!("cannot remove {}: {why}", self.directory.display()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Gives the operator's files the content that they have during a step.
+    pub(super) fn write(
+        &self,
+        step: Step,
+        named: &Named,
+        certificates: Option<&Certificates<'_>>,
+    ) -> Result<(), String> {
+        let [old, new] = self.cluster.clone();
+        let keys = match step {
+            Step::AddKey => vec![old, new],
+            Step::SwapKeys => vec![new, old],
+            _ => vec![new],
+        };
+        replace(&named.key, &key_file(&keys, None), SECRET_MODE)?;
+        if let (Some(path), Some([_, new]), Step::Install) = (&named.witness, &self.witness, step) {
+            replace(path, &key_file(slice::from_ref(new), self.witness_id.as_ref()), SECRET_MODE)?;
+        }
+        let Some((own, old)) = certificates.zip(self.old_authority.as_deref()) else {
+            return Ok(());
+        };
+        let new = own.in_directory(self.directory.join(TLS));
+        let trusted = required(&new.authority())? + if step == Step::AddKey { old } else { "" };
+        replace(&own.authority(), &trusted, PUBLIC_MODE)?;
+        let mut files = new.private_files().zip(own.private_files());
+        files.try_for_each(|(from, to)| replace(&to, &required(&from)?, SECRET_MODE))
+    }
+}

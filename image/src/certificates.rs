@@ -1,0 +1,120 @@
+//! Verifies the API's certificates as `kodo` will, before nodes get them, and finds certificates of
+//! any kind that are due for renewal.
+
+use std::path::Path;
+
+use kodo_config::admin::{Tls, TlsMode};
+use kodo_config::cluster::{Cluster, NicRole, Node};
+use kodo_tls::{Authority, Identity, Validity};
+use rustls::CertificateError::{NotValidForNameContext, UnknownIssuer};
+
+use crate::error::{Error, Result};
+
+const REMEDY: &str = "run `kodo keygen --tls FILE`, or put the site's own chain and key there";
+/// The endings of a service's files that may be certificates.
+const ENDINGS: [&str; 3] = [".pem", ".crt", ".cer"];
+
+fn unusable(tls: &Tls, node: &Node, why: &str) -> Error {
+    let path = tls.path(&node.name);
+    Error::new(format!("cannot use the API's certificate {path}")).because(why).next(REMEDY)
+}
+
+/// Refuses a file that turns on TLS for the API while a node has no certificate.
+pub fn require(cluster: &Cluster) -> Result<()> {
+    let Some(tls) = cluster.admin.as_ref().map(|admin| &admin.tls) else { return Ok(()) };
+    let missing = cluster.nodes.iter().zip(&tls.certificates).find(|(_, pem)| pem.is_none());
+    missing.map_or(Ok(()), |(node, _)| Err(unusable(tls, node, "it cannot be read")))
+}
+
+/// Refuses certificates that would lock `kodo` out. Returns warnings about all others.
+pub fn check(cluster: &Cluster, file: &Path) -> Result<Vec<String>> {
+    let base = file.parent().unwrap_or(Path::new(""));
+    let api = cluster.admin.as_ref().map(|admin| of_api(cluster, &admin.tls, base));
+    let mut warnings = api.transpose()?.unwrap_or_default();
+    // Whoever needs these files reports that they cannot be read.
+    for path in cluster.proxies.iter().flat_map(|proxy| &proxy.certificates) {
+        let identity = crate::served::certificate(&base.join(path)).ok();
+        warnings.extend(identity.and_then(|it| expiry(path, it.validity())));
+    }
+    for service in cluster.services.iter().filter(|it| it.proxies_of.is_none()) {
+        let files = crate::served::files(cluster, service, base).ok().flatten().unwrap_or_default();
+        for file in files.iter().filter(|it| ENDINGS.iter().any(|end| it.path.ends_with(end))) {
+            let validity = Validity::of_pem(&String::from_utf8_lossy(&file.content));
+            let name = format!("{} of service {}", file.path, service.name);
+            warnings.extend(validity.and_then(|it| expiry(&name, it)));
+        }
+    }
+    Ok(warnings)
+}
+
+fn expiry(name: &str, validity: Validity) -> Option<String> {
+    Some(match validity.due()? {
+        ..0 => format!("the certificate {name} has expired"),
+        0 => format!("the certificate {name} expires within a day"),
+        days => format!("the certificate {name} expires within {} days", days + 1),
+    })
+}
+
+fn of_api(cluster: &Cluster, tls: &Tls, base: &Path) -> Result<Vec<String>> {
+    if tls.certificates.iter().all(Option::is_none) {
+        return Ok(Vec::new());
+    }
+    let path = base.join(&tls.directory).join(Tls::AUTHORITY);
+    let (pem, name) = (kodo_config::text::read(&path).unwrap_or_default(), path.display());
+    let mut warnings = Vec::from_iter(match Validity::of_pem(&pem) {
+        Some(validity) => expiry(&name.to_string(), validity),
+        None => Some(format!("{name} has no certificate, so the API's issuer was not verified")),
+    });
+    for (node, own) in cluster.nodes.iter().zip(&tls.certificates) {
+        let Some(own) = own else { continue };
+        let identity = Identity::read(&own.0).map_err(|why| unusable(tls, node, &why))?;
+        // Without the issuer, the addresses can still be verified.
+        let authority = Authority::read(&pem).or_else(|| Authority::read(&own.0));
+        match authority.and_then(|it| flaw(&it, &identity, node)) {
+            Some(Flaw { why, locks_out: true }) if tls.mode == TlsMode::Required => {
+                return Err(unusable(tls, node, &format!("{why}, so `kodo` would be locked out")));
+            }
+            Some(Flaw { why, .. }) => warnings.push(format!("{}: {why}", tls.path(&node.name))),
+            None => {}
+        }
+        warnings.extend(expiry(&tls.path(&node.name), identity.validity()));
+    }
+    Ok(warnings)
+}
+
+/// Why a client refuses a certificate.
+struct Flaw {
+    why: String,
+    /// It does so at every address of the node, and the certificate is not meant for a host name.
+    locks_out: bool,
+}
+
+fn flaw(authority: &Authority, identity: &Identity, node: &Node) -> Option<Flaw> {
+    // At a loopback address only the issuer counts.
+    if let Err(error) = authority.accepts(identity, "127.0.0.1") {
+        let why = match error {
+            rustls::Error::InvalidCertificate(UnknownIssuer) => {
+                format!("it was not issued by {}", Tls::AUTHORITY)
+            }
+            other => format!("a client that trusts {} refuses it ({other})", Tls::AUTHORITY),
+        };
+        return Some(Flaw { why, locks_out: true });
+    }
+    let ports = node.nics.iter().filter(|nic| nic.role != NicRole::Crossover);
+    let (mut refused, mut locks_out) = (Vec::new(), !node.nics.iter().any(|nic| nic.dhcp));
+    for address in ports.flat_map(|nic| &nic.addresses).map(|it| it.address.to_string()) {
+        let Err(error) = authority.accepts(identity, &address) else {
+            locks_out = false;
+            continue;
+        };
+        if let rustls::Error::InvalidCertificate(NotValidForNameContext { presented, .. }) = error {
+            let has =
+                |kind, part| presented.iter().any(|it| it.starts_with(kind) && it.contains(part));
+            let is_for_names = has("DnsName", ".") || (has("DnsName", "") && !has("IpAddress", ""));
+            locks_out &= !is_for_names;
+        }
+        refused.push(address);
+    }
+    let why = format!("it is not valid for the address {} of {}", refused.join(", "), node.name);
+    (!refused.is_empty()).then_some(Flaw { why, locks_out })
+}

@@ -1,0 +1,29 @@
+//! Logs once a day each certificate that is due for renewal. That event becomes an alert.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kodo_api::{API_CERTIFICATE, EventKind, certificate_concern};
+use kodo_engine::surface::Level;
+use kodo_node::fact::Fact;
+use tokio::time::sleep;
+
+use super::app::App;
+use super::limits;
+
+/// Looks at the API's certificate, and at those that health checks have seen, for ever.
+pub(super) async fn watch(app: Arc<App>) {
+    let mut logged = BTreeMap::new();
+    while app.config().boot != 0 {
+        sleep(limits::EXPIRY).await;
+        let applied = app.node.told().active.as_ref().and_then(|it| it.applied.clone());
+        let mut due = applied.unwrap_or_default().certificates;
+        let own = app.tls().and_then(|tls| tls.validity.due());
+        due.extend(own.map(|days| (API_CERTIFICATE.to_owned(), days)));
+        for (name, days) in due.iter().filter(|(name, days)| logged.get(*name) != Some(*days)) {
+            let text = certificate_concern(name, &app.config().node, *days);
+            app.node.note(Level::Warn, Fact::of(EventKind::CertificateExpiry, name), &text).await;
+        }
+        logged = due;
+    }
+}

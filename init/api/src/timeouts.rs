@@ -1,0 +1,25 @@
+//! The time that nodes and `kodo` allow a request beyond its usual limit.
+
+use std::time::Duration;
+
+use crate::{FILE, FILE_DIFF, FILES_OFFER};
+
+/// The most time that a request gets beyond its usual limit. A busy node gives transfers and the check
+/// of a cluster file little of its processor.
+pub const MOST_EXTRA_TIME: Duration = Duration::from_secs(40);
+
+/// The extra time for a body of this length.
+#[must_use]
+pub fn transfer_time(bytes: usize) -> Duration {
+    const BYTES_PER_SECOND: usize = 32 << 10;
+    Duration::from_secs((bytes / BYTES_PER_SECOND) as u64).min(MOST_EXTRA_TIME)
+}
+
+/// The extra time for a request with a body of this length.
+#[must_use]
+pub fn extra_time(path: &str, bytes: usize) -> Duration {
+    match [FILE, FILE_DIFF, FILES_OFFER].contains(&path) {
+        true => MOST_EXTRA_TIME,
+        false => transfer_time(bytes),
+    }
+}

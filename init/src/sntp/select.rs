@@ -1,0 +1,235 @@
+//! Decides from the servers' answers whether the clock is slewed, stepped or left alone, and when
+//! they are asked again. No I/O, and no clock. Offsets are in microseconds.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::packet::{Answer, SECOND};
+
+/// Clocks agree if they differ by no more than this.
+const AGREEMENT: i64 = SECOND;
+/// Up to this offset, a synchronized clock is slewed. That takes five hours.
+const SLEW: i64 = 10 * SECOND;
+/// One server alone never steps a synchronized clock further (`PANICT` of RFC 5905).
+const PANIC: i64 = 1000 * SECOND;
+/// Below this offset, the time between rounds grows.
+const SMALL: i64 = SECOND / 8;
+/// Rounds in a row that must find the same offset before a step.
+const ROUNDS: u8 = 3;
+/// Until this uptime, one round is enough: services have hardly begun.
+const BOOTING: Duration = Duration::from_secs(60);
+/// The shortest (RFC 4330, section 10), the usual and the longest time between two rounds.
+const SHORTEST: Duration = Duration::from_secs(16);
+pub(super) const POLL: Duration = Duration::from_secs(64);
+const LONGEST: Duration = Duration::from_secs(2048);
+
+/// The conclusion from one round of queries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Report {
+    /// `None` if no server answered with its time.
+    pub(crate) correction: Option<Correction>,
+    /// What is wrong with the answers.
+    pub(crate) problem: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Correction {
+    Slew(i64),
+    Step(i64),
+    /// The answers do not show what the time is.
+    Unknown,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Selector {
+    was_synchronized: bool,
+    /// The offset of a step that awaits confirmation, and the rounds that found it.
+    pending: Option<(i64, u8)>,
+    /// Whether the last round corrected the clock.
+    corrected: bool,
+    pause: Duration,
+    /// The shortest pause that servers' rate limits allow.
+    floor: Duration,
+}
+
+fn agree(one: i64, other: i64) -> bool {
+    (one - other).abs() <= AGREEMENT
+}
+
+fn describe(offsets: &[(i64, &str)]) -> String {
+    let one = |(offset, name): &(i64, &str)| {
+        format!("{name} {:+} s", (offset + SECOND / 2).div_euclid(SECOND))
+    };
+    offsets.iter().map(one).collect::<Vec<_>>().join(", ")
+}
+
+impl Selector {
+    /// Takes one answer for each server of the cluster file.
+    pub(super) fn judge(&mut self, uptime: Duration, round: &[(&str, Answer)]) -> Report {
+        let (mut offsets, mut problems) = (Vec::new(), Vec::new());
+        // A pool's name stands for other servers after a while.
+        self.floor -= self.floor / 16;
+        for (name, answer) in round {
+            match answer {
+                Answer::Offset(offset) => offsets.push((*offset, *name)),
+                Answer::SlowDown => {
+                    self.floor = (self.pause() * 2).clamp(POLL, LONGEST);
+                    problems.push(format!("the NTP server {name} limits the rate of requests"));
+                }
+                Answer::Denied => problems.push(format!("the NTP server {name} denies access")),
+                Answer::None => {}
+            }
+        }
+        offsets.sort_unstable();
+        let pending = self.pending.take();
+        let correction = (!offsets.is_empty()).then(|| {
+            let found = majority(&offsets, round.len(), &mut problems);
+            found.and_then(|it| self.correct(uptime, it, round.len(), pending)).unwrap_or_else(
+                |why| {
+                    problems.insert(0, why);
+                    Correction::Unknown
+                },
+            )
+        });
+        let corrects = matches!(correction, Some(Correction::Slew(_) | Correction::Step(_)));
+        let corrected = std::mem::replace(&mut self.corrected, corrects);
+        self.was_synchronized |= corrects;
+        self.pause = match correction {
+            Some(Correction::Slew(offset)) if offset.abs() < SMALL => (self.pause * 2).max(POLL),
+            Some(Correction::Slew(_)) => (self.pause / 2).max(POLL),
+            _ if self.pending.is_some() => SHORTEST,
+            _ if corrects || corrected => POLL,
+            _ => self.pause * 2,
+        }
+        .clamp(SHORTEST, LONGEST);
+        Report { correction, problem: (!problems.is_empty()).then(|| problems.join("; ")) }
+    }
+
+    /// The time until the next round.
+    pub(super) fn pause(&self) -> Duration {
+        self.pause.max(self.floor)
+    }
+
+    fn correct(
+        &mut self,
+        uptime: Duration,
+        offset: i64,
+        servers: usize,
+        pending: Option<(i64, u8)>,
+    ) -> Result<Correction, String> {
+        let seconds = offset / SECOND;
+        let rounds =
+            1 + pending.filter(|(earlier, _)| agree(*earlier, offset)).map_or(0, |it| it.1);
+        match self.was_synchronized {
+            false if uptime < BOOTING => Ok(Correction::Step(offset)),
+            false if agree(offset, 0) => Ok(Correction::Slew(offset)),
+            true if offset.abs() <= SLEW => Ok(Correction::Slew(offset)),
+            true if servers == 1 && offset.abs() > PANIC => Err(format!(
+                "the only NTP server has jumped by {seconds:+} s; if it is right, add a second one to `ntp`, or reboot"
+            )),
+            _ if rounds == ROUNDS => Ok(Correction::Step(offset)),
+            _ => {
+                self.pending = Some((offset, rounds));
+                Err(format!(
+                    "NTP differs by {seconds:+} s; the clock is set if {ROUNDS} polls agree"
+                ))
+            }
+        }
+    }
+}
+
+/// The offset on which most of all `servers` agree. Fewer may only confirm the clock as it is.
+/// `offsets` is sorted.
+fn majority(
+    offsets: &[(i64, &str)],
+    servers: usize,
+    problems: &mut Vec<String>,
+) -> Result<i64, String> {
+    let group = |first: usize| {
+        first..first + offsets[first..].partition_point(|it| agree(it.0, offsets[first].0))
+    };
+    let largest =
+        (0..offsets.len()).map(group).max_by_key(ExactSizeIterator::len).unwrap_or_default();
+    let others = [&offsets[..largest.start], &offsets[largest.end..]].concat();
+    let (count, agreeing) = (largest.len(), &offsets[largest]);
+    if count <= others.len() {
+        return Err(format!("the NTP servers disagree: {}", describe(offsets)));
+    }
+    let median = agreeing[count / 2].0.midpoint(agreeing[(count - 1) / 2].0);
+    if count * 2 <= servers && !agree(median, 0) {
+        return Err(format!("too few NTP servers answer to confirm {}", describe(agreeing)));
+    }
+    if !others.is_empty() {
+        let others: Vec<_> = others.iter().map(|(offset, name)| (offset - median, *name)).collect();
+        problems.push(format!(
+            "ignoring NTP servers that disagree with the majority: {}",
+            describe(&others)
+        ));
+    }
+    Ok(median)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Correction::{Slew, Step, Unknown};
+    use super::*;
+
+    const HOUR: i64 = 3600 * SECOND;
+    const RIGHT: Answer = Answer::Offset(0);
+    const AHEAD: Answer = Answer::Offset(HOUR);
+
+    fn round(selector: &mut Selector, uptime: Duration, answers: &[Answer]) -> Report {
+        selector.judge(
+            uptime,
+            &Vec::from_iter(["a", "b", "c"].into_iter().zip(answers.iter().copied())),
+        )
+    }
+
+    /// The corrections of a node that has run for a while.
+    fn corrections<const N: usize>(rounds: [&[Answer]; N]) -> [Correction; N] {
+        let mut selector = Selector::default();
+        rounds.map(|answers| round(&mut selector, BOOTING, answers).correction.unwrap())
+    }
+
+    #[test]
+    fn boot_steps_only_to_a_majority() {
+        let boot = |answers| round(&mut Selector::default(), Duration::ZERO, answers);
+        let problem = Some("the NTP servers disagree: a +0 s, b +3600 s".to_owned());
+        assert_eq!(boot(&[RIGHT, AHEAD]), Report { correction: Some(Unknown), problem });
+        assert_eq!(boot(&[Answer::None, AHEAD]).correction, Some(Unknown), "a lost packet");
+        assert_eq!(boot(&[AHEAD]).correction, Some(Step(HOUR)));
+        let three = boot(&[RIGHT, AHEAD, RIGHT]);
+        assert_eq!(three.correction, Some(Step(0)));
+        assert!(three.problem.unwrap().ends_with("majority: b +3600 s"));
+    }
+
+    #[test]
+    fn running_node_steps_after_three_equal_rounds() {
+        let (right, ahead) = (&[RIGHT; 2][..], &[AHEAD; 2][..]);
+        let all = corrections([ahead, ahead, right, ahead, ahead, ahead]);
+        assert_eq!(all, [Unknown, Unknown, Slew(0), Unknown, Unknown, Step(HOUR)]);
+        assert_eq!(corrections([&[RIGHT, Answer::None]]), [Slew(0)]);
+    }
+
+    #[test]
+    fn only_server_cannot_move_a_synchronized_clock_far() {
+        assert_eq!(corrections([&[RIGHT], &[AHEAD], &[AHEAD], &[AHEAD]])[3], Unknown);
+        assert_eq!(corrections([&[AHEAD], &[AHEAD], &[AHEAD]])[2], Step(HOUR));
+    }
+
+    #[test]
+    fn pauses_grow_and_obey_a_rate_limit() {
+        let pauses = |answers: &[Answer]| -> Vec<u64> {
+            let mut selector = Selector::default();
+            let pause = |answer: &Answer| {
+                round(&mut selector, BOOTING, &[*answer]);
+                selector.pause().as_secs()
+            };
+            answers.iter().map(pause).collect()
+        };
+        assert_eq!(pauses(&[RIGHT; 7]), [64, 128, 256, 512, 1024, 2048, 2048]);
+        assert_eq!(pauses(&[Answer::None; 3]), [16, 32, 64]);
+        assert_eq!(pauses(&[Answer::SlowDown, Answer::SlowDown, AHEAD]), [64, 120, 112]);
+    }
+}
