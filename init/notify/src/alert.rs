@@ -24,7 +24,7 @@ impl Severity {
 
 /// The kinds of alerts, the most important first, each with the number of its notification in the
 /// MIB.
-pub(crate) const KINDS: [(EventKind, Severity, u32); 19] = [
+pub(crate) const KINDS: [(EventKind, Severity, u32); 20] = [
     (EventKind::SplitBrain, Severity::Critical, 1),
     (EventKind::GroupDown, Severity::Critical, 2),
     (EventKind::Failover, Severity::Critical, 3),
@@ -37,6 +37,7 @@ pub(crate) const KINDS: [(EventKind, Severity, u32); 19] = [
     (EventKind::ServerDown, Severity::Warning, 9),
     (EventKind::Overloaded, Severity::Warning, 18),
     (EventKind::PathDown, Severity::Warning, 10),
+    (EventKind::CertificateExpiry, Severity::Warning, 20),
     (EventKind::NodeLeft, Severity::Info, 11),
     (EventKind::NodeUp, Severity::Info, 12),
     (EventKind::ServiceRecovered, Severity::Info, 13),
@@ -61,6 +62,10 @@ pub(crate) struct Alert {
     pub(crate) notification: u32,
     /// The first events of the incident, oldest first.
     pub(crate) events: Vec<Event>,
+    /// Set once the problem has ended, for receivers that track that.
+    pub(crate) ended_ms: Option<u64>,
+    /// The recipients of a mail that have accepted it, or refused it for good.
+    pub(crate) settled: Vec<String>,
 }
 
 impl Alert {
@@ -74,12 +79,20 @@ impl Alert {
             severity,
             notification,
             events,
+            ended_ms: None,
+            settled: Vec::new(),
         })
     }
 
     /// The same for every try, so that a receiver can discard duplicates.
     pub(crate) fn id(&self) -> String {
         format!("{}-{}-{}", self.event.node, self.event.boot, self.event.seq)
+    }
+
+    /// The same each time that a problem occurs, and for its end.
+    pub(crate) fn problem(&self) -> String {
+        let Event { node, subject, peer, .. } = &self.event;
+        format!("kodo/{}/{node}/{}/{subject}/{peer}", self.cluster, self.kind())
     }
 
     pub(crate) fn kind(&self) -> String {

@@ -9,6 +9,19 @@ pub(crate) const API_TIMEOUT: Duration = Duration::from_secs(3);
 /// For a connection to a server, and for each of its answers.
 pub(crate) const NETWORK_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Idle time before a keepalive probe, which also keeps the connection known to firewalls.
+pub(crate) const KEEPALIVE: Duration = Duration::from_secs(60);
+/// Between two looks for the acknowledgement of what was sent.
+pub(crate) const ACKNOWLEDGEMENT_LOOK: Duration = Duration::from_millis(20);
+
+/// A problem stays open for this long at least. By default, Alertmanager notifies nobody of an alert
+/// that ends within 30 s.
+pub(crate) const SHORTEST_PROBLEM_MS: u64 = 45_000;
+/// Between two looks at whether open problems have ended.
+pub(crate) const PROBLEM_LOOK: Duration = Duration::from_secs(3);
+/// Between two repetitions of an open problem. Alertmanager forgets it after 5 minutes.
+pub(crate) const REPEAT: Duration = Duration::from_secs(60);
+
 /// An alert is sent when no event has joined it for this long.
 pub(crate) const QUIET: Duration = Duration::from_secs(2);
 /// Events that keep coming delay an alert by this at most.
@@ -43,13 +56,20 @@ pub(crate) const REPORT: usize = 200;
 
 /// Bytes of a web server's status line and headers.
 pub(crate) const HTTP_HEAD: usize = 16 * 1024;
-/// For each answer of a mail server. Some delay their greeting by seconds on purpose.
-pub(crate) const SMTP_TIMEOUT: Duration = Duration::from_secs(15);
+/// Bytes of the text in a chat or at PagerDuty, which takes 1,024.
+pub(crate) const CHAT: usize = 1000;
+/// For each answer of a mail server, and twice that after the message: an earlier timeout causes
+/// duplicates (RFC 5321, 4.5.3.2).
+pub(crate) const SMTP_TIMEOUT: Duration = Duration::from_secs(300);
+/// The same while an operator waits for a test. Some servers delay their greeting on purpose.
+pub(crate) const SMTP_TEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Bytes of a mail's subject.
 pub(crate) const SUBJECT: usize = 160;
 
 /// Bytes of a syslog message: what every receiver should accept (RFC 5424, section 6.1).
 pub(crate) const SYSLOG_MESSAGE: usize = 2048;
+/// Syslog messages without an acknowledgement. After a broken connection they are sent again.
+pub(crate) const UNCONFIRMED: usize = 64;
 /// Between two syslog datagrams, so that a backlog does not overflow the receiver's socket.
 pub(crate) const DATAGRAM_PACE: Duration = Duration::from_millis(1);
 /// Between two reports of a syslog server's failure. Each is an event, whose sending fails again.

@@ -1,25 +1,81 @@
-//! Alerts as plain-text mail, by SMTP.
+//! Alerts as plain-text mail, by SMTP. Each recipient is accepted, refused or retried by itself.
 
 use std::error::Error;
+use std::net::SocketAddr;
+use std::time::Duration;
 
+use kodo_api::EventKind;
 use kodo_config::monitoring::{Mail, MailTls, Trust};
+use lettre::Message;
 use lettre::message::header::ContentType;
-use lettre::transport::smtp::authentication::Credentials;
-use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsParameters};
+use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
+use lettre::transport::smtp::client::{
+    Certificate, CertificateStore, SmtpConnection, TlsParameters,
+};
 use lettre::transport::smtp::extension::ClientId;
-use lettre::{Message, SmtpTransport, Transport as _};
+use lettre::transport::smtp::{self, commands};
 
 use crate::alert::Alert;
-use crate::outbox::{Failure, Sent};
-use crate::{limits, text};
+use crate::outbox::{Failure, Retry, Sent};
+use crate::{limits, net, text};
 
-pub(crate) fn send(mail: &Mail, alert: &Alert) -> Result<Sent, Failure> {
+/// Sends the alert to the recipients that it has not `settled`.
+pub(crate) fn send(mail: &Mail, alert: &mut Alert) -> Result<Sent, Failure> {
     let message = message(mail, alert).map_err(Failure::permanent)?;
-    let transport = transport(mail, &alert.event.node).map_err(Failure::permanent)?;
-    transport.send(&message).map(|_| Sent::Accepted(mail.server.clone())).map_err(|error| Failure {
+    let tls = tls(mail).map_err(Failure::permanent)?;
+    let timeout = if alert.event.kind == EventKind::AlertTest {
+        limits::SMTP_TEST_TIMEOUT
+    } else {
+        limits::SMTP_TIMEOUT
+    };
+    let failed = |error: smtp::Error| Failure {
         why: format!("{}: {error}", mail.server),
-        permanent: error.is_permanent(),
+        retry: if error.is_permanent() { Retry::Never } else { Retry::InOrder },
+    };
+    // The long timeout also applies to the connection.
+    let address = net::reachable(&mail.server)
+        .map_err(|why| Failure::temporary(net::describe(&mail.server, &why)))?;
+    let mut connection =
+        connect(mail, address, &alert.event.node, &tls, timeout).map_err(failed)?;
+    let result = transfer(&mut connection, &message, &alert.settled, timeout);
+    // Nothing depends on the answer to QUIT.
+    let _ = connection.set_timeout(Some(limits::NETWORK_TIMEOUT));
+    connection.abort();
+    let refused = result.map_err(failed)?;
+    let Some((_, first)) = refused.first() else { return Ok(Sent::Accepted(mail.server.clone())) };
+    let is_deferred = |to: &String| refused.iter().any(|(it, why)| it == to && why.is_transient());
+    alert.settled = mail.to.iter().filter(|to| !is_deferred(to)).cloned().collect();
+    let names: Vec<&str> = refused.iter().map(|(to, _)| to.as_str()).collect();
+    let only = if names.len() < mail.to.len() { "only " } else { "" };
+    Err(Failure {
+        why: format!("{} refused {only}{}: {first}", mail.server, names.join(", ")),
+        retry: if mail.to.iter().any(is_deferred) { Retry::Aside } else { Retry::Never },
     })
+}
+
+/// One mail transaction. Returns the recipients that were refused.
+fn transfer(
+    connection: &mut SmtpConnection,
+    message: &Message,
+    settled: &[String],
+    timeout: Duration,
+) -> Result<Vec<(String, smtp::Error)>, smtp::Error> {
+    let (envelope, mut refused, mut is_wanted) = (message.envelope(), Vec::new(), false);
+    connection.command(commands::Mail::new(envelope.from().cloned(), Vec::new()))?;
+    for to in envelope.to().iter().filter(|to| !settled.contains(&to.to_string())) {
+        match connection.command(commands::Rcpt::new(to.clone(), Vec::new())) {
+            Ok(_) => is_wanted = true,
+            Err(error) if error.status().is_some() => refused.push((to.to_string(), error)),
+            Err(error) => return Err(error),
+        }
+    }
+    if is_wanted {
+        connection.command(commands::Data)?;
+        // If this fails, the shorter time stays.
+        let _ = connection.set_timeout(Some(2 * timeout));
+        connection.message(&message.formatted())?;
+    }
+    Ok(refused)
 }
 
 fn domain(mail: &Mail) -> &str {
@@ -49,27 +105,32 @@ fn message(mail: &Mail, alert: &Alert) -> Result<Message, Box<dyn Error>> {
     Ok(builder.body(body)?)
 }
 
-fn transport(mail: &Mail, node: &str) -> Result<SmtpTransport, Box<dyn Error>> {
+fn tls(mail: &Mail) -> Result<TlsParameters, smtp::Error> {
     let parameters = TlsParameters::builder(mail.server.host.clone());
-    let parameters = match &mail.trust {
+    match &mail.trust {
         Trust::Public => parameters,
         Trust::Only(pem) => parameters
             .certificate_store(CertificateStore::None)
             .add_root_certificate(Certificate::from_pem(pem.as_bytes())?),
-    };
-    let tls = match mail.tls {
-        MailTls::None => Tls::None,
-        MailTls::StartTls => Tls::Required(parameters.build()?),
-        MailTls::Implicit => Tls::Wrapper(parameters.build()?),
-    };
-    // This builder is "dangerous" only until `tls` is set.
-    let mut builder = SmtpTransport::builder_dangerous(&mail.server.host)
-        .port(mail.server.port)
-        .tls(tls)
-        .hello_name(ClientId::Domain(format!("{}.{}", node.replace('_', "-"), domain(mail))))
-        .timeout(Some(limits::SMTP_TIMEOUT));
-    if let Some((user, password)) = &mail.login {
-        builder = builder.credentials(Credentials::new(user.clone(), password.0.clone()));
     }
-    Ok(builder.build())
+    .build()
+}
+
+fn connect(
+    mail: &Mail,
+    server: SocketAddr,
+    node: &str,
+    tls: &TlsParameters,
+    timeout: Duration,
+) -> Result<SmtpConnection, smtp::Error> {
+    let hello = ClientId::Domain(format!("{}.{}", node.replace('_', "-"), domain(mail)));
+    let wrapper = (mail.tls == MailTls::Implicit).then_some(tls);
+    let mut connection = SmtpConnection::connect(server, Some(timeout), &hello, wrapper, None)?;
+    if mail.tls == MailTls::StartTls {
+        connection.starttls(tls, &hello)?;
+    }
+    if let Some((user, password)) = &mail.login {
+        connection.auth(DEFAULT_MECHANISMS, &Credentials::new(user.clone(), password.0.clone()))?;
+    }
+    Ok(connection)
 }

@@ -6,12 +6,14 @@
 
 mod alert;
 mod api;
+mod body;
 mod collect;
 mod limits;
 mod mail;
 mod net;
 mod outbox;
 mod parent;
+mod problems;
 mod snmp;
 mod syslog;
 mod text;
@@ -21,7 +23,7 @@ mod webhook;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use kodo_config::monitoring::Setup;
+use kodo_config::monitoring::{Setup, WebhookFormat};
 
 use crate::api::Api;
 use crate::outbox::Outbox;
@@ -50,7 +52,7 @@ fn run() -> Result<(), String> {
     let api = Api::new(&setup);
     let channels = start_channels(&setup, &api, &parent)?;
     if !channels.is_empty() {
-        std::thread::spawn(move || watch::run(&api, &setup, &channels));
+        std::thread::spawn(move || watch::run(&api, &setup, channels));
     }
     parent.wait();
     Ok(())
@@ -59,8 +61,13 @@ fn run() -> Result<(), String> {
 fn start_channels(setup: &Arc<Setup>, api: &Api, parent: &Parent) -> Result<Channels, String> {
     let mut channels = Channels::default();
     for hook in setup.monitoring.webhooks.clone() {
-        let reporter = parent.reporter(&hook.name);
-        channels.alerts.push(Outbox::start(Some(reporter), move |it| webhook::send(&hook, it)));
+        let (reporter, format) = (parent.reporter(&hook.name), hook.format);
+        let outbox = Outbox::start(Some(reporter), move |it| webhook::send(&hook, it));
+        match format {
+            WebhookFormat::PagerDuty => channels.problems.receivers.push((outbox, false)),
+            WebhookFormat::Alertmanager => channels.problems.receivers.push((outbox, true)),
+            _ => channels.alerts.push(outbox),
+        }
     }
     for mail in setup.monitoring.mail.clone() {
         let reporter = parent.reporter(&mail.name);

@@ -1,7 +1,7 @@
 //! Connections to the servers of the cluster file, with or without TLS.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs as _, UdpSocket};
 use std::sync::Arc;
 
 use kodo_config::monitoring::{Server, Trust};
@@ -9,7 +9,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::limits::NETWORK_TIMEOUT;
+use crate::limits::{ACKNOWLEDGEMENT_LOOK, KEEPALIVE, NETWORK_TIMEOUT};
 
 /// The addresses of a server; at least one. Names are resolved anew for each connection.
 pub(crate) fn resolve(server: &Server) -> io::Result<Vec<SocketAddr>> {
@@ -17,6 +17,23 @@ pub(crate) fn resolve(server: &Server) -> io::Result<Vec<SocketAddr>> {
     found.ok().filter(|found| !found.is_empty()).ok_or_else(|| {
         io::Error::other("cannot resolve the name; check it, and `dns` in [cluster]")
     })
+}
+
+/// A server's only address, or the first of several that accepts a connection.
+pub(crate) fn reachable(server: &Server) -> io::Result<SocketAddr> {
+    match resolve(server)?[..] {
+        [only] => Ok(only),
+        _ => Stream::connect(server, None)?.socket().peer_addr(),
+    }
+}
+
+/// A socket for datagrams to one address.
+pub(crate) fn datagrams(to: SocketAddr) -> io::Result<UdpSocket> {
+    let socket = match to.is_ipv4() {
+        true => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?,
+        false => UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?,
+    };
+    socket.connect(to).map(|()| socket)
 }
 
 pub(crate) enum Stream {
@@ -34,6 +51,7 @@ impl Stream {
         let mut socket: TcpStream = socket?;
         socket.set_read_timeout(Some(NETWORK_TIMEOUT))?;
         socket.set_write_timeout(Some(NETWORK_TIMEOUT))?;
+        kodo_sys::tcp::watch_peer(&socket, KEEPALIVE, NETWORK_TIMEOUT)?;
         let Some(trust) = tls else {
             return Ok(Stream::Plain(socket));
         };
@@ -52,6 +70,17 @@ impl Stream {
         let read = self.read(&mut [0; 512]);
         let open = read.map_or_else(|error| error.kind() == ErrorKind::WouldBlock, |n| n > 0);
         self.socket().set_nonblocking(false).is_ok() && open
+    }
+
+    /// Waits until the server's host has acknowledged all that was sent. The kernel ends the wait.
+    pub(crate) fn confirm(&self) -> io::Result<()> {
+        while !kodo_sys::tcp::is_acknowledged(self.socket())? {
+            if let Err(closed) = self.socket().peer_addr() {
+                return Err(self.socket().take_error()?.unwrap_or(closed));
+            }
+            std::thread::sleep(ACKNOWLEDGEMENT_LOOK);
+        }
+        Ok(())
     }
 
     fn socket(&self) -> &TcpStream {

@@ -5,8 +5,10 @@ use std::fmt::Display;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use kodo_api::EventKind;
 use kodo_config::monitoring::Server;
 
+use crate::alert::Alert;
 use crate::limits;
 use crate::parent::Reporter;
 
@@ -21,26 +23,37 @@ pub(crate) enum Sent {
 /// Why a message did not leave. The text holds no secret.
 pub(crate) struct Failure {
     pub(crate) why: String,
-    /// Whether another try would fail in the same way.
-    pub(crate) permanent: bool,
+    pub(crate) retry: Retry,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Retry {
+    /// Another try would fail in the same way.
+    Never,
+    /// The server fails, so later messages wait.
+    InOrder,
+    /// Only some recipients fail, so later messages go first.
+    Aside,
 }
 
 impl Failure {
     pub(crate) fn temporary(why: impl Display) -> Failure {
-        Failure { why: why.to_string(), permanent: false }
+        Failure { why: why.to_string(), retry: Retry::InOrder }
     }
 
     pub(crate) fn permanent(why: impl Display) -> Failure {
-        Failure { why: why.to_string(), permanent: true }
+        Failure { why: why.to_string(), retry: Retry::Never }
     }
 }
 
 struct Waiting<T> {
-    /// Its name in reports.
-    what: String,
+    /// Its name in reports. A repetition has none, and is tried once.
+    what: Option<String>,
     message: T,
     queued_at: Instant,
     tries: u32,
+    due_at: Instant,
+    retry: Retry,
 }
 
 struct Queue<T> {
@@ -50,12 +63,37 @@ struct Queue<T> {
     dropped: u64,
 }
 
+impl<T> Queue<T> {
+    /// Takes the next message, or returns the time until one is due.
+    fn next(&mut self, now: Instant) -> Result<Waiting<T>, Duration> {
+        let first = self.waiting.iter().position(|it| it.retry == Retry::InOrder);
+        let free =
+            self.waiting.iter().enumerate().filter(|(at, _)| first.is_none_or(|it| *at <= it));
+        let pauses = free.map(|(at, it)| (it.due_at.saturating_duration_since(now), at));
+        match pauses.rev().min_by_key(|(pause, _)| *pause).ok_or(limits::GIVE_UP)? {
+            (Duration::ZERO, at) => self.waiting.remove(at).ok_or(Duration::ZERO),
+            (pause, _) => Err(pause),
+        }
+    }
+}
+
 pub(crate) struct Outbox<T>(Arc<(Mutex<Queue<T>>, Condvar)>);
+
+impl Outbox<Alert> {
+    /// A test is sent ahead of the queue, once: an operator waits for the result.
+    pub(crate) fn alert(&self, alert: &Alert) {
+        if alert.event.kind != EventKind::AlertTest {
+            return self.push(&format!("{} alert", alert.kind()), alert.clone());
+        }
+        self.lock().test = Some(alert.clone());
+        self.0.1.notify_one();
+    }
+}
 
 impl<T: Send + 'static> Outbox<T> {
     pub(crate) fn start(
         reporter: Option<Reporter>,
-        send: impl Fn(&T) -> Result<Sent, Failure> + Send + 'static,
+        send: impl Fn(&mut T) -> Result<Sent, Failure> + Send + 'static,
     ) -> Outbox<T> {
         let queue = Queue { waiting: VecDeque::new(), test: None, dropped: 0 };
         let shared = Arc::new((Mutex::new(queue), Condvar::new()));
@@ -67,19 +105,31 @@ impl<T: Send + 'static> Outbox<T> {
     }
 
     pub(crate) fn push(&self, what: &str, message: T) {
-        let mut queue = self.lock();
-        if queue.waiting.len() == limits::QUEUE {
+        self.add(Some(what.into()), message);
+    }
+
+    /// Sends a message again without a report, unless that could displace another one.
+    pub(crate) fn repeat(&self, message: T) {
+        if self.lock().waiting.len() < limits::QUEUE / 2 {
+            self.add(None, message);
+        }
+    }
+
+    fn add(&self, what: Option<String>, message: T) {
+        let (mut queue, now) = (self.lock(), Instant::now());
+        if queue.waiting.len() >= limits::QUEUE {
             queue.waiting.pop_front();
             queue.dropped += 1;
         }
-        let waiting = Waiting { what: what.into(), message, queued_at: Instant::now(), tries: 0 };
-        queue.waiting.push_back(waiting);
-        self.0.1.notify_one();
-    }
-
-    /// Sends a message ahead of the queue, once: an operator waits for the result.
-    pub(crate) fn test(&self, message: T) {
-        self.lock().test = Some(message);
+        let retry = Retry::InOrder;
+        queue.waiting.push_back(Waiting {
+            what,
+            message,
+            queued_at: now,
+            tries: 0,
+            due_at: now,
+            retry,
+        });
         self.0.1.notify_one();
     }
 
@@ -87,38 +137,40 @@ impl<T: Send + 'static> Outbox<T> {
         self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn deliver(&self, send: impl Fn(&T) -> Result<Sent, Failure>, report: impl Fn(bool, String)) {
-        let mut retry: Option<(Waiting<T>, Instant)> = None;
+    fn deliver(
+        &self,
+        send: impl Fn(&mut T) -> Result<Sent, Failure>,
+        report: impl Fn(bool, String),
+    ) {
         loop {
             let mut queue = self.lock();
-            if let Some(test) = queue.test.take() {
+            if let Some(mut test) = queue.test.take() {
                 drop(queue);
-                match send(&test) {
+                match send(&mut test) {
                     Ok(sent) => report(true, sent.describe("test alert")),
                     Err(failure) => report(false, format!("test alert failed: {}", failure.why)),
                 }
                 continue;
             }
-            let pause = retry.as_ref().map(|(_, at)| at.saturating_duration_since(Instant::now()));
-            let next = match pause {
-                None => queue.waiting.pop_front(),
-                Some(Duration::ZERO) => retry.take().map(|(waiting, _)| waiting),
-                Some(_) => None,
-            };
-            let Some(mut waiting) = next else {
-                drop(self.0.1.wait_timeout(queue, pause.unwrap_or(limits::GIVE_UP)));
-                continue;
+            let mut waiting = match queue.next(Instant::now()) {
+                Ok(waiting) => waiting,
+                Err(pause) => {
+                    drop(self.0.1.wait_timeout(queue, pause));
+                    continue;
+                }
             };
             let dropped = std::mem::take(&mut queue.dropped);
             drop(queue);
             if dropped > 0 {
                 report(false, format!("dropped {dropped} alerts: {} were waiting", limits::QUEUE));
             }
-            let what = &waiting.what;
-            match send(&waiting.message) {
+            let result = send(&mut waiting.message);
+            let Some(what) = &waiting.what else { continue };
+            match result {
                 Ok(sent) => report(true, sent.describe(what)),
                 Err(failure)
-                    if failure.permanent || waiting.queued_at.elapsed() > limits::GIVE_UP =>
+                    if failure.retry == Retry::Never
+                        || waiting.queued_at.elapsed() > limits::GIVE_UP =>
                 {
                     report(false, format!("{what} failed, giving up: {}", failure.why));
                 }
@@ -129,7 +181,9 @@ impl<T: Send + 'static> Outbox<T> {
                     let pause =
                         limits::FIRST_RETRY.saturating_mul(2u32.saturating_pow(waiting.tries));
                     waiting.tries += 1;
-                    retry = Some((waiting, Instant::now() + pause.min(limits::LAST_RETRY)));
+                    waiting.due_at = Instant::now() + pause.min(limits::LAST_RETRY);
+                    waiting.retry = failure.retry;
+                    self.lock().waiting.push_front(waiting);
                 }
             }
         }
@@ -161,7 +215,7 @@ mod tests {
         let (sender, seen) = mpsc::channel();
         std::thread::spawn(move || {
             let note = |text| drop(sender.send(text));
-            let send = |number: &usize| {
+            let send = |number: &mut usize| {
                 note(number.to_string());
                 Ok(Sent::Accepted(Server { host: "::1".into(), port: 1 }))
             };

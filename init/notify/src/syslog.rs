@@ -2,10 +2,11 @@
 //! (RFC 5425).
 //!
 //! There is no queue here. Each server has its own position in the node's buffers, which advances
-//! with what was sent. So output never displaces an event, and a gap shows how much was lost.
+//! with what its host has acknowledged.
+//! So output never displaces an event, and a gap shows how much was lost.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::net::UdpSocket;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -33,6 +34,8 @@ pub(crate) fn start(config: &Syslog, setup: &Setup, api: &Api, to: Reporter) -> 
         link: None,
         next_event: 0,
         next_line: 0,
+        confirmed: (0, 0),
+        unconfirmed: 0,
     };
     let flag = test.clone();
     std::thread::spawn(move || sender.run(&flag, &to));
@@ -60,6 +63,9 @@ struct Sender {
     link: Option<Link>,
     next_event: u64,
     next_line: u64,
+    /// Both positions at the last acknowledgement, and the number of messages since.
+    confirmed: (u64, u64),
+    unconfirmed: usize,
 }
 
 impl Sender {
@@ -83,6 +89,7 @@ impl Sender {
                         reporter.report(false, &format!("syslog failed, will retry: {why}"));
                     }
                     self.link = None;
+                    (self.next_event, self.next_line) = self.confirmed;
                     std::thread::sleep(limits::RECONNECT);
                 }
             }
@@ -95,7 +102,7 @@ impl Sender {
         let events = self.api.events(self.next_event).unwrap_or_default();
         let output = self.config.output.then(|| self.api.output(self.next_line)).flatten();
         if output.as_ref().is_some_and(|output| output.next < self.next_line) {
-            self.next_line = 0;
+            (self.next_line, self.confirmed.1) = (0, 0);
             return self.forward(is_test);
         }
         let lines = output.map_or_else(Vec::new, |output| output.lines);
@@ -128,8 +135,17 @@ impl Sender {
             self.send(&record, synchronized)?;
             self.next_line = seq + 1;
         }
-        // After a datagram, this shows a closed port.
-        self.connect()
+        self.confirm()
+    }
+
+    fn confirm(&mut self) -> io::Result<()> {
+        match &self.link {
+            Some(Link::Stream(stream)) => stream.confirm()?,
+            // After a datagram, this shows a closed port.
+            _ => self.connect()?,
+        }
+        (self.confirmed, self.unconfirmed) = ((self.next_event, self.next_line), 0);
+        Ok(())
     }
 
     fn send_gap(&mut self, count: u64, what: &str, synchronized: Option<bool>) -> io::Result<()> {
@@ -154,15 +170,7 @@ impl Sender {
         }
         let server = &self.config.server;
         self.link = Some(match &self.config.transport {
-            SyslogTransport::Udp => {
-                let address = net::resolve(server)?[0];
-                let socket = match address.is_ipv4() {
-                    true => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?,
-                    false => UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?,
-                };
-                socket.connect(address)?;
-                Link::Datagrams(socket)
-            }
+            SyslogTransport::Udp => Link::Datagrams(net::datagrams(net::resolve(server)?[0])?),
             SyslogTransport::Tcp => Link::Stream(Stream::connect(server, None)?),
             SyslogTransport::Tls(trust) => Link::Stream(Stream::connect(server, Some(trust))?),
         });
@@ -170,6 +178,10 @@ impl Sender {
     }
 
     fn send(&mut self, record: &Record<'_>, synchronized: Option<bool>) -> io::Result<()> {
+        if self.unconfirmed == limits::UNCONFIRMED {
+            self.confirm()?;
+        }
+        self.unconfirmed += 1;
         let message = record.format(self.config.facility, &self.node, synchronized);
         match self.link.as_mut().ok_or(io::ErrorKind::NotConnected)? {
             Link::Datagrams(socket) => {

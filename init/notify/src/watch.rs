@@ -4,19 +4,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use kodo_api::{Event, EventKind};
+use kodo_api::EventKind;
 use kodo_config::monitoring::Setup;
 
 use crate::alert::Alert;
 use crate::api::Api;
 use crate::collect::Collector;
 use crate::outbox::Outbox;
+use crate::problems::Problems;
 use crate::snmp::{Notification, linux_ha};
 use crate::{limits, text};
 
 #[derive(Default)]
 pub(crate) struct Channels {
     pub(crate) alerts: Vec<Outbox<Alert>>,
+    pub(crate) problems: Problems,
     /// Receivers of LINUX-HA-MIB's traps.
     pub(crate) linux_ha: Vec<Outbox<Notification>>,
     /// Set to make the sender to a syslog server report its next try.
@@ -25,22 +27,26 @@ pub(crate) struct Channels {
 
 impl Channels {
     pub(crate) fn is_empty(&self) -> bool {
-        self.alerts.is_empty() && self.syslog.is_empty()
+        !self.takes_alerts() && self.syslog.is_empty()
+    }
+
+    fn takes_alerts(&self) -> bool {
+        !self.alerts.is_empty() || !self.problems.receivers.is_empty()
     }
 
     fn trap(&self, trap: &Notification) {
         self.linux_ha.iter().for_each(|outbox| outbox.push("trap", trap.clone()));
     }
 
-    fn test(&self, cluster: &str, event: &Event) {
-        if let Some(alert) = Alert::new(cluster, event, std::slice::from_ref(event)) {
-            self.alerts.iter().for_each(|outbox| outbox.test(alert.clone()));
+    fn alert(&mut self, alert: Option<Alert>) {
+        if let Some(alert) = alert {
+            self.alerts.iter().for_each(|outbox| outbox.alert(&alert));
+            self.problems.report(&alert);
         }
-        self.syslog.iter().for_each(|test| test.store(true, Ordering::Relaxed));
     }
 }
 
-pub(crate) fn run(api: &Api, setup: &Setup, channels: &Channels) -> ! {
+pub(crate) fn run(api: &Api, setup: &Setup, mut channels: Channels) -> ! {
     let started = Instant::now();
     let (mut next, mut collector) = (0, Collector::default());
     // The API may need several pages for the events from before this process.
@@ -56,15 +62,23 @@ pub(crate) fn run(api: &Api, setup: &Setup, channels: &Channels) -> ! {
             }
             linux_ha::traps(&event).iter().for_each(|trap| channels.trap(trap));
             match event.kind {
-                EventKind::AlertTest => channels.test(&setup.cluster, &event),
-                _ if channels.alerts.is_empty() => {}
+                // No incident may hide these.
+                EventKind::AlertTest | EventKind::CertificateExpiry => {
+                    channels.alert(Alert::new(
+                        &setup.cluster,
+                        &event,
+                        std::slice::from_ref(&event),
+                    ));
+                    if event.kind == EventKind::AlertTest {
+                        channels.syslog.iter().for_each(|test| test.store(true, Ordering::Relaxed));
+                    }
+                }
+                _ if !channels.takes_alerts() => {}
                 _ => collector.add(event, Instant::now()),
             }
         }
-        if let Some(alert) = due(&mut collector, api) {
-            let what = format!("{} alert", alert.kind());
-            channels.alerts.iter().for_each(|outbox| outbox.push(&what, alert.clone()));
-        }
+        channels.alert(due(&mut collector, api));
+        channels.problems.follow(api);
         std::thread::sleep(limits::POLL);
     }
 }

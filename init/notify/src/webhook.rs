@@ -3,50 +3,27 @@
 use std::io;
 use std::time::Instant;
 
-use kodo_api::Event;
 use kodo_config::monitoring::{Webhook, WebhookFormat};
-use serde_json::{Value, json};
 
 use crate::alert::Alert;
 use crate::net::{self, Stream};
-use crate::outbox::{Failure, Sent};
-use crate::{limits, text};
+use crate::outbox::{Failure, Retry, Sent};
+use crate::{body, limits};
 
 pub(crate) fn send(hook: &Webhook, alert: &Alert) -> Result<Sent, Failure> {
-    let body = match hook.format {
-        WebhookFormat::Json => document(alert),
-        WebhookFormat::Slack => slack(alert),
-    };
-    let status = post(hook, &body.to_string());
-    match status.map_err(|error| Failure::temporary(net::describe(&hook.server, &error)))? {
-        200..300 => Ok(Sent::Accepted(hook.server.clone())),
-        status => Err(Failure {
+    let status = post(hook, &body::of(hook, alert).to_string());
+    let status = status.map_err(|error| Failure::temporary(net::describe(&hook.server, &error)))?;
+    match (hook.format, status) {
+        // These answers come before the message is posted.
+        (WebhookFormat::Teams, 202) | (WebhookFormat::Discord, 204) => {
+            Ok(Sent::Unconfirmed(hook.server.clone()))
+        }
+        (_, 200..300) => Ok(Sent::Accepted(hook.server.clone())),
+        _ => Err(Failure {
             why: format!("{}: HTTP status {status}", hook.server),
-            permanent: !matches!(status, 408 | 429 | 500..),
+            retry: if matches!(status, 408 | 429 | 500..) { Retry::InOrder } else { Retry::Never },
         }),
     }
-}
-
-fn document(alert: &Alert) -> Value {
-    let listed = |event: &Event| json!({ "time": text::timestamp(event.time_ms), "kind": event.kind, "text": event.text });
-    json!({
-        "id": alert.id(),
-        "time": text::timestamp(alert.event.time_ms),
-        "cluster": alert.cluster,
-        "node": alert.event.node,
-        "kind": alert.event.kind,
-        "severity": alert.severity.word(),
-        "subject": alert.event.subject,
-        "peer": alert.event.peer,
-        "text": alert.summary(),
-        "events": alert.events.iter().map(listed).collect::<Value>(),
-    })
-}
-
-/// In Slack's text, `<` begins a link or a mention.
-fn slack(alert: &Alert) -> Value {
-    let text = alert.summary().replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    json!({ "text": text, "mrkdwn": false })
 }
 
 /// Returns the status of the answer.
@@ -54,7 +31,8 @@ fn post(hook: &Webhook, body: &str) -> io::Result<u16> {
     let mut stream = Stream::connect(&hook.server, hook.tls.as_ref())?;
     let server = hook.server.to_string();
     let host = server.strip_suffix(if hook.tls.is_some() { ":443" } else { ":80" });
-    let token = hook.token.as_ref().map(|token| format!("Authorization: Bearer {}\r\n", token.0));
+    let token = hook.token.as_ref().filter(|_| hook.format != WebhookFormat::PagerDuty);
+    let token = token.map(|token| format!("Authorization: Bearer {}\r\n", token.0));
     let request = format!(
         "POST {} HTTP/1.1\r\nHost: {}\r\nUser-Agent: kodo\r\nConnection: close\r\n{}\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",

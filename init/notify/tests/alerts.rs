@@ -213,3 +213,88 @@ fn mail_arrives_with_each_kind_of_tls_or_is_reported() {
     }
     assert!(servers.iter().all(|server| server.lines("").len() == 1));
 }
+
+#[test]
+fn refused_recipients_hold_up_nobody_else() {
+    let Some(site) = site() else { return };
+    let server = site.smtp(site.free_port(), "none");
+    let table = mail(&server, "none", "").replace("'ops@", "'deleted@example.org', 'full@");
+    let node = Node::start("b", &site, &table);
+    for text in ["first", "second"] {
+        node.log("node-left", "", "", text);
+        assert_eq!(server.json(text)["to"], json!(["duty@example.org"]));
+        assert!(
+            node.delivery().text.contains("refused only deleted@example.org, full@example.org")
+        );
+    }
+    site.write("emptied", "");
+    server.wait(r#""to": ["full@example.org"]"#, 2);
+    assert_eq!(server.lines("").len(), 4, "no recipient gets a second copy");
+}
+
+#[test]
+fn slow_relay_gets_one_copy() {
+    let Some(site) = site() else { return };
+    let server = site.smtp(site.free_port(), "none");
+    let node = Node::start("b", &site, &mail(&server, "none", "").replace("ops@", "scanned@"));
+    node.log("certificate-expiry", "web", "", "it expires");
+    assert!(node.delivery().sent);
+    assert_eq!(server.lines("] certificate-expiry (").len(), 1);
+}
+
+#[test]
+fn chats_get_their_own_fields_and_no_markup() {
+    let Some(site) = site() else { return };
+    let server = web(&site, "http", &[]);
+    let tables = ["teams", "discord", "google-chat"].map(|it| format!("{HOOK}format = '{it}'\n"));
+    let node = Node::start("b", &site, &tables.concat());
+    node.log("node-left", "", "", "`*a*` <users/all>");
+    let card = &server.json("AdaptiveCard")["body"]["attachments"][0]["content"];
+    assert_eq!(card["body"][0]["inlines"][0]["text"], "[web] node-left (b): `*a*` <users/all>");
+    let code = "`[web] node-left (b): '*a*' <users/all>`";
+    assert_eq!(
+        server.json("allowed_mentions")["body"],
+        json!({"content": code, "allowed_mentions": {"parse": []}})
+    );
+    assert_eq!(server.json("u2039")["body"], json!({"text": code.replace('<', "\u{2039}")}));
+}
+
+#[test]
+fn return_of_the_node_resolves_its_failover_at_alertmanager_and_pagerduty() {
+    let Some(site) = site() else { return };
+    let (pager, receiver) = (web(&site, "http", &[]), site.web(site.free_port(), "http", &[]));
+    let manager = site.alertmanager(site.free_port(), &receiver);
+    site.write("manager", &format!("http://127.0.0.1:{}/api/v2/alerts", manager.port));
+    site.write("key", "integration");
+    let tables = format!(
+        "{HOOK}format = 'pagerduty'\ntoken_file = 'key'\n\
+         [[webhook]]\nurl_file = 'manager'\nformat = 'alertmanager'"
+    );
+    let node = Node::start("b", &site, &tables);
+    node.lose_a();
+    {
+        // It has lasted long enough to end at once.
+        let events = &mut node.state().events;
+        let mut failover = events[1].clone();
+        (failover["seq"], failover["time_ms"]) = (2.into(), 1.into());
+        (failover["kind"], failover["subject"]) = ("failover".into(), "www".into());
+        events.push(failover);
+    }
+    let (trigger, firing) = (pager.json("trigger"), receiver.json("firing"));
+    assert_eq!(
+        (&trigger["body"]["routing_key"], &trigger["authorization"]),
+        (&json!("integration"), &Value::Null)
+    );
+    assert_eq!(firing["body"]["commonLabels"]["alertname"], "kodo-failover");
+    node.decided();
+    assert_eq!(pager.lines("").len(), 1, "the node is still dead");
+
+    node.state().status["nodes"][0]["paths"][0]["state"] = json!("down");
+    node.state().status["nodes"][0]["role"] = json!("standby");
+    node.log("node-up", "", "a", "a is back");
+    node.decided();
+    assert_eq!(pager.lines("").len(), 1, "its path is still down, and information pages nobody");
+    node.state().status["nodes"][0]["paths"][0]["state"] = json!("up");
+    assert_eq!(pager.json("resolve")["body"]["dedup_key"], trigger["body"]["dedup_key"]);
+    assert_eq!(receiver.json("resolved")["body"]["commonLabels"], firing["body"]["commonLabels"]);
+}

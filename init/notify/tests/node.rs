@@ -41,7 +41,7 @@ pub(crate) struct State {
 }
 
 pub(crate) struct Node {
-    setup: Setup,
+    pub(crate) setup: Setup,
     state: Arc<Mutex<State>>,
     child: Child,
     channel: UnixDatagram,
@@ -70,6 +70,7 @@ impl Node {
             addresses: vec![site.address],
             api_port: listener.local_addr().expect("its address").port(),
             token: TOKEN.into(),
+            clock_set_back: Duration::ZERO,
             monitoring,
         };
         let shared = state.clone();
@@ -242,11 +243,15 @@ fn machine() -> Value {
     json!({
         "uptime_ms": 123_450, "load": [105, 50, 7], "cpus": [{ "user": 20, "system": 5, "idle": 75 }],
         "memory_total": 1 << 27, "memory_free": 1 << 25, "memory_available": 1 << 26,
-        "memory_cached": 1 << 24, "disk_bytes": 0,
+        "memory_cached": 1 << 24, "memory_shared": 1 << 22, "disk_bytes": 0,
         "interfaces": [{
             "index": 2, "name": "eth0", "port": "lan", "physical": true, "mac": [2, 0, 0, 0, 0, 1],
             "mtu": 1500, "speed_mbps": 1000, "carrier": true,
             "received": counters((1 << 32) + 1111), "sent": counters(2222),
+        }, {
+            "index": 3, "name": "eth1", "port": "", "physical": true, "mac": [2, 0, 0, 0, 0, 2],
+            "mtu": 1500, "speed_mbps": 0, "carrier": false, "disabled": true,
+            "received": counters(0), "sent": counters(0),
         }],
     })
 }

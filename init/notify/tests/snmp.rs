@@ -56,6 +56,10 @@ fn every_version_walks_the_objects() {
         ".1.3.6.1.2.1.25.2.3.1.6.31 = INTEGER: 268435456\n".into(),
         ".1.3.6.1.2.1.25.3.3.1.2.196608 = INTEGER: 25\n".into(),
         ".1.3.6.1.4.1.2021.4.5.0 = INTEGER: 131072\n".into(),
+        ".1.3.6.1.4.1.2021.4.13.0 = INTEGER: 4096\n".into(),
+        ".1.3.6.1.4.1.2021.4.15.0 = INTEGER: 12288\n".into(),
+        ".1.3.6.1.2.1.2.2.1.7.2 = INTEGER: 1\n".into(),
+        ".1.3.6.1.2.1.2.2.1.7.3 = INTEGER: 2\n".into(),
         ".1.3.6.1.4.1.2021.10.1.3.1 = STRING: \"1.05\"".into(),
         format!("{HA}.1.2.0 = Counter32: 3\n"),
         format!("{HA}.2.1.4.2 = INTEGER: 3\n"),
@@ -145,7 +149,7 @@ fn every_version_gets_one_notification_and_heartbeats_traps() {
     let alerts = receiver.wait("starting www", 3);
     let of =
         |security: &str| alerts.iter().find(|line| line.starts_with(security)).expect(security);
-    assert!(of("TRAP, SNMP v1").contains(&format!("| {KODO} .3 |")), "{alerts:#?}");
+    assert!(of("TRAP, SNMP v1").contains(&format!("| 127.0.0.1 | {KODO} .3 |")), "{alerts:#?}");
     for security in ["INFORM, SNMP v2c", "INFORM, SNMP v3, user nms"] {
         assert!(of(security).contains(&format!("OID: {KODO}.0.3\t")), "{alerts:#?}");
         assert!(of(security).contains(&format!("{KODO}.2.5.0 = STRING: \"www\"")));
@@ -186,16 +190,18 @@ fn v3_trap_has_a_fixed_engine_id_and_a_growing_boot_counter() {
     );
     let mut node = Node::start("b", &site, &tables);
     // A receiver tolerates an unchanged counter for 150 s, so read it too.
-    let boots = [1, 2].map(|count| {
+    let boots = [1, 2, 3].map(|count| {
         node.test_alert();
         assert!(receiver.wait(&format!("{KODO}.0.16"), count)[0].starts_with("TRAP2, SNMP v3"));
         let get = format!("snmpget {V3} -l authPriv -x AES -X passphrase -Oqv");
         let boots = ask(&site, port, &get, ".1.3.6.1.6.3.10.2.1.2.0");
         node.polled(2);
+        node.setup.clock_set_back =
+            std::time::Duration::from_secs(if count == 2 { 3600 } else { 0 });
         node.restart();
         boots.trim().parse::<u32>().expect(&boots)
     });
-    assert!(boots[0] < boots[1], "{boots:?}");
+    assert!(boots[0] < boots[1] && boots[1] + 3600 < boots[2], "{boots:?}");
 }
 
 /// Debian does not ship the IETF's modules. These declare the names that ours imports.

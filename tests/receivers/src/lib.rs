@@ -17,6 +17,8 @@ use tempfile::TempDir;
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Debian's own interpreter, which has its packages.
 const PYTHON: &str = "/usr/bin/python3";
+const ALERTMANAGER: &str = "/usr/bin/prometheus-alertmanager";
+const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
 /// The name of every [`Site`], in its certificate and in [`Site::dnsmasq`].
 pub const NAME: &str = "monitor.example.org";
 /// The login that [`Site::smtp`] requires with TLS.
@@ -47,6 +49,8 @@ pub fn installed() -> bool {
         ("/usr/sbin/rsyslogd", "rsyslog"),
         ("/usr/lib/x86_64-linux-gnu/rsyslog/lmnsd_gtls.so", "rsyslog-gnutls"),
         ("/usr/lib/python3/dist-packages/aiosmtpd", "python3-aiosmtpd"),
+        (ALERTMANAGER, "prometheus-alertmanager"),
+        (FAKETIME, "libfaketime"),
     ];
     files.iter().all(|(file, package)| has(file, package))
 }
@@ -131,12 +135,12 @@ impl Site {
     }
 
     /// `snmptrapd` with these lines of configuration. A line of its output is the notification's
-    /// security, enterprise and specific type, and its variables.
+    /// security, agent address, enterprise and specific type, and its variables.
     #[must_use]
     pub fn snmptrapd(&self, port: u16, config: &str) -> Server {
         let config = self.write(&format!("{port}.conf"), config);
         let mut command = self.net_snmp("/usr/sbin/snmptrapd");
-        command.args(["-f", "-n", "-C", "-On", "-F", "%P | %N %q | %v\n", "-c"]).arg(config);
+        command.args(["-f", "-n", "-C", "-On", "-F", "%P | %a | %N %q | %v\n", "-c"]).arg(config);
         command.arg("-Lf").arg(self.received(port)).arg(format!("udp:{}:{port}", self.address));
         self.start(port, command)
     }
@@ -171,6 +175,8 @@ impl Site {
     }
 
     /// aiosmtpd for `none`, `starttls` or `implicit`. Its output is JSON: `to`, `headers`, `body`.
+    /// It refuses `deleted@`, defers `full@` until the site has a file `emptied`, and takes 17 s to
+    /// confirm a mail for `scanned@`.
     #[must_use]
     pub fn smtp(&self, port: u16, tls: &str) -> Server {
         self.python(port, include_str!("smtp.py"), &[tls, SMTP_LOGIN.0, SMTP_LOGIN.1])
@@ -183,9 +189,28 @@ impl Site {
         self.python(port, include_str!("web.py"), &[&[scheme], statuses].concat())
     }
 
-    /// `chronyd` on port 123, serving the host's time without changing it.
+    /// Alertmanager. It passes each alert and its end on to `receiver`, a [`Site::web`] for `http`.
     #[must_use]
-    pub fn chrony(&self) -> Server {
+    pub fn alertmanager(&self, port: u16, receiver: &Server) -> Server {
+        let url = format!("http://{}:{}/", self.address, receiver.port);
+        let config = serde_json::json!({
+            "route": {"receiver": "web", "group_by": ["..."], "group_wait": "0s", "group_interval": "1s"},
+            "receivers": [{"name": "web", "webhook_configs": [{"url": url}]}],
+        });
+        self.write("alertmanager.yml", &config.to_string());
+        let mut command = Command::new(ALERTMANAGER);
+        command.args([
+            "--config.file=alertmanager.yml",
+            "--storage.path=.",
+            "--cluster.listen-address=",
+        ]);
+        command.arg(format!("--web.listen-address={}:{port}", self.address));
+        self.start(port, command)
+    }
+
+    /// `chronyd` on port 123. It serves the host's time plus some hours, and changes no clock.
+    #[must_use]
+    pub fn chrony(&self, hours_ahead: u8) -> Server {
         let (address, directory) = (self.address, self.path().display());
         let config = format!(
             "bindaddress {address}\nallow\nlocal stratum 3\ncmdport 0\nbindcmdaddress /\n\
@@ -193,6 +218,7 @@ impl Site {
         );
         let mut command = Command::new("/usr/sbin/chronyd");
         command.args(["-d", "-x", "-u", "root", "-f"]).arg(self.write("chrony.conf", &config));
+        command.env("LD_PRELOAD", FAKETIME).env("FAKETIME", format!("+{hours_ahead}h"));
         self.start(123, command)
     }
 

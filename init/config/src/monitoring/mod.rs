@@ -65,6 +65,8 @@ pub struct Setup {
     pub api_port: u16,
     /// A token that may read there.
     pub token: String,
+    /// How far NTP has set the clock back since the boot.
+    pub clock_set_back: core::time::Duration,
     /// The settings.
     pub monitoring: Monitoring,
 }

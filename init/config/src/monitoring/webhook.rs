@@ -38,11 +38,29 @@ pub enum WebhookFormat {
     Json,
     /// One line, for Slack's incoming webhooks and those that imitate them.
     Slack,
+    /// An Adaptive Card, for a workflow of Microsoft Teams.
+    Teams,
+    /// One line for Discord.
+    Discord,
+    /// One line for Google Chat.
+    GoogleChat,
+    /// Problems and their ends, for PagerDuty's Events API v2. The token is the integration key.
+    PagerDuty,
+    /// Problems and their ends, for Alertmanager's API v2.
+    Alertmanager,
 }
 
 impl Choice for WebhookFormat {
     const WHAT: &'static str = "a format of webhooks";
-    const WORDS: &'static [(&'static str, Self)] = &[("json", Self::Json), ("slack", Self::Slack)];
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("json", Self::Json),
+        ("slack", Self::Slack),
+        ("teams", Self::Teams),
+        ("discord", Self::Discord),
+        ("google-chat", Self::GoogleChat),
+        ("pagerduty", Self::PagerDuty),
+        ("alertmanager", Self::Alertmanager),
+    ];
 }
 
 #[derive(Debug, Deserialize)]
@@ -66,6 +84,12 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<
         }
         Some(token)
     });
+    if format == WebhookFormat::PagerDuty && table.token_file.is_none() {
+        reader
+            .sink
+            .error(&entry.span, "PagerDuty needs an integration key")
+            .help("write the key into a file, and name that in `token_file`");
+    }
     let file = &table.url_file;
     let url = parse(&reader.secret(file, "a URL", 1..=TEXT)?.0).map_err(|why| {
         reader
@@ -74,6 +98,12 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<
             .help("write `https://HOST[:PORT]/PATH`; a credential for the header goes into `token_file`");
     });
     let Url { has_tls, host, port, path } = url.ok()?;
+    if format == WebhookFormat::Alertmanager && !path.0.contains("/api/v2/alerts") {
+        reader
+            .sink
+            .warning(file, "this is not the URL of Alertmanager's API")
+            .help("end the URL with `/api/v2/alerts`");
+    }
     reader.resolvable(file.span(), &host);
     let trust = reader.trust(&table.ca_file, has_tls)?;
     let server = Server { host: host.0, port };

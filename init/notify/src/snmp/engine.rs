@@ -1,7 +1,8 @@
 //! The SNMPv3 engine of a node that stores nothing.
 //!
 //! A receiver drops traps whose boot counter is lower than one it has seen from that engine
-//! (RFC 3414, section 3.2). So the id follows from the names, and the counter from the time of day.
+//! (RFC 3414, section 3.2). So the id follows from the names, and the counter from the time of day,
+//! without the steps into the past since the boot.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -24,14 +25,15 @@ pub(super) type Engine = watch::Receiver<AuthoritativeEngine>;
 /// program has started.
 pub(super) fn start(setup: &Setup) -> Result<(impl Future<Output = ()> + use<>, Engine)> {
     let id = kodo_config::monitoring::engine_id(&setup.cluster, &setup.node);
-    let (sender, receiver) = watch::channel(engine(&id)?);
+    let set_back = setup.clock_set_back;
+    let (sender, receiver) = watch::channel(engine(&id, seconds(set_back))?);
     let renew = async move {
         let mut started = tokio::time::Instant::now();
         loop {
             tokio::time::sleep(Duration::from_secs(1)).await;
             let expected = u64::from(sender.borrow().engine_boots()) + started.elapsed().as_secs();
-            if u64::from(seconds().saturating_sub(limits::CLOCK_STEP)) > expected
-                && let Ok(engine) = engine(&id)
+            if u64::from(seconds(set_back).saturating_sub(limits::CLOCK_STEP)) > expected
+                && let Ok(engine) = engine(&id, seconds(set_back))
             {
                 sender.send_replace(engine);
                 started = tokio::time::Instant::now();
@@ -41,12 +43,12 @@ pub(super) fn start(setup: &Setup) -> Result<(impl Future<Output = ()> + use<>, 
     Ok((renew, receiver))
 }
 
-fn seconds() -> u32 {
-    let seconds = (text::now_ms() / 1000).saturating_sub(EPOCH);
+fn seconds(set_back: Duration) -> u32 {
+    let seconds = (text::now_ms() / 1000 + set_back.as_secs()).saturating_sub(EPOCH);
     u32::try_from(seconds).unwrap_or(BOOTS_MAX).clamp(1, BOOTS_MAX)
 }
 
-fn engine(id: &[u8]) -> Result<AuthoritativeEngine> {
-    let previous = PersistedAuthoritativeEngine::new(id.to_vec(), seconds())?;
+fn engine(id: &[u8], boots: u32) -> Result<AuthoritativeEngine> {
+    let previous = PersistedAuthoritativeEngine::new(id.to_vec(), boots)?;
     AuthoritativeEngine::restart(previous, |_| Ok::<(), Infallible>(()))
 }

@@ -44,7 +44,7 @@ pub(crate) fn start(
             let sender = sender.clone();
             channels.linux_ha.push(Outbox::start(None, move |trap| sender.send(trap)));
         }
-        let send = move |alert: &_| sender.send(&kodo_mib::notification(alert));
+        let send = move |alert: &mut _| sender.send(&kodo_mib::notification(alert));
         channels.alerts.push(Outbox::start(Some(parent.reporter(&target.name)), send));
     }
     if config.community.is_some() || !config.users.is_empty() {

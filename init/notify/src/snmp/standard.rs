@@ -60,7 +60,7 @@ pub(super) fn interfaces(objects: &mut Objects, machine: &Machine) {
                 (4, integer(it.mtu)),
                 (5, gauge(u64::from(it.speed_mbps) * 1_000_000)),
                 (6, Value::OctetString(mac.into())),
-                (7, truth(true)),
+                (7, truth(!it.disabled)),
                 (8, truth(it.carrier)),
                 (10, counter(it.received.bytes)),
                 (11, counter(it.received.packets)),
@@ -93,6 +93,8 @@ pub(super) fn storage(objects: &mut Objects, machine: &Machine, status: &Status)
     const OTHER: u32 = 1;
     const RAM: u32 = 2;
     const FIXED_DISK: u32 = 4;
+    // Managers count the cache as free, and files in memory never are.
+    let cached = machine.memory_cached.saturating_sub(machine.memory_shared);
     let kilobytes = |bytes: u64| integer(bytes / 1024);
     objects.scalars(HR_STORAGE, [(2, kilobytes(machine.memory_total))]);
     objects.scalars(
@@ -103,8 +105,9 @@ pub(super) fn storage(objects: &mut Objects, machine: &Machine, status: &Status)
             (5, kilobytes(machine.memory_total)),
             (6, kilobytes(machine.memory_free)),
             (11, kilobytes(machine.memory_free)),
+            (13, kilobytes(machine.memory_shared)),
             (14, integer(0)),
-            (15, kilobytes(machine.memory_cached)),
+            (15, kilobytes(cached)),
             (27, Value::Counter64(machine.memory_available / 1024)),
         ],
     );
@@ -125,7 +128,8 @@ pub(super) fn storage(objects: &mut Objects, machine: &Machine, status: &Status)
         );
     };
     row(1, RAM, "Physical memory", machine.memory_total, machine.memory_free);
-    row(7, OTHER, "Cached memory", machine.memory_cached, 0);
+    row(7, OTHER, "Cached memory", cached, 0);
+    row(8, OTHER, "Shared memory", machine.memory_shared, 0);
     for (index, volume) in (FIRST_VOLUME..).zip(&status.volumes) {
         if let Some(free) = volume.free {
             row(index, FIXED_DISK, &volume.name, volume.size, free);

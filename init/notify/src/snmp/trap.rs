@@ -1,9 +1,9 @@
 //! Sends notifications to one receiver, as traps or informs.
 
 use std::error::Error;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
-use async_snmp::{Auth, ClientBuilder, Oid, Retry, UsmConfig, VarBind};
+use async_snmp::{Auth, ClientBuilder, NotificationPdu, Oid, Retry, UsmConfig, VarBind, Version};
 use kodo_config::monitoring::{Trap, TrapSecurity};
 
 use super::engine::Engine;
@@ -55,7 +55,14 @@ impl Sender {
             client.send_inform(&oid, uptime, variables).await?;
             return Ok(Sent::Accepted(self.target.server.clone()));
         }
-        client.send_trap(&oid, uptime, variables).await?;
+        match (&self.target.security, net::datagrams(address)?.local_addr()?.ip()) {
+            // The library would take the agent's address from its unbound socket.
+            (TrapSecurity::V1(_), IpAddr::V4(own)) => {
+                let trap = NotificationPdu::trap_v2(Version::V2c, 0, uptime, &oid, variables)?;
+                client.send_v1_trap(trap.to_v1_trap(own.octets())?).await?;
+            }
+            _ => client.send_trap(&oid, uptime, variables).await?,
+        }
         Ok(Sent::Unconfirmed(self.target.server.clone()))
     }
 

@@ -1,0 +1,106 @@
+//! The body of a webhook in each format. In none does an alert's text become markup or a mention.
+
+use kodo_api::Event;
+use kodo_config::monitoring::{Webhook, WebhookFormat};
+use serde_json::{Value, json};
+
+use crate::alert::Alert;
+use crate::{limits, text};
+
+pub(crate) fn of(hook: &Webhook, alert: &Alert) -> Value {
+    match hook.format {
+        WebhookFormat::Json => document(alert),
+        WebhookFormat::Slack => slack(alert),
+        WebhookFormat::Teams => teams(alert),
+        WebhookFormat::Discord => {
+            json!({ "content": code(alert), "allowed_mentions": { "parse": [] } })
+        }
+        // `<` begins a link or a mention, and cannot be escaped.
+        WebhookFormat::GoogleChat => json!({ "text": code(alert).replace('<', "\u{2039}") }),
+        WebhookFormat::PagerDuty => pager_duty(hook, alert),
+        WebhookFormat::Alertmanager => alertmanager(alert),
+    }
+}
+
+fn document(alert: &Alert) -> Value {
+    let listed = |event: &Event| json!({ "time": text::timestamp(event.time_ms), "kind": event.kind, "text": event.text });
+    json!({
+        "id": alert.id(),
+        "time": text::timestamp(alert.event.time_ms),
+        "cluster": alert.cluster,
+        "node": alert.event.node,
+        "kind": alert.event.kind,
+        "severity": alert.severity.word(),
+        "subject": alert.event.subject,
+        "peer": alert.event.peer,
+        "text": alert.summary(),
+        "events": alert.events.iter().map(listed).collect::<Value>(),
+    })
+}
+
+/// In Slack's text, `<` begins a link or a mention.
+fn slack(alert: &Alert) -> Value {
+    let text = alert.summary().replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    json!({ "text": text, "mrkdwn": false })
+}
+
+/// The summary as inline code of Markdown.
+fn code(alert: &Alert) -> String {
+    format!("`{}`", text::cut(&alert.summary(), limits::CHAT).replace('`', "'"))
+}
+
+/// An Adaptive Card. Unlike a `TextBlock`, a `TextRun` has no Markdown.
+fn teams(alert: &Alert) -> Value {
+    json!({
+        "type": "message",
+        "attachments": [{
+            "contentType": "application/vnd.microsoft.card.adaptive",
+            "contentUrl": null,
+            "content": {
+                "type": "AdaptiveCard",
+                "version": "1.2",
+                "body": [{
+                    "type": "RichTextBlock",
+                    "inlines": [{ "type": "TextRun", "text": alert.summary() }],
+                }],
+            },
+        }],
+    })
+}
+
+/// An event of the Events API v2.
+fn pager_duty(hook: &Webhook, alert: &Alert) -> Value {
+    json!({
+        "routing_key": hook.token.as_ref().map(|token| &token.0),
+        "event_action": if alert.ended_ms.is_some() { "resolve" } else { "trigger" },
+        "dedup_key": alert.problem(),
+        "payload": {
+            "summary": text::cut(&alert.summary(), limits::CHAT),
+            "source": alert.event.node,
+            "severity": alert.severity.word(),
+            "group": alert.cluster,
+            "class": alert.event.kind,
+            "custom_details": document(alert),
+        },
+    })
+}
+
+/// For `/api/v2/alerts`. An open alert has no times, so that a wrong clock cannot suppress it.
+fn alertmanager(alert: &Alert) -> Value {
+    let events: Vec<_> = alert.events.iter().map(|event| text::line(&event.text)).collect();
+    let mut one = json!({
+        "labels": {
+            "alertname": format!("kodo-{}", alert.kind()),
+            "severity": alert.severity.word(),
+            "cluster": alert.cluster,
+            "node": alert.event.node,
+            "subject": alert.event.subject,
+            "peer": alert.event.peer,
+        },
+        "annotations": { "summary": alert.summary(), "description": events.join("\n") },
+    });
+    if let Some(time_ms) = alert.ended_ms {
+        one["endsAt"] = text::timestamp(time_ms).into();
+    }
+    json!([one])
+}

@@ -1,0 +1,112 @@
+//! The open problems, for receivers that track their end: PagerDuty and Alertmanager.
+//!
+//! The status decides when a problem has ended, because many kinds have no event for that.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use kodo_api::{
+    API_CERTIFICATE, ClusterRole, CopyState, Event, EventKind, Group, GroupState, PathState,
+    ServerState, Status,
+};
+
+use crate::alert::{Alert, Severity};
+use crate::api::Api;
+use crate::outbox::Outbox;
+use crate::{limits, text};
+
+#[derive(Default)]
+pub(crate) struct Problems {
+    /// Each receiver, and whether it forgets a problem that is not repeated.
+    pub(crate) receivers: Vec<(Outbox<Alert>, bool)>,
+    /// Each with the time of its next repetition. The cluster file bounds their number.
+    open: BTreeMap<String, (Alert, Instant)>,
+    looked_at: Option<Instant>,
+}
+
+impl Problems {
+    /// Sends an alert, unless it is only information.
+    pub(crate) fn report(&mut self, alert: &Alert) {
+        let is_test = alert.event.kind == EventKind::AlertTest;
+        if self.receivers.is_empty() || (alert.severity == Severity::Info && !is_test) {
+            return;
+        }
+        self.receivers.iter().for_each(|(outbox, _)| outbox.alert(alert));
+        self.open.insert(alert.problem(), (alert.clone(), Instant::now() + limits::REPEAT));
+    }
+
+    /// Repeats and ends problems. Called regularly.
+    pub(crate) fn follow(&mut self, api: &Api) {
+        let now = Instant::now();
+        if self.open.is_empty() || self.looked_at.is_some_and(|at| now < at + limits::PROBLEM_LOOK)
+        {
+            return;
+        }
+        self.looked_at = Some(now);
+        let (status, now_ms) = (api.status(), text::now_ms());
+        self.open.retain(|_, (alert, repeat_at)| {
+            let is_old = now_ms.abs_diff(alert.event.time_ms) >= limits::SHORTEST_PROBLEM_MS;
+            // One alert stands for all problems of an incident.
+            let mut parts = alert.events.iter().chain([&alert.event]);
+            if is_old && status.as_ref().is_some_and(|status| !parts.any(|it| lasts(it, status))) {
+                alert.ended_ms = Some(now_ms);
+                let what = format!("end of the {} alert", alert.kind());
+                self.receivers.iter().for_each(|(outbox, _)| outbox.push(&what, alert.clone()));
+            } else if now >= *repeat_at {
+                *repeat_at = now + limits::REPEAT;
+                let forgetful = self.receivers.iter().filter(|(_, forgets)| *forgets);
+                forgetful.for_each(|(outbox, _)| outbox.repeat(alert.clone()));
+            }
+            alert.ended_ms.is_none()
+        });
+    }
+}
+
+fn lasts(Event { kind, subject, peer, .. }: &Event, status: &Status) -> bool {
+    let mut peer = status.nodes.iter().filter(|node| node.name == *peer);
+    let mut balancer = status.balancers.iter().filter(|it| it.name == *subject);
+    let is_subject =
+        |it: &&Group| it.name == *subject || it.members.iter().any(|it| it.name == *subject);
+    let mut group = status.groups.iter().filter(is_subject);
+    let is_troubled = |group: &Group| {
+        group.nodes.is_empty()
+            || group.placement.as_ref().is_some_and(|it| !it.banned.is_empty())
+            || group
+                .members
+                .iter()
+                .any(|it| matches!(it.state, GroupState::Starting | GroupState::Blocked))
+    };
+    match kind {
+        EventKind::NoQuorum => status.view.is_none(),
+        EventKind::NoServer => balancer.any(|it| it.outage().is_some()),
+        EventKind::ServerDown => {
+            balancer.flat_map(|it| &it.servers).any(|it| it.state == ServerState::Down)
+        }
+        EventKind::VolumeDegraded => {
+            let mut own = group
+                .flat_map(|it| &it.members)
+                .filter_map(|member| status.volumes.iter().find(|it| it.name == member.name));
+            own.any(|it| it.copy != CopyState::InSync)
+        }
+        EventKind::Overloaded => kodo_api::load_concerns(status).next().is_some(),
+        EventKind::PathDown => {
+            peer.flat_map(|it| &it.paths).any(|it| it.name == *subject && it.state != PathState::Up)
+        }
+        EventKind::CertificateExpiry if subject == API_CERTIFICATE => status.certificate_due,
+        EventKind::CertificateExpiry => status
+            .active
+            .iter()
+            .flat_map(|it| &it.applied)
+            .any(|it| it.certificates.contains_key(subject)),
+        EventKind::SplitBrain
+        | EventKind::GroupDown
+        | EventKind::Failover
+        | EventKind::NodeDead
+        | EventKind::NodeFenced
+        | EventKind::ServiceFailed => {
+            peer.any(|it| !matches!(it.role, ClusterRole::Active | ClusterRole::Standby))
+                || group.any(is_troubled)
+        }
+        _ => false,
+    }
+}
