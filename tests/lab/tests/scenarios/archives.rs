@@ -50,6 +50,10 @@ fn volume_moves_to_a_new_cluster() {
     assert_eq!(transfer(&story, "import", &at("first.tar"), &["--yes"]).code, 0);
     assert_eq!(story.records(&active), [7].into());
 
+    let lan = story.lab.wire().frames(&format!("lan-{active}"), story.began().at);
+    let is_readable = |frame: &[u8]| frame.windows(12).any(|it| it == b"12345\n12346\n");
+    assert!(!lan.is_empty() && !lan.iter().any(|frame| is_readable(&frame.data)));
+
     // The import is on both disks when the command ends.
     story.power_loss(&active, &other, SOON);
     assert_eq!(transfer(&story, "export", &at("second.tar"), &[]).code, 0);

@@ -142,7 +142,7 @@ impl Place {
 }
 
 /// The start and the contents of a partition, by its name.
-fn partition(medium: &Path, name: &str) -> (u64, Vec<u8>) {
+pub(crate) fn partition(medium: &Path, name: &str) -> (u64, Vec<u8>) {
     let mut file = File::open(medium).expect("a medium");
     let table = gptman::GPT::find_from(&mut file).expect("a GPT");
     let named =

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::{PAIR, Story, Variant};
+use kodo_tests_lab::{Desk, PAIR, Story, Variant};
 use kodo_tests_receivers::{SMTP_LOGIN, Server, Site, has, installed};
 
 const TAKEOVER: Duration = Duration::from_secs(15);
@@ -59,18 +59,19 @@ to = ["ops@example.org"]
 
 [watchdog]"#;
 
-fn variant(site: &Site) -> Variant {
+fn variant(site: &Site, tables: &str) -> Variant {
     std::fs::create_dir_all(FILES).expect("a directory");
     for (name, content) in [
         ("community", "readers"),
         ("passphrase", "passphrase"),
         ("url", "https://monitor.example.org/hook"),
         ("smtp", SMTP_LOGIN.1),
+        ("alertmanager", "http://192.168.0.5:9093/api/v2/alerts"),
         ("ca.pem", &site.authority),
     ] {
         std::fs::write(format!("{FILES}/{name}"), content).expect("written");
     }
-    let tables: &str = TABLES.replace("FILES", FILES).leak();
+    let tables: &str = tables.replace("FILES", FILES).leak();
     vec![
         ("\n[watchdog]", tables),
         ("drills = true", "drills = true\nntp = [\"192.168.0.5\"]\ndns = [\"192.168.0.5\"]"),
@@ -145,11 +146,11 @@ fn power_loss_gives_one_alert_on_each_channel() {
         return;
     }
     let site = Site::new(MONITOR.into());
-    let story = Story::sized(PAIR.with(variant(&site)), MEMORY_MB);
+    let story = Story::sized(PAIR.with(variant(&site, TABLES)), MEMORY_MB);
     let host = Host::join(&story.lab, "lan", "monitor", &["192.168.0.5/24"]);
     let [traps, syslog, web, smtp, _ntp, _dns] = host.enter(|| {
         let (web, smtp) = (site.web(443, "https", &[]), site.smtp(587, "starttls"));
-        [snmptrapd(&site), site.rsyslog(6514, "tls"), web, smtp, site.chrony(), site.dnsmasq()]
+        [snmptrapd(&site), site.rsyslog(6514, "tls"), web, smtp, site.chrony(0), site.dnsmasq()]
     });
     let story = story.up();
     let (active, standby) = story.roles(TAKEOVER);
@@ -186,5 +187,89 @@ fn power_loss_gives_one_alert_on_each_channel() {
     let mut alerts = web.lines("");
     alerts.retain(|alert| !alert.contains("] alert-test (") && !alert.contains("] service-"));
     assert_eq!(alerts.len(), 2, "only the failover and the return: {alerts:#?}");
+    story.end();
+}
+
+const TROUBLED: &str = r#"
+[[syslog]]
+host = "192.168.0.5"
+transport = "tcp"
+port = 601
+
+[[webhook]]
+url_file = "FILES/alertmanager"
+format = "alertmanager"
+
+[[mail]]
+host = "192.168.0.5"
+tls = "none"
+port = 25
+from = "kodo@example.org"
+to = ["ops@example.org", "deleted@example.org", "duty@example.org"]
+
+[watchdog]"#;
+
+/// Silently drops what arrives on the host's present connections, as a firewall that forgot them.
+fn forget_connections(host: &Host, site: &Site) {
+    host.sysctl("ipv4/tcp_early_demux", "0");
+    host.ip("rule add pref 10 lookup local");
+    host.ip("rule del pref 0");
+    let open = shell(host, site, "ss -Hnt state established sport 601");
+    assert_eq!(open.lines().count(), 2, "{open}");
+    for (node, port) in open.lines().filter_map(|it| it.split_whitespace().last()?.split_once(':'))
+    {
+        host.ip(&format!("rule add pref 5 from {node} ipproto tcp sport {port} blackhole"));
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn power_loss_passes_a_deleted_mailbox_and_a_forgotten_connection_and_is_resolved() {
+    if let Some(why) = hosts::obstacle() {
+        return kodo_tests_skip::skip(why);
+    }
+    if !installed() {
+        return;
+    }
+    let site = Site::new(MONITOR.into());
+    let desk = Desk::new("troubled", PAIR);
+    let words = variant(&site, TROUBLED);
+    let story = Story::sized(PAIR.with(words), MEMORY_MB);
+    let host = Host::join(&story.lab, "lan", "monitor", &["192.168.0.5/24"]);
+    let [_alertmanager, paged, syslog, smtp] = host.enter(|| {
+        let paged = site.web(80, "http", &[]);
+        [site.alertmanager(9093, &paged), paged, site.rsyslog(601, "tcp"), site.smtp(25, "none")]
+    });
+    let story = story.up();
+    let (active, standby) = story.roles(TAKEOVER);
+    for node in story.nodes() {
+        syslog.wait(&format!("\"hostname\": \"{node}\""), 1);
+    }
+    forget_connections(&host, &site);
+
+    story.power_loss(&active, &standby, TAKEOVER);
+    assert_eq!(
+        smtp.json("] failover (")["to"],
+        serde_json::json!(["ops@example.org", "duty@example.org"])
+    );
+    story.says(&standby, "syslog failed, will retry", story.began(), ALERT);
+    syslog.wait("\"msgid\": \"failover\"", 1);
+    assert_eq!(paged.json("kodo-failover")["body"]["status"], "firing");
+    let before = story.now();
+    story.power_back(&active);
+    story.says(&standby, "end of the failover alert was accepted", before, 3 * ALERT);
+    assert!(paged.wait("kodo-failover", 2)[1].contains("resolved"));
+
+    // The site's own certificates for the API, near their end.
+    let (certificate, key) = crate::reload::certificate(3);
+    for node in story.nodes() {
+        desk.write(&format!("tls/{node}.pem"), &format!("{certificate}{key}"));
+    }
+    let file = desk.file([words, &[("tls = \"off\"", "tls = \"both\"")]].concat().leak(), "");
+    assert!(Desk::kodo(&story, &["apply", "--yes"], &file).text.contains("expires within 3 days"));
+    smtp.wait("] certificate-expiry (", 2);
+    assert!(
+        Desk::kodo(&story, &["apply", "--yes"], &file).text.contains("was not renewed, because")
+    );
     story.end();
 }

@@ -9,7 +9,6 @@ use std::time::{Duration, UNIX_EPOCH};
 use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
 use kodo_program::Effort;
-use kodo_qemu::Mark;
 use kodo_tests_lab::hosts::{Host, obstacle};
 use kodo_tests_lab::{Desk, PAIR, Story, TOKEN, Variant, command, disk, released};
 use serde_json::Value;
@@ -58,12 +57,6 @@ fn api(story: &Story, node: &str, path: &str) -> String {
 fn events(story: &Story, node: &str) -> Vec<Value> {
     let all: Value = serde_json::from_str(&api(story, node, "/v1/events")).expect("JSON");
     all["events"].as_array().expect("events").clone()
-}
-
-fn is_on_the_wire(story: &Story, since: Mark, text: &str) -> bool {
-    let cables = story.lab.wire().cables().into_iter().filter(|it| it.name.starts_with("lan"));
-    let mut frames = cables.flat_map(|cable| story.lab.wire().frames(&cable.name, since.at));
-    frames.any(|frame| frame.data.windows(text.len()).any(|part| part == text.as_bytes()))
 }
 
 #[test]
@@ -142,7 +135,7 @@ fn with_tls_required_no_token_is_on_the_wire() {
     });
     let began = story.now();
     done(&story, &["apply", "--yes", name(&both)]);
-    assert!(is_on_the_wire(&story, began, TOKEN), "the capture shows a token in plain HTTP");
+    assert!(story.is_on_the_wire(began, TOKEN), "the capture shows a token in plain HTTP");
     done(&story, &["apply", "--yes", name(&required)]);
 
     let before = story.now();
@@ -150,7 +143,7 @@ fn with_tls_required_no_token_is_on_the_wire() {
     done(&story, &["status", "--ca", AUTHORITY]);
     done(&story, &["apply", "--yes", name(&changed)]);
     done(&story, &["update", "--ca", AUTHORITY, name(&new)]);
-    assert!(!is_on_the_wire(&story, before, TOKEN));
+    assert!(!story.is_on_the_wire(before, TOKEN));
     assert_eq!(story.lab.client().failures(began.at), []);
     story.measured();
 }

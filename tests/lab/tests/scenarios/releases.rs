@@ -32,7 +32,7 @@ fn pair(cluster: Cluster, image: &Path, device: &str) -> Story {
 
 /// Updates all nodes in one run. Returns the command's output.
 fn update(story: &Story, image: &Path) -> String {
-    let told = Desk::kodo(story, &["update"], image);
+    let told = Desk::kodo(story, &["update", "--allow-clear-text"], image);
     assert_eq!(told.code, 0, "{}", told.text);
     assert_eq!(told.text.matches("runs the new image, and is healthy").count(), 2);
     story.settled();

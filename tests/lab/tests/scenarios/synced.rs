@@ -20,5 +20,6 @@ fn files_follow_their_group() {
     kept.extend(story.writes(&other, 1..20));
     story.moves(GROUP, &other, &active, SOON);
     assert_eq!(story.records(&active), kept);
+    assert!(!story.is_on_the_wire(story.began(), "16\n17\n18\n"), "a file in clear text");
     story.end();
 }
