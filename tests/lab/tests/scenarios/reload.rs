@@ -293,7 +293,7 @@ fn a_changed_page_and_a_node_that_missed_it() {
 pub(crate) fn certificate(days: u64) -> (String, String) {
     let key = rcgen::KeyPair::generate().expect("a key");
     let mut subject = rcgen::CertificateParams::new(["shop.example".to_owned()]).expect("a name");
-    subject.not_after = (SystemTime::now() + Duration::from_secs(days * 24 * 3600)).into();
+    subject.not_after = (SystemTime::now() + Duration::from_secs(days * 24 * 3600 - 60)).into();
     (subject.self_signed(&key).expect("signed").pem(), key.serialize_pem())
 }
 
