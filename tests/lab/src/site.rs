@@ -75,12 +75,17 @@ impl Monitor {
         problems.map(|alert| alert["kind"].as_str().expect("a kind").to_owned()).collect()
     }
 
-    /// The values of some series in the metrics of a node of the examples.
-    pub fn metrics<const N: usize>(&self, node: &str, series: [&str; N]) -> [f64; N] {
+    /// All metrics of a node of the examples.
+    pub fn scrape(&self, node: &str) -> String {
         let last = if node == "node1" { 18 } else { 19 };
         let words =
             format!("-m30 --retry 3 --oauth2-bearer {TOKEN} http://192.168.0.{last}:5580/metrics");
-        let text = String::from_utf8(self.host.run(&mut curl(&words)).stdout).expect("text");
+        String::from_utf8(self.host.run(&mut curl(&words)).stdout).expect("text")
+    }
+
+    /// The values of some of its series.
+    pub fn metrics<const N: usize>(&self, node: &str, series: [&str; N]) -> [f64; N] {
+        let text = self.scrape(node);
         series.map(|name| {
             let value =
                 text.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());

@@ -26,22 +26,25 @@ class Recorder:
         envelope.rcpt_tos.append(to)
         return "250 accepted"
 
-    async def handle_DATA(self, server, session, envelope):
+    async def handle_DATA(self, server: SMTP, session: Session, envelope: Envelope) -> str:
+        assert isinstance(envelope.content, bytes)
         mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
         headers = {name: str(value) for name, value in mail.items()}
         record = {"to": envelope.rcpt_tos, "headers": headers, "body": mail.get_content()}
-        with open(path, "a") as file:
+        with open(path, "a") as file:  # noqa: ASYNC230 (one short line)
             print(json.dumps(record), file=file)
         if "scanned@example.org" in envelope.rcpt_tos:
             await asyncio.sleep(17)
         return "250 recorded"
 
 
-def check(server, session, envelope, mechanism, login):
+def check(
+    server: SMTP, session: Session, envelope: Envelope, mechanism: str, login: tuple[bytes, bytes]
+) -> AuthResult:
     return AuthResult(success=tuple(login) == (user.encode(), password.encode()), handled=False)
 
 
-def session():
+def session() -> SMTP:
     return SMTP(
         Recorder(),
         hostname="mail.example.org",
@@ -52,9 +55,9 @@ def session():
     )
 
 
-async def main():
+async def main() -> None:
     wrapper = context if tls == "implicit" else None
-    server = await asyncio.get_running_loop().create_server(session, address, port, ssl=wrapper)
+    server = await asyncio.get_running_loop().create_server(session, address, int(port), ssl=wrapper)
     await server.serve_forever()
 
 

@@ -145,7 +145,9 @@ impl Day {
         let said = std::io::read_to_string(guest.0.stderr.take().expect("a pipe")).expect("text");
         assert!(ended.success() && said.replace('0', "") == "1", "the connection was lost: {said}");
         healthy(story);
-        for (node, text) in story.nodes().iter().flat_map(|it| [(it, "killed"), (it, "failover")]) {
+        // An agent's `monitor` action that times out ends with "; killed". The service does not.
+        let harm = ["was killed", "is killed", "failed too often", "failover"];
+        for (node, text) in story.nodes().iter().flat_map(|it| harm.map(|text| (it, text))) {
             assert!(!story.said(node, text, before), "{node}: {text}");
         }
         assert_eq!(monitor.problems(), ["overloaded"]);

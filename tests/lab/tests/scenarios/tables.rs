@@ -153,6 +153,9 @@ fn full_table_refuses_new_clients_and_keeps_the_others() {
         let mut old = Echo::open(client, vip(ECHO).into(), 10);
         let series = ["kodo_limit", "kodo_limit_used"]
             .map(|it| format!("{it}{{limit=\"ipvs-table\",service=\"\"}}"));
+        story.waits("the first sample of the limits", SOON, |_| {
+            monitor.scrape("node1").find(&series[0])
+        });
         let table = || monitor.metrics("node1", series.each_ref().map(String::as_str));
         let mut flows = Flood::new(client, vip(FLOWS), Packet::Udp);
         while let [limit, used] = table()
