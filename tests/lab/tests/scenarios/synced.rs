@@ -19,7 +19,8 @@ fn files_follow_their_group() {
     story.power_back(&active);
     kept.extend(story.writes(&other, 1..20));
     story.moves(GROUP, &other, &active, SOON);
-    assert_eq!(story.records(&active), kept);
+    // Before the client reads them by HTTP.
     assert!(!story.is_on_the_wire(story.began(), "16\n17\n18\n"), "a file in clear text");
+    assert_eq!(story.records(&active), kept);
     story.end();
 }
