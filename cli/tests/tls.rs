@@ -56,11 +56,9 @@ impl Site {
         )));
         let (code, text) = self.run(
             "env",
-            &format!(
-                "LD_PRELOAD=/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1 FAKETIME=-100d \
+            "LD_PRELOAD=/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1 FAKETIME=-100d \
              openssl x509 -req -in request -copy_extensions copy -CA tls/authority.crt \
-                 -CAkey tls/authority.key -days 120 -out ending"
-            ),
+             -CAkey tls/authority.key -days 120 -out ending",
         );
         assert_eq!(code, 0, "{text}");
         self.write(
