@@ -44,7 +44,7 @@ Change the configuration, or upgrade:
   kodo diff changed.toml         show the changes, and whether they need a new image
   kodo apply changed.toml        validate, confirm, then apply to the running nodes
   kodo update kodo.img           rolling upgrade, with rollback if a node stays unhealthy
-  kodo rotate cluster.toml --out new   replace all keys, after a disk or an image was lost
+  kodo rotate cluster.toml --out new   rotate the keys of cluster, API and witness
 
 Maintain node1:
   kodo drain node1       move its groups away, and wait until it can be powered off
