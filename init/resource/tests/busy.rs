@@ -116,7 +116,7 @@ fn doubt_ends_at_the_busy_timeout_and_a_useless_kill_is_not_repeated() {
     let events = Node::running().run(3600, Behaviour::Silent(Some(FULL)));
     let kills: Vec<_> = events.iter().filter(|(_, it)| matches!(it, Event::Failed(..))).collect();
     assert_eq!(kills, [&(121, Event::Failed(WEB, FailedWhy::Busy))]);
-    assert!(events.contains(&(123, Event::Recovered(WEB))), "{events:?}");
+    assert!(events.contains(&(124, Event::Recovered(WEB))), "{events:?}");
 }
 
 #[test]
@@ -128,5 +128,16 @@ fn service_that_cannot_be_examined_is_killed_at_the_busy_timeout() {
 #[test]
 fn service_that_is_filled_before_its_first_probe_has_started() {
     let events = Node::starting().run(20, Behaviour::Silent(Some(SERVING)));
-    assert_eq!(events, [(1, Event::Started(WEB)), (1, Event::Busy(WEB, Some(SERVING)))]);
+    assert_eq!(events, [(2, Event::Started(WEB)), (2, Event::Busy(WEB, Some(SERVING)))]);
+}
+
+#[test]
+fn slow_start_is_not_reported_as_overload() {
+    for finding in [Finding::Serving { connections: 1 }, Finding::Starved] {
+        let mut node = Node::starting();
+        assert_eq!(node.run(2, Behaviour::Silent(Some(finding))), []);
+        assert_eq!(node.run(1, Behaviour::Answers(Probed::Good)), [(0, Event::Started(WEB))]);
+        node.supervisor.handle_examined(node.now, WEB, finding);
+        assert_eq!(node.run(30, Behaviour::Answers(Probed::Good)), [], "nor is a late finding");
+    }
 }

@@ -55,13 +55,16 @@ pub(crate) struct Prober {
     examine: Option<Symptom>,
     /// Why it counts as busy, and when that was last found.
     busy: Option<(Finding, Now)>,
+    /// The last examination was due during the start, when a slow answer is normal.
+    slow_start: bool,
 }
 
 impl Prober {
     /// The service has been started: the first probe is due at once.
     pub(crate) fn new(config: ProbeConfig, now: Now) -> Prober {
         let next = Next::Due { since: now };
-        Prober { config, next, good: 0, bad: 0, doubt_since: None, examine: None, busy: None }
+        let (doubt_since, examine, busy) = (None, None, None);
+        Prober { config, next, good: 0, bad: 0, doubt_since, examine, busy, slow_start: false }
     }
 
     /// Changes the schedule from the next probe on. Counts are kept.
@@ -102,15 +105,18 @@ impl Prober {
         if finding.is_failure() {
             return if self.bad >= self.config.fall { Verdict::Ill } else { Verdict::Open };
         }
+        if self.slow_start && self.good > 0 {
+            return Verdict::Open;
+        }
+        let has_clients = |it| matches!(it, Finding::Serving { .. } | Finding::Full { .. });
+        let had_clients = self.busy().is_some_and(has_clients);
         (self.bad, self.busy) = (0, Some((finding, now)));
         if finding.is_certain() {
             self.doubt_since = None;
         }
-        // Clients that return after a restart can fill it before its first probe.
-        match finding {
-            Finding::Serving { .. } | Finding::Full { .. } => Verdict::Well,
-            _ => Verdict::Open,
-        }
+        // Clients that return after a restart can fill it before its first probe. One finding does
+        // not show that: its only client may be the probe, which got its answer late.
+        if had_clients && has_clients(finding) { Verdict::Well } else { Verdict::Open }
     }
 
     /// Handles timeouts and starts the next probe.
@@ -147,7 +153,7 @@ impl Prober {
         self.next = if next <= now { Next::Due { since: now } } else { Next::At(next) };
         if result == Probed::Good {
             (self.good, self.bad, self.doubt_since) = (self.good.saturating_add(1), 0, None);
-            self.busy.take_if(|(_, at)| now >= at.saturating_add(limits::CALM));
+            self.busy.take_if(|(_, at)| starting || now >= at.saturating_add(limits::CALM));
             return if self.good >= self.config.rise { Verdict::Well } else { Verdict::Open };
         }
         (self.good, self.bad) = (0, self.bad.saturating_add(1));
@@ -155,7 +161,7 @@ impl Prober {
             // Many servers answer so until they are ready.
             Probed::Unclear(Symptom::Unavailable) if starting => Verdict::Open,
             Probed::Unclear(symptom) if !self.config.busy_timeout.is_zero() => {
-                self.examine = Some(symptom);
+                (self.examine, self.slow_start) = (Some(symptom), starting);
                 let since = *self.doubt_since.get_or_insert(now);
                 match now >= since.saturating_add(self.config.busy_timeout) {
                     true => Verdict::Overdue,
