@@ -6,7 +6,7 @@ mod verdict;
 
 use core::fmt::{Result, Write};
 
-use crate::config::{Config, SplitBrain};
+use crate::config::Config;
 use crate::placement::Reasons;
 use crate::surface::{
     Cause, Command, DiskTrouble, Event, Evidence, Fatal, Gone, Health, PathState, Reason, Reject,
@@ -605,14 +605,6 @@ impl<W: Write> Text<'_, W> {
 
     fn ping(&mut self, age: Option<Now>) -> Result {
         match age {
-            Some(age) if self.config.split_brain == SplitBrain::WITNESS => {
-                self.put("; the witness voted for a request sent ")?;
-                self.ms(age)?;
-                self.put(" ago")
-            }
-            None if self.config.split_brain == SplitBrain::WITNESS => {
-                self.put("; the witness has not voted for this node")
-            }
             Some(age) => {
                 self.put("; ping answered ")?;
                 self.ms(age)?;
