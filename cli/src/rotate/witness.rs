@@ -93,7 +93,10 @@ pub(super) fn await_votes(nodes: &Nodes) -> Result<(), Error> {
     let votes = |status: Option<Status>| match status.and_then(|it| it.witness) {
         Some(witness)
             if witness.reachable
-                && !matches!(witness.word, WitnessWord::HoldingOff | WitnessWord::None) =>
+                && matches!(
+                    witness.word,
+                    WitnessWord::Idle | WitnessWord::Granted | WitnessWord::Taken
+                ) =>
         {
             Ok(())
         }
