@@ -7,7 +7,7 @@ mod embed;
 
 use std::path::{Path, PathBuf};
 
-use kodo_program::{Effort, NODE, NODE_PROGRAM, NOTIFY, Program, compile, compiled};
+use kodo_program::{Effort, NODE, NODE_PROGRAM, Program, compile, compiled};
 
 fn main() {
     let variable = |name| PathBuf::from(std::env::var_os(name).expect("cargo sets it"));
@@ -19,22 +19,22 @@ fn main() {
     }
     println!("cargo::rerun-if-env-changed={NODE_PROGRAM}");
     let is_release = variable("PROFILE") == Path::new("release");
-    let [node, notify] = match std::env::var_os(NODE_PROGRAM) {
-        Some(path) if !path.is_empty() => given(Path::new(&path)),
-        None if is_release => [NODE, NOTIFY].map(|it| build(workspace, &it, &out.join("target"))),
-        _ => Default::default(),
-    };
-    std::fs::write(out.join("node"), node).expect("room for it");
-    std::fs::write(out.join("notify"), notify).expect("room for it");
+    for program in NODE {
+        let bytes = match std::env::var_os(NODE_PROGRAM) {
+            Some(init) if !init.is_empty() => {
+                given(&Path::new(&init).with_file_name(program.file_name()))
+            }
+            None if is_release => build(workspace, &program, &out.join("target")),
+            _ => Vec::new(),
+        };
+        std::fs::write(out.join(program.file_name()), bytes).expect("room for it");
+    }
 }
 
-/// The programs that are compiled already. Without the second, only some images can be built.
-fn given(node: &Path) -> [Vec<u8>; 2] {
-    let notify = node.with_file_name(NOTIFY.file_name());
-    for path in [node, &notify] {
-        println!("cargo::rerun-if-changed={}", path.display());
-    }
-    [std::fs::read(node).expect("the node's program"), std::fs::read(notify).unwrap_or_default()]
+/// A program that is compiled already. Without it, images that need it cannot be built.
+fn given(path: &Path) -> Vec<u8> {
+    println!("cargo::rerun-if-changed={}", path.display());
+    std::fs::read(path).unwrap_or_default()
 }
 
 fn build(workspace: &Path, program: &Program, target: &Path) -> Vec<u8> {

@@ -2,7 +2,7 @@
 //! heartbeats, so each side would take the other for dead.
 
 use kodo_api::Status;
-use kodo_config::update::slot::FEW_GROUPS;
+use kodo_sealed::slot::FEW_GROUPS;
 
 const OLD: &str = "0.1.";
 

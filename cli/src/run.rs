@@ -147,15 +147,18 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
 
 /// The resources that `kodo` provides to build images and run labs.
 fn tools(no_install: bool) -> Tools {
-    const NODE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/node"));
-    const NOTIFY: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/notify"));
+    const NODE: [&[u8]; 3] = [
+        include_bytes!(concat!(env!("OUT_DIR"), "/init")),
+        include_bytes!(concat!(env!("OUT_DIR"), "/worker")),
+        include_bytes!(concat!(env!("OUT_DIR"), "/notify")),
+    ];
     let programs = match NODE {
         // This build belongs to a checkout: see build.rs.
-        [] => {
+        [[], ..] => {
             let own = Path::new(env!("CARGO_MANIFEST_DIR"));
             Programs::checkout(own.parent().unwrap_or(own).to_owned())
         }
-        program => Programs::Carried(program.into(), NOTIFY.into()),
+        all => Programs::Carried(all),
     };
     Tools { host: Host::new(!no_install), programs, lab: ".lab".into() }
 }

@@ -211,7 +211,7 @@ pub(crate) fn row(title: &str, volume: &Volume) -> Vec<String> {
         _ if volume.diverged => "DIVERGED",
         CopyState::InSync if volume.kind == VolumeKind::Shared => "shared",
         CopyState::InSync => "in sync",
-        CopyState::Alone => "THE ONLY CURRENT COPY",
+        CopyState::Alone => "ONLY UP-TO-DATE REPLICA",
         CopyState::Unsure => "MAY BE OLD",
         CopyState::Unusable => "NOT USABLE",
         CopyState::Unknown => "UNKNOWN",

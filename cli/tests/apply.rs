@@ -3,8 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
@@ -12,9 +10,10 @@ use std::thread;
 
 use kodo_api::{FileRead, KeyStep};
 use kodo_config::files::{Digests, Listing};
-use kodo_config::update::manifest::{AnyUpdate, Manifest};
-use kodo_config::update::transfer::{self, Message, Range, Trial};
 use kodo_config::{Bundle, Cluster, Update, secrets};
+use kodo_sealed::manifest::{AnyUpdate, Manifest};
+use kodo_sealed::transfer::{self, Message, Range, Trial};
+use kodo_tests_mock::{self as mock, Request, Response};
 
 /// A node that compares, stages and activates files like a real one, and does nothing else.
 #[derive(Clone)]
@@ -90,8 +89,6 @@ fn cluster(text: &str) -> Cluster {
 
 impl Node {
     fn new(name: &'static str) -> Node {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
-        let address = listener.local_addr().unwrap().to_string();
         let state = Arc::new(Mutex::new(State {
             name,
             running: cluster(&example()),
@@ -101,14 +98,8 @@ impl Node {
             asked: Vec::new(),
             files: None,
         }));
-        let node = Node { address, state };
-        let served = node.clone();
-        thread::spawn(move || {
-            for stream in listener.incoming() {
-                serve(stream.unwrap(), &mut served.state.lock().unwrap());
-            }
-        });
-        node
+        let served = Arc::clone(&state);
+        Node { address: mock::node(move |it| Some(serve(it, &mut served.lock().unwrap()))), state }
     }
 
     fn asked(&self) -> Vec<String> {
@@ -120,28 +111,8 @@ impl Node {
     }
 }
 
-fn serve(mut stream: TcpStream, state: &mut State) {
-    let mut request = Vec::new();
-    let mut chunk = [0; 4096];
-    let (path, token, body) = loop {
-        let read = stream.read(&mut chunk).unwrap();
-        request.extend_from_slice(&chunk[..read]);
-        let end = request.windows(4).position(|bytes| bytes == b"\r\n\r\n");
-        let Some(end) = end else { continue };
-        let head = String::from_utf8_lossy(&request[..end]).to_lowercase();
-        let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-        let length = length.map_or(0, |length| length.parse::<usize>().unwrap());
-        if request.len() >= end + 4 + length {
-            if head.starts_with("options ") {
-                return stream.write_all(b"HTTP/1.1 405 X\r\nContent-Length: 0\r\n\r\n").unwrap();
-            }
-            let path = head.split(' ').nth(1).unwrap().to_owned();
-            let mut lines = head.lines();
-            let token = lines.find_map(|line| line.strip_prefix("authorization: bearer "));
-            let token = secrets::sha256(token.unwrap_or_default());
-            break (path, token, request[end + 4..].to_vec());
-        }
-    };
+fn serve(request: Request, state: &mut State) -> Response {
+    let (token, Request { path, body, .. }) = (secrets::sha256(request.token()), request);
     state.asked.push(path.clone());
     let admin = state.running.admin.as_ref().unwrap();
     let known = admin.tokens.iter().any(|known| known.sha256 == token);
@@ -159,8 +130,7 @@ fn serve(mut stream: TcpStream, state: &mut State) {
         }
         "/v1/files" => {
             let answer = state.files.as_mut().unwrap().answer(body, &mut state.asked);
-            let head = format!("HTTP/1.1 200 X\r\nContent-Length: {}\r\n\r\n", answer.len());
-            return stream.write_all(&[head.as_bytes(), &answer].concat()).unwrap();
+            return Response::new(200, answer);
         }
         "/v1/file/adopt" => {
             // Real nodes agree with each other; this one switches alone.
@@ -169,11 +139,7 @@ fn serve(mut stream: TcpStream, state: &mut State) {
         }
         other => panic!("{other}"),
     };
-    let length = answer.len();
-    let _ = write!(
-        stream,
-        "HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{answer}"
-    );
+    Response::new(status, answer)
 }
 
 fn told(state: &mut State) -> String {
@@ -241,7 +207,8 @@ fn file(state: &mut State, sealed: &[u8], stage: bool) -> (u16, String) {
                 serves.insert(service.clone(), Listing::of(files).digest);
             }
         }
-        let new = update.bundle.cluster("new").map_err(|_| "it is wrong".to_owned())?;
+        let new =
+            Cluster::of_bundle(&update.bundle, "new").map_err(|_| "it is wrong".to_owned())?;
         let changes = new.changes(old);
         new.unfit(old, &changes)?;
         Ok((new, changes))

@@ -2,12 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 use std::sync::mpsc;
-use std::thread;
 use std::time::Duration;
+
+use kodo_tests_mock::{self as mock, Request, Response};
 
 const TOKEN: &str = "kodo-test-token";
 
@@ -19,16 +19,11 @@ struct Node {
 
 impl Node {
     fn new(answers: &[(u16, &str)]) -> Node {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let answers: Vec<(u16, String)> =
-            answers.iter().map(|(status, body)| (*status, (*body).to_owned())).collect();
-        let (asks, asked) = mpsc::channel();
-        thread::spawn(move || {
-            for (status, body) in answers {
-                let mut all = listener.incoming().map(|it| answer(it.unwrap(), status, &body));
-                let _ = asks.send(all.find(|request| !request.starts_with("OPTIONS ")).unwrap());
-            }
+        let answers =
+            Vec::from_iter(answers.iter().map(|(status, body)| Response::new(*status, *body)));
+        let (mut answers, (asks, asked)) = (answers.into_iter(), mpsc::channel());
+        let address = mock::node(move |Request { head, body, .. }| {
+            answers.next().inspect(|_| drop(asks.send(head + str::from_utf8(&body).unwrap())))
         });
         Node { address, asked }
     }
@@ -40,32 +35,6 @@ impl Node {
         assert!(head.to_lowercase().contains(&format!("authorization: bearer {TOKEN}")), "{head}");
         (head.lines().next().unwrap().to_owned(), body.to_owned())
     }
-}
-
-/// Reads one request and answers it. Returns the request.
-fn answer(mut stream: TcpStream, status: u16, body: &str) -> String {
-    let mut request = Vec::new();
-    let mut chunk = [0; 1024];
-    loop {
-        let text = String::from_utf8_lossy(&request).to_lowercase();
-        if let Some((head, body)) = text.split_once("\r\n\r\n") {
-            let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-            if body.len() >= length.map_or(0, |length| length.parse().unwrap()) {
-                break;
-            }
-        }
-        let read = stream.read(&mut chunk).unwrap();
-        request.extend_from_slice(&chunk[..read]);
-    }
-    // The client's question whether the node requires TLS.
-    let (status, body) = if request.starts_with(b"OPTIONS ") { (405, "") } else { (status, body) };
-    let length = body.len();
-    write!(
-        stream,
-        "HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}"
-    )
-    .unwrap();
-    String::from_utf8(request).unwrap()
 }
 
 /// Runs `kodo` with a clean environment.
@@ -326,13 +295,7 @@ fn an_unknown_token_is_not_a_refusal() {
 fn a_command_is_never_sent_twice() {
     // The order reached the first node, which closed the connection. Whether it was carried out is
     // unknown.
-    let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
-    let first = listener.local_addr().unwrap().to_string();
-    thread::spawn(move || {
-        answer(listener.accept().unwrap().0, 405, "");
-        let (mut stream, _) = listener.accept().unwrap();
-        let _ = stream.read(&mut [0; 1024]);
-    });
+    let first = mock::node(|_| None);
     let second = Node::new(&[(200, DONE)]);
     let output = kodo(&format!("{first},{}", second.address), &["standby", "node2"]);
     assert_eq!(code(&output), 2);

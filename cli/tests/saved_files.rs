@@ -3,10 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
+
+use kodo_tests_mock::{self as mock};
 
 const KEY: &str = "0f1e2d3c4b5a69788796a5b4c3d2e1f0123456789abcdef0fedcba9876543210";
 const FENCE: &str = "[[node.fence]]\nkind = \"ipmi\"\naddress = \"192.168.0.201\"\nuser = \"power\"\n\
@@ -74,25 +74,12 @@ fn a_token_file_sends_only_its_token() {
     let home = tempfile::tempdir().unwrap();
     for bytes in encodings("sesame\n") {
         fs::write(home.path().join("token"), bytes).unwrap();
-        let node = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = node.local_addr().unwrap().to_string();
-        let request = std::thread::spawn(move || {
-            let head = |stream: &std::net::TcpStream| {
-                let lines = BufReader::new(stream).lines().map(Result::unwrap);
-                lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>()
-            };
-            // The first request asks, without a token, whether the node requires TLS.
-            let mut first = node.accept().unwrap().0;
-            head(&first);
-            std::io::Write::write_all(&mut first, b"HTTP/1.1 405 X\r\nContent-Length: 0\r\n\r\n")
-                .unwrap();
-            head(&node.accept().unwrap().0)
-        });
+        let (asks, asked) = std::sync::mpsc::channel();
+        let address = mock::node(move |request| asks.send(request).ok().and(None));
         let mut command =
             kodo(home.path(), &["--node", &address, "--token-file", "token", "status"]);
         // The node closes the connection without an answer.
         assert_eq!(command.stderr(Stdio::null()).status().unwrap().code(), Some(2));
-        let request = request.join().unwrap();
-        assert!(request.iter().any(|line| line.ends_with("Bearer sesame")), "{request:?}");
+        assert_eq!(asked.recv().unwrap().token(), "sesame");
     }
 }

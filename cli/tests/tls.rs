@@ -4,9 +4,9 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
+use kodo_tests_mock::{self as mock, Response};
 use tempfile::TempDir;
 
 struct Site(TempDir);
@@ -233,17 +233,12 @@ fn the_client_trusts_only_its_authority() {
 
 #[test]
 fn a_forgotten_authority_does_not_expose_the_token() {
-    let (site, listener) = (Site::new(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let address = listener.local_addr().unwrap();
-    let node = std::thread::spawn(move || {
-        let mut stream = listener.accept().unwrap().0;
-        let lines = BufReader::new(&stream).lines().map(Result::unwrap);
-        let head: String = lines.take_while(|line| !line.is_empty()).collect();
-        let body = r#"{"error": "this node requires TLS", "hint": "--ca"}"#;
-        write!(stream, "HTTP/1.1 403 X\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
-        head
+    let (site, (asks, asked)) = (Site::new(), std::sync::mpsc::channel());
+    let address = mock::serve(move |request| {
+        asks.send(request.head).unwrap();
+        Some(Response::new(403, r#"{"error": "this node requires TLS", "hint": "--ca"}"#))
     });
     let (_, text) = site.kodo(&format!("standby node1 --node {address}"));
     assert!(text.contains("requires TLS"), "{text}");
-    assert!(!node.join().unwrap().contains("the-token"));
+    assert!(!asked.try_iter().any(|head| head.contains("the-token")));
 }

@@ -2,14 +2,14 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::Write;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use kodo_config::update::member_token;
-use kodo_config::update::slot::{Label, PAGE, PLACE, Uploads, open, signer};
 use kodo_engine::Key;
+use kodo_sealed::member_token;
+use kodo_sealed::slot::{Label, PAGE, PLACE, Uploads, open, signer};
+use kodo_tests_mock::{self as mock, Response};
 use serde_json::{Value, json};
 
 const NEW: &str = "00000000000000bb";
@@ -119,33 +119,14 @@ impl Node {
     }
 }
 
-fn serve(stream: &TcpStream, node: &Mutex<Node>) {
-    let mut reader = BufReader::new(stream);
-    let lines = (&mut reader).lines().map(Result::unwrap);
-    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-    let header = |name: &str| {
-        let line = head.iter().find(|line| line.to_lowercase().starts_with(name))?;
-        line.rsplit(' ').next()
-    };
-    let mut body = vec![0; header("content-length").map_or(0, |it| it.parse().unwrap())];
-    reader.read_exact(&mut body).unwrap();
-    if head[0].starts_with("OPTIONS ") {
-        return reader.get_mut().write_all(b"HTTP/1.1 405 X\r\nContent-Length: 0\r\n\r\n").unwrap();
-    }
-    let (path, token) = (head[0].split(' ').nth(1).unwrap(), header("authorization").unwrap());
-    let (status, body) = node.lock().unwrap().answer(path, token, body);
-    let body = body.to_string();
-    let answer = format!("HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-    reader.get_mut().write_all(answer.as_bytes()).unwrap();
-}
-
 /// Runs the command. Returns its exit status, its output, and the node afterwards.
 fn update(guarded: bool, slot: &[u8], options: &[&str]) -> (i32, String, Node) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
     let node = Arc::new(Mutex::new(Node { guarded, ..Node::default() }));
     let served = Arc::clone(&node);
-    std::thread::spawn(move || listener.incoming().for_each(|it| serve(&it.unwrap(), &served)));
+    let address = mock::node(move |it| {
+        let (status, body) = served.lock().unwrap().answer(&it.path, it.token(), it.body.clone());
+        Some(Response::new(status, body.to_string()))
+    });
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(&[&vec![0; usize::try_from(PLACE).unwrap()], slot].concat()).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_kodo"));

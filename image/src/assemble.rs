@@ -4,6 +4,14 @@
 //! in packed form, by its content, so a rebuild does not pack it again. The others may hold
 //! secrets.
 
+use std::path::{Path, PathBuf};
+
+use kodo_config::start::{BOOT, DIRECTORY};
+use kodo_program::{Effort, INIT, NOTIFY, WORKER};
+use kodo_settings::image;
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+
 use crate::apt::{Lock, Repository};
 use crate::archive::Tree;
 use crate::artefact::{self, Boot, BootForm, BootNode, name};
@@ -21,11 +29,6 @@ use crate::program::Programs;
 use crate::progress::Progress;
 use crate::report::Line;
 use crate::{firmware, microcode, root, sbom, volumes};
-use kodo_config::start::{BOOT, DIRECTORY};
-use kodo_program::Effort;
-use serde::Serialize;
-use sha2::{Digest, Sha256};
-use std::path::{Path, PathBuf};
 
 /// Compression level. Modules are packed once per kernel version, so they get the highest,
 /// except in a quick build. The node's part is packed at every build.
@@ -33,9 +36,6 @@ const MODULES_LEVEL: i32 = 19;
 const NODE_LEVEL: i32 = 12;
 /// Size limit of the image without kernel modules, in bytes.
 const NODE_BUDGET: u64 = 8_000_000;
-
-/// Where PID 1 finds the program for SNMP, syslog and alerts.
-const NOTIFY_PATH: &str = "lib/notify";
 
 const UNPACKED: &str = "  unpacked, in the node's RAM";
 
@@ -149,13 +149,13 @@ fn assemble(
         roots.push(root::build(wanted, repository, progress)?);
     }
     let tools = volumes::tools(&request.plan.volumes, repository, progress)?;
-    let program = request.programs.node(progress)?.into_owned();
-    let program_size = program.len() as u64;
-    let mut node = node_tree(&request.plan, &roots, program);
-    let notify = request.plan.notifies.then(|| request.programs.notify(progress)).transpose()?;
-    let notify_size = notify.as_ref().map(|program| program.len() as u64);
-    if let Some(program) = notify {
-        node.file(NOTIFY_PATH, 0o755, program.into_owned(), "notify");
+    let mut node = node_tree(&request.plan, &roots);
+    let notify = request.plan.notifies.then_some((image::NOTIFY, NOTIFY));
+    let mut program_sizes = Vec::new();
+    for (path, program) in [("/init", INIT), (image::WORKER, WORKER)].into_iter().chain(notify) {
+        let bytes = request.programs.node(&program, progress)?;
+        program_sizes.push(Line::new(&format!("  of that, {path}"), bytes.len() as u64));
+        node.file(path.trim_start_matches('/'), 0o755, bytes, program.file_name());
     }
     let services: Vec<Tree> = roots.iter().map(service_tree).collect();
     let boot = match request.plan.starts_others {
@@ -233,9 +233,8 @@ fn assemble(
             ..Line::new("everything else, packed", bytes(&packed[1]))
         },
         Line::new(UNPACKED, node.size()),
-        Line::new("  of that, the program", program_size),
     ];
-    report.extend(notify_size.map(|size| Line::new("  and that for SNMP and alerts", size)));
+    report.extend(program_sizes);
     for ((root, tree), packed) in roots.iter().zip(&services).zip(&packed[2..]) {
         let what = format!("service {}, packed", root.name);
         report.push(Line::new(&what, bytes(packed)));
@@ -335,8 +334,8 @@ fn modules_tree(
     Ok((tree, lacks))
 }
 
-/// The archive that depends on cluster and program.
-fn node_tree(plan: &Plan, roots: &[root::Built], program: Vec<u8>) -> Tree {
+/// The archive that depends on the cluster, before its programs are added.
+fn node_tree(plan: &Plan, roots: &[root::Built]) -> Tree {
     let mut tree = Tree::default();
     for mount_point in ["dev", "etc", "proc", "run", "srv", "sys"] {
         tree.directory(mount_point, 0o755);
@@ -345,7 +344,9 @@ fn node_tree(plan: &Plan, roots: &[root::Built], program: Vec<u8>) -> Tree {
     tree.directory("tmp", 0o1777);
     // The kernel opens it for PID 1 before devtmpfs can be mounted.
     tree.char_device("dev/console", 0o600, 5, 1);
-    tree.file("init", 0o755, program, "init");
+    if plan.enrolled {
+        tree.file(image::ENROLLED.trim_start_matches('/'), 0o600, Vec::new(), "the cluster file");
+    }
     for file in &plan.files {
         if !plan.enrolled || !KEYS.contains(&file.path.as_str()) {
             tree.file(&file.path, file.mode, file.content.clone(), &file.origin);

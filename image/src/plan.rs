@@ -19,21 +19,23 @@
 //! /lib/volume/...          the programs for volumes, if there are any
 //! ```
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use kodo_config::cluster::{Cluster, End, Firmware, PathKind, ServiceKind, Volume};
+use kodo_config::files::{DIRECTORY, Listing};
+use kodo_config::image::{Console, Image};
+use kodo_config::published::Exposed;
+use kodo_config::start::{COMMON_FILTER, FILTERS};
+use kodo_config::{Diagnostic, Secret, Severity, recipe, seccomp};
+use kodo_sealed::slot::{Signer, signer};
+
 use crate::artefact::{self, BootNic, BootPort, BootSerial, BootWitness};
 use crate::cache::read;
 use crate::error::{Error, Result};
 use crate::file::{File, placed};
 use crate::{ports, root};
-use kodo_config::cluster::{Cluster, End, Firmware, PathKind, ServiceKind, Volume};
-use kodo_config::files::published::Exposed;
-use kodo_config::files::{DIRECTORY, Listing};
-use kodo_config::image::{Console, Image};
-use kodo_config::start::{COMMON_FILTER, FILTERS};
-use kodo_config::update::slot::{Signer, signer};
-use kodo_config::{Diagnostic, Secret, Severity, recipe, seccomp};
-use std::cell::RefCell;
-use std::collections::BTreeSet;
-use std::path::Path;
 
 /// The cluster as the image builder needs it.
 #[derive(Clone, Debug)]
@@ -152,7 +154,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
     crate::certificates::require(&cluster)?;
     let warnings = crate::certificates::check(&cluster, cluster_file)?;
     for (path, text) in sealed.into_inner() {
-        let bytes = kodo_config::update::seal_secret(&cluster.keys[0], &text)
+        let bytes = kodo_sealed::seal_secret(&cluster.keys[0], &text)
             .map_err(|why| Error::new(format!("cannot seal {path}")).because(why))?;
         let carried = format!("etc/kodo/{}", kodo_config::secrets::carried(&path));
         files.push(File::private(&carried, bytes, &path));
@@ -177,7 +179,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
             continue;
         };
         let directory = directory.get_ref();
-        kodo_config::files::published::check(&cluster, service, &served).map_err(|exposed| {
+        kodo_config::published::check(&cluster, service, &served).map_err(|exposed| {
             Error::new(format!("{name} is refused")).because(exposed.reason()).next(Exposed::REMEDY)
         })?;
         let (path, listing) = (format!("{DIRECTORY}/{}", service.name), Listing::of(&served));

@@ -1,22 +1,23 @@
 //! The product's programs for an image or a lab: compiled from a checkout, or embedded in a
 //! released `kodo`.
 
+use std::path::{Path, PathBuf};
+
+use kodo_program::{COMMAND, Effort, NODE, NODE_PROGRAM, Program, compile, compiled};
+use serde::Deserialize;
+
 use crate::cache::read;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 use crate::watched::watched;
-use kodo_program::{COMMAND, Effort, NODE, NODE_PROGRAM, NOTIFY, Program, compile, compiled};
-use serde::Deserialize;
-use std::borrow::Cow;
-use std::path::{Path, PathBuf};
 
 /// The source of the programs.
 #[derive(Clone, Debug)]
 pub enum Programs {
     /// Compile them from the checkout at this path; the node's program with this effort.
     Checkout(PathBuf, Effort),
-    /// The node's program and that for SNMP and alerts are embedded, and this process is the command.
-    Carried(Cow<'static, [u8]>, Cow<'static, [u8]>),
+    /// The programs of [`NODE`] are embedded, and this process is the command. A missing one is empty.
+    Carried([&'static [u8]; NODE.len()]),
 }
 
 impl Programs {
@@ -26,25 +27,17 @@ impl Programs {
         Programs::Checkout(workspace, Effort::from_environment())
     }
 
-    /// The program that runs on a node.
-    pub fn node(&self, progress: &mut dyn Progress) -> Result<Cow<'static, [u8]>> {
-        Ok(match self {
-            Self::Checkout(workspace, effort) => read(&node(workspace, *effort, progress)?)?.into(),
-            Self::Carried(program, _) => program.clone(),
-        })
-    }
-
-    /// The program for SNMP, syslog and alerts.
-    pub fn notify(&self, progress: &mut dyn Progress) -> Result<Cow<'static, [u8]>> {
+    /// One of the programs that run on a node.
+    pub fn node(&self, program: &Program, progress: &mut dyn Progress) -> Result<Vec<u8>> {
         match self {
             Self::Checkout(workspace, effort) => {
-                Ok(read(&build(workspace, &NOTIFY, *effort, Path::new(""), progress)?)?.into())
+                read(&build(workspace, program, *effort, Path::new(""), progress)?)
             }
-            Self::Carried(_, program) if program.is_empty() => {
-                Err(Error::new(format!("this kodo was built without {}", NOTIFY.what))
-                    .next("use a released kodo, or remove SNMP, syslog and alerts from the file"))
-            }
-            Self::Carried(_, program) => Ok(program.clone()),
+            Self::Carried(all) => match NODE.iter().zip(all).find(|(it, _)| *it == program) {
+                Some((_, bytes)) if !bytes.is_empty() => Ok(bytes.to_vec()),
+                _ => Err(Error::new(format!("this kodo was built without {}", program.what))
+                    .next("use a released kodo")),
+            },
         }
     }
 
@@ -62,13 +55,9 @@ impl Programs {
 
 /// Compiles the command with the node's programs embedded, for hosts without a checkout.
 pub fn release(workspace: &Path, progress: &mut dyn Progress) -> Result<PathBuf> {
-    let node = node(workspace, Effort::Release, progress)?;
-    build(workspace, &NOTIFY, Effort::Release, Path::new(""), progress)?;
-    build(workspace, &COMMAND, Effort::Release, &node, progress)
-}
-
-fn node(workspace: &Path, effort: Effort, progress: &mut dyn Progress) -> Result<PathBuf> {
-    build(workspace, &NODE, effort, Path::new(""), progress)
+    let node = NODE.iter().map(|it| build(workspace, it, Effort::Release, Path::new(""), progress));
+    let node = node.collect::<Result<Vec<_>>>()?;
+    build(workspace, &COMMAND, Effort::Release, &node[0], progress)
 }
 
 /// The fields of cargo's message about a finished crate that the progress display needs.

@@ -6,7 +6,10 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
+use kodo_channel::{Incoming, Link};
 use kodo_node::limits::PACKET;
+use kodo_processes::dhcp::{News, Setup};
+use kodo_processes::net::Lease;
 use kodo_sys::clock::boottime;
 use kodo_sys::packet::PacketSocket;
 use kodo_sys::poll::{Interest, Poller, Ready};
@@ -17,8 +20,6 @@ use smoltcp::time::Instant;
 use smoltcp::wire::{DhcpOption, DhcpPacket, EthernetAddress};
 
 use crate::Outcome;
-use crate::helpers::Link;
-use crate::helpers::net::messages::Lease;
 
 /// Time between two searches for a server. A switch port passes nothing for a while at first.
 const DISCOVER: smoltcp::time::Duration = smoltcp::time::Duration::from_secs(2);
@@ -30,12 +31,7 @@ const VENDOR: DhcpOption<'static> =
     DhcpOption { kind: 60, data: b"kodo high-availability node, management port" };
 /// The option with the routers, best first (RFC 2132, 3.5).
 const ROUTERS: u8 = 3;
-
-/// The first message: the node's name, the port's hardware address, and the end of the lease that the
-/// port still has. The socket is attached.
-pub(crate) type Setup = (String, [u8; 6], Duration);
-/// A lease with its end on the boot clock, or that there is none.
-pub(crate) type News = Option<(Lease, Duration)>;
+const KEY_PID1: u64 = 1;
 
 pub(crate) fn run(mut pid1: Link) -> Outcome {
     let Some(((name, mac, old_end), Some(socket))) = pid1.receive::<Setup>()? else {
@@ -44,6 +40,8 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
     let socket = PacketSocket::from_fd(socket);
     let poller = Poller::new()?;
     poller.add(&socket, 0, Interest::Read)?;
+    poller.add(&pid1, KEY_PID1, Interest::Read)?;
+    let mut ready = Ready::new();
     let mut config = Config::new(EthernetAddress(mac).into());
     config.random_seed = kodo_sys::machine::unique()?;
     let mut port = Port(&socket);
@@ -75,7 +73,12 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
         }
         let wait = interface.poll_delay(now(), &sockets).map(Duration::from);
         let wait = wait.into_iter().chain(kept.map(|end| end.saturating_sub(boottime()))).min();
-        poller.wait(&mut Ready::new(), wait)?;
+        poller.wait(&mut ready, wait)?;
+        if ready.iter().any(|wake| wake.key == KEY_PID1)
+            && let Incoming::Closed = pid1.receive_one::<()>()?
+        {
+            return Ok(());
+        }
     }
 }
 

@@ -5,22 +5,20 @@
 //! input, so this process is unprivileged. It knows the passwords of the controllers, but no cluster
 //! key. Each order has a thread of its own, because a controller may take its whole timeout.
 
-pub(crate) mod messages;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+use kodo_channel::Link;
 use kodo_engine::NodeId;
 use kodo_fence::levels::{self, Order, Step};
 use kodo_fence::{Device, Error, Permission};
+use kodo_processes::fence::{FencedNode, FromFence, ToFence};
 use kodo_sys::seqpacket::Channel;
 
 use crate::Outcome;
-use crate::fence::messages::{FencedNode, FromFence, ToFence};
-use crate::helpers::Link;
 
 /// From one check of all controllers to the next. The first one is so long after the start, when
 /// the network is up.
@@ -81,8 +79,8 @@ fn serve(link: Link, interval: Duration) -> Outcome {
 
 /// Sends a message. If PID 1 is gone, the receiving side notices.
 fn tell(answers: &Channel, message: &FromFence) {
-    let mut buffer = [0; crate::fence::messages::FENCE_TEXT * 2];
-    if let Ok(bytes) = crate::wire::encode(message, &mut buffer) {
+    let mut buffer = [0; kodo_processes::fence::FENCE_TEXT * 2];
+    if let Ok(bytes) = kodo_channel::encode(message, &mut buffer) {
         let _ = answers.send_waiting(bytes, None);
     }
 }
@@ -147,7 +145,7 @@ fn failures(steps: &[Step<'_>]) -> impl Iterator<Item = String> {
 /// One text, which fits into a message.
 fn joined(failed: &[String]) -> String {
     let mut text = failed.join("; ");
-    text.truncate(text.floor_char_boundary(crate::fence::messages::FENCE_TEXT));
+    text.truncate(text.floor_char_boundary(kodo_processes::fence::FENCE_TEXT));
     text
 }
 

@@ -8,22 +8,22 @@
 //! process changes nothing.
 
 mod deliveries;
-pub(crate) mod messages;
 
-use std::io::{Read as _, Seek as _, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 
-use kodo_admin::relay::{Active, FILE_TEXT};
-use kodo_config::update::bundle::LARGEST;
-use kodo_config::update::manifest::AnyUpdate;
-use kodo_config::{Bundle, Change, Diagnostic, Severity, Update, update};
+use kodo_channel::memory::{content, share};
+use kodo_channel::{DATAGRAM, Link};
+use kodo_config::{Bundle, Change, Cluster, Diagnostic, Severity, Update};
 use kodo_engine::Key;
+use kodo_processes::admin::{Active, FILE_TEXT};
+use kodo_processes::reader::{FromReader, Part, Read, Source, ToReader};
+use kodo_sealed::bundle::LARGEST;
+use kodo_sealed::manifest::AnyUpdate;
 use kodo_sys::machine::random;
+use serde::{Deserialize, Serialize};
 
-use crate::helpers::Link;
-use crate::helpers::files::messages::{Delivery, Plan};
-use crate::reader::messages::{FromReader, Part, Read, Running, Source, ToReader};
-use crate::wire::{self, MESSAGE};
+use crate::helpers::files::plan::{Delivery, Plan};
+use crate::setup::Starts;
 use crate::{Outcome, setup};
 
 /// Name of the file in error messages.
@@ -32,14 +32,24 @@ const NAME: &str = "cluster file";
 const MOST: usize = 2 * LARGEST;
 
 const _: () = assert!(
-    kodo_admin::admin::limits::FILE == update::LARGEST,
+    kodo_admin::admin::limits::FILE == kodo_sealed::LARGEST,
     "what operators may send can be read"
 );
 
 /// Reads one update, answers PID 1, and ends.
-pub(crate) fn run() -> Outcome {
-    let mut link = Link::inherit("kodo-reader")?;
+pub(crate) fn run(mut link: Link) -> Outcome {
     answer(&mut link)
+}
+
+/// Data about the running cluster file that a node keeps for the reader of the next one.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Running {
+    /// The file and its secrets.
+    pub(crate) bundle: Bundle,
+    /// The node's configuration, with the ids that its services and VIPs have here.
+    pub(crate) config: kodo_node::Config,
+    /// How the image starts the services that have a root.
+    pub(crate) starts: Starts,
 }
 
 /// The node's present state.
@@ -60,7 +70,7 @@ struct Made {
 }
 
 /// Reads one update over any channel.
-pub(crate) fn answer(link: &mut Link) -> Outcome {
+pub fn answer(link: &mut Link) -> Outcome {
     let image = match link.receive() {
         Ok(Some((ToReader::Image, Some(memory)))) => running(memory)?,
         other => return Err(format!("no image's file came, but {other:?}").into()),
@@ -75,7 +85,7 @@ pub(crate) fn answer(link: &mut Link) -> Outcome {
         Ok(Some((ToReader::Update(source), Some(memory)))) => (source, memory),
         other => return Err(format!("no file came, but {other:?}").into()),
     };
-    let sealed = content(sealed, update::LARGEST)?;
+    let sealed = content(sealed, kodo_sealed::LARGEST)?;
     let made = read(&known, sealed, source).and_then(|made| {
         let running = memory(&made.keeps)?;
         parts(&known, &made, &mut |part, bytes| {
@@ -99,7 +109,7 @@ pub(crate) fn bundle(memory: OwnedFd) -> Outcome<Bundle> {
 
 /// Decodes the data that PID 1 keeps of a file.
 fn running(memory: OwnedFd) -> Outcome<Running> {
-    Ok(wire::decode(&content(memory, MOST)?)?)
+    Ok(kodo_channel::memory::decode(memory)?)
 }
 
 /// Makes the parts of an update for other processes and nodes. Sends them one after the other,
@@ -139,20 +149,20 @@ fn parts(known: &Known, made: &Made, send: &mut dyn FnMut(Part, Vec<u8>) -> Outc
 /// the image has those, a node that has just booted can.
 fn peer_key(image: &[Key], accepted: &[Key]) -> Key {
     let has_all = accepted.iter().all(|key| image.contains(key));
-    update::peer_key(if has_all { image } else { accepted })
+    kodo_sealed::peer_key(if has_all { image } else { accepted })
 }
 
 /// Reads a sealed update. The error says what is wrong with it.
 fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     let Known { node, image, running, active } = known;
-    let old = running.bundle.cluster(NAME).map_err(|items| told(&items))?;
+    let old = Cluster::of_bundle(&running.bundle, NAME).map_err(|items| told(&items))?;
     let image = &image.config.engine.keys;
     let mut update = match source {
         Source::Operator => AnyUpdate::open(sealed, &old.keys, old.file_hash())?,
         Source::Disk => AnyUpdate::kept(sealed, image, active.image)
             .map_err(|_| "it was applied to another image than this node's")?,
         Source::Peer => {
-            let keys = [peer_key(image, &old.keys), update::peer_key(&old.keys)];
+            let keys = [peer_key(image, &old.keys), kodo_sealed::peer_key(&old.keys)];
             AnyUpdate::kept(sealed, &keys, active.image).map_err(|_| {
                 "it is sealed for another image or other keys than this node's: run `kodo apply`"
             })?
@@ -165,7 +175,7 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     if let AnyUpdate::Inline(update) = &mut update {
         update.number = Some(number);
     }
-    let new = update.bundle().cluster(NAME).map_err(|items| told(&items))?;
+    let new = Cluster::of_bundle(update.bundle(), NAME).map_err(|items| told(&items))?;
     let changes = new.changes(&old);
     // No node counts on a node that boots, so all of its keys may change.
     if source == Source::Operator {
@@ -189,7 +199,9 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
         config: config.clone(),
         duties,
     };
-    if wire::encode(&FromReader::Read(Box::new(read.clone())), &mut vec![0; MESSAGE]).is_err() {
+    if kodo_channel::encode(&FromReader::Read(Box::new(read.clone())), &mut vec![0; DATAGRAM])
+        .is_err()
+    {
         return Err("it is too large for a running node: build images of it".into());
     }
     let keeps = Running { bundle: update.bundle().clone(), config, starts: running.starts.clone() };
@@ -197,7 +209,7 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
 }
 
 /// All errors of a refused file, as text.
-fn told(items: &[Diagnostic]) -> String {
+pub(crate) fn told(items: &[Diagnostic]) -> String {
     let errors = items.iter().filter(|item| item.severity == Severity::Error);
     let errors: Vec<String> = errors.map(ToString::to_string).collect();
     errors.join("\n")
@@ -221,22 +233,13 @@ fn lines(changes: &[String]) -> Vec<String> {
     lines
 }
 
-fn shortened(mut text: String) -> String {
+pub(crate) fn shortened(mut text: String) -> String {
     if text.len() > FILE_TEXT {
         let end = (0..=FILE_TEXT - 4).rev().find(|end| text.is_char_boundary(*end));
         text.truncate(end.unwrap_or(0));
         text.push_str(" ...");
     }
     text
-}
-
-/// The content of memory from another process, which may be anything, up to `most` bytes.
-pub(crate) fn content(memory: OwnedFd, most: usize) -> kodo_sys::Result<Vec<u8>> {
-    let mut file = std::fs::File::from(memory);
-    let mut bytes = Vec::new();
-    file.rewind()?;
-    file.take(most as u64).read_to_end(&mut bytes)?;
-    Ok(bytes)
 }
 
 /// Encodes the data that PID 1 keeps for the next reader.
@@ -246,13 +249,6 @@ pub(crate) fn memory(running: &Running) -> Outcome<OwnedFd> {
         return Err("the cluster file is too large to keep in memory".into());
     }
     Ok(share(&bytes)?)
-}
-
-/// Puts bytes into memory for another process.
-pub(crate) fn share(bytes: &[u8]) -> kodo_sys::Result<OwnedFd> {
-    let mut file = std::fs::File::from(kodo_sys::memory::anonymous(c"kodo-file")?);
-    file.write_all(bytes)?;
-    Ok(file.into())
 }
 
 #[cfg(test)]

@@ -4,108 +4,36 @@
 //! [`Duties`] are the part that another cluster file may change while the machine runs.
 //! `kodo-config` makes the configuration of the engine and the other deciding parts.
 
-mod admin;
-pub(crate) mod network;
+pub(crate) mod admin;
+mod network;
 mod volumes;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::time::Duration;
 
-use kodo_admin::admin::AdminConfig;
-use kodo_boot_server::BootServer;
 use kodo_config::admin::TlsMode;
-use kodo_config::cluster::{
-    self, Agent, Cluster, NicId, Node, ProbeKind, Root, Service, ServiceKind,
-};
+use kodo_config::cluster::{self, Agent, Cluster, Node, ProbeKind, Root, Service, ServiceKind};
 use kodo_config::haproxy;
-use kodo_config::start::{BOOT, COMMON_FILTER, Identity, Start};
-use kodo_config::update::slot::{Uploads, signer};
+use kodo_config::start::{COMMON_FILTER, Identity, Start};
 use kodo_node::ServiceSlots;
 use kodo_node::io::{Line, Port, ServiceId};
-use kodo_probe::{ProbeConfig, Target};
+use kodo_processes::balancer::BalancerSetup;
+use kodo_processes::dev::LineSetup;
+use kodo_processes::fence::FencedNode;
+use kodo_processes::plan::{Duties, Plan};
+use kodo_processes::probe::{ProbeConfig, Target};
+use kodo_processes::sizes::Sizes;
+use kodo_processes::svc::{RootSetup, ServiceSetup};
+use kodo_sealed::slot::{Uploads, signer};
 use kodo_web_server::role::InstanceRole;
-use serde::{Deserialize, Serialize};
 
-use crate::fence::messages::FencedNode;
 use crate::helpers::SELF;
-use crate::helpers::balancer::messages::BalancerSetup;
-use crate::helpers::dev::messages::LineSetup;
-use crate::helpers::net::messages::{PortSetup, Prefixed};
-use crate::helpers::svc::messages::{RootSetup, ServiceSetup};
-use crate::helpers::volume::messages::{HeartbeatSetup, Secrets, VolumeSetup};
-use crate::sizes::Sizes;
 use crate::start;
 
 /// The state partition of every `kodo.img`.
 const STATE_PARTITION: &str = "kodo-state";
 /// User id of the first service. The children's ids are lower.
 const FIRST_SERVICE_ID: u32 = 200;
-
-#[derive(Clone, Debug)]
-pub(crate) struct Plan {
-    pub(crate) node: String,
-    /// NICs and bonds, with their ports.
-    pub(crate) wires: Vec<network::WirePlan>,
-    /// The first crossover.
-    pub(crate) crossover: Option<Port>,
-    /// Serial lines, by [`Line`].
-    pub(crate) lines: Vec<LineSetup>,
-    /// The partition that keeps operators' orders, if any.
-    pub(crate) state_partition: Option<String>,
-    /// The cluster file does not name that partition, so it may be missing.
-    pub(crate) state_is_optional: bool,
-    /// Volumes, by [`VolumeId`](kodo_node::io::VolumeId). `None` for one that is never used here.
-    pub(crate) volumes: Vec<Option<VolumeSetup>>,
-    pub(crate) heartbeat: Option<HeartbeatSetup>,
-    /// Time after boot at which this node takes part, if it can.
-    pub(crate) settled: Duration,
-    /// The part that depends on the active cluster file.
-    pub(crate) duties: Duties,
-}
-
-/// The part of the setup that changes with the cluster file while the machine runs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Duties {
-    /// The addresses of each VIP, by `VipIndex`.
-    pub(crate) vips: Vec<Vec<Prefixed>>,
-    /// Services by `ServiceId`. `None` for one that the file no longer has.
-    pub(crate) services: Vec<Option<ServiceSetup>>,
-    /// Setup of the admin child. `None` if the file has no API.
-    pub(crate) admin: Option<AdminConfig>,
-    /// Setup of the notify process. `None` without SNMP, syslog and alerts.
-    pub(crate) notify: Option<kodo_config::monitoring::Setup>,
-    /// The NTP servers.
-    pub(crate) ntp: Vec<String>,
-    pub(crate) probe: ProbeConfig,
-    /// Signers whose images this node accepts.
-    pub(crate) uploads: Uploads,
-    /// Setup of the boot child. `None` if the file has no `boot_range`.
-    pub(crate) boot: Option<BootServer>,
-    /// Controllers of the other nodes, by `NodeId`.
-    pub(crate) fences: Vec<FencedNode>,
-    pub(crate) balancers: BalancerSetup,
-    /// The secrets of the volume helper.
-    pub(crate) secrets: Secrets,
-}
-
-impl Duties {
-    /// Whether another node has a controller.
-    pub(crate) fn can_fence(&self) -> bool {
-        self.fences.iter().any(|node| !node.devices.is_empty())
-    }
-
-    pub(crate) fn service(&self, id: ServiceId) -> Option<&ServiceSetup> {
-        self.services.get(usize::from(id.0))?.as_ref()
-    }
-}
-
-impl Plan {
-    /// All network ports.
-    pub(crate) fn ports(&self) -> impl Iterator<Item = &PortSetup> {
-        self.wires.iter().flat_map(|wire| &wire.setup.ports)
-    }
-}
 
 /// A position as an id, which is one byte. The file's limits are far below 256.
 fn id(position: usize) -> u8 {
@@ -185,8 +113,7 @@ pub(crate) fn duties(
         vips: network::vips(cluster, node, config),
         services: setups.collect::<Result<_, _>>()?,
         admin: admin::admin(cluster, position),
-        notify: admin::notify(cluster, node),
-        ntp: cluster.ntp.clone(),
+        settings: crate::settings(cluster, node).map_err(|error| error.to_string())?,
         probe: ProbeConfig { services: services.map(|known| known.map(target)).collect() },
         uploads: Uploads {
             signers: cluster.keys.iter().map(signer).collect(),
@@ -194,7 +121,6 @@ pub(crate) fn duties(
             id: String::new(),
             plain: cluster.admin.as_ref().is_some_and(|it| it.tls.mode != TlsMode::Required),
         },
-        boot: boot(cluster, node),
         fences: fences(cluster, node),
         balancers: balancers(cluster, node),
         secrets: volumes::secrets(cluster),
@@ -261,7 +187,7 @@ fn builtin(cluster: &Cluster, service: &Service, common: ServiceSetup) -> Servic
     let reads = service.files.as_ref();
     let reads = reads.map(|_| format!("/srv/{}", service.name));
     let mut arguments = vec![
-        "init".to_owned(),
+        "worker".to_owned(),
         "web".to_owned(),
         format!("port={}", service.port),
         format!("node={}", common.node),
@@ -345,42 +271,6 @@ fn runner(cluster: &Cluster, service: &Service, agent: &Agent) -> Vec<String> {
     arguments
 }
 
-/// The setup for booting other machines. A machine gets the same address from every node.
-fn boot(cluster: &Cluster, node: &Node) -> Option<BootServer> {
-    let range = cluster.boot_range?;
-    let lan = |node| Cluster::ports(node, cluster::NicRole::Lan).map(|(_, nic)| nic);
-    let own = lan(node).flat_map(|nic| &nic.addresses);
-    let (address, length) =
-        own.filter(|cidr| cidr.contains(range.first.into())).find_map(|cidr| {
-            match cidr.address {
-                IpAddr::V4(address) => Some((address, cidr.prefix)),
-                IpAddr::V6(_) => None,
-            }
-        })?;
-    let known = cluster.nodes.iter().flat_map(|node| {
-        lan(node).flat_map(cluster::Nic::nics).filter_map(|id| match id {
-            NicId::Mac(mac) => Some((mac.to_string().to_lowercase(), node.name.clone())),
-            _ => None,
-        })
-    });
-    let mut known: Vec<(String, String)> = known.collect();
-    let mut seen = std::collections::BTreeSet::new();
-    known.retain(|(mac, _)| seen.insert(mac.clone()));
-    Some(BootServer {
-        directory: BOOT.into(),
-        address,
-        length,
-        range: Some((range.first, range.last)),
-        first: known.iter().map(|(mac, _)| mac.clone()).collect(),
-        port: None,
-        names: known.into_iter().collect(),
-        anonymous: cluster.nodes_without_lan_mac().map(|node| node.name.clone()).collect(),
-        any_machine: false,
-        networks: Vec::new(),
-        enrolled: cluster.enrolled,
-    })
-}
-
 /// The controllers through which this node switches the others off.
 fn fences(cluster: &Cluster, node: &Node) -> Vec<FencedNode> {
     let fenced = cluster.nodes.iter().map(|other| FencedNode {
@@ -419,7 +309,7 @@ fn target(service: &Service) -> Target {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::helpers::volume::messages::StoreSetup;
+    use kodo_processes::volume::StoreSetup;
 
     fn planned(starts: &Starts) -> Result<Plan, String> {
         let text = include_str!("../../image/examples/services.toml");

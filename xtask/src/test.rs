@@ -3,17 +3,19 @@
 
 mod python;
 
-use crate::binaries::{Binary, Show};
-use crate::tally::Tally;
-use crate::{Result, binaries, prepare, workspace};
+use std::cell::OnceCell;
+use std::process::Command;
+use std::time::Instant;
+
 use clap::builder::PossibleValuesParser;
 use kodo_host_tools::{Need, Tools};
 use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
 use kodo_program::cargo;
-use std::cell::OnceCell;
-use std::process::Command;
-use std::time::Instant;
+
+use crate::binaries::{Binary, Show};
+use crate::tally::Tally;
+use crate::{Result, binaries, prepare, workspace};
 
 /// Run the tests
 ///
@@ -181,7 +183,7 @@ fn compile_ahead() {
     // On Linux this concerns only the thread and its children.
     let _ = rustix::process::nice(10);
     let programs = Programs::checkout(workspace());
-    let _ = programs.node(&mut Silent).and_then(|_| programs.notify(&mut Silent));
+    let _ = kodo_program::NODE.iter().try_for_each(|it| programs.node(it, &mut Silent).map(drop));
 }
 
 impl Part {

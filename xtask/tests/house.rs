@@ -11,15 +11,49 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("kodo-resource", &[]),
     ("kodo-netstack", &[]),
     ("kodo-node", &["kodo-engine", "kodo-resource", "kodo-netstack"]),
-    ("kodo-config", &["kodo-engine", "kodo-resource", "kodo-netstack", "kodo-node"]),
+    ("kodo-settings", &["kodo-engine", "kodo-netstack"]),
+    ("kodo-sealed", &["kodo-engine", "kodo-settings"]),
+    (
+        "kodo-processes",
+        &["kodo-engine", "kodo-node", "kodo-settings", "kodo-api", "kodo-sys", "kodo-channel"],
+    ),
+    (
+        "kodo-pid1",
+        &[
+            "kodo-engine",
+            "kodo-netstack",
+            "kodo-node",
+            "kodo-settings",
+            "kodo-api",
+            "kodo-sys",
+            "kodo-channel",
+            "kodo-processes",
+        ],
+    ),
+    ("kodo-http", &[]),
+    (
+        "kodo-config",
+        &[
+            "kodo-settings",
+            "kodo-sealed",
+            "kodo-engine",
+            "kodo-resource",
+            "kodo-netstack",
+            "kodo-node",
+        ],
+    ),
     ("kodo-sys", &[]),
     ("kodo-api", &["kodo-engine", "kodo-node"]),
     ("kodo-tls", &[]),
-    ("kodo-sync", &[]),
-    ("kodo-fence", &["kodo-config", "kodo-tls"]),
+    ("kodo-sync", &["kodo-sealed"]),
+    ("kodo-fence", &["kodo-settings", "kodo-http", "kodo-tls"]),
     (
         "kodo-admin",
         &[
+            "kodo-settings",
+            "kodo-sealed",
+            "kodo-http",
+            "kodo-processes",
             "kodo-engine",
             "kodo-node",
             "kodo-config",
@@ -33,13 +67,31 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     ("kodo-simulation", &["kodo-engine", "kodo-config", "kodo-api"]),
     ("kodo-channel", &["kodo-sys"]),
-    ("kodo-probe", &["kodo-node", "kodo-config", "kodo-channel", "kodo-tls", "kodo-sys"]),
-    ("kodo-notify", &["kodo-config", "kodo-api", "kodo-sys", "kodo-channel"]),
+    (
+        "kodo-probe",
+        &["kodo-node", "kodo-settings", "kodo-processes", "kodo-channel", "kodo-tls", "kodo-sys"],
+    ),
+    (
+        "kodo-notify",
+        &[
+            "kodo-settings",
+            "kodo-processes",
+            "kodo-http",
+            "kodo-tls",
+            "kodo-api",
+            "kodo-sys",
+            "kodo-channel",
+        ],
+    ),
     ("kodo-web-server", &[]),
     ("kodo-boot-server", &["kodo-web-server"]),
     (
-        "kodo-init",
+        "kodo-worker",
         &[
+            "kodo-settings",
+            "kodo-sealed",
+            "kodo-channel",
+            "kodo-processes",
             "kodo-engine",
             "kodo-netstack",
             "kodo-node",
@@ -57,6 +109,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "kodo",
         &[
+            "kodo-sealed",
             "kodo-engine",
             "kodo-netstack",
             "kodo-config",
@@ -75,7 +128,17 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("kodo-program", &[]),
     ("kodo-import", &["kodo-engine", "kodo-netstack", "kodo-node", "kodo-config"]),
     ("kodo-packing", &[]),
-    ("kodo-image", &["kodo-config", "kodo-packing", "kodo-program", "kodo-tls"]),
+    (
+        "kodo-image",
+        &[
+            "kodo-settings",
+            "kodo-sealed",
+            "kodo-config",
+            "kodo-packing",
+            "kodo-program",
+            "kodo-tls",
+        ],
+    ),
     ("kodo-qemu", &[]),
 ];
 
@@ -142,6 +205,31 @@ fn crates_import_only_what_the_house_allows() {
         }
     }
     assert_eq!(checked, rules.len(), "every crate with a rule exists");
+}
+
+/// The crates that are linked into a program.
+fn linked(package: &str) -> BTreeSet<String> {
+    let words = "tree --offline --edges normal,no-proc-macro --prefix none --package";
+    let tree = output("cargo", &Vec::from_iter(words.split(' ').chain([package])));
+    tree.lines().filter_map(|line| Some(line.split(' ').next()?.to_owned())).collect()
+}
+
+#[test]
+fn pid_1_links_no_parser_no_tls_and_no_async_runtime() {
+    let all = linked("kodo-pid1");
+    assert!(all.contains("kodo-engine") && all.len() <= 50, "{all:?}");
+    let barred = "config toml json http hyper ureq tls ssl ring tokio async futures mio";
+    for word in barred.split(' ') {
+        assert_eq!(all.iter().find(|name| name.contains(word)), None);
+    }
+}
+
+#[test]
+fn users_of_the_settings_do_not_link_the_parser() {
+    for package in ["kodo-notify", "kodo-probe", "kodo-fence", "kodo-sealed"] {
+        let all = linked(package);
+        assert!(all.contains("kodo-settings") && !all.contains("toml"), "{package}");
+    }
 }
 
 #[test]

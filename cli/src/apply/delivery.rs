@@ -10,8 +10,8 @@ use kodo_api::{self as api, FileRead, GroupState};
 use kodo_config::Cluster;
 use kodo_config::cluster::Service;
 use kodo_config::files::Id;
-use kodo_config::update::transfer::{Extent, Message, Range, Trial};
 use kodo_engine::Key;
+use kodo_sealed::transfer::{Extent, Message, Range, Trial};
 
 use super::nodes::Node;
 use super::served::Served;

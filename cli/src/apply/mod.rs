@@ -27,11 +27,12 @@ use std::time::{Duration, Instant};
 use itertools::Itertools as _;
 use kodo_api::{self as api, FileRead, Install, KeyStep, Order, Status};
 use kodo_config::admin::TlsMode;
-use kodo_config::update::bundle::NONCE;
-use kodo_config::update::manifest::{AnyUpdate, Manifest};
 use kodo_config::words::and;
 use kodo_config::{Bundle, Cluster, Update, secrets};
 use kodo_engine::Key;
+use kodo_sealed::bundle::NONCE;
+use kodo_sealed::manifest::{AnyUpdate, Manifest};
+use kodo_simulation::{self as simulation, Future, action};
 
 use self::delivery::Delivery;
 use self::nodes::{Node, Nodes};
@@ -43,7 +44,6 @@ use crate::client::{Failure, Login, NOBODY_ANSWERS};
 use crate::exit::Error;
 use crate::offline::{loaded, random};
 use crate::terminal::{agrees, say};
-use kodo_simulation::{self as simulation, Future, action};
 
 /// Pause between two status requests.
 const LOOK: Duration = Duration::from_millis(500);
@@ -222,7 +222,7 @@ fn read(path: &Path, renew: bool) -> Result<(Cluster, Bundle), String> {
     }
     let name = path.display().to_string();
     let text = kodo_config::text::read(path).map_err(|error| format!("{name}: {error}"))?;
-    let read = Bundle::gather(&name, &text, &secrets::beside(path));
+    let read = Cluster::gather(&name, &text, &secrets::beside(path));
     let (bundle, cluster) = read.map_err(|items| items.iter().join("\n"))?;
     Ok((cluster, bundle))
 }

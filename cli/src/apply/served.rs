@@ -5,11 +5,10 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use kodo_api::{self as api, Status};
-use kodo_config::Cluster;
 use kodo_config::cluster::Service;
-use kodo_config::files::{File, Id, LARGEST, Listing, published};
-use kodo_config::haproxy;
+use kodo_config::files::{File, Id, LARGEST, Listing};
 use kodo_config::words::and;
+use kodo_config::{Cluster, haproxy, published};
 
 use super::nodes::{Node, Nodes};
 

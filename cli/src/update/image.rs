@@ -11,8 +11,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use kodo_config::secrets::parse_keys;
-use kodo_config::update::slot::{Incoming, Label, PAGE, PLACE, signer};
 use kodo_engine::Key;
+use kodo_sealed::slot::{Incoming, Label, PAGE, PLACE, signer};
 use object::read::pe::PeFile64;
 use object::{Object as _, ObjectSection as _};
 use serde::Deserialize;

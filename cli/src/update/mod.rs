@@ -13,9 +13,9 @@ use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
 use kodo_api::{self as api, HaltKind, NETWORK, Order, Status};
-use kodo_config::update::member_token;
-use kodo_config::update::slot::{Label, PAGE, PART, Signer, bind, seal, signer};
 use kodo_engine::Key;
+use kodo_sealed::member_token;
+use kodo_sealed::slot::{Label, PAGE, PART, Signer, bind, seal, signer};
 
 use self::image::Image;
 use self::machine::{Action, Goal, Machine, Outcome, Request};

@@ -8,8 +8,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use kodo_api::{Bytes, Direction, VOLUME_ARCHIVE, VolumeKind};
-use kodo_config::update::archive::{self, Answer, PIECE, Request, Summary};
 use kodo_engine::Key;
+use kodo_sealed::archive::{self, Answer, PIECE, Request, Summary};
 
 use super::{Asked, Found};
 use crate::client::{Client, Failure};

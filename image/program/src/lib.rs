@@ -2,6 +2,7 @@
 //! command runs on any Linux host. The image builder uses this crate, and so does the build script
 //! that embeds the node's programs in a released `kodo`. So it has few dependencies.
 
+pub mod link;
 pub mod release;
 
 use std::ffi::OsString;
@@ -18,8 +19,8 @@ const FLAGS: &str = "-Ctarget-feature=+crt-static";
 /// which fails in a static program, and then opens `/dev/urandom`, which confined processes may not.
 const RANDOM: &str = "--cfg=getrandom_backend=\"linux_getrandom\"";
 
-/// Variable with the path of the node's program, set while a released `kodo` is compiled. If it is
-/// empty, `kodo` embeds none. [`NOTIFY`] is taken from the same directory.
+/// Variable with the path of [`INIT`], set while a released `kodo` is compiled. If it is empty, `kodo`
+/// embeds no program. The others of [`NODE`] are taken from the same directory.
 pub const NODE_PROGRAM: &str = "KODO_NODE_PROGRAM";
 
 /// Variable with the path of a `kodo` that is compiled already, for the lab's scenarios.
@@ -35,7 +36,7 @@ pub enum Effort {
 }
 
 /// A program of the product.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct Program {
     package: &'static str,
     bin: &'static str,
@@ -43,10 +44,17 @@ pub struct Program {
     pub what: &'static str,
 }
 
-/// The program that runs on a node.
-pub const NODE: Program = Program { package: "kodo-init", bin: "init", what: "the node's program" };
+/// The programs that run on a node.
+pub const NODE: [Program; 3] = [INIT, WORKER, NOTIFY];
 
-/// The second program of a node, for SNMP, syslog and alerts.
+/// PID 1.
+pub const INIT: Program = Program { package: "kodo-pid1", bin: "init", what: "PID 1" };
+
+/// The program of the other processes.
+pub const WORKER: Program =
+    Program { package: "kodo-worker", bin: "worker", what: "the worker program" };
+
+/// The program for SNMP, syslog and alerts.
 pub const NOTIFY: Program =
     Program { package: "kodo-notify", bin: "notify", what: "the program for SNMP and alerts" };
 

@@ -64,7 +64,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
         origin: "cluster.key".into(),
     };
     Request {
-        programs: Programs::Carried(b"elf".into(), b"second".into()),
+        programs: Programs::Carried([b"elf", b"worker", b"second"]),
         kernel: kernel::Source::Deb(package(dir)),
         disk: None,
         lock: None,
@@ -165,9 +165,9 @@ fn enrolled_machines_bring_their_keys() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let mut plan = request(dir.path(), "out", &["node1"]).plan;
     let has_key = |tree: &Tree| tree.entries().any(|(path, _)| path == "etc/kodo/key");
-    assert!(has_key(&node_tree(&plan, &[], Vec::new())));
+    assert!(has_key(&node_tree(&plan, &[])));
     plan.enrolled = true;
-    assert!(!has_key(&node_tree(&plan, &[], Vec::new())));
+    assert!(!has_key(&node_tree(&plan, &[])));
     assert!(has_key(&keys_tree(&plan)), "for disks and sticks");
 }
 

@@ -1,9 +1,10 @@
 //! Chooses the sizes of the A/B slots and the state partitions of `kodo.img`.
 
+use kodo_sealed::slot::PLACE;
+
 use super::MIB;
 use crate::error::{Error, Result};
 use crate::report::size;
-use kodo_config::update::slot::PLACE;
 
 /// Default size of a slot. It takes a site of 256 MB beside a large service.
 const SLOT: u64 = 512 * MIB;

@@ -23,6 +23,15 @@ mod sign;
 mod tables;
 mod uki;
 
+use std::io::{Seek, SeekFrom, Write};
+use std::path::Path;
+
+use fat::{Entry, Volume};
+use kodo_config::image::Console;
+use kodo_sealed::slot::{Label, PARAMETER, PLACE, SERVED};
+use sha2::{Digest, Sha256};
+use tables::{Kind, Partition};
+
 use crate::apt::Repository;
 use crate::artefact::name;
 use crate::cache::{Cache, make_directory, read};
@@ -31,13 +40,6 @@ use crate::hex::hex;
 use crate::plan::Plan;
 use crate::private::{create_private, remove, write_private};
 use crate::progress::Progress;
-use fat::{Entry, Volume};
-use kodo_config::image::Console;
-use kodo_config::update::slot::{Label, PARAMETER, PLACE, SERVED};
-use sha2::{Digest, Sha256};
-use std::io::{Seek, SeekFrom, Write};
-use std::path::Path;
-use tables::{Kind, Partition};
 
 pub use install::Target;
 pub use layout::Sizes;

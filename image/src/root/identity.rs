@@ -1,8 +1,9 @@
 //! The user and groups of a service, looked up in the files of its own root.
 
-use crate::archive::Tree;
 use kodo_config::cluster::User;
 use kodo_config::start::Identity;
+
+use crate::archive::Tree;
 
 /// A line of `/etc/passwd` or `/etc/group`, by its fields.
 struct Line(Vec<String>);
@@ -32,7 +33,7 @@ pub(crate) fn of_file(tree: &Tree, user: &User) -> Result<Identity, String> {
         User::Id(id) => user_of(tree, &id.to_string())?,
         User::Name(name) => user_of(tree, name)?,
     };
-    identity.allowed()?;
+    kodo_config::start::may_be(identity.user)?;
     Ok(apart(identity))
 }
 
@@ -60,7 +61,7 @@ pub(crate) fn of_image(tree: &Tree, text: &str) -> Result<Option<Identity>, Stri
     if identity.user == 0 {
         return Ok(None);
     }
-    identity.allowed()?;
+    kodo_config::start::may_be(identity.user)?;
     Ok(Some(apart(identity)))
 }
 

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use kodo_config::Cluster;
+use kodo_tests_mock::{Request, Response};
 use tempfile::TempDir;
 
 const LAN: &str = "192.168.0.";
@@ -167,19 +168,14 @@ impl Drop for Site {
 
 /// Answers with the request's head. `X-Answer: NAME: VALUE` becomes a header of the answer.
 fn echo(mut stream: TcpStream, name: char, is_sick: bool) {
-    let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+    let Some(request) = Request::read(&stream) else { return };
+    let head: Vec<&str> = request.head.trim_end().lines().collect();
     let text = head.join("\n");
     if !text.starts_with("GET /silent") {
         let status = if is_sick && text.starts_with("GET /health") { 500 } else { 200 };
         let asked = head.iter().filter_map(|line| line.strip_prefix("x-answer: "));
-        let headers: String = asked.map(|line| format!("{line}\r\n")).collect();
-        let _ = write!(
-            stream,
-            "HTTP/1.1 {status} X\r\nX-Server: {name}\r\nConnection: close\r\n{headers}\
-             Content-Length: {}\r\n\r\n{text}\n",
-            text.len() + 1
-        );
+        let response = Response::new(status, text + "\n").with(&format!("X-Server: {name}"));
+        asked.fold(response, Response::with).send(&stream);
     }
     let _ = stream.read_to_end(&mut Vec::new());
 }

@@ -8,4 +8,3 @@
 //! [`kodo_api`] holds the JSON that operators' programs see.
 
 pub mod admin;
-pub mod relay;

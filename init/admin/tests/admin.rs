@@ -12,11 +12,13 @@ use std::time::Instant;
 use common::child::{Child, PORT, SECRET, call};
 use common::{eventually, healthy, pair};
 use kodo_admin::admin::{self, AdminConfig, limits};
-use kodo_admin::relay::{self, DATAGRAM, FileRead, FromNode, ToNode};
 use kodo_api::{self as api, FileRefused};
+use kodo_channel::DATAGRAM;
 use kodo_engine::surface::{Command, Level, Refusal};
 use kodo_engine::{GroupId, NodeId, NodeSet, Now};
 use kodo_node::io::{Drill, Halt, LogLine, Refused, Reply, Request};
+use kodo_processes::admin as relay;
+use kodo_processes::admin::{FileRead, FromNode, ToNode};
 use serde_json::json;
 
 fn by_ben(command: Command) -> Request {
@@ -297,7 +299,7 @@ fn a_late_answer_is_not_given_to_the_next_question() {
         let mut buffer = vec![0; DATAGRAM];
         let mut open = Vec::new();
         while let Ok(length @ 1..) = pid1.recv(&mut buffer) {
-            let Ok(ToNode::Ask { token, request }) = relay::decode(&buffer[..length]) else {
+            let Ok(ToNode::Ask { token, request }) = kodo_channel::decode(&buffer[..length]) else {
                 continue;
             };
             open.push(token);
@@ -307,8 +309,8 @@ fn a_late_answer_is_not_given_to_the_next_question() {
                     [Reply::Ok { nodes: 1, disks: NodeSet::EMPTY }, Reply::Status(healthy())];
                 for (token, reply) in open.drain(..).zip(replies) {
                     let mut buffer = vec![0; DATAGRAM];
-                    let reply = FromNode::Reply { token, reply };
-                    pid1.send(relay::encode(&reply, &mut buffer).unwrap()).unwrap();
+                    let reply = FromNode::Reply { token, reply: Box::new(reply) };
+                    pid1.send(kodo_channel::encode(&reply, &mut buffer).unwrap()).unwrap();
                 }
             }
         }
@@ -322,13 +324,13 @@ fn the_child_says_that_it_works_when_asked() {
     let (told, hears) = std::sync::mpsc::channel();
     let _child = Child::with(move |pid1, _| {
         let mut buffer = [0; 8];
-        pid1.send(relay::encode(&FromNode::Ping, &mut buffer).unwrap()).unwrap();
+        pid1.send(kodo_channel::PING).unwrap();
         let length = pid1.recv(&mut buffer).unwrap();
         // Pass the socket along: without it the child would end.
-        told.send((relay::decode(&buffer[..length]), pid1)).unwrap();
+        told.send((buffer[..length].to_vec(), pid1)).unwrap();
     });
     let (said, _pid1) = hears.recv().unwrap();
-    assert_eq!(said, Ok(ToNode::Pong));
+    assert_eq!(said, kodo_channel::PING);
 }
 
 #[test]
@@ -446,7 +448,7 @@ fn keeper(
         let mut buffer = vec![0; DATAGRAM];
         while let Ok(received) = channel.receive_waiting(&mut buffer) {
             let Ok(ToNode::File { token, operator, stage }) =
-                relay::decode(&buffer[..received.len])
+                kodo_channel::decode(&buffer[..received.len])
             else {
                 return;
             };
@@ -459,7 +461,7 @@ fn keeper(
             let verdict = verdict.clone();
             let mut buffer = vec![0; DATAGRAM];
             let answer = FromNode::File { token, verdict };
-            let answer = relay::encode(&answer, &mut buffer).unwrap();
+            let answer = kodo_channel::encode(&answer, &mut buffer).unwrap();
             channel.send(answer, None).unwrap();
         }
     });
@@ -514,11 +516,11 @@ fn teller(
             memory.write_all(&bytes).unwrap();
             memory
         });
-        let told = relay::encode(&FromNode::Active(active), &mut buffer).unwrap();
+        let told = kodo_channel::encode(&FromNode::Active(active), &mut buffer).unwrap();
         let memory = memory.as_ref().map(std::os::fd::AsFd::as_fd);
         channel.send(told, memory).unwrap();
         while let Ok(received) = channel.receive_waiting(&mut buffer) {
-            let message = relay::decode(&buffer[..received.len]);
+            let message = kodo_channel::decode(&buffer[..received.len]);
             let Ok(ToNode::Handed { token, node }) = message else {
                 continue;
             };
@@ -529,7 +531,7 @@ fn teller(
             keeps.send((node.as_str().to_owned(), bytes)).unwrap();
             let verdict = Err(FileRefused::Wrong("no".to_owned()));
             let answer = FromNode::File { token, verdict };
-            channel.send(relay::encode(&answer, &mut buffer).unwrap(), None).unwrap();
+            channel.send(kodo_channel::encode(&answer, &mut buffer).unwrap(), None).unwrap();
         }
     });
     (child, kept)

@@ -6,8 +6,8 @@
 mod common;
 
 use common::healthy;
-use kodo_admin::relay::{self, DATAGRAM, FromNode, Malformed, ToNode, TooLarge};
 use kodo_api::{self as api, DrillKind, HaltKind, Order};
+use kodo_channel::{DATAGRAM, Malformed, TooLarge};
 use kodo_engine::placement::{Nodes, State};
 use kodo_engine::surface::{Health, Level, PathState};
 use kodo_engine::{NodeId, NodeSet};
@@ -17,6 +17,7 @@ use kodo_node::status::{
     Bar, DiskStatus, GroupState, NodeRole, Status, Stranger, VolumeStatus, WitnessStatus,
     WitnessWord,
 };
+use kodo_processes::admin::{FromNode, ToNode};
 use serde_json::json;
 
 fn seen(status: &Status) -> api::Status {
@@ -599,9 +600,10 @@ fn largest() -> Status {
 #[test]
 fn the_largest_answers_fit_one_datagram() {
     let mut buffer = vec![0; DATAGRAM];
-    let status = FromNode::Reply { token: Token(u32::MAX), reply: Reply::Status(largest()) };
-    let encoded = relay::encode(&status, &mut buffer).unwrap();
-    assert_eq!(relay::decode::<FromNode>(encoded), Ok(status));
+    let status =
+        FromNode::Reply { token: Token(u32::MAX), reply: Box::new(Reply::Status(largest())) };
+    let encoded = kodo_channel::encode(&status, &mut buffer).unwrap();
+    assert_eq!(kodo_channel::decode::<FromNode>(encoded), Ok(status));
 
     let text = "t".repeat(kodo_node::limits::LOG_TEXT);
     let text = text.as_str().try_into().unwrap();
@@ -614,24 +616,26 @@ fn the_largest_answers_fit_one_datagram() {
     };
     let mut lines = heapless::Vec::new();
     while lines.push(line.clone()).is_ok() {}
-    let log =
-        FromNode::Reply { token: Token(u32::MAX), reply: Reply::Log { lines, next: u64::MAX } };
-    let encoded = relay::encode(&log, &mut buffer).unwrap();
-    assert_eq!(relay::decode::<FromNode>(encoded), Ok(log));
+    let log = FromNode::Reply {
+        token: Token(u32::MAX),
+        reply: Box::new(Reply::Log { lines, next: u64::MAX }),
+    };
+    let encoded = kodo_channel::encode(&log, &mut buffer).unwrap();
+    assert_eq!(kodo_channel::decode::<FromNode>(encoded), Ok(log));
 }
 
 #[test]
 fn decoders_take_exactly_one_message() {
     let mut buffer = [0; 64];
     let request = ToNode::Enrol(Token(9));
-    let encoded = relay::encode(&request, &mut buffer).unwrap().to_vec();
-    assert_eq!(relay::decode::<ToNode>(&encoded), Ok(request.clone()));
+    let encoded = kodo_channel::encode(&request, &mut buffer).unwrap().to_vec();
+    assert_eq!(kodo_channel::decode::<ToNode>(&encoded), Ok(request.clone()));
     let mut longer = encoded.clone();
     longer.push(0);
-    assert_eq!(relay::decode::<ToNode>(&longer), Err(Malformed));
-    assert_eq!(relay::decode::<ToNode>(&encoded[..1]), Err(Malformed));
-    assert_eq!(relay::decode::<ToNode>(&[]), Err(Malformed));
-    assert_eq!(relay::encode(&request, &mut [0; 1]), Err(TooLarge));
+    assert_eq!(kodo_channel::decode::<ToNode>(&longer), Err(Malformed));
+    assert_eq!(kodo_channel::decode::<ToNode>(&encoded[..1]), Err(Malformed));
+    assert_eq!(kodo_channel::decode::<ToNode>(&[]), Err(Malformed));
+    assert_eq!(kodo_channel::encode(&request, &mut [0; 1]), Err(TooLarge));
 }
 
 #[test]
@@ -645,18 +649,21 @@ fn any_bytes_decode_to_something_or_nothing() {
     for length in 0..200 {
         for _ in 0..50 {
             let mut bytes: Vec<u8> = (0..length).map(|_| random()).collect();
-            let _ = relay::decode::<ToNode>(&bytes);
+            let _ = kodo_channel::decode::<ToNode>(&bytes);
             // Valid beginnings get deeper into the decoder than chance does.
             for kind in 0..6 {
                 if bytes.len() > 2 {
                     bytes[0] = kind % 2;
                     bytes[2] = kind;
-                    let _ = relay::decode::<ToNode>(&bytes);
+                    let _ = kodo_channel::decode::<ToNode>(&bytes);
                 }
             }
         }
     }
     let mut buffer = [0; 64];
     let status = ToNode::Ask { token: Token(1), request: Request::Status };
-    assert_eq!(relay::decode::<ToNode>(relay::encode(&status, &mut buffer).unwrap()), Ok(status));
+    assert_eq!(
+        kodo_channel::decode::<ToNode>(kodo_channel::encode(&status, &mut buffer).unwrap()),
+        Ok(status)
+    );
 }

@@ -10,6 +10,8 @@ mod files;
 mod from_node;
 mod health;
 mod image;
+#[cfg(feature = "json")]
+mod json;
 mod keys;
 mod limit;
 mod net;

@@ -28,17 +28,24 @@ impl Channel {
 
     /// Waits for one datagram, and the descriptor that comes with it. `None`: the other end is
     /// closed. A datagram that is too long for the buffer is returned empty, and does not decode.
+    /// Answers pings meanwhile.
     pub async fn recv<'b>(
         &self,
         buffer: &'b mut [u8],
     ) -> io::Result<Option<(&'b [u8], Option<OwnedFd>)>> {
-        let receive = || seqpacket::receive(self.0.as_fd(), buffer);
-        match self.0.async_io(Interest::READABLE, receive).await {
-            Ok(received) if received.len == 0 => Ok(None),
-            Ok(received) => Ok(Some((&buffer[..received.len], received.descriptor))),
-            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Ok(None),
-            Err(error) if error.raw_os_error() == Some(EMSGSIZE) => Ok(Some((&[], None))),
-            Err(error) => Err(error),
+        loop {
+            let receive = || seqpacket::receive(self.0.as_fd(), buffer);
+            return match self.0.async_io(Interest::READABLE, receive).await {
+                Ok(received) if received.len == 0 => Ok(None),
+                Ok(received) if buffer[..received.len] == *crate::PING => {
+                    self.send(crate::PING).await?;
+                    continue;
+                }
+                Ok(received) => Ok(Some((&buffer[..received.len], received.descriptor))),
+                Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Ok(None),
+                Err(error) if error.raw_os_error() == Some(EMSGSIZE) => Ok(Some((&[], None))),
+                Err(error) => Err(error),
+            };
         }
     }
 

@@ -2,7 +2,6 @@
 
 use core::ops::Range;
 
-use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
 use crate::check::value;
@@ -12,32 +11,12 @@ use crate::password::Password;
 use crate::secrets::{Loader, Secret};
 use crate::value::{Choice, Text};
 
-/// Which connections the API accepts.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TlsMode {
-    /// Plain HTTP only.
-    #[default]
-    Off,
-    /// HTTP and HTTPS on the same port, while clients change over.
-    Both,
-    /// HTTPS only, except for the sealed messages between nodes.
-    Required,
-}
+pub use kodo_settings::admin::{TlsMode, TokenRole};
 
 impl Choice for TlsMode {
     const WHAT: &'static str = "a TLS mode";
     const WORDS: &'static [(&'static str, Self)] =
         &[("off", Self::Off), ("both", Self::Both), ("required", Self::Required)];
-}
-
-/// What a token may do.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TokenRole {
-    /// Everything.
-    #[default]
-    Operator,
-    /// Only read.
-    Viewer,
 }
 
 impl Choice for TokenRole {

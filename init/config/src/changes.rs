@@ -12,8 +12,8 @@ mod whole;
 use core::fmt;
 use core::time::Duration;
 
-use kodo_engine::GroupId;
-use kodo_engine::reload;
+use kodo_engine::{GroupId, reload};
+use kodo_sealed::bundle::NEW_KEY;
 
 use crate::cluster::Cluster;
 use crate::time::Show;
@@ -121,11 +121,6 @@ impl Cluster {
         Ok(parts.map_err(|why| why.to_string())?.collect())
     }
 }
-
-/// The reason to refuse a file whose first key is not in the running file.
-pub(crate) const NEW_KEY: &str = "the new file signs with a key that the running one does not accept, so the other nodes \
-     would reject heartbeats from updated nodes; change keys in three steps: accept the new \
-     key, sign with it, remove the old key";
 
 /// The changes that need new images.
 fn fixed(changes: &[Change]) -> impl Iterator<Item = &Change> {

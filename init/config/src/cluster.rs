@@ -8,6 +8,7 @@ use core::net::IpAddr;
 use core::time::Duration;
 
 use kodo_engine::Key;
+use kodo_settings::fence::{self, Device};
 use serde::Serialize;
 
 use crate::boot_range::BootRange;
@@ -28,9 +29,9 @@ pub use crate::kind::service::{Service, ServiceKind};
 pub use crate::kind::vip::Vip;
 pub use crate::kind::volume::replication::{Link, Replication};
 pub use crate::kind::volume::{FileSystem, Partition, Store, Volume};
-pub use crate::network::address::{Cidr, Mac, PciAddress};
 pub use crate::network::port::{Bond, BondMode, Nic, NicId, NicRole, Route, Transport};
 pub use crate::password::Password;
+pub use kodo_settings::network::{Cidr, Mac, PciAddress};
 // These types are the engine's own. The order of their variants is part of the hash, too.
 pub use kodo_engine::config::{Affinity, Failback, HealthRule, OnStopFailure, Quarantine};
 
@@ -320,6 +321,22 @@ pub struct Fence {
     pub level: u8,
     /// How long the controller may take to switch the machine, with all repetitions.
     pub timeout: Duration,
+}
+
+impl From<&Fence> for Device {
+    fn from(fence: &Fence) -> Device {
+        Device {
+            protocol: match fence.kind {
+                FenceKind::Ipmi => fence::Protocol::Ipmi,
+                FenceKind::Redfish => fence::Protocol::Redfish { system: fence.system.clone() },
+            },
+            address: (fence.address, fence.port).into(),
+            user: fence.user.clone(),
+            password: fence.password.clone(),
+            level: fence.level,
+            timeout: fence.timeout,
+        }
+    }
 }
 
 /// The protocol of a management controller.

@@ -3,13 +3,13 @@
 use core::fmt;
 
 use kodo_netstack::limits::{ANNOUNCE_RATE, UDP_PORT};
+use kodo_sealed::bundle::encoded;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::admin::{TlsMode, TokenRole};
 use crate::cluster::{Balancing, Cluster, Mac, Nic, NicId, Node};
 use crate::kind::service::probe::BUSY_TIMEOUT;
-use crate::update::bundle::encoded;
 
 /// Why a machine cannot tell which node it is.
 #[derive(Clone, Debug, PartialEq, Eq)]

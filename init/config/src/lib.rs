@@ -1,7 +1,7 @@
 //! The cluster file: turns its text into a checked, typed [`Cluster`], or reports all of its
 //! mistakes.
 //!
-//! One TOML file describes the cluster. The image builder, PID 1 and the operator's command read it
+//! One TOML file describes the cluster. The image builder, nodes and the operator's command read it
 //! with this code. Mistakes are [`Diagnostic`]s. After a syntax error, only syntax errors are
 //! reported. Otherwise each table reports its first type error and every unknown key, and all wrong
 //! values and relations are reported for the tables that could be read.
@@ -15,10 +15,10 @@ pub mod cluster;
 pub mod diagnostic;
 #[cfg(feature = "report")]
 pub mod explain;
-pub mod files;
 pub mod image;
 pub mod lab;
 pub mod monitoring;
+pub mod published;
 #[cfg(feature = "report")]
 pub mod report;
 #[cfg(feature = "seccomp")]
@@ -26,10 +26,10 @@ pub mod seccomp;
 pub mod secrets;
 pub mod text;
 pub mod time;
-pub mod update;
 pub mod words;
 
 mod boot_range;
+mod bundle;
 mod check;
 mod entry;
 mod fixed;
@@ -54,14 +54,14 @@ pub use changes::Change;
 pub use cluster::Cluster;
 pub use diagnostic::{Diagnostic, Severity};
 pub use kind::service::{recipe, start};
+pub use kodo_sealed::bundle::Bundle;
+pub use kodo_sealed::{Update, files};
 pub use lower::UnknownNode;
 pub use secrets::{Loader, Secret};
-pub use update::Update;
-pub use update::bundle::Bundle;
 
 /// What the balancers of a file need from the kernel.
 pub mod ipvs {
-    pub use crate::kind::balancer::{ftp_ports, modules};
+    pub use crate::kind::balancer::{ftp_ports, method, modules};
 }
 
 /// The generated files of proxies.

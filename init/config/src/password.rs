@@ -3,19 +3,9 @@
 //! A password is in the cluster file, or alone in a file of its own. It may have any characters,
 //! so such a file has no comments. It is never shown.
 
-use core::fmt;
-
 use crate::value::{Parse, ParseError};
 
-/// A password. Never shown.
-#[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Password(pub String);
-
-impl fmt::Debug for Password {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Password(secret)")
-    }
-}
+pub use kodo_settings::password::Password;
 
 impl Parse for Password {
     const WHAT: &'static str = "a password in quotes";

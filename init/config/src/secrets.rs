@@ -10,8 +10,10 @@
 
 use std::path::Path;
 
-use hmac::{Hmac, KeyInit as _, Mac as _};
 use kodo_engine::Key;
+
+pub(crate) use kodo_sealed::cipher::derive;
+pub use kodo_sealed::cipher::hex;
 use sha2::{Digest, Sha256};
 
 use crate::cluster::Token;
@@ -161,19 +163,6 @@ pub fn token_line(name: &str, token: &str) -> String {
 #[must_use]
 pub fn sha256(token: &str) -> [u8; 32] {
     Sha256::digest(token).into()
-}
-
-/// Derives a secret for one purpose from a key, which it does not reveal.
-pub(crate) fn derive(key: &Key, purpose: &[u8]) -> [u8; 32] {
-    let mac = Hmac::<Sha256>::new_from_slice(&key.0);
-    let mac = mac.unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"));
-    mac.chain_update(purpose).finalize().into_bytes().into()
-}
-
-/// Lower-case hex digits.
-#[must_use]
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

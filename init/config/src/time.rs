@@ -1,7 +1,8 @@
 //! Durations as people write and read them.
 
-use core::fmt;
 use core::time::Duration;
+
+pub use kodo_settings::time::Show;
 
 /// The longest duration in the file. It is far above any useful timing, and far below an overflow.
 const MAX: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -84,26 +85,6 @@ fn fraction_of(digits: &str, scale: u64) -> Result<u64, String> {
         return Err("it is finer than one millisecond".into());
     }
     Ok(scaled / denominator)
-}
-
-/// Formats a duration as in the cluster file: `250ms`, `2s`, `1.5s`, `10min`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Show(pub Duration);
-
-impl fmt::Display for Show {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let millis = self.0.as_millis();
-        let text = match millis {
-            0 if !self.0.is_zero() => format!("{}us", self.0.as_micros()),
-            0..1_000 => format!("{millis}ms"),
-            _ if millis.is_multiple_of(60_000) => format!("{}min", millis / 60_000),
-            _ => {
-                let text = format!("{}.{:03}", millis / 1_000, millis % 1_000);
-                format!("{}s", text.trim_end_matches('0').trim_end_matches('.'))
-            }
-        };
-        f.pad(&text)
-    }
 }
 
 #[cfg(test)]

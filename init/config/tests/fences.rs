@@ -79,8 +79,10 @@ fn running_nodes_take_new_controllers_and_passwords() {
 #[test]
 fn password_files_travel_with_the_file() {
     let text = text("password_file = \"geheim.password\"");
-    let (bundle, cluster) = Bundle::gather("cluster.toml", &text, &load).unwrap();
-    let arrived = Bundle::from_bytes(&bundle.to_bytes()).unwrap().cluster("cluster.toml").unwrap();
+    let (bundle, cluster) = Cluster::gather("cluster.toml", &text, &load).unwrap();
+    let arrived =
+        Cluster::of_bundle(&Bundle::from_bytes(&bundle.to_bytes()).unwrap(), "cluster.toml")
+            .unwrap();
     assert_eq!(arrived.file_hash(), cluster.file_hash());
     assert_eq!(arrived.nodes[0].fences, cluster.nodes[0].fences);
 }

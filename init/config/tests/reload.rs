@@ -4,11 +4,11 @@
 use std::fs;
 use std::path::Path;
 
-use kodo_config::update::bundle::{LARGEST, Unopened};
 use kodo_config::{Bundle, Cluster, Secret};
 use kodo_engine::{Key, ResourceId};
 use kodo_node::config::Target;
 use kodo_node::io::ServiceId;
+use kodo_sealed::bundle::{LARGEST, Unopened};
 
 const OLD: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 const NEW: &str = "ffeeddccbbaa99887766554433221100fedcba9876543210fedcba9876543210";
@@ -59,7 +59,7 @@ fn with(old: &str, new: &str) -> String {
 
 #[test]
 fn a_bundle_is_opened_by_the_key_that_sealed_it_and_means_what_was_sealed() {
-    let (bundle, read) = Bundle::gather("new.toml", &keyed("new+old"), &load).unwrap();
+    let (bundle, read) = Cluster::gather("new.toml", &keyed("new+old"), &load).unwrap();
     assert!(!format!("{bundle:?}").contains("key"));
     let (signs, accepted) = (read.keys[0].clone(), read.keys[1].clone());
     let sealed = bundle.clone().seal(&signs, &[1, 2], NONCE).unwrap();
@@ -69,7 +69,7 @@ fn a_bundle_is_opened_by_the_key_that_sealed_it_and_means_what_was_sealed() {
         let keys = [accepted.clone(), signs.clone()];
         let opened = Bundle::open(&sealed, &keys, running).unwrap();
         assert_eq!(opened, bundle);
-        let again = opened.cluster("new.toml").unwrap();
+        let again = Cluster::of_bundle(&opened, "new.toml").unwrap();
         assert_eq!((again.file_hash(), again.keys), (read.file_hash(), read.keys.clone()));
     }
     let open = |keys: &[Key], running| Bundle::open(&sealed, keys, running).unwrap_err();
@@ -81,8 +81,8 @@ fn a_bundle_is_opened_by_the_key_that_sealed_it_and_means_what_was_sealed() {
 #[test]
 fn recipes_travel_with_the_file() {
     let text = with("kind = \"builtin\"", "recipe = \"./mine\"");
-    let (bundle, read) = Bundle::gather("new.toml", &text, &load).unwrap();
-    let again = bundle.cluster("new.toml").unwrap();
+    let (bundle, read) = Cluster::gather("new.toml", &text, &load).unwrap();
+    let again = Cluster::of_bundle(&bundle, "new.toml").unwrap();
     assert_eq!(again.file_hash(), read.file_hash());
 }
 
@@ -143,7 +143,7 @@ fn how_a_service_is_asked_changes_at_once() {
 
 #[test]
 fn what_was_cut_or_changed_on_its_way_is_refused() {
-    let (bundle, read) = Bundle::gather("new.toml", &example(), &load).unwrap();
+    let (bundle, read) = Cluster::gather("new.toml", &example(), &load).unwrap();
     let sealed = bundle.seal(&read.keys[0], &[1], NONCE).unwrap();
     for len in 0..sealed.len() {
         assert!(Bundle::open(&sealed[..len], &read.keys, 1).is_err());
@@ -154,7 +154,7 @@ fn what_was_cut_or_changed_on_its_way_is_refused() {
         assert!(Bundle::open(&sealed, &read.keys, 1).is_err(), "{position}");
     }
     let long = format!("{}\n# {}", example(), "x".repeat(LARGEST));
-    let (bundle, _) = Bundle::gather("new.toml", &long, &load).unwrap();
+    let (bundle, _) = Cluster::gather("new.toml", &long, &load).unwrap();
     let why = bundle.seal(&read.keys[0], &[1], NONCE).unwrap_err();
     assert!(why.to_string().contains("128 kB"));
     assert_eq!(Bundle::from_bytes(b"\xff\xff\xff\xff\x7f"), None);

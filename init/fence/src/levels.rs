@@ -5,7 +5,7 @@
 
 use std::thread;
 
-use crate::{Device, Error, Permission, Power};
+use crate::{Bmc as _, Device, Error, Permission, Power};
 
 /// An order to a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

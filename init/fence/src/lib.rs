@@ -12,16 +12,17 @@
 //! text enters an error.
 
 mod deadline;
-mod device;
 mod error;
 mod ipmi;
 pub mod levels;
 mod redfish;
 mod switch;
 
-pub use device::{Device, Password, Protocol};
 pub use error::Error;
-pub use switch::{Permission, Power};
+pub use kodo_settings::fence::{Device, Protocol};
+pub use kodo_settings::password::Password;
+
+pub use switch::{Bmc, Permission, Power};
 
 /// Entry points for fuzzing. Each feeds any bytes to all decoders of its protocol.
 #[doc(hidden)]

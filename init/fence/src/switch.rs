@@ -79,18 +79,37 @@ impl Session<'_> {
     }
 }
 
-impl Device {
+/// The commands of a BMC.
+pub trait Bmc {
     /// Whether the machine has power.
     ///
     /// # Errors
     /// If the controller did not say so within the timeout.
-    pub fn status(&self) -> Result<Power, Error> {
-        self.repeat(|deadline| Session::open(self, deadline)?.power())
-    }
+    fn status(&self) -> Result<Power, Error>;
 
     /// Whether the user may control the power. Changes nothing.
     #[must_use]
-    pub fn permission(&self) -> Permission {
+    fn permission(&self) -> Permission;
+
+    /// Switches the machine off at once. Done when the status says so, and if it is off already.
+    ///
+    /// # Errors
+    /// If the status did not say so within the timeout. The machine may be off all the same.
+    fn off(&self) -> Result<(), Error>;
+
+    /// Switches the machine on. Done when the status says so, and if it is on already.
+    ///
+    /// # Errors
+    /// If the status did not say so within the timeout. The machine may be on all the same.
+    fn on(&self) -> Result<(), Error>;
+}
+
+impl Bmc for Device {
+    fn status(&self) -> Result<Power, Error> {
+        repeat(self, |deadline| Session::open(self, deadline)?.power())
+    }
+
+    fn permission(&self) -> Permission {
         match self.protocol {
             // An IPMI session is opened with that privilege.
             Protocol::Ipmi => match self.status() {
@@ -102,72 +121,67 @@ impl Device {
         }
     }
 
-    /// Switches the machine off at once. Done when the status says so, and if it is off already.
-    ///
-    /// # Errors
-    /// If the status did not say so within the timeout. The machine may be off all the same.
-    pub fn off(&self) -> Result<(), Error> {
-        self.switch(false)
+    fn off(&self) -> Result<(), Error> {
+        switch(self, false)
     }
 
-    /// Switches the machine on. Done when the status says so, and if it is on already.
-    ///
-    /// # Errors
-    /// If the status did not say so within the timeout. The machine may be on all the same.
-    pub fn on(&self) -> Result<(), Error> {
-        self.switch(true)
+    fn on(&self) -> Result<(), Error> {
+        switch(self, true)
     }
+}
 
-    fn switch(&self, on: bool) -> Result<(), Error> {
-        let wanted = if on { Power::On } else { Power::Off };
-        self.repeat(|deadline| {
-            let mut session = Session::open(self, deadline)?;
-            if session.power()? == wanted {
-                return Ok(());
+fn switch(device: &Device, on: bool) -> Result<(), Error> {
+    let wanted = if on { Power::On } else { Power::Off };
+    repeat(device, |deadline| {
+        let mut session = Session::open(device, deadline)?;
+        if session.power()? == wanted {
+            return Ok(());
+        }
+        session.set_power(on)?;
+        let (mut patience, mut resend) = (RESEND, Deadline::after(RESEND));
+        let mut power = session.power()?;
+        while power != wanted {
+            if !deadline.pause(PAUSE) {
+                return Err(Error::Unchanged(power));
             }
-            session.set_power(on)?;
-            let (mut patience, mut resend) = (RESEND, Deadline::after(RESEND));
-            let mut power = session.power()?;
-            while power != wanted {
-                if !deadline.pause(PAUSE) {
+            let mut sent = Ok(());
+            if power != Power::Changing && resend.left().is_none() {
+                patience *= 2;
+                resend = Deadline::after(patience);
+                sent = session.set_power(on);
+            }
+            power = match sent.and_then(|()| session.power()) {
+                // The time was up before the answer came.
+                Err(Error::Silent) if deadline.left().is_none() => {
                     return Err(Error::Unchanged(power));
                 }
-                let mut sent = Ok(());
-                if power != Power::Changing && resend.left().is_none() {
-                    patience *= 2;
-                    resend = Deadline::after(patience);
-                    sent = session.set_power(on);
-                }
-                power = match sent.and_then(|()| session.power()) {
-                    // The time was up before the answer came.
-                    Err(Error::Silent) if deadline.left().is_none() => {
-                        return Err(Error::Unchanged(power));
-                    }
-                    result => result?,
-                };
-            }
-            Ok(())
-        })
-    }
-
-    /// Tries until it succeeds, cannot succeed, or the timeout has passed.
-    fn repeat<T>(&self, mut attempt: impl FnMut(Deadline) -> Result<T, Error>) -> Result<T, Error> {
-        let deadline = Deadline::after(self.timeout);
-        let mut before = None;
-        loop {
-            let error = match attempt(deadline) {
-                Err(error) if !error.is_final() => error,
-                result => return result,
+                result => result?,
             };
-            // Silence may only mean that the time is up. An earlier error says more.
-            let error = match error {
-                Error::Silent => before.take().unwrap_or(error),
-                error => error,
-            };
-            if !deadline.pause(PAUSE) {
-                return Err(error);
-            }
-            before = Some(error);
         }
+        Ok(())
+    })
+}
+
+/// Tries until it succeeds, cannot succeed, or the timeout has passed.
+fn repeat<T>(
+    device: &Device,
+    mut attempt: impl FnMut(Deadline) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let deadline = Deadline::after(device.timeout);
+    let mut before = None;
+    loop {
+        let error = match attempt(deadline) {
+            Err(error) if !error.is_final() => error,
+            result => return result,
+        };
+        // Silence may only mean that the time is up. An earlier error says more.
+        let error = match error {
+            Error::Silent => before.take().unwrap_or(error),
+            error => error,
+        };
+        if !deadline.pause(PAUSE) {
+            return Err(error);
+        }
+        before = Some(error);
     }
 }

@@ -1,12 +1,12 @@
 //! A Redfish controller with one machine, over TLS.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
 use kodo_fence::{Device, Password, Protocol};
+use kodo_tests_mock::{Request, Response};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
@@ -93,47 +93,29 @@ fn settings() -> Arc<ServerConfig> {
     Arc::new(config.with_single_cert(vec![made.cert.der().clone()], key).unwrap())
 }
 
-fn serve(stream: TcpStream, tls: &Arc<ServerConfig>, state: &Mutex<State>) -> std::io::Result<()> {
-    let connection = ServerConnection::new(Arc::clone(tls)).unwrap();
-    let mut reader = BufReader::new(StreamOwned::new(connection, stream));
-    let mut lines = Vec::new();
-    loop {
-        let mut line = String::new();
-        reader.read_line(&mut line)?;
-        match line.trim_end() {
-            "" => break,
-            line => lines.push(line.to_owned()),
-        }
+fn serve(stream: TcpStream, tls: &Arc<ServerConfig>, state: &Mutex<State>) -> Option<()> {
+    let mut stream = StreamOwned::new(ServerConnection::new(Arc::clone(tls)).unwrap(), stream);
+    let Request { method, path, head, body } = Request::read(&mut stream)?;
+    let mut state = state.lock().unwrap();
+    // Like some BMCs, it does not recognise a header's name in lower case.
+    if !head.contains(&format!("Authorization: {LOGIN}\r\n")) {
+        Response::new(401, "").send(stream);
+        return None;
     }
-    let header = |name: &str| lines.iter().find_map(|line| line.strip_prefix(name));
-    let mut body = vec![0; header("Content-Length: ").map_or(0, |it| it.parse().unwrap())];
-    reader.read_exact(&mut body)?;
-    let mut location = String::new();
-    let (status, answer) = match header("Authorization: ") {
-        Some(LOGIN) => {
-            let mut state = state.lock().unwrap();
-            if state.alive == 0 {
-                return Ok(());
-            }
-            state.alive -= 1;
-            thread::sleep(state.delay);
-            let request = lines[0].trim_end_matches(" HTTP/1.1");
-            match state.redirect.filter(|_| !request.ends_with('/')) {
-                Some((status, origin)) => {
-                    let (_, path) = request.split_once(' ').unwrap();
-                    location = format!("Location: {origin}{path}/\r\n");
-                    (status, String::new())
-                }
-                None => state.answer(request, &String::from_utf8(body).unwrap()),
-            }
+    state.alive = state.alive.checked_sub(1)?;
+    thread::sleep(state.delay);
+    let response = match state.redirect.filter(|_| !path.ends_with('/')) {
+        Some((status, origin)) => {
+            Response::new(status, "").with(&format!("Location: {origin}{path}/"))
         }
-        _ => (401, String::new()),
+        None => {
+            let (status, answer) =
+                state.answer(&format!("{method} {path}"), str::from_utf8(&body).unwrap());
+            Response::new(status, answer)
+        }
     };
-    let length = answer.len();
-    let head = format!("HTTP/1.1 {status} X\r\n{location}Content-Length: {length}\r\n\r\n");
-    let mut stream = reader.into_inner();
-    stream.write_all((head + &answer).as_bytes())?;
-    stream.flush()
+    response.send(stream);
+    Some(())
 }
 
 impl State {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_fence::{Device, Error, Password, Power};
+use kodo_fence::{Bmc as _, Device, Error, Password, Power};
 
 use super::simulator::{Machine, Simulator};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kodo_fence::levels::{self, Order};
-use kodo_fence::{Device, Error, Power};
+use kodo_fence::{Bmc as _, Device, Error, Power};
 
 use super::endpoint::Endpoint;
 use super::simulator::{Machine, Simulator};

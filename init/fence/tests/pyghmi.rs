@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use kodo_fence::{Device, Error, Password, Permission, Power, Protocol};
+use kodo_fence::{Bmc as _, Device, Error, Password, Permission, Power, Protocol};
 
 /// Prints its port. The argument is the key Kg, or empty.
 const SERVER: &str = "

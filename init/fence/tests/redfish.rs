@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::Duration;
 
-use kodo_fence::{Device, Error, Password, Permission, Power, Protocol};
+use kodo_fence::{Bmc as _, Device, Error, Password, Permission, Power, Protocol};
 
 use super::endpoint::Endpoint;
 

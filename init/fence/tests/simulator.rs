@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use kodo_fence::{Device, Password, Protocol};
+use kodo_fence::{Bmc as _, Device, Password, Protocol};
 use tempfile::TempDir;
 
 pub(crate) const PASSWORD: &str = "geheim-und-lang";

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use kodo_fence::{Device, Password, Permission, Power, Protocol};
+use kodo_fence::{Bmc as _, Device, Password, Permission, Power, Protocol};
 
 use super::pyghmi::Process;
 

@@ -1,33 +1,56 @@
 //! The client of the node's own API.
 
-use kodo_api::{Event, Events, Output, Status};
-use kodo_config::monitoring::Setup;
-use serde::de::DeserializeOwned;
+use std::cell::Cell;
+use std::io;
+use std::net::Ipv4Addr;
 
-use crate::limits;
+use kodo_api::{Event, Events, Output, Status};
+use kodo_http::{End, Request, header};
+use kodo_settings::monitoring::Setup;
+use serde::de::DeserializeOwned;
+use tokio::net::TcpStream;
+
+use crate::{http, limits};
+
+thread_local! {
+    /// The connection of the last request.
+    static IDLE: Cell<Option<TcpStream>> = const { Cell::new(None) };
+}
 
 /// Every request returns `None` while the API does not answer, as during its restart.
 #[derive(Clone)]
 pub(crate) struct Api {
-    agent: ureq::Agent,
-    base: String,
+    port: u16,
     authorization: String,
 }
 
 impl Api {
     pub(crate) fn new(setup: &Setup) -> Api {
-        let config = ureq::Agent::config_builder().proxy(None).max_redirects(0);
-        Api {
-            agent: config.timeout_global(Some(limits::API_TIMEOUT)).build().into(),
-            base: format!("http://127.0.0.1:{}", setup.api_port),
-            authorization: format!("Bearer {}", setup.token),
-        }
+        Api { port: setup.api_port, authorization: format!("Bearer {}", setup.token) }
     }
 
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
-        let request = self.agent.get(format!("{}{path}", self.base));
-        let answer = request.header("authorization", &self.authorization).call();
-        answer.ok()?.body_mut().read_json().ok()
+        let body = http::within(limits::API_TIMEOUT, async {
+            // The API may have closed it meanwhile.
+            if let Some(idle) = IDLE.take()
+                && let Ok(body) = self.fetch(idle, path).await
+            {
+                return Ok(body);
+            }
+            self.fetch(TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).await?, path).await
+        });
+        serde_json::from_slice(&body.ok()??).ok()
+    }
+
+    async fn fetch(&self, mut stream: TcpStream, path: &str) -> io::Result<Option<Vec<u8>>> {
+        let request = Request::get(path)
+            .header(header::HOST, format!("127.0.0.1:{}", self.port))
+            .header(header::AUTHORIZATION, &self.authorization);
+        let request = request.body("").map_err(io::Error::other)?;
+        let answer = kodo_http::send(&mut stream, request, limits::API_BODY).await;
+        let answer = answer.map_err(io::Error::other)?;
+        IDLE.set((answer.end == End::Complete).then_some(stream));
+        Ok(answer.content())
     }
 
     pub(crate) fn status(&self) -> Option<Status> {

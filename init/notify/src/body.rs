@@ -1,7 +1,7 @@
 //! The body of a webhook in each format. In none does an alert's text become markup or a mention.
 
 use kodo_api::Event;
-use kodo_config::monitoring::{Webhook, WebhookFormat};
+use kodo_settings::monitoring::{Webhook, WebhookFormat};
 use serde_json::{Value, json};
 
 use crate::alert::Alert;

@@ -6,6 +6,8 @@ use std::time::Duration;
 pub(crate) const POLL: Duration = Duration::from_millis(500);
 /// For one request to the node's API.
 pub(crate) const API_TIMEOUT: Duration = Duration::from_secs(3);
+/// Bytes of its answer.
+pub(crate) const API_BODY: usize = 10 << 20;
 /// For a connection to a server, and for each of its answers.
 pub(crate) const NETWORK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -54,8 +56,6 @@ pub(crate) const GIVE_UP: Duration = Duration::from_secs(3600);
 /// Bytes of a report to PID 1, which makes one log line of it.
 pub(crate) const REPORT: usize = 200;
 
-/// Bytes of a web server's status line and headers.
-pub(crate) const HTTP_HEAD: usize = 16 * 1024;
 /// Bytes of the text in a chat or at PagerDuty, which takes 1,024.
 pub(crate) const CHAT: usize = 1000;
 /// For each answer of a mail server, and twice that after the message: an earlier timeout causes

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kodo_api::EventKind;
-use kodo_config::monitoring::{Mail, MailTls, Trust};
+use kodo_settings::monitoring::{Mail, MailTls, Trust};
 use lettre::Message;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};

@@ -1,4 +1,4 @@
-//! A node's second program: SNMP, remote syslog, and alerts by webhook and mail.
+//! The program for SNMP, remote syslog, and alerts by webhook and mail.
 //!
 //! PID 1 starts it without privileges, sends a [`Setup`] on descriptor 3, and restarts it when that
 //! changes. All that it knows of the cluster comes from the node's API. Each channel has a thread of
@@ -8,6 +8,7 @@ mod alert;
 mod api;
 mod body;
 mod collect;
+mod http;
 mod limits;
 mod mail;
 mod net;
@@ -20,10 +21,12 @@ mod text;
 mod watch;
 mod webhook;
 
+use std::net::IpAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use kodo_config::monitoring::{Setup, WebhookFormat};
+use kodo_processes::{Process, spawn};
+use kodo_settings::monitoring::{Setup, WebhookFormat};
 
 use crate::api::Api;
 use crate::outbox::Outbox;
@@ -31,30 +34,30 @@ use crate::parent::Parent;
 use crate::watch::Channels;
 
 fn main() -> ExitCode {
-    // If only one thread ended, its channel would stay silent. PID 1 restarts the process.
-    std::panic::set_hook(Box::new(|panic| {
-        eprintln!("kodo-notify: {panic}");
-        std::process::abort();
-    }));
     match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
-            eprintln!("kodo-notify: {why}");
+            spawn::report(Process::Notify.name(), &why);
             ExitCode::FAILURE
         }
     }
 }
 
 /// Runs until PID 1 closes the channel.
-fn run() -> Result<(), String> {
-    let (parent, setup) = Parent::inherit()?;
-    let setup = Arc::new(setup);
+fn run() -> Result<(), Box<dyn std::error::Error>> {
+    let mut pid1 = spawn::enter(Process::Notify)
+        .map_err(|error| format!("only a node's PID 1 can start this program: {error}"))?;
+    let (mut setup, _) = pid1.expect::<Setup>()?;
+    let ((leased, set_back), _) = pid1.expect::<(Option<IpAddr>, _)>()?;
+    setup.addresses.extend(leased);
+    setup.clock_set_back = set_back;
+    let (setup, parent) = (Arc::new(setup), Parent::new(pid1.try_clone()?));
     let api = Api::new(&setup);
     let channels = start_channels(&setup, &api, &parent)?;
     if !channels.is_empty() {
         std::thread::spawn(move || watch::run(&api, &setup, channels));
     }
-    parent.wait();
+    pid1.receive::<()>()?;
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs as _, UdpSocket};
 use std::sync::Arc;
 
-use kodo_config::monitoring::{Server, Trust};
+use kodo_settings::monitoring::{Server, Trust};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -23,7 +23,7 @@ pub(crate) fn resolve(server: &Server) -> io::Result<Vec<SocketAddr>> {
 pub(crate) fn reachable(server: &Server) -> io::Result<SocketAddr> {
     match resolve(server)?[..] {
         [only] => Ok(only),
-        _ => Stream::connect(server, None)?.socket().peer_addr(),
+        _ => connect(server)?.peer_addr(),
     }
 }
 
@@ -36,6 +36,19 @@ pub(crate) fn datagrams(to: SocketAddr) -> io::Result<UdpSocket> {
     socket.connect(to).map(|()| socket)
 }
 
+/// Connects to the first of a server's addresses that accepts.
+pub(crate) fn connect(server: &Server) -> io::Result<TcpStream> {
+    let mut socket = Err(ErrorKind::AddrNotAvailable.into());
+    for address in resolve(server)? {
+        socket = socket.or_else(|_| TcpStream::connect_timeout(&address, NETWORK_TIMEOUT));
+    }
+    let socket: TcpStream = socket?;
+    socket.set_read_timeout(Some(NETWORK_TIMEOUT))?;
+    socket.set_write_timeout(Some(NETWORK_TIMEOUT))?;
+    kodo_sys::tcp::watch_peer(&socket, KEEPALIVE, NETWORK_TIMEOUT)?;
+    Ok(socket)
+}
+
 pub(crate) enum Stream {
     Plain(TcpStream),
     Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
@@ -44,14 +57,7 @@ pub(crate) enum Stream {
 impl Stream {
     /// Connects, and with `tls` also verifies the server's certificate and name.
     pub(crate) fn connect(server: &Server, tls: Option<&Trust>) -> io::Result<Stream> {
-        let mut socket = Err(ErrorKind::AddrNotAvailable.into());
-        for address in resolve(server)? {
-            socket = socket.or_else(|_| TcpStream::connect_timeout(&address, NETWORK_TIMEOUT));
-        }
-        let mut socket: TcpStream = socket?;
-        socket.set_read_timeout(Some(NETWORK_TIMEOUT))?;
-        socket.set_write_timeout(Some(NETWORK_TIMEOUT))?;
-        kodo_sys::tcp::watch_peer(&socket, KEEPALIVE, NETWORK_TIMEOUT)?;
+        let mut socket = connect(server)?;
         let Some(trust) = tls else {
             return Ok(Stream::Plain(socket));
         };
@@ -115,7 +121,7 @@ pub(crate) fn describe(server: &Server, error: &io::Error) -> String {
     }
 }
 
-fn config(trust: &Trust) -> io::Result<Arc<ClientConfig>> {
+pub(crate) fn config(trust: &Trust) -> io::Result<Arc<ClientConfig>> {
     let mut roots = RootCertStore::empty();
     match trust {
         Trust::Public => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
@@ -127,10 +133,5 @@ fn config(trust: &Trust) -> io::Result<Arc<ClientConfig>> {
             }
         }
     }
-    #[expect(deprecated, reason = "the other provider needs a large C library")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder =
-        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder.map_err(io::Error::other)?;
-    Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
+    kodo_tls::verified(roots).map(Arc::new).map_err(io::Error::other)
 }

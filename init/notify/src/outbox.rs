@@ -6,7 +6,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use kodo_api::EventKind;
-use kodo_config::monitoring::Server;
+use kodo_settings::monitoring::Server;
 
 use crate::alert::Alert;
 use crate::limits;

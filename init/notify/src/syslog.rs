@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use kodo_api::Level;
-use kodo_config::monitoring::{Setup, Syslog, SyslogTransport};
+use kodo_settings::monitoring::{Setup, Syslog, SyslogTransport};
 
 use crate::api::Api;
 use crate::net::{self, Stream};

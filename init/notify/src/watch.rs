@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use kodo_api::EventKind;
-use kodo_config::monitoring::Setup;
+use kodo_settings::monitoring::Setup;
 
 use crate::alert::Alert;
 use crate::api::Api;

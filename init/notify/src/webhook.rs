@@ -1,14 +1,14 @@
 //! Alerts as an HTTP POST with a JSON body. Redirects are not followed: the URL is a secret.
 
 use std::io;
-use std::time::Instant;
 
-use kodo_config::monitoring::{Webhook, WebhookFormat};
+use kodo_http::{Request, header};
+use kodo_settings::monitoring::{Webhook, WebhookFormat};
+use tokio_rustls::TlsConnector;
 
 use crate::alert::Alert;
-use crate::net::{self, Stream};
 use crate::outbox::{Failure, Retry, Sent};
-use crate::{body, limits};
+use crate::{body, http, limits, net};
 
 pub(crate) fn send(hook: &Webhook, alert: &Alert) -> Result<Sent, Failure> {
     let status = post(hook, &body::of(hook, alert).to_string());
@@ -28,43 +28,33 @@ pub(crate) fn send(hook: &Webhook, alert: &Alert) -> Result<Sent, Failure> {
 
 /// Returns the status of the answer.
 fn post(hook: &Webhook, body: &str) -> io::Result<u16> {
-    let mut stream = Stream::connect(&hook.server, hook.tls.as_ref())?;
+    let socket = net::connect(&hook.server)?;
+    socket.set_nonblocking(true)?;
     let server = hook.server.to_string();
     let host = server.strip_suffix(if hook.tls.is_some() { ":443" } else { ":80" });
     let token = hook.token.as_ref().filter(|_| hook.format != WebhookFormat::PagerDuty);
-    let token = token.map(|token| format!("Authorization: Bearer {}\r\n", token.0));
-    let request = format!(
-        "POST {} HTTP/1.1\r\nHost: {}\r\nUser-Agent: kodo\r\nConnection: close\r\n{}\
-         Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-        hook.path.0,
-        host.unwrap_or(&server),
-        token.unwrap_or_default(),
-        body.len(),
-    );
-    stream.send(request.as_bytes())?;
-    status(&mut stream)
-}
-
-fn status(stream: &mut Stream) -> io::Result<u16> {
-    let deadline = Instant::now() + limits::NETWORK_TIMEOUT;
-    let (mut head, mut filled) = (vec![0; limits::HTTP_HEAD], 0);
-    let not_http = || io::Error::other("the answer is not HTTP");
-    while Instant::now() < deadline {
-        let mut headers = [httparse::EMPTY_HEADER; 16];
-        let mut response = httparse::Response::new(&mut headers);
-        match (response.parse(&head[..filled]), response.code) {
-            (_, Some(status @ 200..)) => return Ok(status),
-            // An interim answer precedes the real one.
-            (Ok(httparse::Status::Complete(length)), _) => {
-                head.copy_within(length..filled, 0);
-                filled -= length;
-            }
-            (Ok(httparse::Status::Partial), _) => match stream.read(&mut head[filled..])? {
-                0 => return Err(not_http()),
-                read => filled += read,
-            },
-            (Err(_), _) => return Err(not_http()),
-        }
+    // A URL must not have these characters, but the cluster file may.
+    let path =
+        hook.path.0.replace('"', "%22").replace('<', "%3C").replace('>', "%3E").replace('`', "%60");
+    let mut request = Request::post(path)
+        .header(header::HOST, host.unwrap_or(&server))
+        .header(header::USER_AGENT, "kodo")
+        .header(header::CONNECTION, "close")
+        .header(header::CONTENT_TYPE, "application/json");
+    if let Some(token) = token {
+        request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.0));
     }
-    Err(io::ErrorKind::TimedOut.into())
+    let request = request.body(body.to_owned()).map_err(io::Error::other)?;
+    let answer = http::within(limits::NETWORK_TIMEOUT, async {
+        let stream = tokio::net::TcpStream::from_std(socket)?;
+        let Some(trust) = &hook.tls else { return Ok(kodo_http::send(stream, request, 0).await) };
+        let name = hook.server.host.clone().try_into().map_err(io::Error::other)?;
+        let stream = TlsConnector::from(net::config(trust)?).connect(name, stream).await?;
+        Ok(kodo_http::send(stream, request, 0).await)
+    })?;
+    match answer {
+        Ok(answer) => Ok(answer.head.status.as_u16()),
+        Err(error) if error.is_parse() => Err(io::Error::other("the answer is not HTTP")),
+        Err(error) => Err(io::Error::other(error)),
+    }
 }

@@ -1,7 +1,6 @@
 //! A node around the program: its API, its events, and the channel of PID 1.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::Ipv4Addr;
 use std::os::unix::net::UnixDatagram;
 use std::process::{Child, Command};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -9,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use kodo_config::monitoring::{Delivery, Setup};
 use kodo_config::{Cluster, Secret};
+use kodo_tests_mock::{self as mock, Response};
 use kodo_tests_receivers::{Site, until};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
 use serde_json::{Value, json};
@@ -63,20 +63,19 @@ impl Node {
             output: Vec::new(),
             requests: Vec::new(),
         }));
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
+        let shared = state.clone();
         let setup = Setup {
             cluster: "web".into(),
             node: name.into(),
             addresses: vec![site.address],
-            api_port: listener.local_addr().expect("its address").port(),
+            api_port: mock::serve(move |it| {
+                (it.token() == TOKEN).then(|| answer(&it.path, &shared))
+            })
+            .port(),
             token: TOKEN.into(),
             clock_set_back: Duration::ZERO,
             monitoring,
         };
-        let shared = state.clone();
-        std::thread::spawn(move || {
-            listener.incoming().flatten().for_each(|it| answer(&it, &shared));
-        });
         let (child, channel) = spawn(&setup);
         let node = Node { setup, state, child, channel };
         node.polled(1);
@@ -174,16 +173,12 @@ fn spawn(setup: &Setup) -> (Child, UnixDatagram) {
     channel.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
     let mut buffer = vec![0; kodo_channel::DATAGRAM];
     channel.send(kodo_channel::encode(setup, &mut buffer).expect("it fits")).expect("sent");
+    let facts = (None::<std::net::IpAddr>, setup.clock_set_back);
+    channel.send(kodo_channel::encode(&facts, &mut buffer).expect("it fits")).expect("sent");
     (shell.spawn().expect("the program starts"), channel)
 }
 
-fn answer(mut stream: &TcpStream, state: &Mutex<State>) {
-    let lines = BufReader::new(stream).lines().map_while(Result::ok);
-    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-    if !head.contains(&format!("authorization: Bearer {TOKEN}")) {
-        return;
-    }
-    let target = head[0].split(' ').nth(1).expect("a target");
+fn answer(target: &str, state: &Mutex<State>) -> Response {
     let mut state = state.lock().expect("no panic");
     state.requests.push(target.into());
     let (path, number) = target.split_once('=').unwrap_or((target, "0"));
@@ -205,8 +200,7 @@ fn answer(mut stream: &TcpStream, state: &Mutex<State>) {
         "/v1/machine" => machine(),
         _ => panic!("unexpected request: {target}"),
     };
-    let _ =
-        stream.write_all(format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{body}").as_bytes());
+    Response::new(200, body.to_string())
 }
 
 fn status(me: &str) -> Value {

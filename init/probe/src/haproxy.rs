@@ -4,11 +4,10 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use kodo_config::haproxy::{MASTER, STATISTICS};
+use kodo_processes::probe::Routes;
+use kodo_settings::haproxy::{MASTER, STATISTICS};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-
-use crate::messages::Routes;
 
 /// Bytes of an answer: thousands of servers.
 const ANSWER: u64 = 4 << 20;

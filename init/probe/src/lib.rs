@@ -12,7 +12,6 @@
 //! the socket, and PID 1's own timeout applies to them.
 
 pub mod haproxy;
-pub mod messages;
 pub mod servers;
 mod tls;
 
@@ -21,21 +20,17 @@ use std::io::{self, ErrorKind};
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::time::Duration;
 
-use kodo_config::cluster::ProbeKind;
+use kodo_channel::{Channel, DATAGRAM};
 use kodo_node::io::ProbeError;
 use kodo_node::limits::SERVICES;
-use serde::{Deserialize, Serialize};
+use kodo_processes::probe::{FromProbe, ProbeConfig, ProbeResult, Routes, Target, ToProbe};
+use kodo_settings::service::ProbeKind;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-
-use kodo_channel::Channel;
-use kodo_channel::DATAGRAM;
-use messages::{FromProbe, ProbeResult, Routes, ToProbe};
 
 /// Probes at once: two per service, in case PID 1 asks again before an answer.
 const IN_FLIGHT: usize = 2 * SERVICES;
@@ -49,26 +44,6 @@ const PAGE: usize = 256 * 1024;
 const HEADERS: usize = 64;
 /// The header with a service's promotion score.
 const PROMOTION: &str = "kodo-promotion";
-
-/// The probes of all services, by `ServiceId`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProbeConfig {
-    /// One for each service that the node knows; `None` for a service without a probe.
-    pub services: Vec<Option<Target>>,
-}
-
-/// The probe of one service.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Target {
-    /// TCP port on 127.0.0.1.
-    pub port: u16,
-    /// Kind of probe.
-    pub kind: ProbeKind,
-    /// Time from connecting to the last byte that is read.
-    pub timeout: Duration,
-    /// Whether the service runs a group's proxies.
-    pub proxy: bool,
-}
 
 /// Why the child cannot go on.
 #[derive(Debug, Error)]
@@ -118,7 +93,7 @@ async fn serve(fd: OwnedFd) -> Result<Infallible, Error> {
         let place = Arc::clone(&places).acquire_owned().await;
         let received = asker.channel.recv(&mut buffer).await?;
         let (datagram, _) = received.ok_or(Error::Orphaned)?;
-        // PID 1 is the same binary: it does not write anything else.
+        // PID 1 is of the same build: it does not write anything else.
         let request = match kodo_channel::decode(datagram) {
             Ok(ToProbe::Ask(request)) => request,
             Ok(ToProbe::Setup(services)) => {

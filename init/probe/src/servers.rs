@@ -3,7 +3,6 @@
 //! Owns the counting of good and bad checks. Servers that several balancers check in the same way
 //! are checked once.
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -12,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kodo_channel::{Channel, DATAGRAM};
-use kodo_config::cluster::{Balancer, Check, CheckKind, RealServer};
 use kodo_node::io::ProbeError;
-use serde::{Deserialize, Serialize};
+use kodo_processes::checker::{Failure, Target, Verdict, targets};
+use kodo_settings::balancer::{Balancer, Check, CheckKind};
 use tokio::io::Interest;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::watch;
@@ -26,74 +25,21 @@ use crate::{Error, holds, page, tls};
 const COLLECT: Duration = Duration::from_millis(20);
 /// Time between the first checks of two servers, so that they do not all come at once.
 const STAGGER: Duration = Duration::from_millis(2);
-/// Interval of messages without a change, by which PID 1 notices a hang.
-pub const ALIVE: Duration = Duration::from_secs(5);
 /// How long a datagram without an expected answer waits for an error. ARP gives up after 3 s.
 const UNREACHABLE: Duration = Duration::from_millis(3_500);
 
 /// Such checks in a row that bring a failed server back.
 const SILENT_RISE: u8 = 3;
 
-/// One check of one server.
-pub type Target = (SocketAddr, Check);
-/// The state of a server; `None` while it is unknown.
-pub type Verdict = Option<Result<(), Failure>>;
-
-/// Why a real server failed its check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Failure {
-    /// There is no route, or the host does not answer ARP.
-    Unreachable,
-    /// The name server answered with this error code.
-    Dns(u8),
-    /// As for a service.
-    Probe(ProbeError),
-}
-
-impl std::fmt::Display for Failure {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Failure::Unreachable => f.write_str("host unreachable"),
-            Failure::Dns(code) => write!(f, "DNS response code {code}"),
-            Failure::Probe(error) => error.fmt(f),
-        }
-    }
-}
-
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Failure {
-        match error.kind() {
-            ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset => {
-                Failure::Probe(ProbeError::Refused)
-            }
-            _ => Failure::Unreachable,
-        }
-    }
-}
-
-/// The check of one server of a balancer.
-#[must_use]
-pub fn target(balancer: &Balancer, server: &RealServer) -> Target {
-    let check = balancer.checks[server.check].clone();
-    let port = check.port.or(server.endpoint.port).unwrap_or(balancer.ports[0]);
-    (SocketAddr::new(server.endpoint.address, port), check)
-}
-
-/// All different checks. Verdicts are sent in this order.
-#[must_use]
-pub fn targets(balancers: &[Balancer]) -> BTreeSet<Target> {
-    balancers.iter().flat_map(|it| it.servers.iter().map(|server| target(it, server))).collect()
-}
-
-/// Checks for ever, and sends all [`Verdict`]s on `fd` whenever one changes.
+/// Checks for ever, and sends all [`Verdict`]s to the balancer helper whenever one changes.
 ///
 /// # Errors
 /// When the socket fails or PID 1 closes it.
-pub fn run(fd: OwnedFd, balancers: &[Balancer]) -> Result<Infallible, Error> {
+pub fn run(pid1: OwnedFd, helper: OwnedFd, balancers: &[Balancer]) -> Result<Infallible, Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let (channel, tls, targets) =
-            (Channel::new(fd)?, Arc::new(tls::Client::new()?), targets(balancers));
+        let (pid1, helper) = (Channel::new(pid1)?, Channel::new(helper)?);
+        let (tls, targets) = (Arc::new(tls::Client::new()?), targets(balancers));
         let (verdicts, mut changed) = watch::channel(vec![None; targets.len()]);
         let mut start = Duration::ZERO;
         for (at, target) in targets.into_iter().enumerate() {
@@ -104,14 +50,20 @@ pub fn run(fd: OwnedFd, balancers: &[Balancer]) -> Result<Infallible, Error> {
                 watch_over(&target, &tls, |new| verdicts.send_modify(|all| all[at] = new)).await;
             });
         }
-        let mut buffer = vec![0; DATAGRAM];
-        loop {
-            let _ = timeout(ALIVE, changed.changed()).await;
-            sleep(COLLECT).await;
-            let all: Vec<Verdict> = changed.borrow_and_update().clone();
-            let message = kodo_channel::encode(&all, &mut buffer).map_err(|_| Error::Orphaned)?;
-            channel.send(message).await?;
-        }
+        tokio::spawn(async move {
+            let mut buffer = vec![0; DATAGRAM];
+            while changed.changed().await.is_ok() {
+                sleep(COLLECT).await;
+                let all: Vec<Verdict> = changed.borrow_and_update().clone();
+                if let Ok(message) = kodo_channel::encode(&all, &mut buffer) {
+                    // PID 1 reports a helper that has died.
+                    let _ = helper.send(message).await;
+                }
+            }
+        });
+        // PID 1 sends only pings.
+        pid1.recv(&mut [0; 8]).await?;
+        Err(Error::Orphaned)
     })
 }
 

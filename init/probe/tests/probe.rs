@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use common::pair;
 use kodo_channel::DATAGRAM;
-use kodo_config::cluster::ProbeKind;
 use kodo_node::io::{ProbeError, ServiceId, Token};
-use kodo_probe::messages::{FromProbe, ProbeRequest, ProbeResult, ToProbe};
-use kodo_probe::{self as probe, ProbeConfig, Target};
+use kodo_probe as probe;
+use kodo_processes::probe::{FromProbe, ProbeConfig, ProbeRequest, ProbeResult, Target, ToProbe};
+use kodo_settings::service::ProbeKind;
 
 /// A service on loopback that handles every connection with this function.
 fn service(treat: impl Fn(TcpStream) + Send + 'static) -> u16 {

@@ -13,10 +13,10 @@ use std::time::{Duration, SystemTime};
 
 use common::pair;
 use kodo_channel::DATAGRAM;
-use kodo_config::cluster::ProbeKind;
 use kodo_node::io::{ProbeError, ServiceId, Token};
-use kodo_probe::messages::{FromProbe, ProbeRequest, ToProbe};
-use kodo_probe::{self as probe, ProbeConfig, Target};
+use kodo_probe as probe;
+use kodo_processes::probe::{FromProbe, ProbeConfig, ProbeRequest, Target, ToProbe};
+use kodo_settings::service::ProbeKind;
 use rcgen::{CertificateParams, KeyPair};
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::version::{TLS12, TLS13};

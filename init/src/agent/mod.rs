@@ -22,7 +22,7 @@ mod status;
 
 use std::path::Path;
 
-/// The names under which this binary appears in a service's root.
+/// The names under which this program appears in a service's root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AgentProgram {
     /// The process that runs the agent.

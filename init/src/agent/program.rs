@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use kodo_config::cluster::{self, Provider};
 use kodo_config::start::PARAMETER;
+use kodo_processes::spawn::{give, privileged};
 use kodo_sys::Result;
 use kodo_sys::process::{self, Spawn};
 
 use super::score;
-use crate::helpers::{give, own_process};
 
 /// The same as for every service (see the svc helper). Only root could set a lower value.
 const OOM_SCORE: i16 = 500;
@@ -155,7 +155,7 @@ impl Agent {
             program: &self.program,
             environment: &environment,
             oom_score: OOM_SCORE,
-            ..own_process(&arguments, &[give(1, &output), give(2, &error)])
+            ..privileged(&arguments, &[give(1, &output), give(2, &error)])
         }
         .start()
     }

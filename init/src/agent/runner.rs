@@ -16,22 +16,21 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use kodo_channel::{CHANNEL, Link};
 use kodo_config::cluster::{self, Provider};
 use kodo_node::io::{AgentCode, Exit, ProbeError, Token};
-use kodo_sys::Result;
-use kodo_sys::clock;
-use kodo_sys::memory;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::process::{self, Child, Ended};
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::signal::{Signal, SignalFd};
+use kodo_sys::{Result, clock, memory};
 
 use super::program::{Action, Agent, Times};
 use super::score;
 use super::status::{self, Verdict};
+use crate::Outcome;
 use crate::agent::messages::{FromAgent, ToAgent};
-use crate::helpers::{CHANNEL, Link, exit};
-use crate::{Outcome, kernel};
+use crate::helpers::exit;
 
 const KEY_HELPER: u64 = 0;
 /// A process below this one ended.
@@ -39,7 +38,7 @@ const KEY_ENDED: u64 = 1;
 
 /// Runs `AGENT start=MS stop=MS monitor=MS interval=MS [clones=N]`.
 pub(crate) fn run(arguments: &[String]) -> Outcome<ExitCode> {
-    let value = |name: &str| kernel::value(arguments.iter().map(String::as_str), name);
+    let value = |name: &str| kodo_sys::cmdline::value(arguments.iter().map(String::as_str), name);
     let time = |name: &str| {
         let millis = value(name).and_then(|text| text.parse().ok());
         millis.map(Duration::from_millis).ok_or_else(|| format!("{name}= is missing"))

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use kodo_channel::Link;
 use kodo_node::io::{AgentCode, Exit, ProbeError, Token};
 use kodo_sys::seqpacket;
 
 use super::program::{Agent, Times};
 use super::runner::Runner;
 use crate::agent::messages::{FromAgent, ToAgent};
-use crate::helpers::{Link, REAPING};
+use crate::helpers::REAPING;
 
 /// Long enough for a loaded machine.
 const LONG: Duration = Duration::from_secs(20);

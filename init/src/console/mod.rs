@@ -5,25 +5,22 @@
 //! any time, because PID 1 drops the lines that this process does not accept in time. The console
 //! takes no input.
 
-pub(crate) mod messages;
 mod panel;
 mod wrap;
 
 use std::io::Write;
 use std::os::fd::OwnedFd;
 
+use kodo_channel::Link;
 use kodo_engine::surface::Level;
 use kodo_node::io::LogLine;
+use kodo_processes::console::ToConsole;
 use kodo_sys::Result;
-
-use crate::console::messages::ToConsole;
-use crate::helpers::Link;
 
 /// Log lines that the panel shows.
 const SHOWN: usize = 8;
 
-pub(crate) fn run() -> Result<()> {
-    let mut pid1 = Link::inherit("kodo-console")?;
+pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let console = std::fs::File::from(kodo_sys::process::inherited(1)?);
     let kernel_log = std::fs::File::from(kodo_sys::process::inherited(2)?);
     let screen =

@@ -1,12 +1,12 @@
 //! The status panel: the state of the node on one screen, in plain ANSI.
 
+use core::time::Duration;
 use std::fmt::Write;
 
-use core::time::Duration;
 use kodo_engine::surface::{Health, PathState};
 use kodo_node::status::{DiskStatus, GroupState, GroupStatus, NodeRole, NodeStatus, Status};
+use kodo_processes::console::{Link, Machine, PortState};
 
-use super::messages::{Link, Machine, PortState};
 use super::printable;
 use super::wrap::wrap;
 

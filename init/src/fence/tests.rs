@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::Instant;
 
-use kodo_fence::{Device, Password, Protocol};
+use kodo_fence::{Bmc as _, Device, Password, Protocol};
 
 use super::*;
 
@@ -125,7 +125,7 @@ fn everything_fits_into_a_message() {
     };
     let node = FencedNode { name: "x".repeat(32), devices: vec![device; 4] };
     let setup = ToFence::Setup(vec![node; kodo_engine::limits::NODES]);
-    assert!(crate::wire::encode(&setup, &mut vec![0; crate::wire::MESSAGE]).is_ok());
+    assert!(kodo_channel::encode(&setup, &mut vec![0; kodo_channel::DATAGRAM]).is_ok());
 
     let (ours, theirs) = kodo_sys::seqpacket::pair().unwrap();
     let why = joined(&vec!["é".repeat(200); 4]);

@@ -13,29 +13,27 @@
 //! helper writes it.
 
 mod journal;
-pub(crate) mod messages;
 pub(crate) mod record;
 
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::Path;
 
-use kodo_admin::relay::JOURNAL;
+use kodo_channel::Link;
+use kodo_channel::memory::{content, share};
 use kodo_node::limits::SLOT;
+use kodo_processes::admin::JOURNAL;
+use kodo_processes::disk::{FromDisk, ToDisk};
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE, Page};
 
 use self::record::Record;
-use super::Link;
 use super::storage::{Change, Next, Partition, Storage, find};
-use crate::helpers::disk::messages::{FromDisk, ToDisk};
-use crate::reader::{content, share};
 
 const _: () = assert!(SLOT == 2 * PAGE, "a slot has two pages");
 
 const ENODEV: i32 = 19;
 
-pub(crate) fn run() -> Result<()> {
-    let mut pid1 = Link::inherit("kodo-disk")?;
+pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let Some((ToDisk::Find(name), _)) = pid1.receive()? else {
         return Ok(());
     };

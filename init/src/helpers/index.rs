@@ -176,7 +176,7 @@ fn parameters(module: &str) -> &'static str {
         // By default a watchdog stops when the machine restarts, but a restart may hang.
         "watchdog" => "stop_on_reboot=0",
         // The kernel asks this program before a copy of a volume goes on alone.
-        "drbd" => "usermode_helper=/proc/1/exe",
+        "drbd" => "usermode_helper=/lib/worker",
         // By default the module makes a bond of its own.
         "bonding" => "max_bonds=0",
         _ => "",

@@ -7,7 +7,6 @@
 
 mod gate;
 mod ip;
-pub(crate) mod messages;
 mod port;
 mod vips;
 mod wire;
@@ -20,10 +19,11 @@ use kodo_sys::netlink::Route;
 use kodo_sys::{AsFd, Result, link};
 
 use self::gate::Gates;
+
 pub(crate) use self::ip::host_prefix;
-use self::messages::{FromNet, Lease, PortSetup, ToNet, WireSetup};
 use self::vips::Bound;
-use super::{Link, PRIORITY};
+use kodo_channel::Link;
+use kodo_processes::net::{FromNet, Lease, PortSetup, ToNet, WireSetup};
 
 /// Limit for an answer of the kernel, which comes at once or after RTNL is free. PID 1 gives up
 /// earlier.
@@ -33,11 +33,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const LOOPBACK: u32 = 1;
 const ENODEV: i32 = 19;
 
-pub(crate) fn run() -> Result<()> {
-    let mut helper = Helper::new(Link::inherit("kodo-net")?)?;
-    // A VIP must be removed in time even when a service uses every CPU. The priority is above that
-    // of the svc helper, because the other node waits for the address.
-    kodo_sys::schedule::real_time(PRIORITY + 1)?;
+pub(crate) fn run(pid1: Link) -> Result<()> {
+    let mut helper = Helper::new(pid1)?;
     helper.route.request(link::SET, 0, &link::up(LOOPBACK))?;
     while let Some((request, _)) = helper.pid1.receive::<ToNet>()? {
         helper.serve(request)?;
@@ -104,7 +101,6 @@ impl Helper {
                     let _ = route.get(link::GET, &link::of(index));
                 }
             }
-            ToNet::Ping => pid1.send(&FromNet::Pong)?,
         }
         Ok(())
     }

@@ -6,28 +6,26 @@
 //! alone. If two disks contain this image, neither is updated.
 
 mod disk;
-pub(crate) mod messages;
 mod settings;
 #[cfg(test)]
 mod tests;
 
 use std::os::fd::OwnedFd;
 
-use kodo_config::update::slot::{SEALED_PART, Uploads};
+use kodo_channel::Link;
+use kodo_channel::memory::content;
+use kodo_processes::slots::{FromSlots, ToSlots};
+use kodo_sealed::slot::{SEALED_PART, Uploads};
 use kodo_sys::{Result, clock};
 
 use self::disk::{BootDisk, NAMES};
-use self::messages::{FromSlots, ToSlots};
-use super::Link;
 use super::storage::{Change, Next, Storage, find};
 use crate::Outcome;
-use crate::reader::content;
 
 const SETTINGS: &str = "kodo-boot";
 const NO_DISK: &str = "this node has not found the disk that it booted from";
 
-pub(crate) fn run() -> Result<()> {
-    let mut pid1 = Link::inherit("kodo-slots")?;
+pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let Some((ToSlots::Find(image), _)) = pid1.receive()? else {
         return Ok(());
     };

@@ -4,17 +4,17 @@ use std::fs;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-use kodo_config::update::slot::{Label, PARAMETER};
+use kodo_channel::{Incoming, Link};
+use kodo_sealed::slot::{Label, PARAMETER};
 use kodo_sys::Result;
 use kodo_sys::disk::Disk;
 use kodo_sys::netlink::Events;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use serde::de::DeserializeOwned;
 
+use super::children;
 use super::index::{Index, Kind};
 use super::uevent::Uevent;
-use super::{Link, children};
-use crate::kernel;
 
 /// Bytes of uevents that are buffered while a disk is slow.
 const UEVENT_BUFFER: usize = 1 << 20;
@@ -71,8 +71,13 @@ impl Storage {
             }
             self.poller.wait(&mut ready, None)?;
             if ready.iter().any(|wake| wake.key == KEY_PID1) {
-                let asked = pid1.receive()?;
-                return Ok(asked.map(|(request, attached)| Next::Asked(request, attached)));
+                match pid1.receive_one()? {
+                    Incoming::Message(request, attached) => {
+                        return Ok(Some(Next::Asked(request, attached)));
+                    }
+                    Incoming::Ping => {}
+                    Incoming::Closed => return Ok(None),
+                }
             }
         }
     }
@@ -151,7 +156,7 @@ impl Partition {
 /// `kodo.img`, USB drives with another image are ignored: they have partitions of the same names.
 pub(super) fn find(name: &str) -> Vec<Partition> {
     let command_line = fs::read_to_string("/proc/cmdline").unwrap_or_default();
-    let running = kernel::value(command_line.split_ascii_whitespace(), PARAMETER);
+    let running = kodo_sys::cmdline::value(command_line.split_ascii_whitespace(), PARAMETER);
     usable(Path::new(CLASS), name, running, |slot| {
         let page = Disk::open(&Path::new("/dev").join(&slot.device)).ok()?.read(0).ok()?;
         Some(Label::read(&page.0)?.image)
@@ -181,7 +186,7 @@ fn find_in(class: &Path, name: &str) -> Vec<Partition> {
         .into_iter()
         .filter_map(|device: PathBuf| {
             let text = fs::read_to_string(device.join("uevent")).ok()?;
-            let value = |key: &str| kernel::value(text.lines(), key);
+            let value = |key: &str| kodo_sys::cmdline::value(text.lines(), key);
             let disk = fs::canonicalize(&device).ok()?.parent()?.to_owned();
             let device = value("DEVNAME")?.to_owned();
             (value("PARTNAME")? == name).then_some(Partition { device, disk })

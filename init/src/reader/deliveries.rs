@@ -3,13 +3,14 @@
 use kodo_config::changes::Takes;
 use kodo_config::cluster::Service;
 use kodo_config::files::Digests;
-use kodo_config::update::manifest::AnyUpdate;
 use kodo_config::{Change, Cluster};
 use kodo_node::io::ServiceId;
+use kodo_processes::plan::Duties;
+use kodo_processes::svc::ServiceSetup;
+use kodo_sealed::manifest::AnyUpdate;
 
-use crate::helpers::files::messages::Delivery;
-use crate::helpers::svc::messages::ServiceSetup;
-use crate::setup::{Duties, Starts};
+use crate::helpers::files::plan::Delivery;
+use crate::setup::Starts;
 
 /// One delivery for each service of the new file that has `files` or a check command.
 pub(super) fn of(

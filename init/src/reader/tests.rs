@@ -1,9 +1,10 @@
 //! Tests of the reader with good and bad files, sealed as operators seal them.
 
-use super::*;
 use kodo_config::files::{Digests, File, Listing};
-use kodo_config::update::manifest::Manifest;
 use kodo_config::{Bundle, Cluster};
+use kodo_sealed::manifest::Manifest;
+
+use super::*;
 
 const FILE: &str = r#"
 schema = 1
@@ -55,7 +56,7 @@ fn gathered(text: &str, keys: &str) -> (Bundle, Cluster) {
         }
         _ => Ok(kodo_config::secrets::token_line("ada", "a token")),
     };
-    Bundle::gather("new.toml", text, &load).unwrap_or_else(|items| panic!("{}", items[0]))
+    Cluster::gather("new.toml", text, &load).unwrap_or_else(|items| panic!("{}", items[0]))
 }
 
 /// The data that node1 keeps of a file.
@@ -101,7 +102,10 @@ fn a_file_that_the_node_can_run() {
     let bound = vips.iter().map(|(vip, _)| vec![(vips.addresses(vip)[0], 32)]);
     assert_eq!(made.duties.vips, bound.collect::<Vec<_>>());
     assert_eq!(keeps.config, made.config);
-    assert_eq!(keeps.bundle.cluster("again").unwrap().file_hash(), made.config.engine.file_hash);
+    assert_eq!(
+        Cluster::of_bundle(&keeps.bundle, "again").unwrap().file_hash(),
+        made.config.engine.file_hash
+    );
 
     // Change it back: the removed service keeps its entry, which is empty now.
     let (bundle, old) = gathered(FILE, "old");
@@ -284,7 +288,7 @@ fn new_files_of_a_service_come_along() {
     let [(Part::Files, files), (Part::Nodes, kept)] = &parts_of(&known, &made)[..] else {
         panic!("files, and the update for other nodes");
     };
-    let plan: Plan = wire::decode(files).unwrap();
+    let plan: Plan = kodo_channel::decode(files).unwrap();
     assert_eq!((&*plan.services[0].service, plan.inline), ("docs", vec![page]));
     assert_eq!(
         Update::kept(kept.clone(), &cluster.keys, known.active.image),
@@ -317,7 +321,7 @@ fn planned(before: &str, after: &str) -> Plan {
     let manifest = AnyUpdate::Listed(Manifest { number: 1, bundle, key: Key([9; 32]), listings });
     let sealed = manifest.seal(&cluster.keys[0], &[known.active.file], [1; 12]).unwrap();
     let made = read(&known, sealed, Source::Operator).unwrap();
-    let plan: Plan = wire::decode(&parts_of(&known, &made)[0].1).unwrap();
+    let plan: Plan = kodo_channel::decode(&parts_of(&known, &made)[0].1).unwrap();
     assert_eq!(read(&known, plan.sealed.clone(), Source::Disk).unwrap().update, manifest);
     plan
 }

@@ -7,8 +7,8 @@ use kodo_admin::admin::{AdminConfig, Name, Others, Proxies, Token};
 use kodo_api::{Balancer, MemberInfo, Server, ServerState};
 use kodo_config::admin::TokenRole;
 use kodo_config::cluster::{Cluster, NicRole, Node, Proxy, Service};
-use kodo_config::update::{local_token, member_token, report_key};
 use kodo_config::{monitoring, secrets};
+use kodo_sealed::{local_token, member_token, report_key};
 
 fn addresses(node: &Node, roles: &[NicRole]) -> Vec<IpAddr> {
     let ports = node.nics.iter().filter(|nic| roles.contains(&nic.role));
@@ -65,7 +65,7 @@ pub(super) fn admin(cluster: &Cluster, position: usize) -> Option<AdminConfig> {
     })
 }
 
-pub(super) fn notify(cluster: &Cluster, node: &Node) -> Option<monitoring::Setup> {
+pub(crate) fn notify(cluster: &Cluster, node: &Node) -> Option<monitoring::Setup> {
     let admin = cluster.admin.as_ref().filter(|_| !cluster.monitoring.is_empty())?;
     Some(monitoring::Setup {
         cluster: cluster.name.clone(),
@@ -74,7 +74,7 @@ pub(super) fn notify(cluster: &Cluster, node: &Node) -> Option<monitoring::Setup
         api_port: admin.port,
         token: local_token(cluster.keys.first()?),
         monitoring: cluster.monitoring.clone(),
-        // PID 1 adds it.
+        // It comes in PID 1's second message.
         clock_set_back: std::time::Duration::ZERO,
     })
 }

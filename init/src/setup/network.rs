@@ -2,35 +2,11 @@
 
 use kodo_config::cluster::{BondMode, Cidr, Cluster, Nic, NicId, NicRole, Node, Transport};
 use kodo_node::io::Port;
+use kodo_processes::net::{BondSetup, PortSetup, Prefixed, Socket, WireSetup};
+use kodo_processes::plan::WirePlan;
 
 use super::id;
-use crate::helpers::dev::messages as dev;
 use crate::helpers::net::host_prefix;
-use crate::helpers::net::messages::{BondSetup, PortSetup, Prefixed, Socket, WireSetup};
-
-/// A NIC or a bond, and the ports on it.
-#[derive(Clone, Debug)]
-pub(crate) struct WirePlan {
-    /// How to recognise its NICs.
-    pub(crate) nics: Vec<NicId>,
-    pub(crate) setup: WireSetup,
-}
-
-impl WirePlan {
-    /// The name of its first port, for the log.
-    pub(crate) fn name(&self) -> &str {
-        self.setup.ports.first().map_or("", |port| &port.name)
-    }
-}
-
-/// Whether a NIC is the one that the file means. It was the `nth` to appear, counted from 1.
-pub(crate) fn is(id: &NicId, nic: &dev::Nic, nth: usize) -> bool {
-    match id {
-        NicId::Mac(mac) => mac.0 == nic.mac,
-        NicId::Pci(address) => nic.pci.as_ref() == Some(&address.0),
-        NicId::Order(n) => usize::from(*n) == nth,
-    }
-}
 
 pub(super) fn wires(cluster: &Cluster, node: &Node) -> Vec<WirePlan> {
     let mut wires: Vec<WirePlan> = Vec::new();

@@ -5,15 +5,15 @@ use std::net::SocketAddr;
 use kodo_config::cluster::{
     Cluster, End, Member, Path, PathKind, Replication, Service, Store, Volume,
 };
-use kodo_config::update::archive;
 use kodo_engine::{NodeId, NodeSet};
 use kodo_node::io::Line;
-
-use super::{Duties, FIRST_SERVICE_ID, id};
-use crate::helpers::svc::messages::ServiceSetup;
-use crate::helpers::volume::messages::{
+use kodo_processes::svc::ServiceSetup;
+use kodo_processes::volume::{
     HeartbeatSetup, MirrorSetup, Secrets, SharedSetup, StoreSetup, SyncSetup, VolumeSetup,
 };
+use kodo_sealed::archive;
+
+use super::{Duties, FIRST_SERVICE_ID, id};
 
 /// The setup of a volume at its position in the file. `None` if this node never uses it.
 pub(super) fn volume(

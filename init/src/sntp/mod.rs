@@ -9,21 +9,28 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::time::Duration;
 
+use kodo_channel::Link;
+use kodo_config::cluster::{Cluster, Node};
 use kodo_sys::{clock, machine, time_of_day};
 
 use self::packet::Answer;
 use self::select::Selector;
-pub(crate) use self::select::{Correction, Report};
 use crate::Outcome;
-use crate::helpers::Link;
 
 const PORT: u16 = 123;
 /// Time between two tries while no request can leave, as early in a boot.
 const RETRY: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The servers, if the cluster file names any.
+pub(crate) fn settings(cluster: &Cluster, _: &Node) -> Option<Vec<String>> {
+    (!cluster.ntp.is_empty()).then(|| cluster.ntp.clone())
+}
+
 /// Sends PID 1 a report after each round of queries, for ever.
-pub(crate) fn run(servers: &[String], pid1: &mut Link) -> Outcome {
+pub(crate) fn run(mut pid1: Link) -> Outcome {
+    let (servers, _) = pid1.expect::<Vec<String>>()?;
+    pid1.answer_pings()?;
     let (mut selector, mut denied, mut retry) = (Selector::default(), Vec::new(), RETRY);
     loop {
         let ask = |name: &String| ask((name.as_str(), PORT).to_socket_addrs().ok()?, &mut denied);

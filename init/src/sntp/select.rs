@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use kodo_processes::time::{Correction, Report};
 
 use super::packet::{Answer, SECOND};
 
@@ -23,23 +23,6 @@ const BOOTING: Duration = Duration::from_secs(60);
 const SHORTEST: Duration = Duration::from_secs(16);
 pub(super) const POLL: Duration = Duration::from_secs(64);
 const LONGEST: Duration = Duration::from_secs(2048);
-
-/// The conclusion from one round of queries.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Report {
-    /// `None` if no server answered with its time.
-    pub(crate) correction: Option<Correction>,
-    /// What is wrong with the answers.
-    pub(crate) problem: Option<String>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Correction {
-    Slew(i64),
-    Step(i64),
-    /// The answers do not show what the time is.
-    Unknown,
-}
 
 #[derive(Debug, Default)]
 pub(super) struct Selector {

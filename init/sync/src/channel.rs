@@ -8,8 +8,7 @@
 use std::io::{Error, ErrorKind, Read as _, Result, Write as _};
 use std::net::TcpStream;
 
-use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
-use ring::hmac;
+use kodo_sealed::cipher::Cipher;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -33,7 +32,7 @@ pub(crate) struct Channel {
     stream: TcpStream,
     side: Side,
     /// One for each secret, until a message has shown which one the other side uses.
-    keys: Vec<LessSafeKey>,
+    keys: Vec<Cipher>,
     sent: u64,
     received: u64,
 }
@@ -43,10 +42,10 @@ pub(crate) fn invalid(why: &str) -> Error {
 }
 
 /// The nonce of the next message in one direction.
-fn nonce(from_caller: bool, number: u64) -> Nonce {
+fn nonce(from_caller: bool, number: u64) -> [u8; 12] {
     let mut nonce = [u8::from(from_caller); 12];
     nonce[4..].copy_from_slice(&number.to_le_bytes());
-    Nonce::assume_unique_for_key(nonce)
+    nonce
 }
 
 impl Channel {
@@ -64,12 +63,8 @@ impl Channel {
             return Err(invalid("it speaks another protocol"));
         }
         let both = if side == Side::Caller { [own, theirs] } else { [theirs, own] };
-        let key = |secret: &String| {
-            let secret = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
-            let key = hmac::sign(&secret, both.as_flattened());
-            UnboundKey::new(&CHACHA20_POLY1305, key.as_ref()).ok().map(LessSafeKey::new)
-        };
-        let keys = secrets.iter().filter_map(key).collect();
+        let keys =
+            secrets.iter().map(|it| Cipher::new(it.as_bytes(), both.as_flattened())).collect();
         Ok(Channel { stream, side, keys, sent: 0, received: 0 })
     }
 
@@ -78,9 +73,8 @@ impl Channel {
         let key = self.keys.first().ok_or_else(|| invalid("there is no key"))?;
         self.sent += 1;
         let nonce = nonce(self.side == Side::Caller, self.sent);
-        let sealed = key.seal_in_place_append_tag(nonce, Aad::empty(), &mut bytes);
-        let length = sealed.ok().and_then(|()| u32::try_from(bytes.len()).ok());
-        let length = length.ok_or_else(|| invalid("a message is too long"))?;
+        key.seal(nonce, &[], &mut bytes, 0);
+        let length = u32::try_from(bytes.len()).map_err(|_| invalid("a message is too long"))?;
         self.stream.write_all(&[&length.to_le_bytes(), &bytes[..]].concat())
     }
 
@@ -96,9 +90,9 @@ impl Channel {
         self.received += 1;
         for key in std::mem::take(&mut self.keys) {
             let nonce = nonce(self.side != Side::Caller, self.received);
-            if let Ok(bytes) = key.open_in_place(nonce, Aad::empty(), &mut sealed.clone()) {
+            if let Some(length) = key.open(nonce, &[], &mut sealed) {
                 self.keys.push(key);
-                return postcard::from_bytes(bytes).map_err(Error::other);
+                return postcard::from_bytes(&sealed[..length]).map_err(Error::other);
             }
         }
         Err(invalid("it has another cluster key"))

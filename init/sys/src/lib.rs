@@ -11,6 +11,7 @@
 pub mod beneath;
 mod bpf;
 pub mod clock;
+pub mod cmdline;
 pub mod confine;
 pub mod counting;
 pub mod disk;

@@ -1,5 +1,5 @@
-//! TLS for nodes and for `kodo`: a server's [`Identity`], a client that trusts one [`Authority`], and
-//! clients that accept any certificate.
+//! TLS for nodes and for `kodo`: a server's [`Identity`], a client that trusts one [`Authority`], a
+//! [`verified`] client for alerts, and clients that accept any certificate.
 //!
 //! The last are for health checks and for BMCs, which sign their own certificates. They check
 //! neither issuer nor name, so encryption keeps listeners out, but not a machine that poses as the
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring::kx_group;
-use rustls::crypto::{CryptoProvider, KeyProvider, WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::{CryptoProvider, KeyProvider, ring};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::sign::SigningKey;
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
@@ -39,8 +39,19 @@ pub fn any_certificate() -> Result<ClientConfig, Error> {
     Ok(config)
 }
 
-/// The one provider of cryptography, without the parts for checking and signing, which these clients
-/// do not use. They would add a tenth to the size of TLS in the node's program.
+/// The settings of a client that verifies a server's issuer, name and dates.
+///
+/// # Errors
+/// As [`any_certificate`].
+pub fn verified(roots: rustls::RootCertStore) -> Result<ClientConfig, Error> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider()));
+    Ok(builder
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_no_client_auth())
+}
+
+/// The cryptography of all clients.
 fn provider() -> CryptoProvider {
     #[expect(
         deprecated,
@@ -50,7 +61,6 @@ fn provider() -> CryptoProvider {
     CryptoProvider {
         // The cheapest first, because both sides compute it for every connection.
         kx_groups: vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1],
-        signature_verification_algorithms: WebPkiSupportedAlgorithms { all: &[], mapping: &[] },
         key_provider: &NoKeys,
         ..ring
     }

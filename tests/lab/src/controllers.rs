@@ -1,15 +1,15 @@
 //! Management controllers that switch the lab's machines: `ipmi_sim` for the first node, and a Redfish
 //! endpoint for the second. Both are hosts on the LAN, with the cables `lan-ipmi` and `lan-redfish`.
 
-use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _, Result, Write as _};
+use std::io::{BufRead as _, BufReader, Result, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
-use std::thread;
+use std::{fs, thread};
 
 use kodo_qemu::Lab;
+use kodo_tests_mock::{Request, Response};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
 
@@ -93,11 +93,9 @@ fn tls() -> Arc<ServerConfig> {
 fn redfish(lab: &Lab, node: &str, stream: TcpStream, tls: &Arc<ServerConfig>) -> Result<()> {
     stream.set_read_timeout(Some(std::time::Duration::from_secs(5)))?;
     let connection = ServerConnection::new(Arc::clone(tls)).expect("settings");
-    let mut stream = BufReader::new(StreamOwned::new(connection, stream));
-    let head = stream.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty());
-    let length = head.filter_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok()).last();
-    let mut body = String::new();
-    stream.by_ref().take(length.unwrap_or(0)).read_to_string(&mut body)?;
+    let mut stream = StreamOwned::new(connection, stream);
+    let Some(request) = Request::read(&mut stream) else { return Ok(()) };
+    let body = String::from_utf8_lossy(&request.body);
     let on = power(lab, node, (!body.is_empty()).then(|| body.contains("\"On\"")));
     let system = json!({
         "Members": [{ "@odata.id": "/redfish/v1/Systems/1" }],
@@ -105,7 +103,6 @@ fn redfish(lab: &Lab, node: &str, stream: TcpStream, tls: &Arc<ServerConfig>) ->
         "Actions": { "#ComputerSystem.Reset": { "target": "/reset" } },
     })
     .to_string();
-    let answer = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{system}", system.len());
-    stream.get_mut().write_all(answer.as_bytes())?;
-    stream.get_mut().flush()
+    Response::new(200, system).send(stream);
+    Ok(())
 }

@@ -204,7 +204,7 @@ pub fn disk(cluster: Cluster, name: &'static str) -> PathBuf {
 
 /// Builds the pair's `kodo.img` with a PID 1 that cannot be executed.
 pub fn broken_disk() -> PathBuf {
-    disk_of(|| Programs::Carried(b"not a program"[..].into(), b"".into()), PAIR, "bad")
+    disk_of(|| Programs::Carried([b"not a program"; 3]), PAIR, "bad")
 }
 
 fn disk_of(programs: fn() -> Programs, cluster: Cluster, name: &'static str) -> PathBuf {

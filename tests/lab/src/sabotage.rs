@@ -1,4 +1,5 @@
-//! Lets a scenario stop a real server by a signal, or make it spin: see `sabotage.c`.
+//! Lets a scenario stop a real server or make it spin (`sabotage.c`), and send signals to a node's own
+//! processes (`signaller.c`).
 
 use std::process::Command;
 
@@ -14,13 +15,7 @@ pub const SPINS: &str = "192.168.0.67";
 
 /// The cluster's image, with the library added to the root of one service.
 pub fn boot(cluster: Cluster, service: &str) -> Boot {
-    let json = boot_json(cluster);
-    let library = json.with_file_name("sabotage.so");
-    let mut cc = Command::new("cc");
-    cc.args(["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", "-o"]).arg(&library);
-    assert!(cc.arg(workspace().join("tests/lab/src/sabotage.c")).status().expect("cc").success());
-    let mut tree = Tree::default();
-    let library = std::fs::read(library).expect("the library");
+    let (mut tree, library) = (Tree::default(), compile("tests/lab/src/sabotage.c", &["-shared"]));
     tree.file(&format!("srv/{service}/sabotage.so"), 0o755, library, "the lab");
     tree.file(
         &format!("srv/{service}/etc/ld.so.preload"),
@@ -28,8 +23,29 @@ pub fn boot(cluster: Cluster, service: &str) -> Boot {
         b"/sabotage.so\n".into(),
         "the lab",
     );
+    extended(Boot::read(&boot_json(cluster)).expect("a boot.json"), &tree)
+}
+
+/// The cluster's image, with the signaller beside PID 1.
+pub fn with_signaller(cluster: Cluster) -> Boot {
+    let mut tree = Tree::default();
+    tree.file("signaller", 0o755, compile("tests/lab/src/signaller.c", &["-static"]), "the lab");
+    let mut boot = extended(Boot::read(&boot_json(cluster)).expect("a boot.json"), &tree);
+    boot.nodes.values_mut().for_each(|node| node.append += " rdinit=/signaller");
+    boot
+}
+
+/// Compiles a C file of the source tree.
+pub fn compile(source: &str, options: &[&str]) -> Vec<u8> {
+    let (home, mut cc) = (tempfile::tempdir().expect("a directory"), Command::new("cc"));
+    cc.args(options).args(["-fPIC", "-Wall", "-Wextra", "-Werror"]).current_dir(&home);
+    assert!(cc.arg(workspace().join(source)).status().expect("cc").success());
+    std::fs::read(home.path().join("a.out")).expect("the result")
+}
+
+/// The same machines with further files in their initramfs.
+pub fn extended(mut boot: Boot, tree: &Tree) -> Boot {
     let added = tree.to_cpio().unwrap_or_else(|error| panic!("{error}"));
-    let mut boot = Boot::read(&json).expect("a boot.json");
     for (name, node) in &mut boot.nodes {
         let initrd = &mut node.pvh.as_mut().expect("a plain form").initrd;
         let both = [std::fs::read(&initrd).expect("the archive"), added.clone()].concat();

@@ -1,12 +1,12 @@
 //! What a site has beside its cluster, for scenarios under load: a client with curl, and a receiver
 //! of alerts.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kodo_tests_mock::{Request, Response};
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use serde_json::Value;
 
@@ -39,14 +39,11 @@ pub struct Monitor {
     host: Host,
 }
 
-fn body(mut stream: &TcpStream) -> Option<Value> {
+fn body(stream: &TcpStream) -> Option<Value> {
     stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
-    let mut reader = BufReader::new(stream);
-    let head = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty());
-    let length = |line: String| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok();
-    let length = head.filter_map(length).last()?;
-    let alert = serde_json::from_reader(reader.take(length)).ok()?;
-    stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").ok().map(|()| alert)
+    let alert = serde_json::from_slice(&Request::read(stream)?.body).ok()?;
+    Response::new(200, "").send(stream);
+    Some(alert)
 }
 
 impl Monitor {

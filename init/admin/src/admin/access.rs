@@ -5,17 +5,16 @@ use std::sync::Arc;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
-use kodo_config::admin::TokenRole;
+use kodo_settings::admin::TokenRole;
 use sha2::{Digest as _, Sha256};
 use tokio::time::sleep;
 
 use super::app::App;
-use super::auth::{self, Token};
 use super::events::Nuisance;
 use super::gate::Peer;
 use super::reply::Failure;
 use super::serve::Transport;
-use super::{AdminConfig, Name, limits};
+use super::{AdminConfig, Name, Token, auth, limits};
 
 /// A person or program with a valid token. A viewer passes only with `GET`, so no route can forget
 /// to check the role. The token is checked before the body is read.

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
 use kodo_api::{self as api, Clock};
-use kodo_config::admin::TlsMode;
 use kodo_node::io::{Reply, Request};
+use kodo_settings::admin::TlsMode;
 use kodo_tls::{Identity, Validity};
 use tokio_rustls::TlsAcceptor;
 

@@ -9,11 +9,11 @@ use axum::extract::{DefaultBodyLimit, Query, State};
 use axum::http::StatusCode;
 use axum::routing::post;
 use kodo_api::{ArchiveStep, VOLUME_ARCHIVE};
-use kodo_config::update::archive::LARGEST;
+use kodo_processes::admin::ToNode;
+use kodo_sealed::archive::LARGEST;
 
 use super::reply::Failure;
 use super::routes::{App, Operator, Sealed};
-use crate::relay::ToNode;
 
 pub(super) fn routes() -> Router<Arc<App>> {
     Router::new().route(VOLUME_ARCHIVE, post(exchange).layer(DefaultBodyLimit::max(LARGEST)))

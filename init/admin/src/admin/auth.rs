@@ -6,18 +6,7 @@
 use ctutils::CtEq;
 use sha2::{Digest, Sha256};
 
-use super::Name;
-
-/// An operator's token, as the node stores it.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Token {
-    /// Name of the operator, for the log.
-    pub name: Name,
-    /// SHA-256 of the token's bytes.
-    pub sha256: [u8; 32],
-    /// What it may do.
-    pub role: kodo_config::admin::TokenRole,
-}
+use super::Token;
 
 /// The stored form of a token, if there is one. The time that this takes depends neither on the token
 /// nor on the position of the match.
@@ -47,7 +36,7 @@ mod tests {
         Token {
             name: name.try_into().unwrap(),
             sha256,
-            role: kodo_config::admin::TokenRole::Operator,
+            role: kodo_settings::admin::TokenRole::Operator,
         }
     }
 

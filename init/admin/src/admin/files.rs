@@ -10,12 +10,12 @@ use axum::extract::{DefaultBodyLimit, State};
 use axum::http::StatusCode;
 use axum::routing::post;
 use kodo_api::{self as api, Install};
+use kodo_processes::admin::ToNode;
 use tokio::time::{sleep, timeout};
 
 use super::reply::{Failure, Json};
 use super::routes::{App, Operator, OperatorOrMember, Sealed};
 use super::{limits, others};
-use crate::relay::ToNode;
 
 pub(super) fn routes() -> Router<Arc<App>> {
     Router::new()

@@ -8,12 +8,12 @@ use axum::extract::{DefaultBodyLimit, Query, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use kodo_api::{self as api, Rollback};
-use kodo_config::update::slot::SEALED_PART;
+use kodo_processes::admin::{ImageStep, ToNode};
+use kodo_sealed::slot::SEALED_PART;
 use serde::Deserialize;
 
 use super::reply::{Failure, Json};
 use super::routes::{App, Member, Operator, Sealed};
-use crate::relay::{ImageStep, ToNode};
 
 const IMAGE_STAYS: &str = "the node keeps its image; correct this and run `kodo update` again";
 const NODE_STAYS: &str = "`kodo status` shows the cause; --accept-outage reboots the node anyway";

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use kodo_api::{self as api, Event, EventKind};
 use kodo_node::io::{LogLine, Reply, Request};
+use kodo_processes::admin::JOURNAL;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::app::{App, lock, now_ms, uptime_ms};
 use super::{AdminConfig, limits};
-use crate::relay::JOURNAL;
 
 /// A larger change of the boot's time of day means that the clock was set.
 const STEP_MS: u64 = 200;

@@ -10,7 +10,6 @@ mod access;
 mod app;
 mod archive;
 mod auth;
-mod config;
 mod events;
 mod expiry;
 mod files;
@@ -41,9 +40,8 @@ use std::sync::Arc;
 use thiserror::Error;
 use tokio::task::JoinSet;
 
-pub use auth::Token;
-pub use config::{AdminConfig, Others, Proxies};
 pub use kodo_node::status::Name;
+pub use kodo_processes::admin_setup::{AdminConfig, Others, Proxies, Token};
 
 use self::app::App;
 
@@ -58,7 +56,7 @@ pub enum Error {
     Orphaned,
 }
 
-/// Serves operators for ever. `fd` is the socket to PID 1, with the messages of [`crate::relay`].
+/// Serves operators for ever. `fd` is the socket to PID 1, with the messages of [`kodo_processes::admin`].
 /// `kernel_log` is `/dev/kmsg`, open for reading.
 ///
 /// # Errors

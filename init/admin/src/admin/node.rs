@@ -3,25 +3,26 @@
 //! Owns the tokens that match answers to requests. Late answers are dropped.
 
 use std::collections::HashMap;
-use std::fs::File;
-use std::io::{self, Read as _, Seek as _, Write as _};
+use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::body::Bytes;
 use kodo_api::{self as api, Device, FileRefused, Slots};
+use kodo_channel::memory::share;
+use kodo_channel::{Channel, DATAGRAM};
 use kodo_engine::surface::Level;
 use kodo_node::fact::Fact;
 use kodo_node::io::{Reply, Request, Token};
+use kodo_processes::admin as relay;
+use kodo_processes::admin::{FileRead, FromNode, ToNode};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::app::lock;
 use super::output::Outputs;
 use super::{AdminConfig, Error, limits};
-use crate::relay::{self, DATAGRAM, FileRead, FromNode, ToNode};
-use kodo_channel::Channel;
 
 /// The connection to PID 1.
 #[derive(Debug)]
@@ -82,7 +83,8 @@ impl Node {
     /// Adds a line to the node's log. If PID 1 is gone, [`Node::pump`] notices.
     pub(super) async fn note(&self, level: Level, fact: Fact, text: &str) {
         if let Ok(text) = text.try_into()
-            && let Ok(datagram) = relay::encode(&ToNode::Note(level, fact, text), &mut [0; 1024])
+            && let Ok(datagram) =
+                kodo_channel::encode(&ToNode::Note(level, fact, text), &mut [0; 1024])
         {
             let _ = self.channel.send(datagram).await;
         }
@@ -91,7 +93,7 @@ impl Node {
     /// Has these events written to the state partition.
     pub(super) async fn store(&self, events: &[u8]) {
         if let (Ok(memory), Ok(datagram)) =
-            (memory(events), relay::encode(&ToNode::Journal, &mut [0; 8]))
+            (share(events), kodo_channel::encode(&ToNode::Journal, &mut [0; 8]))
         {
             let _ = self.channel.send_with(datagram, &memory).await;
         }
@@ -101,7 +103,7 @@ impl Node {
     pub(super) async fn ask(&self, request: Request) -> Result<Reply, NoAnswer> {
         let message = |token| ToNode::Ask { token, request };
         match self.exchange(message, None, limits::NODE_TIMEOUT).await? {
-            FromNode::Reply { reply, .. } => Ok(reply),
+            FromNode::Reply { reply, .. } => Ok(*reply),
             _ => Err(NoAnswer::Silent),
         }
     }
@@ -131,7 +133,7 @@ impl Node {
         message: impl FnOnce(Token) -> ToNode,
         sealed: &[u8],
     ) -> Result<Result<Bytes, String>, NoAnswer> {
-        let memory = memory(sealed).map_err(|_| NoAnswer::Busy)?;
+        let memory = share(sealed).map_err(|_| NoAnswer::Busy)?;
         let limit = limits::FILE_TIMEOUT + api::transfer_time(sealed.len());
         match self.exchange_with(message, Some(&memory), limit).await? {
             FromNode::Done { result: Err(why), .. } => Ok(Err(why)),
@@ -160,7 +162,7 @@ impl Node {
         bytes: Option<&[u8]>,
         limit: Duration,
     ) -> Result<FromNode, NoAnswer> {
-        let memory = bytes.map(memory).transpose().map_err(|_| NoAnswer::Busy)?;
+        let memory = bytes.map(share).transpose().map_err(|_| NoAnswer::Busy)?;
         self.exchange_with(message, memory.as_ref(), limit).await
     }
 
@@ -175,7 +177,8 @@ impl Node {
         let asked = async {
             let mut buffer = [0; 1024];
             let message = message(Token(ticket.token));
-            let datagram = relay::encode(&message, &mut buffer).map_err(|_| NoAnswer::Silent)?;
+            let datagram =
+                kodo_channel::encode(&message, &mut buffer).map_err(|_| NoAnswer::Silent)?;
             let sent = match memory {
                 None => self.channel.send(datagram).await,
                 Some(memory) => self.channel.send_with(datagram, memory).await,
@@ -195,8 +198,8 @@ impl Node {
                 Ok(None) => return Err(Error::Orphaned),
                 Err(error) => return Err(Error::Io(error)),
             };
-            // PID 1 is the same binary: it does not write anything else.
-            let Ok(answer) = relay::decode::<FromNode>(datagram) else {
+            // PID 1 is of the same build: it does not write anything else.
+            let Ok(answer) = kodo_channel::decode::<FromNode>(datagram) else {
                 continue;
             };
             let token = match &answer {
@@ -226,14 +229,13 @@ impl Node {
                     continue;
                 }
                 FromNode::Balancing => {
-                    let bytes = memory.and_then(|memory| content(memory).ok());
-                    let report = bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+                    let report = memory.and_then(|it| kodo_channel::memory::decode(it).ok());
                     self.told().balancing = report.unwrap_or_default();
                     continue;
                 }
                 FromNode::Setup => {
-                    let bytes = memory.and_then(|memory| content(memory).ok());
-                    match bytes.and_then(|bytes| postcard::from_bytes::<relay::Setup>(&bytes).ok())
+                    match memory
+                        .and_then(|it| kodo_channel::memory::decode::<relay::Setup>(it).ok())
                     {
                         Some((config, engine)) => {
                             *lock(&self.engine) = Some(engine);
@@ -260,14 +262,6 @@ impl Node {
                         (*synchronized_at, problem.clone());
                     continue;
                 }
-                FromNode::Ping => {
-                    if let Ok(pong) = relay::encode(&ToNode::Pong, &mut [0; 8])
-                        && let Err(error) = self.channel.send(pong).await
-                    {
-                        return Err(Error::Io(error));
-                    }
-                    continue;
-                }
             };
             let waiting = self.pending().waiting.remove(&token.0);
             if let Some(waiting) = waiting {
@@ -292,20 +286,8 @@ impl Node {
     }
 }
 
-/// Reads memory that another process has filled.
 fn content(memory: OwnedFd) -> io::Result<Bytes> {
-    let mut file = File::from(memory);
-    let mut bytes = Vec::new();
-    file.rewind()?;
-    file.read_to_end(&mut bytes)?;
-    Ok(bytes.into())
-}
-
-/// Puts bytes into memory that can be passed to another process.
-fn memory(bytes: &[u8]) -> io::Result<OwnedFd> {
-    let mut file = File::from(kodo_sys::memory::anonymous(c"kodo-file")?);
-    file.write_all(bytes)?;
-    Ok(file.into())
+    kodo_channel::memory::content(memory, usize::MAX).map(Bytes::from)
 }
 
 /// The place of an open request. It is freed however the wait ends.

@@ -7,18 +7,14 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use axum::body::Bytes;
-use axum::http::{Method, Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Collected, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use kodo_api::{self as api, Active, FileRefused, PeerReport};
+use kodo_http::{Bytes, Method, Request, header};
+use kodo_processes::admin::ToNode;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::routes::App;
 use super::{AdminConfig, Name, limits};
-use crate::relay::ToNode;
 
 /// For each other node that answers: this node's active configuration when it asked, and the other
 /// node's report.
@@ -140,17 +136,11 @@ pub(super) async fn request(
     bytes: usize,
 ) -> Option<Bytes> {
     let stream = TcpStream::connect(address).await.ok()?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
-    let connection = tokio::spawn(connection);
     let request = Request::builder()
         .method(if body.is_some() { Method::POST } else { Method::GET })
         .uri(path)
         .header(header::HOST, address.to_string())
         .header(header::AUTHORIZATION, format!("Bearer {token}"))
-        .body(Full::new(body.unwrap_or_default()));
-    let response = sender.send_request(request.ok()?).await.ok()?;
-    let good = response.status() == StatusCode::OK;
-    let body = Limited::new(response.into_body(), bytes).collect().await;
-    connection.abort();
-    body.ok().filter(|_| good).map(Collected::to_bytes)
+        .body(body.unwrap_or_default());
+    kodo_http::send(stream, request.ok()?, bytes).await.ok()?.content().map(Bytes::from)
 }

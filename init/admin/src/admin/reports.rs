@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use kodo_api::{self as api, GroupState, NodeReport};
-use kodo_config::update::{open_report, seal_report};
+use kodo_sealed::{open_report, seal_report};
 use kodo_sys::machine::random;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};

@@ -11,12 +11,12 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use kodo_api::{self as api, Order};
-use kodo_config::admin::TlsMode;
 use kodo_config::cluster::Endpoint;
 use kodo_engine::surface::{Command, Level, Refusal};
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::fact::Fact;
 use kodo_node::io::{Refused, Reply, Request as Ask};
+use kodo_settings::admin::TlsMode;
 use serde::Deserialize;
 use tokio::time::timeout;
 
@@ -26,7 +26,7 @@ use super::node::NoAnswer;
 use super::reply::{Failure, Json};
 use super::serve::Transport;
 use super::{Name, image, limits, page};
-use crate::relay::ToNode;
+use kodo_processes::admin::ToNode;
 
 impl App {
     async fn obey(&self, order: Order, operator: Name) -> Answer<api::Done> {

@@ -9,10 +9,11 @@ use std::thread;
 use std::time::Duration;
 
 use kodo_admin::admin::{self, AdminConfig, Token};
-use kodo_admin::relay::{self, DATAGRAM, FromNode, ToNode};
+use kodo_channel::DATAGRAM;
 use kodo_config::admin::TokenRole;
 use kodo_engine::NodeSet;
 use kodo_node::io::{Reply, Request};
+use kodo_processes::admin::{FromNode, ToNode};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
@@ -158,13 +159,13 @@ pub(crate) fn serve(
     pid1.set_read_timeout(None).unwrap();
     let mut buffer = vec![0; DATAGRAM];
     while let Ok(length @ 1..) = pid1.recv(&mut buffer) {
-        let Ok(ToNode::Ask { token, request }) = relay::decode(&buffer[..length]) else {
+        let Ok(ToNode::Ask { token, request }) = kodo_channel::decode(&buffer[..length]) else {
             continue;
         };
         if let Some(reply) = answer(&request) {
             let mut buffer = vec![0; DATAGRAM];
-            let reply = FromNode::Reply { token, reply };
-            let _ = pid1.send(relay::encode(&reply, &mut buffer).unwrap());
+            let reply = FromNode::Reply { token, reply: Box::new(reply) };
+            let _ = pid1.send(kodo_channel::encode(&reply, &mut buffer).unwrap());
         }
         let _ = asks.send(request);
     }

@@ -106,7 +106,10 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
     list.rows("balancing", both.map(timeouts));
     list.named("proxy", &old.proxies, &new.proxies);
     let (was, is) = (&old.monitoring, &new.monitoring);
-    list.rows("monitoring", [was.rows(None), is.rows(Some(was))]);
+    list.rows(
+        "monitoring",
+        [crate::monitoring::rows(was, None), crate::monitoring::rows(is, Some(was))],
+    );
     let program = (was.is_empty() && !is.is_empty()).then(|| "SNMP, syslog and alerts".to_owned());
     list.push("program".to_owned(), None, program, images);
     list.named("group", &InFile::all(old), &InFile::all(new));

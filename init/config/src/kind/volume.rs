@@ -18,6 +18,8 @@ use kodo_node::limits::VOLUMES;
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
+pub use kodo_settings::volume::{FileSystem, Partition};
+
 pub(crate) use self::group::{in_group, validate};
 use super::Resources;
 use super::service::place::Place;
@@ -93,15 +95,6 @@ pub enum Store {
     Synced(u64),
 }
 
-/// The partition of a volume.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Partition {
-    /// Its name, the same on all nodes.
-    pub name: String,
-    /// Its file system.
-    pub file_system: FileSystem,
-}
-
 /// For hashes. That of a mirrored volume is released; no partition has an empty name.
 impl Serialize for Volume {
     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
@@ -111,24 +104,6 @@ impl Serialize for Volume {
             Store::Mirrored(partition, compare) => (name, partition, mount, compare).serialize(to),
             _ => (name, "", store, mount).serialize(to),
         }
-    }
-}
-
-/// The file system of a volume.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum FileSystem {
-    /// ext4
-    #[default]
-    Ext4,
-    /// XFS
-    Xfs,
-}
-
-impl FileSystem {
-    /// Its name in the cluster file and in the kernel.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        self.word()
     }
 }
 

@@ -6,25 +6,23 @@ use super::{
 };
 use crate::changes::{Row, Takes, each, word};
 
-impl Monitoring {
-    /// All settings, one row for each kind of table. `old` are those of the running file.
-    pub(crate) fn rows(&self, old: Option<&Self>) -> Vec<Row> {
-        fn users(it: &Monitoring) -> &[SnmpUser] {
-            it.snmp.as_ref().map_or(&[], |snmp| &snmp.users)
-        }
-        let Monitoring { snmp, syslog: _, webhooks: _, mail: _ } = self;
-        let old = old.unwrap_or(self);
-        let own = |it: &Snmp| Snmp { users: Vec::new(), traps: Vec::new(), ..it.clone() };
-        let [was, is] = [&old.snmp, snmp].map(|it| it.as_ref().map(own));
-        vec![
-            row("snmp", is.as_slice(), was.as_slice(), agent),
-            row("snmp users", users(self), users(old), user),
-            row("snmp traps", self.traps(), old.traps(), trap),
-            row("syslog", &self.syslog, &old.syslog, syslog),
-            row("webhooks", &self.webhooks, &old.webhooks, webhook),
-            row("mail", &self.mail, &old.mail, mail),
-        ]
+/// All settings, one row for each kind of table. `old` are those of the running file.
+pub(crate) fn rows(new: &Monitoring, old: Option<&Monitoring>) -> Vec<Row> {
+    fn users(it: &Monitoring) -> &[SnmpUser] {
+        it.snmp.as_ref().map_or(&[], |snmp| &snmp.users)
     }
+    let Monitoring { snmp, syslog: _, webhooks: _, mail: _ } = new;
+    let old = old.unwrap_or(new);
+    let own = |it: &Snmp| Snmp { users: Vec::new(), traps: Vec::new(), ..it.clone() };
+    let [was, is] = [&old.snmp, snmp].map(|it| it.as_ref().map(own));
+    vec![
+        row("snmp", is.as_slice(), was.as_slice(), agent),
+        row("snmp users", users(new), users(old), user),
+        row("snmp traps", new.traps(), old.traps(), trap),
+        row("syslog", &new.syslog, &old.syslog, syslog),
+        row("webhooks", &new.webhooks, &old.webhooks, webhook),
+        row("mail", &new.mail, &old.mail, mail),
+    ]
 }
 
 /// A table that differs from an old one, but is described alike, has other secrets.

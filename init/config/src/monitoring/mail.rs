@@ -1,47 +1,17 @@
 //! `[[mail]]`: an SMTP server that gets alerts.
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use toml::Spanned;
 
-use super::Hidden;
 use super::reader::{PASSWORD, Reader};
-use super::server::{Host, Server, Trust, is_domain};
+use super::server::{Host, is_domain};
+use super::{Hidden, Mail, MailTls};
 use crate::check::{take, take_all, value};
 use crate::entry::Entry;
 use crate::value::{Choice, Name, Parse, ParseError, Text};
 
 /// The most recipients of one table. More belong on a mailing list.
 const RECIPIENTS: usize = 16;
-
-/// A mail server that gets alerts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mail {
-    /// The channel's name.
-    pub name: String,
-    /// Its address.
-    pub server: Server,
-    /// How the connection is encrypted.
-    pub tls: MailTls,
-    /// Who may have certified it.
-    pub trust: Trust,
-    /// The user and the password. Only with TLS.
-    pub login: Option<(String, Hidden)>,
-    /// The sender's address.
-    pub from: String,
-    /// The recipients' addresses.
-    pub to: Vec<String>,
-}
-
-/// How the connection to a mail server is encrypted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MailTls {
-    /// After STARTTLS, which the server must offer.
-    StartTls,
-    /// From the first byte.
-    Implicit,
-    /// Not at all.
-    None,
-}
 
 impl Choice for MailTls {
     const WHAT: &'static str = "a way to encrypt mail";

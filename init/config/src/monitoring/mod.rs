@@ -1,5 +1,5 @@
 //! Where a node sends events, and its SNMP agent: `[snmp]`, `[[syslog]]`, `[[webhook]]` and
-//! `[[mail]]`. Also the messages between PID 1 and the program that does this work.
+//! `[[mail]]`.
 
 mod changes;
 mod mail;
@@ -11,76 +11,16 @@ mod syslog;
 mod tests;
 mod webhook;
 
-use core::fmt;
-use core::net::IpAddr;
-
-use serde::{Deserialize, Serialize};
-
-pub use mail::{Mail, MailTls};
-pub use server::{Server, Trust};
-pub use snmp::{Authentication, Privacy, Snmp, SnmpUser, Trap, TrapSecurity, engine_id};
-pub use syslog::{Syslog, SyslogTransport};
-pub use webhook::{Webhook, WebhookFormat};
+pub(crate) use changes::rows;
+use reader::Reader;
 
 use crate::cluster::Cluster;
 use crate::diagnostic::Sink;
 use crate::entry::Entry;
 use crate::read::{Table, fields};
 use crate::secrets::Loader;
-use reader::Reader;
 
-/// The checked settings, with their secrets. They enter the file's hash unless they are empty.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Monitoring {
-    /// The SNMP agent and the receivers of its notifications.
-    pub snmp: Option<Snmp>,
-    /// Syslog servers.
-    pub syslog: Vec<Syslog>,
-    /// Web servers that get alerts.
-    pub webhooks: Vec<Webhook>,
-    /// Mail servers that get alerts.
-    pub mail: Vec<Mail>,
-}
-
-/// A secret from a file. Never shown.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hidden(pub String);
-
-impl fmt::Debug for Hidden {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Hidden")
-    }
-}
-
-/// The first message to the notify process.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Setup {
-    /// The cluster's name.
-    pub cluster: String,
-    /// This node's name.
-    pub node: String,
-    /// This node's addresses on its LAN and management ports.
-    pub addresses: Vec<IpAddr>,
-    /// The port of the API on 127.0.0.1.
-    pub api_port: u16,
-    /// A token that may read there.
-    pub token: String,
-    /// How far NTP has set the clock back since the boot.
-    pub clock_set_back: core::time::Duration,
-    /// The settings.
-    pub monitoring: Monitoring,
-}
-
-/// From the notify process: the result of sending an alert.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Delivery {
-    /// One of [`Monitoring::channels`], or `snmp` for the agent.
-    pub channel: String,
-    /// Whether it was sent.
-    pub sent: bool,
-    /// A line for the log.
-    pub text: String,
-}
+pub use kodo_settings::monitoring::*;
 
 /// The tables as they are in the file.
 #[derive(Debug)]
@@ -130,27 +70,5 @@ pub(crate) fn read(
         syslog: reader.each("syslog", &tables.syslog, syslog::read),
         webhooks: reader.each("webhook", &tables.webhooks, webhook::read),
         mail: reader.each("mail", &tables.mail, mail::read),
-    }
-}
-
-impl Monitoring {
-    /// Whether the file has none of these settings.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        *self == Monitoring::default()
-    }
-
-    /// The names of all channels that get alerts.
-    #[must_use]
-    pub fn channels(&self) -> Vec<String> {
-        let traps = self.traps().iter().map(|it| &it.name);
-        let syslog = self.syslog.iter().map(|it| &it.name);
-        let webhooks = self.webhooks.iter().map(|it| &it.name);
-        let mail = self.mail.iter().map(|it| &it.name);
-        traps.chain(syslog).chain(webhooks).chain(mail).cloned().collect()
-    }
-
-    fn traps(&self) -> &[Trap] {
-        self.snmp.as_ref().map_or(&[], |snmp| &snmp.traps)
     }
 }

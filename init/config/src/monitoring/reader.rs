@@ -4,8 +4,8 @@ use core::ops::{Range, RangeInclusive};
 
 use toml::Spanned;
 
-use super::Hidden;
-use super::server::{Host, Server, Trust};
+use super::server::Host;
+use super::{Hidden, Server, Trust};
 use crate::check::{port, take};
 use crate::cluster::Cluster;
 use crate::diagnostic::Sink;

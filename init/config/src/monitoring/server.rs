@@ -1,38 +1,8 @@
 //! A server outside the cluster, and who may certify it.
 
-use core::fmt;
 use core::net::IpAddr;
 
-use serde::{Deserialize, Serialize};
-
 use crate::value::{Parse, ParseError};
-
-/// Where a channel sends to.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Server {
-    /// An IP address without brackets, or a DNS name.
-    pub host: String,
-    /// The TCP or UDP port.
-    pub port: u16,
-}
-
-impl fmt::Display for Server {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
-        }
-    }
-}
-
-/// The authorities that may have issued a server's certificate.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Trust {
-    /// Those of Mozilla's list.
-    Public,
-    /// Those of a `ca_file`, as PEM.
-    Only(String),
-}
 
 /// An IP address or a DNS name.
 #[derive(Clone, Debug)]

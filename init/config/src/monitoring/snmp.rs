@@ -1,14 +1,13 @@
 //! `[snmp]`: the agent, its SNMPv3 users, and the receivers of notifications.
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use toml::Spanned;
 
-use super::Hidden;
 use super::reader::{PASSWORD, Reader};
-use super::server::{Host, Server};
+use super::server::Host;
+use super::{Authentication, Hidden, Privacy, Snmp, SnmpUser, Trap, TrapSecurity};
 use crate::check::{port, take, value};
 use crate::entry::Entry;
-use crate::secrets::sha256;
 use crate::value::{Choice, Name, Text};
 
 /// Bytes of a community: it is the security name, which has at most 32 (RFC 3415).
@@ -17,49 +16,6 @@ const COMMUNITY: usize = 32;
 const SHORTEST_PASSWORD: usize = 8;
 /// Bytes of a DisplayString (RFC 2579).
 const DISPLAY_STRING: usize = 255;
-
-/// The SNMP settings. The agent listens if there is a community or a user.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Snmp {
-    /// The agent's UDP port.
-    pub port: u16,
-    /// The community that may read by v1 and v2c.
-    pub community: Option<Hidden>,
-    /// `sysContact`.
-    pub contact: String,
-    /// `sysLocation`.
-    pub location: String,
-    /// The users that may read by v3.
-    pub users: Vec<SnmpUser>,
-    /// The receivers of notifications.
-    pub traps: Vec<Trap>,
-}
-
-/// An SNMPv3 user.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SnmpUser {
-    /// Its name.
-    pub name: String,
-    /// How its messages are signed.
-    pub authentication: Authentication,
-    /// The password for that.
-    pub password: Hidden,
-    /// How they are encrypted, with the password for that.
-    pub privacy: Option<(Privacy, Hidden)>,
-}
-
-/// The hash that signs SNMPv3 messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Authentication {
-    /// HMAC-MD5-96, for old managers.
-    Md5,
-    /// HMAC-SHA-96.
-    Sha1,
-    /// HMAC-192-SHA-256.
-    Sha256,
-    /// HMAC-384-SHA-512.
-    Sha512,
-}
 
 impl Choice for Authentication {
     const WHAT: &'static str = "an authentication protocol";
@@ -71,52 +27,10 @@ impl Choice for Authentication {
     ];
 }
 
-/// The cipher of SNMPv3 messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Privacy {
-    /// RFC 3826.
-    Aes128,
-    /// As Net-SNMP's `AES-256`.
-    Aes256,
-}
-
 impl Choice for Option<Privacy> {
     const WHAT: &'static str = "a privacy protocol";
     const WORDS: &'static [(&'static str, Self)] =
         &[("aes128", Some(Privacy::Aes128)), ("aes256", Some(Privacy::Aes256)), ("none", None)];
-}
-
-/// A receiver of notifications.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trap {
-    /// The channel's name.
-    pub name: String,
-    /// Its address.
-    pub server: Server,
-    /// The version and its credentials.
-    pub security: TrapSecurity,
-    /// Whether it gets informs, which it acknowledges, and not traps.
-    pub inform: bool,
-    /// Whether it gets the traps of LINUX-HA-MIB too.
-    pub linux_ha: bool,
-}
-
-/// The version of a notification, with its credentials.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TrapSecurity {
-    /// With this community.
-    V1(Hidden),
-    /// With this community.
-    V2c(Hidden),
-    /// As this user.
-    V3(SnmpUser),
-}
-
-/// A node's SNMPv3 engine id (RFC 3411): Net-SNMP's enterprise number, the format "octets", and
-/// twelve bytes of the SHA-256 of `CLUSTER/NODE`.
-#[must_use]
-pub fn engine_id(cluster: &str, node: &str) -> Vec<u8> {
-    [&[0x80, 0x00, 0x1f, 0x88, 5], &sha256(&format!("{cluster}/{node}"))[..12]].concat()
 }
 
 #[derive(Debug)]

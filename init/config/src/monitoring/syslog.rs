@@ -1,39 +1,14 @@
 //! `[[syslog]]`: a server that gets every event, and the services' output.
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use toml::Spanned;
 
 use super::reader::Reader;
-use super::server::{Host, Server, Trust};
+use super::server::Host;
+use super::{Syslog, SyslogTransport};
 use crate::check::value;
 use crate::entry::Entry;
 use crate::value::{Choice, Name, Text};
-
-/// A syslog server.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Syslog {
-    /// The channel's name.
-    pub name: String,
-    /// Its address.
-    pub server: Server,
-    /// How it is reached.
-    pub transport: SyslogTransport,
-    /// The facility's number, below 24.
-    pub facility: u8,
-    /// Whether it gets the services' output too.
-    pub output: bool,
-}
-
-/// How a syslog server is reached.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SyslogTransport {
-    /// RFC 5426.
-    Udp,
-    /// RFC 6587, with octet counting.
-    Tcp,
-    /// RFC 5425.
-    Tls(Trust),
-}
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Table {

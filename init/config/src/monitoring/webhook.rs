@@ -1,54 +1,18 @@
 //! `[[webhook]]`: a URL that gets alerts. It is read from a file, because its path is often the
 //! only credential.
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use toml::Spanned;
 
-use super::Hidden;
 use super::reader::Reader;
-use super::server::{Host, Server, Trust};
+use super::server::Host;
+use super::{Hidden, Server, Webhook, WebhookFormat};
 use crate::check::value;
 use crate::entry::Entry;
 use crate::value::{Choice, Name, Parse as _, Text};
 
 /// Bytes of a URL, and of a bearer token.
 const TEXT: usize = 2048;
-
-/// A web server that gets alerts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Webhook {
-    /// The channel's name.
-    pub name: String,
-    /// The URL's host and port.
-    pub server: Server,
-    /// Set for `https`.
-    pub tls: Option<Trust>,
-    /// The URL's path and query: printable ASCII without spaces.
-    pub path: Hidden,
-    /// A bearer token, of the same characters.
-    pub token: Option<Hidden>,
-    /// The form of the body.
-    pub format: WebhookFormat,
-}
-
-/// The body of a webhook's request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum WebhookFormat {
-    /// The whole alert.
-    Json,
-    /// One line, for Slack's incoming webhooks and those that imitate them.
-    Slack,
-    /// An Adaptive Card, for a workflow of Microsoft Teams.
-    Teams,
-    /// One line for Discord.
-    Discord,
-    /// One line for Google Chat.
-    GoogleChat,
-    /// Problems and their ends, for PagerDuty's Events API v2. The token is the integration key.
-    PagerDuty,
-    /// Problems and their ends, for Alertmanager's API v2.
-    Alertmanager,
-}
 
 impl Choice for WebhookFormat {
     const WHAT: &'static str = "a format of webhooks";

@@ -1,7 +1,6 @@
 //! The network in the cluster file: addresses, ports, serial links, and the heartbeat paths between
 //! them.
 
-pub(crate) mod address;
 pub(crate) mod consistency;
 pub(crate) mod lines;
 pub(crate) mod nic;

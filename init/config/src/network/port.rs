@@ -5,10 +5,12 @@ use core::net::IpAddr;
 
 use kodo_netstack::config::PortConfig;
 use kodo_netstack::limits;
+use kodo_settings::network::Cidr;
 use serde::Serialize;
 
-use super::address::{Cidr, Mac, PciAddress};
 use crate::value::Choice;
+
+pub use kodo_settings::network::NicId;
 
 /// One network port. The skipped fields enter the file's hash only where they are used.
 #[derive(Clone, Debug, Serialize)]
@@ -53,17 +55,6 @@ pub enum NicRole {
     Crossover,
     /// A network for operators and BMCs, on which no failover depends.
     Management,
-}
-
-/// How a node finds a NIC.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub enum NicId {
-    /// By its hardware address.
-    Mac(Mac),
-    /// By its place on the PCI bus.
-    Pci(PciAddress),
-    /// The n-th Ethernet port that appears, from 1. For labs.
-    Order(u8),
 }
 
 /// Several NICs that work as one. It has the hardware address of the first.
@@ -159,16 +150,6 @@ impl NicRole {
     #[must_use]
     pub fn word(self) -> &'static str {
         Choice::word(self)
-    }
-}
-
-impl fmt::Display for NicId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Mac(mac) => write!(f, "{mac}"),
-            Self::Pci(PciAddress(pci)) => write!(f, "PCI {pci}"),
-            Self::Order(n) => write!(f, "NIC number {n}"),
-        }
     }
 }
 

@@ -12,7 +12,7 @@ use proptest::sample::select;
 use super::packet::{self, Message};
 use super::suite::{Keys, Suite};
 use crate::deadline::Deadline;
-use crate::{Device, Error, Password, Power, Protocol};
+use crate::{Bmc as _, Device, Error, Password, Power, Protocol};
 
 const USER: &str = "kodo";
 const PASSWORD: &str = "a password of 20 byt";

@@ -1,7 +1,6 @@
 //! Blocking HTTPS requests to one BMC, each over a connection of its own.
 //!
-//! HTTP is hyper's and TLS is tokio-rustls's, which the node's program contains anyway. Redirects
-//! are followed here, because the method, the body and the password must stay with the BMC.
+//! Redirects are followed here, because the method, the body and the password must stay with the BMC.
 
 use std::io;
 use std::sync::{Arc, LazyLock};
@@ -9,10 +8,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http_body_util::BodyExt as _;
-use hyper::client::conn::http1;
-use hyper::{Method, Request, StatusCode, header};
-use hyper_util::rt::TokioIo;
+use kodo_http::{End, Method, Request, Response, header};
 use rustls::AlertDescription::{HandshakeFailure, InsufficientSecurity, ProtocolVersion};
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
@@ -43,12 +39,6 @@ pub(super) struct Client<'d> {
     deadline: Deadline,
 }
 
-struct Response {
-    status: StatusCode,
-    location: Option<String>,
-    body: Vec<u8>,
-}
-
 impl<'d> Client<'d> {
     pub(super) fn new(device: &'d Device, deadline: Deadline) -> Result<Client<'d>, Error> {
         let tls = kodo_tls::any_certificate().map_err(|error| unreachable_by(&error))?;
@@ -71,13 +61,14 @@ impl<'d> Client<'d> {
             let time = time.left().ok_or(Error::Silent)?;
             let response =
                 runtime.block_on(async { timeout(time, self.send(method, path, json)).await });
-            let Response { status, location, body } = response.map_err(|_| Error::Silent)??;
-            match (status.as_u16(), location) {
+            let Response { head, body, .. } = response.map_err(|_| Error::Silent)??;
+            let location = head.headers.get(header::LOCATION).and_then(|it| it.to_str().ok());
+            match (head.status.as_u16(), location) {
                 (200..=299, _) => return Ok(body),
                 // The action was accepted, and its result is elsewhere.
                 (303, _) if method == Method::POST => return Ok(body),
                 (301..=303 | 307 | 308, Some(location)) => {
-                    *path = path::redirected(path, &location, self.device.address)?;
+                    *path = path::redirected(path, location, self.device.address)?;
                 }
                 (401, _) => return Err(Error::Login),
                 (403, _) => return Err(Error::Forbidden),
@@ -105,41 +96,14 @@ impl<'d> Client<'d> {
         let stream = TcpStream::connect(*address).await?;
         stream.set_nodelay(true)?;
         let stream = self.tls.connect(ServerName::from(address.ip()), stream).await;
-        let stream = TokioIo::new(stream.map_err(handshake_error)?);
-        // Some BMCs do not recognise header names in lower case.
-        let handshake = http1::Builder::new().title_case_headers(true).handshake(stream).await;
-        let (mut sender, connection) = handshake.map_err(|error| unreachable_by(&error))?;
-        let drive = async {
-            // The request reports the connection's errors.
-            let _ = connection.await;
-            std::future::pending().await
-        };
-        tokio::select! {
-            never = drive => never,
-            response = async { receive(sender.send_request(request).await).await } => response,
+        match kodo_http::send(stream.map_err(handshake_error)?, request, BODY).await {
+            Ok(Response { end: End::Limit, .. }) => Err(Error::Foreign("a body that is too large")),
+            // Many BMCs end a body by a broken connection. A truncated one is not valid JSON.
+            Ok(response) => Ok(response),
+            Err(error) if error.is_parse() => Err(Error::Foreign("not HTTP")),
+            Err(error) => Err(unreachable_by(&error)),
         }
     }
-}
-
-async fn receive(
-    response: hyper::Result<hyper::Response<hyper::body::Incoming>>,
-) -> Result<Response, Error> {
-    let response = response.map_err(|error| match error.is_parse() {
-        true => Error::Foreign("not HTTP"),
-        false => unreachable_by(&error),
-    });
-    let (head, mut incoming) = response?.into_parts();
-    let location = head.headers.get(header::LOCATION).and_then(|value| value.to_str().ok());
-    let mut body = Vec::new();
-    // Many BMCs end a body by closing the connection without TLS's `close_notify`. That error is
-    // ignored: a truncated body is not valid JSON.
-    while let Some(Ok(frame)) = incoming.frame().await {
-        body.extend(frame.into_data().unwrap_or_default());
-        if body.len() > BODY {
-            return Err(Error::Foreign("a body that is too large"));
-        }
-    }
-    Ok(Response { status: head.status, location: location.map(str::to_owned), body })
 }
 
 fn handshake_error(error: io::Error) -> Error {

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use hyper::Uri;
+use kodo_http::Uri;
 
 use crate::Error;
 

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use async_snmp::{Agent, AuthoritativeEngine, SecurityLevel, SecurityModel, VacmBuilder, oid};
-use kodo_config::monitoring::{Setup, Snmp};
+use kodo_settings::monitoring::{Setup, Snmp};
 
 use super::engine::Engine;
 use super::objects::Cache;

@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use async_snmp::{AuthoritativeEngine, PersistedAuthoritativeEngine, Result};
-use kodo_config::monitoring::Setup;
+use kodo_settings::monitoring::Setup;
 use tokio::sync::watch;
 
 use crate::{limits, text};
@@ -24,7 +24,7 @@ pub(super) type Engine = watch::Receiver<AuthoritativeEngine>;
 /// The engine, and a task that replaces it when the clock was set: NTP may answer only after this
 /// program has started.
 pub(super) fn start(setup: &Setup) -> Result<(impl Future<Output = ()> + use<>, Engine)> {
-    let id = kodo_config::monitoring::engine_id(&setup.cluster, &setup.node);
+    let id = kodo_settings::monitoring::engine_id(&setup.cluster, &setup.node);
     let set_back = setup.clock_set_back;
     let (sender, receiver) = watch::channel(engine(&id, seconds(set_back))?);
     let renew = async move {

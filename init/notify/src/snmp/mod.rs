@@ -11,7 +11,7 @@ mod users;
 
 use std::sync::Arc;
 
-use kodo_config::monitoring::{Setup, Snmp};
+use kodo_settings::monitoring::{Setup, Snmp};
 
 pub(crate) use trap::Notification;
 

@@ -10,7 +10,7 @@ use async_snmp::{
     RequestContext, Value, VarBind,
 };
 use kodo_api::{Cpu, Machine, Overview};
-use kodo_config::monitoring::Snmp;
+use kodo_settings::monitoring::Snmp;
 use tokio::sync::Mutex;
 
 use super::{kodo_mib, linux_ha, standard};

@@ -3,7 +3,7 @@
 
 use async_snmp::{Oid, Value, oid};
 use kodo_api::{Cpu, Machine, Status};
-use kodo_config::monitoring::Snmp;
+use kodo_settings::monitoring::Snmp;
 
 use super::kodo_mib;
 use super::objects::{Objects, counter, gauge, integer, string, ticks, truth};

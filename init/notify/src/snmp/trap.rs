@@ -4,7 +4,7 @@ use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
 
 use async_snmp::{Auth, ClientBuilder, NotificationPdu, Oid, Retry, UsmConfig, VarBind, Version};
-use kodo_config::monitoring::{Trap, TrapSecurity};
+use kodo_settings::monitoring::{Trap, TrapSecurity};
 
 use super::engine::Engine;
 use super::objects::ticks;

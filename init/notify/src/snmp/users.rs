@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use async_snmp::{AuthProtocol, CryptoResult, MasterKeys, PrivProtocol};
-use kodo_config::monitoring::{Authentication, Privacy, SnmpUser};
+use kodo_settings::monitoring::{Authentication, Privacy, SnmpUser};
 
 /// By the user's name.
 pub(super) type Users = BTreeMap<String, MasterKeys>;

@@ -2,11 +2,11 @@
 
 use kodo_config::cluster::Balancer;
 use kodo_config::ipvs::{ftp_ports, modules};
+use kodo_processes::sizes::Sizes;
 use kodo_sys::Result;
 use kodo_sys::ipvs::BUFFER;
 
 use crate::helpers::Index;
-use crate::sizes::Sizes;
 
 /// Settings below `/proc/sys/net/ipv4/vs` (`Documentation/networking/ipvs-sysctl.rst`).
 const SETTINGS: [(&str, &str); 7] = [

@@ -5,7 +5,6 @@
 //! unprivileged, talks to the servers.
 
 mod kernel;
-pub(crate) mod messages;
 mod peers;
 mod relay;
 mod report;
@@ -14,23 +13,24 @@ mod table;
 mod transfer;
 
 use std::collections::BTreeSet;
+use std::os::fd::OwnedFd;
 use std::time::Duration;
 
+use kodo_channel::{Incoming, Link};
 use kodo_config::cluster::Balancer;
 use kodo_engine::surface::Level;
 use kodo_node::fact::{EventKind, Fact};
 use kodo_node::io::Token;
-use kodo_probe::servers::{Target, Verdict, target, targets};
+use kodo_processes::balancer::{BalancerSetup, FromBalancer, Situation, ToBalancer};
+use kodo_processes::checker::{Target, Verdict, target, targets};
 use kodo_sys::ipvs::Ipvs;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::{Result, clock};
 
-use self::messages::{BalancerSetup, FromBalancer, Situation, ToBalancer};
 use self::peers::{Peers, SILENCE};
 use self::relay::Relay;
 use self::rules::{Health, Rules};
 use self::transfer::Transfer;
-use super::Link;
 
 /// Limit for an answer of the kernel.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -43,6 +43,7 @@ const HANDSHAKE: Duration = Duration::from_millis(200);
 const ADOPT: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
 const KEY_PID1: u64 = 0;
 const KEY_PEERS: u64 = 1;
+const KEY_CHECKER: u64 = 2;
 
 fn seconds(time: Duration) -> u32 {
     time.as_secs().try_into().unwrap_or(u32::MAX)
@@ -53,17 +54,16 @@ fn owns(balancer: &Balancer, service: table::Service) -> bool {
     balancer.address == service.address || balancer.mark() == Some(service.mark)
 }
 
-pub(crate) fn run() -> Result<()> {
-    let mut pid1 = Link::inherit("kodo-balancer")?;
+pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let Some((ToBalancer::Setup(setup), _)) = pid1.receive()? else { return Ok(()) };
     kernel::load(&setup.balancers)?;
-    // Every new connection passes through this process on its way to the standby.
-    kodo_sys::schedule::go_before_others()?;
     let (poller, mut ipvs) = (Poller::new()?, Ipvs::open(PATIENCE)?);
     let id = setup.cluster.to_le_bytes()[0].max(1);
     let relay = (!setup.peers.is_empty()).then(|| Relay::start(&mut ipvs, &poller, id));
     let mut helper = Helper {
         pid1,
+        checker: None,
+        admin: None,
         poller,
         ipvs,
         targets: targets(&setup.balancers),
@@ -90,6 +90,8 @@ pub(crate) fn run() -> Result<()> {
 
 struct Helper {
     pid1: Link,
+    checker: Option<Link>,
+    admin: Option<Link>,
     poller: Poller,
     ipvs: Ipvs,
     setup: BalancerSetup,
@@ -131,10 +133,16 @@ impl Helper {
             let relay = self.relay.as_ref().and_then(|relay| relay.deadline(now));
             let until = relay.into_iter().chain(self.flush_at).fold(due, Duration::min);
             self.poller.wait(&mut ready, Some(until.saturating_sub(now)))?;
+            if ready.iter().any(|wake| wake.key == KEY_CHECKER) {
+                self.hear_checker()?;
+            }
             let mut request = None;
             if ready.iter().any(|wake| wake.key == KEY_PID1) {
-                let Some((message, _)) = self.pid1.receive()? else { return Ok(()) };
-                request = Some(message);
+                match self.pid1.receive_one()? {
+                    Incoming::Message(message, attached) => request = Some((message, attached)),
+                    Incoming::Ping => {}
+                    Incoming::Closed => return Ok(()),
+                }
             }
             let now = clock::boottime();
             let ticks = now >= due;
@@ -148,8 +156,29 @@ impl Helper {
         }
     }
 
-    fn turn(&mut self, now: Duration, request: Option<ToBalancer>, ticks: bool) -> Result<()> {
-        request.map_or(Ok(()), |request| self.request(now, request))?;
+    /// Takes the checker's results. After its end, the servers keep their states until the next one's.
+    fn hear_checker(&mut self) -> Result<()> {
+        match self.checker.as_mut().map(Link::take) {
+            Some(Ok(Some(verdicts))) => self.checked(verdicts).and_then(|()| self.update()),
+            _ => self.set_checker(None),
+        }
+    }
+
+    fn set_checker(&mut self, new: Option<OwnedFd>) -> Result<()> {
+        let old = std::mem::replace(&mut self.checker, new.map(Link::from));
+        old.map_or(Ok(()), |old| self.poller.remove(&old))?;
+        self.checker
+            .as_ref()
+            .map_or(Ok(()), |new| self.poller.add(new, KEY_CHECKER, Interest::Read))
+    }
+
+    fn turn(
+        &mut self,
+        now: Duration,
+        request: Option<(ToBalancer, Option<OwnedFd>)>,
+        ticks: bool,
+    ) -> Result<()> {
+        request.map_or(Ok(()), |(request, attached)| self.request(now, request, attached))?;
         self.replicate(now)?;
         let is_due = !self.is_ready && self.has_everything(now);
         if ticks {
@@ -229,9 +258,18 @@ impl Helper {
         self.pid1.send(&FromBalancer::Log(level, fact, text))
     }
 
-    fn request(&mut self, now: Duration, request: ToBalancer) -> Result<()> {
+    fn request(
+        &mut self,
+        now: Duration,
+        request: ToBalancer,
+        attached: Option<OwnedFd>,
+    ) -> Result<()> {
         match request {
             ToBalancer::Setup(setup) => {
+                if targets(&setup.balancers) != self.targets {
+                    // Its results are in the order of the old checks.
+                    self.set_checker(None)?;
+                }
                 // A server whose check has changed keeps its state until the new check has a result.
                 let old: Vec<_> = self
                     .entries()
@@ -241,7 +279,11 @@ impl Helper {
                 let kept = |(key, it)| Some((it, old.iter().find(|(known, _)| *known == key)?.1));
                 self.health = self.entries().filter_map(kept).collect();
             }
-            ToBalancer::Health(verdicts) => self.checked(verdicts)?,
+            ToBalancer::Checker => return self.set_checker(attached),
+            ToBalancer::Observer => {
+                self.admin = attached.map(Link::from);
+                return self.report(now);
+            }
             ToBalancer::Cluster(situation) => self.situation = situation,
             ToBalancer::Crossover(link) => {
                 let Some(relay) = &mut self.relay else { return Ok(()) };

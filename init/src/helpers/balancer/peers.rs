@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kodo_api::ConnectionTable;
+use kodo_processes::balancer::BalancerSetup;
 use serde::{Deserialize, Serialize};
-
-use super::messages::BalancerSetup;
 
 /// A node without a report for this long may have missed connections, and this node some of its.
 pub(super) const SILENCE: Duration = Duration::from_millis(3_500);

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::time::Duration;
 
+use kodo_processes::sizes::Sizes;
 use kodo_sys::ipvs::{self, Daemon, Destination, GROUP, Ipvs, Match, Method, SYNC_PORT, multicast};
 use kodo_sys::netlink::Route;
 use kodo_sys::poll::{Interest, Poller};
@@ -20,8 +21,6 @@ use super::rules::UDP;
 use super::table::{self, Service, Table};
 use super::transfer::{Control, Transfer};
 use super::{KEY_PEERS, PATIENCE, seconds};
-use crate::sizes::Sizes;
-use crate::wire;
 
 /// The UDP ports of the nodes' reports, of [`Control`], and of the sending daemon.
 const REPORT_PORT: u16 = SYNC_PORT + 1;
@@ -74,14 +73,15 @@ pub(super) struct News {
 
 /// A datagram that cannot be sent is lost. Reports and parts are repeated.
 fn send(socket: &UdpSocket, port: u16, message: &impl Serialize) {
-    if let Ok(bytes) = wire::encode(message, &mut [0; REPORT]) {
+    if let Ok(bytes) = kodo_channel::encode(message, &mut [0; REPORT]) {
         let _ = socket.send_to(bytes, (GROUP, port));
     }
 }
 
 fn messages<T: DeserializeOwned>(socket: &UdpSocket) -> Vec<T> {
     let mut buffer = [0; REPORT];
-    let next = || socket.recv(&mut buffer).ok().map(|length| wire::decode(&buffer[..length]));
+    let next =
+        || socket.recv(&mut buffer).ok().map(|length| kodo_channel::decode(&buffer[..length]));
     std::iter::from_fn(next).take(BATCH).flatten().collect()
 }
 

@@ -3,17 +3,16 @@
 use std::os::fd::AsFd as _;
 use std::time::Duration;
 
-use kodo_admin::relay::Balancing;
 use kodo_api::{Limit, LimitKind};
 use kodo_config::cluster::{Mac, Protocol};
 use kodo_engine::surface::Level;
 use kodo_node::fact::{EventKind, Fact};
+use kodo_processes::admin::{Balancing, FromNode};
+use kodo_processes::sizes::Sizes;
 use kodo_sys::netlink::Route;
 use kodo_sys::{Result, inventory};
 
-use super::messages::FromBalancer;
 use super::{Helper, PATIENCE, rules};
-use crate::sizes::Sizes;
 
 impl Helper {
     /// Sends the servers' states and connections to the API.
@@ -35,7 +34,7 @@ impl Helper {
                 name: balancer.name.clone(),
                 proxy: false,
                 address: balancer.listens(),
-                method: balancer.method(),
+                method: kodo_config::ipvs::method(balancer),
                 group: balancer.group.clone(),
                 servers: servers.into_iter().map(counted).collect(),
             });
@@ -56,9 +55,11 @@ impl Helper {
             conflicts: self.conflicts()?,
             failure: self.failure.clone(),
         };
-        let memory =
-            crate::reader::share(&postcard::to_allocvec(&report).map_err(std::io::Error::other)?)?;
-        self.pid1.send_with(&FromBalancer::Report, Some(memory.as_fd()))
+        if let Some(admin) = &mut self.admin {
+            // The next report replaces a lost one.
+            admin.offer(&FromNode::Balancing, Some(kodo_channel::memory::encode(&report)?.as_fd()));
+        }
+        Ok(())
     }
 
     fn log_outages(&mut self, balancers: &[kodo_api::Balancer]) -> Result<()> {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use kodo_api::{Server, ServerState};
 use kodo_config::cluster::{Balancer, Endpoint, Forward, Protocol};
-use kodo_probe::servers::{Failure, Target, target};
+use kodo_processes::checker::{Failure, Target, target};
 use kodo_sys::ipvs::{Destination, Ipvs, Match, Method, Service};
 use kodo_sys::{Result, nftables};
 

@@ -15,7 +15,6 @@ mod countdown;
 mod crash;
 mod devices;
 mod heat;
-pub(crate) mod messages;
 mod pressure;
 mod watchdog;
 
@@ -24,20 +23,20 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use kodo_channel::{Incoming, Link};
+use kodo_processes::dev::{FromDev, LineSetup, Nic, ToDev};
 use kodo_sys::netlink::Events;
 use kodo_sys::poll::{Interest, Poller, Ready};
-use kodo_sys::time_of_day;
-use kodo_sys::{AsFd, Result, clock};
+use kodo_sys::{AsFd, Result, clock, time_of_day};
 
 use self::button::Buttons;
 use self::checkup::Checkup;
 use self::devices::Device;
 use self::watchdog::Search;
+use super::children;
 use super::index::{Index, Kind};
 use super::uevent::Uevent;
-use super::{Link, children};
 use crate::enrolled;
-use crate::helpers::dev::messages::{FromDev, LineSetup, Nic, ToDev};
 
 const KEY_PID1: u64 = 0;
 const KEY_UEVENTS: u64 = 1;
@@ -58,8 +57,7 @@ const UNASKED: [(&str, &str); 3] = [
     ("/sys/firmware/efi/efivars", "efi_pstore"),
 ];
 
-pub(crate) fn run() -> Result<()> {
-    let pid1 = Link::inherit("kodo-dev")?;
+pub(crate) fn run(pid1: Link) -> Result<()> {
     Helper::new(pid1, Index::of_this_kernel())?.serve()
 }
 
@@ -129,17 +127,17 @@ impl Helper {
             self.poller.wait(&mut ready, timeout)?;
             for wake in ready.iter() {
                 match wake.key {
-                    KEY_PID1 => match self.pid1.receive()? {
-                        Some((ToDev::Setup { lines, watchdog, softdog }, _)) => {
+                    KEY_PID1 => match self.pid1.receive_one()? {
+                        Incoming::Message(ToDev::Setup { lines, watchdog, softdog }, _) => {
                             self.lines = lines.into_iter().map(|line| (line, false)).collect();
                             self.search = Some(Search::new(watchdog, softdog));
                             self.open_lines()?;
                         }
-                        Some((ToDev::Enrol(token), running)) => {
+                        Incoming::Message(ToDev::Enrol(token), running) => {
                             let done = enrolled::keep(running).map_err(|why| why.to_string());
                             self.pid1.send(&FromDev::Enrolled(token, done))?;
                         }
-                        Some((ToDev::Clock { micros, step }, _)) => {
+                        Incoming::Message(ToDev::Clock { micros, step }, _) => {
                             let correct = if step { time_of_day::step } else { time_of_day::slew };
                             if let Err(error) =
                                 correct(micros).and_then(|()| time_of_day::mark_synchronized())
@@ -149,8 +147,8 @@ impl Helper {
                                 )))?;
                             }
                         }
-                        Some((ToDev::Ping, _)) => self.pid1.send(&FromDev::Pong)?,
-                        None => return Ok(()),
+                        Incoming::Ping => {}
+                        Incoming::Closed => return Ok(()),
                     },
                     KEY_UEVENTS => self.uevents()?,
                     key if wake.gone => {

@@ -9,15 +9,14 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kodo_sys::process::Spawn;
-use kodo_sys::seqpacket;
+use kodo_processes::Process;
+use kodo_processes::dev::FromDev;
+use kodo_processes::spawn::{self, Place};
 use kodo_sys::watchdog::Watchdog;
-use kodo_sys::{Result, clock};
+use kodo_sys::{AsFd as _, Result, clock, seqpacket};
 
 use super::countdown;
-use crate::helpers::dev::messages::FromDev;
 use crate::helpers::index::Index;
-use crate::helpers::{CHANNEL, feeder, give, own_process};
 
 /// Interval of the search while nothing is found.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
@@ -140,15 +139,11 @@ fn is_software(device: &Path) -> bool {
 fn helper(watchdog: Watchdog) -> Result<OwnedFd> {
     let (ours, theirs) = seqpacket::pair()?;
     let device = watchdog.into_fd();
-    let child = Spawn {
-        die_with_parent: false,
-        ..own_process(
-            &["init".to_owned(), feeder::NAME.to_owned()],
-            &[give(CHANNEL, &theirs), give(feeder::DEVICE, &device)],
-        )
-    }
-    .start()?;
-    // The process ends with PID 1. If it ends earlier, the watchdog is no longer fed.
-    drop(child);
+    // If the process ends, the watchdog is no longer fed.
+    spawn::start(
+        Process::Feeder,
+        &theirs,
+        Place { device: Some(device.as_fd()), ..Place::default() },
+    )?;
     Ok(ours.into())
 }

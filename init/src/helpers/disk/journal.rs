@@ -6,7 +6,7 @@
 //!
 //! Numbers are little-endian. A write uses the older place, and its header comes last.
 
-use kodo_admin::relay::JOURNAL;
+use kodo_processes::admin::JOURNAL;
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE, Page};
 

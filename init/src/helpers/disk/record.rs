@@ -15,7 +15,7 @@
 
 use std::io::{Error, ErrorKind};
 
-use kodo_config::update::{self, transfer};
+use kodo_sealed::{self, transfer};
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE, Page};
 
@@ -68,7 +68,7 @@ impl Record {
         let (layout, rest) = page.0.strip_prefix(MAGIC)?.split_first()?;
         let (number, rest) = rest.split_first_chunk()?;
         let field = |n: usize| rest.get(4 * n..)?.first_chunk().copied().map(u32::from_le_bytes);
-        let length = usize::try_from(field(0)?).ok().filter(|it| *it <= update::LARGEST)?;
+        let length = usize::try_from(field(0)?).ok().filter(|it| *it <= kodo_sealed::LARGEST)?;
         let (start, pages) = match layout {
             1 => (HEADERS[header] + 1, u32::try_from(pages(length as u64)).ok()?),
             2 => (field(1)?, field(2)?),

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, SyncSender};
 
-use kodo_config::update::transfer::{self, Message, OVERHEAD, Range};
+use kodo_sealed::transfer::{self, Message, OVERHEAD, Range};
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE};
 
-use super::messages::Plan;
 use super::{Event, seal, store};
 use crate::helpers::disk::record::{self, Record};
+use crate::helpers::files::plan::Plan;
 
 enum Job {
     Load,

@@ -5,9 +5,9 @@
 //! Nothing else waits for it, and its end is an alert.
 
 mod keeper;
-pub(crate) mod messages;
 mod offer;
 mod partition;
+pub(crate) mod plan;
 mod site;
 mod store;
 mod watch;
@@ -23,33 +23,32 @@ use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
 use std::time::Duration;
 
 use kodo_api::{Applied, Install, Storage};
+use kodo_channel::Link;
+use kodo_channel::memory::content;
 use kodo_config::files::{DIRECTORY, Entry, Listing};
-use kodo_config::update::transfer::{self, Extent, Message};
 use kodo_engine::Key;
+use kodo_processes::files::{DISK_TIMEOUT, FromFiles, Report, ToFiles};
+use kodo_processes::svc::ServiceSetup;
+use kodo_sealed::transfer::{self, Extent, Message};
 use kodo_sys::beneath::Beneath;
 use kodo_sys::disk::{Disk, PAGE};
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::{Result, clock};
 
 use self::keeper::Keeper;
-use self::messages::{Delivery, FromFiles, Plan, Report, ToFiles};
 use self::offer::Offer;
 use self::site::Site;
 use self::store::{Store, Wanted};
-use super::Link;
-use super::svc::{self, messages::ServiceSetup};
-use crate::reader::content;
-use crate::wire;
+use super::svc;
+use crate::helpers::files::plan::{Delivery, Plan};
 
 /// Size limit of a [`Plan`]: an update, sealed and in clear, with room to spare.
-const PLAN: usize = 4 * kodo_config::update::LARGEST;
+const PLAN: usize = 4 * kodo_sealed::LARGEST;
 /// Bytes of memory that new files must leave to the services and the node. On a small node it is
 /// half of the available memory.
 const RESERVE: u64 = 24 << 20;
 /// Interval at which deadlines are checked, and progress is reported.
 const TICK: Duration = Duration::from_millis(500);
-/// Time for the disk to read or write one piece: the kernel's timeout of a SCSI command.
-pub(crate) const DISK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the helper uses of the machine.
 pub(crate) struct Host {
@@ -65,7 +64,7 @@ pub(crate) struct Host {
     check: fn(ServiceSetup) -> std::result::Result<(), String>,
 }
 
-pub(crate) fn run() -> Result<()> {
+pub(crate) fn run(pid1: Link) -> Result<()> {
     let host = Host {
         roots: "/srv".into(),
         listings: DIRECTORY.into(),
@@ -75,7 +74,7 @@ pub(crate) fn run() -> Result<()> {
         disk_timeout: DISK_TIMEOUT,
         check: svc::check::run,
     };
-    serve(Link::inherit("kodo-files")?, host)
+    serve(pid1, host)
 }
 
 enum Event {
@@ -264,7 +263,8 @@ impl Helper {
 
     /// Decodes a plan. The inner result is that of taking over the content that is here already.
     fn open(&mut self, memory: Option<OwnedFd>) -> Result<(Update, Result<()>)> {
-        let mut plan: Plan = wire::decode(&content(memory.ok_or(ErrorKind::InvalidInput)?, PLAN)?)?;
+        let mut plan: Plan =
+            kodo_channel::decode(&content(memory.ok_or(ErrorKind::InvalidInput)?, PLAN)?)?;
         let opened = plan.services.iter().try_for_each(|delivery| self.open_site(delivery));
         let inline = core::mem::take(&mut plan.inline);
         let put =

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::io::Error;
 use std::time::Duration;
 
-use kodo_config::update::transfer::Trial;
 use kodo_node::io::ServiceId;
-use kodo_probe::messages::Routes;
+use kodo_processes::probe::Routes;
+use kodo_sealed::transfer::Trial;
 use kodo_sys::{Result, clock};
 
-use super::messages::Delivery;
 use super::watch::{Verdict, Watch};
 use super::{Event, Helper, Update, site};
+use crate::helpers::files::plan::Delivery;
 
 /// Time without a request after which files on trial are rolled back.
 pub(super) const ABANDONED: Duration = Duration::from_secs(60);

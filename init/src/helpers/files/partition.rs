@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use kodo_api::{Install, Storage};
 use kodo_config::files::Id;
-use kodo_config::update::transfer::Range;
+use kodo_sealed::transfer::Range;
 use kodo_sys::clock;
 
 use super::Helper;
-use super::messages::{Delivery, Plan};
+use crate::helpers::files::plan::{Delivery, Plan};
 
 impl Helper {
     /// Has the files of the update that was found on this device read.

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use kodo_config::files::{Entry, Id, IdHasher};
 use kodo_config::secrets::hex;
-use kodo_config::update::transfer::{Extent, Range};
+use kodo_sealed::transfer::{Extent, Range};
 use kodo_sys::Result;
 use kodo_sys::beneath::Beneath;
 

@@ -1,14 +1,14 @@
 //! Tests of the helper on real directories and a real partition file. The test plays PID 1 and the
 //! operator.
 
+use kodo_channel::memory::share;
 use kodo_config::files::File as Content;
-use kodo_config::update::transfer::{Range, Trial};
 use kodo_node::io::{ServiceId, Token};
+use kodo_sealed::transfer::{Range, Trial};
 use kodo_sys::seqpacket;
 
 use super::*;
 use crate::helpers::disk::record::{Record, tests::partition};
-use crate::reader::share;
 
 const WEB: ServiceId = ServiceId(0);
 
@@ -188,7 +188,7 @@ impl Node {
             let health = if fails {
                 Err("its health check failed".into())
             } else {
-                Ok(kodo_probe::messages::Routes::default())
+                Ok(kodo_processes::probe::Routes::default())
             };
             self.helper.send(&ToFiles::Health(WEB, health)).unwrap();
             std::thread::park_timeout(Duration::from_millis(50));

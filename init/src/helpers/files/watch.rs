@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_probe::messages::Routes;
+use kodo_processes::probe::Routes;
 
 /// Time after the reload signal in which a successful check may still be the old configuration's.
 const RELOADING: Duration = Duration::from_secs(3);

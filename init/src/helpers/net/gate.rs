@@ -4,13 +4,13 @@
 //! gate. If it comes back, it gets a new one before it has an address. If the kernel does not
 //! support the gate, that is reported once, and the ports work without it.
 
+use kodo_channel::Link;
 use kodo_node::io::Port;
+use kodo_processes::net::{FromNet, PortSetup};
 use kodo_sys::gate::{Addresses, Attached, Gate};
 use kodo_sys::{Result, errno};
 
-use super::super::Link;
 use super::ENODEV;
-use crate::helpers::net::messages::{FromNet, PortSetup};
 
 const EEXIST: i32 = 17;
 

@@ -7,13 +7,13 @@
 use std::net::IpAddr;
 
 use kodo_config::cluster::Cidr;
+use kodo_processes::net::Prefixed;
 use kodo_sys::netlink::{CREATE, REPLACE, Request, Route};
 use kodo_sys::{Result, neighbour};
 use netlink_bindings::traits::{NetlinkRequest, Protocol};
 use netlink_bindings::{rt_addr, rt_route};
 
 use super::ENODEV;
-use super::messages::Prefixed;
 
 const AF_INET: u8 = 2;
 const AF_INET6: u8 = 10;

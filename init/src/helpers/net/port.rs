@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use kodo_node::{ETHERTYPE, GROUP_MAC, WITNESS_PORT};
+use kodo_processes::net::{Lease, PortSetup, Prefixed, Socket};
 use kodo_sys::filter::Traffic;
 use kodo_sys::netlink::Route;
 use kodo_sys::packet::PacketSocket;
 use kodo_sys::{Result, link};
 
-use super::messages::{Lease, PortSetup, Prefixed, Socket};
 use super::{ip, wire};
 
 /// Kernel settings of every port. It answers ARP only for its own addresses, and uses only those as

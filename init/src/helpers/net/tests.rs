@@ -5,11 +5,11 @@ use std::net::{IpAddr, UdpSocket};
 use std::os::fd::OwnedFd;
 
 use kodo_node::io::{Token, VipIndex};
+use kodo_processes::net::{Prefixed, Socket};
 use kodo_sys::gate::Slots;
 use kodo_sys::inventory;
 use kodo_sys::veth::VethPair;
 
-use super::messages::{Prefixed, Socket};
 use super::*;
 
 mod redirects;

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use kodo_node::io::VipIndex;
+use kodo_processes::net::Prefixed;
 use kodo_sys::Result;
 use kodo_sys::gate::Addresses;
 use kodo_sys::netlink::Route;
 
 use super::ip;
-use super::messages::Prefixed;
 
 /// Where an address is bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

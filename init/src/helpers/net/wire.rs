@@ -3,11 +3,11 @@
 use std::io::ErrorKind;
 
 use kodo_config::cluster::{Bond, Nic};
+use kodo_processes::net::{PortSetup, WireSetup};
 use kodo_sys::inventory::Link;
 use kodo_sys::netlink::{CREATE, Route};
 use kodo_sys::{Result, link};
 
-use super::messages::{PortSetup, WireSetup};
 use super::port::set;
 use crate::helpers::Index;
 

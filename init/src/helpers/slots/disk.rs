@@ -8,11 +8,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use kodo_api::Trial;
-use kodo_config::update::slot::{self, Incoming, Label, PART, Uploads};
+use kodo_processes::slots::{Failed, State};
+use kodo_sealed::slot::{self, Incoming, Label, PART, Uploads};
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE, Page};
 
-use super::messages::{Failed, State};
 use super::settings::Block;
 use crate::Outcome;
 

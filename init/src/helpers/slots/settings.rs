@@ -2,11 +2,9 @@
 //!
 //! GRUB reads `good`, `next` and `left`, counts `left` down, and preserves all other variables.
 
+use kodo_processes::slots::Failed;
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, Page};
-
-use super::messages::Failed;
-use crate::kernel;
 
 /// The first line of the block. `BLOCK` is its length.
 pub(super) const HEAD: &[u8] = b"# GRUB Environment Block\n";
@@ -66,7 +64,7 @@ impl Block {
 
 impl Settings {
     fn parse(text: &str) -> Settings {
-        let value = |name: &str| kernel::value(text.lines(), name);
+        let value = |name: &str| kodo_sys::cmdline::value(text.lines(), name);
         let slot = |name| ["a", "b"].iter().position(|slot| value(name) == Some(slot));
         let failed = value("failed").zip(value("reason"));
         Settings {

@@ -4,8 +4,8 @@ use std::fs;
 use std::time::Duration;
 
 use kodo_api::Trial;
-use kodo_config::update::slot::{Label, PAGE, Uploads, seal, signer};
 use kodo_engine::Key;
+use kodo_sealed::slot::{Label, PAGE, Uploads, seal, signer};
 
 use super::disk::{ABANDONED, BootDisk, TRIES};
 use super::settings::HEAD;
@@ -60,7 +60,7 @@ impl Files {
     fn boot(&self) -> (String, BootDisk) {
         let path = self.path("boot");
         let text = fs::read_to_string(&path).unwrap();
-        let value = |name| crate::kernel::value(text.lines(), name).unwrap();
+        let value = |name| kodo_sys::cmdline::value(text.lines(), name).unwrap();
         let (next, left): (_, u8) = (value("next"), value("left").parse().unwrap());
         let mut slot = value("good");
         if !next.is_empty() && left > 0 {

@@ -9,29 +9,17 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use kodo_config::cluster::Bounds;
+use kodo_processes::Process;
+use kodo_processes::spec::Share;
 use kodo_sys::Result;
-
-use crate::child::messages::Child;
 
 /// Bytes that services leave to PID 1, its helpers and the kernel. A node runs with 96 MB.
 const RESERVE: u64 = 48 << 20;
-/// Limits of one of the node's own children.
-const CHILD: Bounds = Bounds { memory: Some(32 << 20), pids: 32, cpu: None };
-/// Limits of the reader, which has an update and the parts made from it in memory.
-const READER: Bounds = Bounds { memory: Some(64 << 20), ..CHILD };
 
 /// The branches below the root of the hierarchy.
 #[derive(Clone, Debug)]
 pub(super) struct Tree {
     root: PathBuf,
-}
-
-/// The owner of a cgroup, which determines its limits.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Whose {
-    Service(Bounds),
-    /// One of the node's own children.
-    Child(Child),
 }
 
 /// The period of `cpu.max` in microseconds, the kernel's own default.
@@ -59,7 +47,7 @@ impl Tree {
 
     /// The cgroup of the process that runs health checks.
     pub(super) fn checks(&self) -> PathBuf {
-        self.children().join(Child::Probe.name())
+        self.children().join(Process::Probe.name())
     }
 
     /// For the children that requests from the network keep busy.
@@ -89,24 +77,18 @@ impl Tree {
         missing.map_or(Ok(()), Err)
     }
 
-    pub(super) fn make(&self, name: &str, whose: Whose) -> Result<Cgroup> {
-        let (branch, bounds) = match whose {
-            Whose::Service(bounds) => (self.services(), bounds),
-            Whose::Child(Child::Reader) => (self.listeners(), READER),
-            Whose::Child(child) => {
-                let listens = matches!(child, Child::Admin | Child::Boot | Child::Notify);
-                let branch = if listens { self.listeners() } else { self.children() };
-                (branch, Bounds { pids: child.processes(), ..CHILD })
-            }
-        };
-        let directory = branch.join(name);
-        fs::create_dir_all(&directory)?;
-        // Half a service is worse than none, so the kernel kills all of it, and the supervisor
-        // restarts it.
-        limit(&directory, "memory.oom.group", 1)?;
-        let cgroup = Cgroup::open(directory)?;
-        cgroup.bound(bounds)?;
-        Ok(cgroup)
+    /// Makes the cgroup of a service.
+    pub(super) fn make(&self, name: &str, bounds: Bounds) -> Result<Cgroup> {
+        Cgroup::make(self.services().join(name), bounds)
+    }
+
+    /// Makes the cgroup of one of the node's own processes, if the table gives it one.
+    pub(super) fn make_own(&self, process: Process) -> Option<Result<Cgroup>> {
+        let (spec, limits) = (process.spec(), process.spec().limits()?);
+        let listens = matches!(spec.share, Share::Restrained(_));
+        let branch = if listens { self.listeners() } else { self.children() };
+        let bounds = Bounds { memory: Some(limits.memory), pids: limits.threads, cpu: None };
+        Some(Cgroup::make(branch.join(spec.name), bounds))
     }
 }
 
@@ -133,12 +115,15 @@ pub(super) struct Cgroup {
 }
 
 impl Cgroup {
-    fn open(path: PathBuf) -> Result<Cgroup> {
-        Ok(Cgroup {
-            directory: File::open(&path)?,
-            events: File::open(path.join("cgroup.events"))?,
-            path,
-        })
+    fn make(path: PathBuf, bounds: Bounds) -> Result<Cgroup> {
+        fs::create_dir_all(&path)?;
+        // Half a service is worse than none, so the kernel kills all of it, and the supervisor
+        // restarts it.
+        limit(&path, "memory.oom.group", 1)?;
+        let (directory, events) = (File::open(&path)?, File::open(path.join("cgroup.events"))?);
+        let cgroup = Cgroup { directory, events, path };
+        cgroup.bound(bounds)?;
+        Ok(cgroup)
     }
 
     /// Sets the limits. If it uses more memory than that, its processes are killed.
@@ -183,7 +168,7 @@ mod tests {
         let written = || files.map(|file| fs::read_to_string(service.join(file)).unwrap());
         let mut bounds = Bounds { memory: Some(64 << 20), pids: 100, cpu: Some(150) };
         let tree = Tree::at(root.clone());
-        let cgroup = tree.make("web", Whose::Service(bounds)).unwrap();
+        let cgroup = tree.make("web", bounds).unwrap();
         assert_eq!(written(), ["100", "67108864", "150000 100000", "1"]);
         (bounds.memory, bounds.cpu) = (None, None);
         cgroup.bound(bounds).unwrap();

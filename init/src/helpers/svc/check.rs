@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use kodo_engine::surface::Reason;
 use kodo_node::io::Token;
+use kodo_processes::svc::ServiceSetup;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::process::{self, Ended};
 use kodo_sys::{Result, clock};
 
 use super::cgroup::Tree;
-use super::messages::ServiceSetup;
 use super::service::Service;
 
 /// Time after which a check has failed. Reading a configuration takes a fraction of a second.

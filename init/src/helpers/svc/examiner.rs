@@ -9,13 +9,15 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 
 use kodo_api::{Limit, LimitKind};
+use kodo_channel::Link;
 use kodo_node::io::{Finding, ServiceId, Symptom};
+use kodo_processes::svc::FromSvc;
+use kodo_sys::threads::{self, Doing};
 use kodo_sys::{Result, clock};
 
 use super::cgroup::{Tree, figure};
 use super::evidence::{Sample, judge};
-use super::messages::FromSvc;
-use crate::helpers::{Index, Link};
+use crate::helpers::Index;
 
 /// The shortest time between the two samples of an examination.
 const WINDOW: Duration = Duration::from_millis(250);
@@ -33,8 +35,9 @@ pub(super) struct Subject {
     pub(super) open_files: u64,
 }
 
-#[derive(Debug)]
 pub(super) enum Task {
+    /// Where the measurements go from now on.
+    Admin(Option<Link>),
     /// All services, by their ids.
     Setup(Vec<Subject>),
     Examine(ServiceId, Symptom),
@@ -59,7 +62,7 @@ struct Examiner {
 impl Examiner {
     fn serve(&mut self, tasks: &Receiver<Task>) -> Result<()> {
         let mut due = clock::boottime() + MEASURE;
-        let mut is_loaded = false;
+        let (mut is_loaded, mut admin) = (false, None);
         loop {
             let first = match tasks.recv_timeout(due.saturating_sub(clock::boottime())) {
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
@@ -69,6 +72,7 @@ impl Examiner {
             let mut wanted = Vec::new();
             for task in first.into_iter().chain(tasks.try_iter()) {
                 match task {
+                    Task::Admin(link) => admin = link,
                     Task::Setup(subjects) => self.subjects = subjects,
                     Task::Examine(id, symptom) => {
                         wanted.retain(|(other, _)| *other != id);
@@ -83,6 +87,8 @@ impl Examiner {
                 let _ = Index::of_this_kernel().load_with_dependencies("tcp_diag");
             }
             self.last.retain(|(_, sample, _)| now < sample.at + RECENT);
+            // A check that was not run says nothing about its service. PID 1 restarts that process.
+            wanted.retain(|_| !threads::of(&self.tree.checks()).contains(&Doing::Stopped));
             for (id, symptom) in wanted {
                 let message = match self.examine(id, symptom) {
                     Ok(finding) => FromSvc::Examined(id, finding),
@@ -94,7 +100,9 @@ impl Examiner {
             }
             if now >= due {
                 due = now + MEASURE;
-                self.pid1.send(&FromSvc::Limits(self.limits()))?;
+                if let Some(admin) = &mut admin {
+                    admin.offer(&kodo_processes::admin::FromNode::Limits(self.limits()), None);
+                }
             }
         }
     }

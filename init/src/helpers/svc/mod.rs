@@ -8,21 +8,23 @@
 
 mod cgroup;
 pub(crate) mod check;
+mod child;
 mod evidence;
 mod examiner;
-pub(crate) mod messages;
+mod observers;
 mod output;
 mod room;
 mod service;
 mod talk;
 
-pub(crate) use service::BOOTED;
-
 use std::os::fd::OwnedFd;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
+use kodo_channel::{Incoming, Link};
 use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
+use kodo_processes::Process;
+use kodo_processes::svc::{FromSvc, ServiceSetup, ToSvc};
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::process::{self, Ended};
 use kodo_sys::ready::Listener;
@@ -30,13 +32,13 @@ use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{AsFd, Result};
 
 use self::cgroup::Tree;
+use self::child::OwnChild;
 use self::examiner::{Subject, Task};
+use self::observers::Observers;
 use self::room::Rooms;
-use self::service::{EXIT, OwnChild, Purpose, Service};
+use self::service::{EXIT, Purpose, Service};
 use self::talk::Closed;
-use super::{CHANNEL, Link, PRIORITY, exit, give, own_process};
-use crate::child::messages::Child;
-use crate::helpers::svc::messages::{FromSvc, ServiceSetup, ToSvc};
+use super::exit;
 
 const SIGKILL: i32 = 9;
 
@@ -52,10 +54,8 @@ const KEY_TALK: u64 = 0x300;
 /// Plus the service's position: it sent a readiness notification.
 const KEY_READY: u64 = 0x400;
 
-pub(crate) fn run() -> Result<()> {
-    let mut helper = Helper::new(Link::inherit("kodo-svc")?, Tree::standard())?;
-    // The processes and threads that it starts have normal priority again.
-    kodo_sys::schedule::real_time(PRIORITY)?;
+pub(crate) fn run(pid1: Link) -> Result<()> {
+    let mut helper = Helper::new(pid1, Tree::standard())?;
     helper.examiner = Some(examiner::start(helper.pid1.try_clone()?, helper.tree.clone())?);
     process::adopt_orphans()?;
     helper.serve()
@@ -67,8 +67,9 @@ struct Helper {
     signals: SignalFd,
     tree: Tree,
     services: Vec<Service>,
-    children: [OwnChild; Child::ALL.len()],
+    children: [OwnChild; Process::ALL.len()],
     rooms: Rooms,
+    observers: Observers,
     examiner: Option<Sender<Task>>,
 }
 
@@ -84,8 +85,9 @@ impl Helper {
             signals,
             tree,
             services: Vec::new(),
-            children: Child::ALL.map(OwnChild::new),
+            children: Process::ALL.map(OwnChild::new),
             rooms: Rooms::default(),
+            observers: Observers::default(),
             examiner: None,
         })
     }
@@ -100,12 +102,11 @@ impl Helper {
             self.poller.wait(&mut ready, Some(look))?;
             for wake in ready.iter() {
                 match wake.key {
-                    KEY_PID1 => {
-                        let Some((request, descriptor)) = self.pid1.receive::<ToSvc>()? else {
-                            return Ok(());
-                        };
-                        self.request(request, descriptor)?;
-                    }
+                    KEY_PID1 => match self.pid1.receive_one()? {
+                        Incoming::Message(request, attached) => self.request(request, attached)?,
+                        Incoming::Ping => {}
+                        Incoming::Closed => return Ok(()),
+                    },
                     KEY_ENDED => {
                         self.signals.take();
                         self.reap()?;
@@ -177,19 +178,27 @@ impl Helper {
                 }
                 Ok(())
             }
-            ToSvc::Files => self.start_files(descriptor.as_ref()),
+            ToSvc::Observer(Process::Console) => {
+                self.observers.console = descriptor.map(Link::from);
+                Ok(())
+            }
+            ToSvc::Observer(_) => {
+                self.observers.admin = descriptor.map(Link::from);
+                self.assign(Task::Admin(
+                    self.observers.admin.as_ref().map(Link::try_clone).transpose()?,
+                ))
+            }
             ToSvc::Drill => {
                 for service in &self.services {
                     service.kill_main();
                 }
                 Ok(())
             }
-            ToSvc::Child(child) => self.start_child(child, descriptor),
-            ToSvc::KillChild(child) => {
+            ToSvc::Start(child) => self.start_child(child, descriptor),
+            ToSvc::Kill(child) => {
                 self.children[child as usize].kill();
                 Ok(())
             }
-            ToSvc::Ping => self.pid1.send(&FromSvc::Pong),
         }
     }
 
@@ -282,18 +291,7 @@ impl Helper {
         Ok(())
     }
 
-    /// Starts the files helper. PID 1 learns of its end when the channel closes.
-    fn start_files(&mut self, channel: Option<&OwnedFd>) -> Result<()> {
-        let kernel_log = std::fs::OpenOptions::new().write(true).open("/dev/kmsg");
-        let mut descriptors = Vec::from_iter(channel.map(|channel| give(CHANNEL, channel)));
-        descriptors.extend(kernel_log.iter().map(|log| give(2, log)));
-        match own_process(&["init".to_owned(), "files".to_owned()], &descriptors).start() {
-            Ok(_) => Ok(()),
-            Err(error) => self.trouble(&format!("the files helper does not start: {error}")),
-        }
-    }
-
-    fn start_child(&mut self, child: Child, channel: Option<OwnedFd>) -> Result<()> {
+    fn start_child(&mut self, child: Process, channel: Option<OwnedFd>) -> Result<()> {
         let started = match channel {
             Some(channel) => self.children[child as usize].start(&self.tree, &channel),
             None => Err(std::io::ErrorKind::InvalidInput.into()),
@@ -358,6 +356,7 @@ impl Helper {
         let id = ServiceId(u8::try_from(position).unwrap_or(u8::MAX));
         // Its last output is reported before its end.
         self.output(position)?;
+        self.pid1.send(&FromSvc::LastOutput(self.observers.last.clone()))?;
         self.pid1.send(&FromSvc::Exited(id, exit))?;
         if let Some((token, says)) = self.services[position].awaited.take() {
             self.poller.remove(&says)?;
@@ -447,10 +446,9 @@ impl Helper {
         let Some(service) = self.services.get_mut(position) else {
             return Ok(());
         };
-        let id = ServiceId(u8::try_from(position).unwrap_or(u8::MAX));
-        let pid1 = &mut self.pid1;
+        let name = service.setup.name.clone();
         let open = service.output(kodo_sys::clock::boottime(), |line, dropped| {
-            pid1.offer(&FromSvc::Said { service: id, line: line.into(), dropped })
+            self.observers.output(&name, line, dropped)
         });
         if !open && let Some(output) = service.hang_up() {
             self.poller.remove(&output)?;

@@ -11,42 +11,34 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kodo_channel::CHANNEL;
 use kodo_config::cluster::{self as config, Agent, Signal};
-use kodo_config::start::{BOOT, COMMON_FILTER};
 use kodo_engine::surface::Reason;
 use kodo_node::io::{ActError, Action, ProbeError, Token};
+use kodo_processes::spawn::{filter, give, privileged};
+use kodo_processes::svc::ServiceSetup;
 use kodo_sys::Result;
 use kodo_sys::confine::{Confinement, Files, Identity};
 use kodo_sys::process::{self, Send, Spawn};
 use kodo_sys::ready::{self, Listener};
 use kodo_sys::root::{Home, Root};
-use kodo_sys::seccomp::Filter;
 use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::threads::{self, Doing};
 
-use super::cgroup::{Cgroup, Tree, Whose, figure};
+use super::cgroup::{Cgroup, Tree};
 use super::output::Lines;
 use super::talk::Talk;
-use crate::child::messages::Child;
-use crate::helpers::svc::messages::ServiceSetup;
 use crate::helpers::volume::MOUNTED;
-use crate::helpers::{CHANNEL, SELF, give, own_process};
 
 const EAGAIN: i32 = 11;
 const ENOMEM: i32 = 12;
 const EBUSY: i32 = 16;
-/// The initramfs from which this node booted. The kernel keeps it with `retain_initrd`.
-pub(crate) const BOOTED: &str = "/sys/firmware/initrd";
-/// The program for SNMP, syslog and alerts. Only images that use them have it.
-const NOTIFY: &str = "/lib/notify";
 /// Bytes of each writable directory of a service. They also count as the service's memory.
 const ROOM: u64 = 16 << 20;
 /// Bytes of its `/dev/shm`, the same as in container engines. They also count as its memory.
 const SHARED: u64 = 64 << 20;
 /// Time after a kill in which a service of ordinary size is gone.
 pub(super) const EXIT: Duration = Duration::from_millis(400);
-/// Processor time in which any child answers, unless it spins.
-const ANSWER: Duration = Duration::from_secs(2);
 
 pub(super) struct Service {
     pub(super) setup: ServiceSetup,
@@ -113,7 +105,7 @@ fn ask(signal: Signal) -> Send {
 
 impl Service {
     pub(super) fn new(setup: ServiceSetup, tree: &Tree) -> Result<Service> {
-        let cgroup = tree.make(&setup.name, Whose::Service(setup.bounds))?;
+        let cgroup = tree.make(&setup.name, setup.bounds)?;
         Ok(Service {
             setup,
             cgroup,
@@ -254,7 +246,7 @@ impl Service {
                 filter: self.setup.filter.as_deref().map(filter).transpose()?,
             }),
             oom_score: 500,
-            ..own_process(arguments, &descriptors)
+            ..privileged(arguments, &descriptors)
         }
         .start()
     }
@@ -422,114 +414,4 @@ impl Service {
     pub(super) fn hang_up(&mut self) -> Option<OwnedFd> {
         self.output.take().map(|(reader, _)| reader)
     }
-}
-
-/// One of the node's own children.
-pub(super) struct OwnChild {
-    which: Child,
-    main: Option<process::Child>,
-    cgroup: Option<Cgroup>,
-    /// Its processor time when its answer first was overdue.
-    used_when_late: Duration,
-}
-
-impl OwnChild {
-    pub(super) fn new(which: Child) -> OwnChild {
-        OwnChild { which, main: None, cgroup: None, used_when_late: Duration::ZERO }
-    }
-
-    /// Whether a child that does not answer waits for a processor, and has had too little of one.
-    pub(super) fn is_starved(&mut self, first: bool) -> bool {
-        let Some(cgroup) = &self.cgroup else { return false };
-        let used =
-            Duration::from_micros(figure(&cgroup.path, "cpu.stat", "usage_usec").unwrap_or(0));
-        if first {
-            self.used_when_late = used;
-        }
-        used < self.used_when_late + ANSWER && threads::of(&cgroup.path).contains(&Doing::Runs)
-    }
-
-    pub(super) fn is_main(&self, pid: i32) -> bool {
-        self.main.as_ref().is_some_and(|main| main.pid == pid)
-    }
-
-    /// Signals the end of its main process.
-    pub(super) fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        self.main.as_ref().map(|main| main.pidfd.as_fd())
-    }
-
-    /// Its main process has ended. Returns which child it was.
-    pub(super) fn ended(&mut self) -> Child {
-        self.main = None;
-        self.kill();
-        self.which
-    }
-
-    /// Kills all its processes.
-    pub(super) fn kill(&mut self) {
-        if let Some(cgroup) = &self.cgroup {
-            // This file exists as long as the cgroup, which nobody removes.
-            let _ = cgroup.kill();
-        }
-    }
-
-    /// Starts the child with its channel as descriptor [`CHANNEL`]. The console child also gets the
-    /// console as its output, and the first virtual terminal as its input.
-    pub(super) fn start(&mut self, tree: &Tree, channel: &OwnedFd) -> Result<()> {
-        let cgroup = tree.make(self.which.name(), Whose::Child(self.which))?;
-        let shows = self.which == Child::Console;
-        let console = shows.then(|| kodo_sys::tty::open_text(Path::new("/dev/console")));
-        let console = console.transpose()?;
-        // A machine without a display has no virtual terminal.
-        let screen = shows.then(|| kodo_sys::tty::open_text(Path::new("/dev/tty1")));
-        let kernel_log = std::fs::OpenOptions::new().write(true).open("/dev/kmsg");
-        let mut descriptors = vec![give(CHANNEL, channel)];
-        descriptors.extend(screen.iter().flatten().map(|screen| give(0, screen)));
-        descriptors.extend(console.iter().map(|console| give(1, console)));
-        // Its error messages go to the kernel's log.
-        descriptors.extend(kernel_log.iter().map(|log| give(2, log)));
-        let records =
-            (self.which == Child::Admin).then(kodo_sys::kmsg::reader).and_then(Result::ok);
-        descriptors.extend(records.iter().map(|log| give(crate::child::KERNEL_LOG, log)));
-        let reach = match self.which {
-            Child::Boot => {
-                kodo_sys::mount::show(Path::new(BOOTED), &Path::new(BOOT).join("initrd"))?;
-                Files::Below(process::open_directory(BOOT)?)
-            }
-            Child::Admin => Files::Below(process::open_directory("/proc")?),
-            // For resolv.conf. Only root can enter /etc/kodo.
-            Child::Time | Child::Notify => Files::Below(process::open_directory("/etc")?),
-            _ => Files::Nothing,
-        };
-        let arguments = ["init".to_owned(), self.which.name().to_owned()];
-        let main = Spawn {
-            program: Path::new(if self.which == Child::Notify { NOTIFY } else { SELF }),
-            cgroup: Some(cgroup.directory.as_fd()),
-            confinement: Some(Confinement {
-                identity: Identity::alone(identity(self.which)),
-                low_ports: matches!(self.which, Child::Boot | Child::Notify),
-                reach,
-                network: self.which != Child::Reader,
-                files: self.which.files(),
-                processes: self.which.processes().into(),
-                filter: Some(filter(COMMON_FILTER)?),
-            }),
-            oom_score: 200,
-            ..own_process(&arguments, &descriptors)
-        }
-        .start()?;
-        self.cgroup = Some(cgroup);
-        self.main = Some(main);
-        Ok(())
-    }
-}
-
-/// Reads a seccomp filter from the image.
-fn filter(path: &str) -> Result<Filter> {
-    Filter::from_bytes(&std::fs::read(path)?)
-}
-
-/// User and group id of each child. The services' ids are higher.
-fn identity(child: Child) -> u32 {
-    100 + child as u32
 }

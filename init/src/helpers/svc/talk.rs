@@ -7,14 +7,13 @@
 use std::os::fd::{AsFd, BorrowedFd};
 
 use kodo_node::io::{ActError, ProbeError, Token};
+use kodo_processes::svc::FromSvc;
 use kodo_sys::seqpacket::Channel;
 
 use crate::agent::messages::{FromAgent, ToAgent};
-use crate::helpers::svc::messages::FromSvc;
-use crate::wire;
 
 /// Bytes of a message, more than it needs.
-const MESSAGE: usize = 64;
+const DATAGRAM: usize = 64;
 
 const EBUSY: i32 = 16;
 
@@ -62,17 +61,17 @@ impl Talk {
     }
 
     fn send(&self, request: ToAgent) -> kodo_sys::Result<()> {
-        let mut buffer = [0; MESSAGE];
-        let bytes = wire::encode(&request, &mut buffer)?;
+        let mut buffer = [0; DATAGRAM];
+        let bytes = kodo_channel::encode(&request, &mut buffer)?;
         self.channel.send(bytes, None)
     }
 
     /// Receives a message. `None` if nobody waits for that answer, `Err` if the channel must be
     /// closed.
     pub(super) fn hear(&mut self) -> Result<Option<FromSvc>, Closed> {
-        let mut buffer = [0; MESSAGE];
+        let mut buffer = [0; DATAGRAM];
         let received = self.channel.receive(&mut buffer).map_err(|_| Closed)?;
-        match wire::decode(&buffer[..received.len]).map_err(|_| Closed)? {
+        match kodo_channel::decode(&buffer[..received.len]).map_err(|_| Closed)? {
             FromAgent::Probed(token, _) if self.probe != Some(token) => {
                 self.overtaken = self.overtaken.checked_sub(1).ok_or(Closed)?;
                 Ok(None)

@@ -4,16 +4,17 @@
 use std::io::ErrorKind::BrokenPipe;
 use std::path::{Path, PathBuf};
 
+use kodo_channel::Link;
 use kodo_config::cluster::{Bounds, Signal};
 use kodo_config::start::Identity;
 use kodo_engine::surface::Reason;
 use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
+use kodo_processes::svc::{FromSvc, ServiceSetup, ToSvc};
 use kodo_sys::seqpacket;
 
 use super::Helper;
 use super::cgroup::Tree;
-use crate::helpers::svc::messages::{FromSvc, ServiceSetup, ToSvc};
-use crate::helpers::{Link, REAPING};
+use crate::helpers::REAPING;
 
 const WEB: ServiceId = ServiceId(0);
 const REASON: Reason = Reason::Failover;
@@ -34,6 +35,8 @@ fn hook(script: &str) -> Vec<String> {
 /// PID 1's side of a helper whose service is a shell script.
 struct Bench {
     link: Link,
+    /// What the admin process would get.
+    admin: Link,
     tree: PathBuf,
 }
 
@@ -52,7 +55,8 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
     let at = tree.clone();
     let helper =
         std::thread::spawn(move || Helper::new(Link::new(theirs), Tree::at(at)).unwrap().serve());
-    let mut bench = Bench { link: Link::new(ours), tree };
+    let (admin, output) = seqpacket::pair().unwrap();
+    let mut bench = Bench { admin: Link::new(admin), link: Link::new(ours), tree };
     let mut setup = ServiceSetup {
         open_files: 4096,
         name: "web".into(),
@@ -77,11 +81,13 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
         notifies: false,
     };
     edit(&mut setup);
+    let observer = ToSvc::Observer(kodo_processes::Process::Admin);
+    bench.link.send_with(&observer, Some(kodo_sys::AsFd::as_fd(&output))).unwrap();
     bench.tell(&ToSvc::Setup(vec![Some(setup)]));
     test(&mut bench);
     bench.tell(&ToSvc::Act(Token(999), Action::Kill(WEB)));
     bench.until(|heard| matches!(heard, FromSvc::Done(Token(999), Ok(()))));
-    let Bench { link, tree } = bench;
+    let Bench { link, tree, .. } = bench;
     drop(link);
     // The helper may have failed to send a last message.
     let ended = helper.join().unwrap();
@@ -96,11 +102,21 @@ impl Bench {
         self.link.send(request).unwrap();
     }
 
+    /// The next message. A line of the service is returned as a `LastOutput` of its own.
     fn hear(&mut self) -> FromSvc {
         loop {
-            let (heard, _) = self.link.receive::<FromSvc>().unwrap().unwrap();
+            let has_message =
+                self.link.is_readable_within(Some(std::time::Duration::from_millis(5))).unwrap();
+            if let Ok(Some(kodo_processes::admin::FromNode::Output { line, .. })) =
+                self.admin.take()
+            {
+                return FromSvc::LastOutput(vec![line]);
+            }
             // A test machine may not delegate its controllers to cgroup v2.
-            if !matches!(heard, FromSvc::Trouble(_)) {
+            if has_message
+                && let Some(heard) = self.link.take().unwrap()
+                && !matches!(heard, FromSvc::Trouble(_) | FromSvc::LastOutput(_))
+            {
                 return heard;
             }
         }
@@ -120,7 +136,7 @@ impl Bench {
     /// Checks that the channel is closed after this number of messages.
     fn is_deaf_to(&mut self, spoken: usize) {
         let last = format!("said {spoken}");
-        self.until(|heard| matches!(heard, FromSvc::Said { line, .. } if *line == last));
+        self.until(|heard| matches!(heard, FromSvc::LastOutput(line) if line[0] == last));
         // Output and messages arrive independently, so ask until the channel is closed.
         for token in (100..).step_by(2) {
             let (probe, done) = (Token(token), Token(token + 1));
@@ -152,7 +168,7 @@ impl Bench {
 
 fn said(heard: &[FromSvc]) -> Vec<&str> {
     let lines = heard.iter().filter_map(|heard| match heard {
-        FromSvc::Said { line, .. } => Some(line.as_str()),
+        FromSvc::LastOutput(line) => Some(line[0].as_str()),
         _ => None,
     });
     lines.collect()
@@ -171,7 +187,7 @@ fn a_service_knows_why_it_runs_and_its_words_and_end_are_told() {
 fn a_service_is_asked_to_end_by_the_signal_that_it_knows() {
     bench("trap 'exit 0' USR1; echo ready; while :; do sleep 0.01; done", |bench| {
         bench.spawn(1);
-        bench.until(|heard| matches!(heard, FromSvc::Said { .. }));
+        bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
         bench.tell(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
         let mut end = None;
         bench.until(|heard| {
@@ -189,9 +205,9 @@ fn a_service_reads_its_files_again_when_it_is_asked_to() {
     let script = "trap 'echo again' HUP; echo ready; while :; do sleep 0.01; done";
     bench(script, |bench| {
         bench.spawn(1);
-        bench.until(|heard| matches!(heard, FromSvc::Said { .. }));
+        bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
         bench.tell(&ToSvc::Reload(WEB));
-        bench.until(|heard| matches!(heard, FromSvc::Said { line, .. } if line == "again"));
+        bench.until(|heard| matches!(heard, FromSvc::LastOutput(line) if line[0] == "again"));
     });
 }
 
@@ -202,7 +218,7 @@ fn kill_takes_a_whole_family_that_does_not_listen() {
         "trap '' TERM; (trap '' TERM; setsid sleep 1000 & sleep 1000) & echo ready; sleep 1000";
     bench(script, |bench| {
         bench.spawn(1);
-        bench.until(|heard| matches!(heard, FromSvc::Said { .. }));
+        bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
         bench.tell(&ToSvc::Act(Token(2), Action::Kill(WEB)));
         let before = bench.until(|heard| matches!(heard, FromSvc::Done(Token(2), Ok(()))));
         let text = std::fs::read_to_string(bench.tree.join("services/web/cgroup.procs")).unwrap();
@@ -233,10 +249,11 @@ fn slow_exit_does_not_delay_the_end_of_a_kill_and_the_next_start_waits_for_it() 
         "syscall(101, 0x4206, 0 + shift, 0, 0x40) and die $!; close STDOUT; <STDIN>";
     bench("echo $$; exec sleep 1000", |bench| {
         bench.spawn(1);
-        let FromSvc::Said { line: pid, .. } = bench.hear() else { panic!("no process id") };
+        let FromSvc::LastOutput(pid) = bench.hear() else { panic!("no process id") };
+        let pid = &pid[0];
         let (input, release) = std::io::pipe().unwrap();
         let mut perl = std::process::Command::new("perl");
-        perl.args(["-e", TRACER, &pid]).stdin(input).stdout(std::process::Stdio::piped());
+        perl.args(["-e", TRACER, pid]).stdin(input).stdout(std::process::Stdio::piped());
         // The helper reaps it.
         std::io::read_to_string(perl.spawn().map(|it| it.stdout).unwrap().unwrap()).unwrap();
 
@@ -247,8 +264,8 @@ fn slow_exit_does_not_delay_the_end_of_a_kill_and_the_next_start_waits_for_it() 
         assert_eq!(left.trim(), pid);
 
         bench.tell(&ToSvc::Act(Token(3), Action::Spawn(WEB, REASON)));
-        bench.tell(&ToSvc::Ping);
-        assert!(matches!(bench.hear(), FromSvc::Pong), "it started beside the old process");
+        bench.tell(&ToSvc::Probe(Token(998), ServiceId(9)));
+        assert!(matches!(bench.hear(), FromSvc::Probed(..)), "it started beside the old process");
         drop(release);
         bench.until(|heard| matches!(heard, FromSvc::Done(Token(3), Ok(()))));
     });
@@ -274,7 +291,7 @@ fn every_action_may_be_asked_twice() {
 fn a_drill_kills_the_main_process_only() {
     bench("(sleep 1000 >&0 2>&0 &); echo ready; exec sleep 1000", |bench| {
         bench.spawn(1);
-        bench.until(|heard| matches!(heard, FromSvc::Said { .. }));
+        bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
         bench.tell(&ToSvc::Drill);
         bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Signal(9))));
         let left = std::fs::read_to_string(bench.tree.join("services/web/cgroup.procs")).unwrap();
@@ -289,13 +306,13 @@ fn a_hook_runs_as_the_service_and_its_end_is_the_answer() {
         bench.tell(&promote(1));
         bench.until(|heard| matches!(heard, FromSvc::Done(Token(1), Err(ActError::Absent))));
         bench.spawn(2);
-        bench.until(|heard| matches!(heard, FromSvc::Said { .. }));
+        bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
         bench.tell(&promote(3));
         // its output and its end arrive independently
         let (mut words, mut ended) = (Vec::new(), false);
         while words.is_empty() || !ended {
             match bench.hear() {
-                FromSvc::Said { line, .. } => words.push(line),
+                FromSvc::LastOutput(line) => words.extend(line),
                 FromSvc::Done(Token(3), Ok(())) => ended = true,
                 other => panic!("{other:?}"),
             }
@@ -391,7 +408,7 @@ fn a_start_is_over_when_the_main_process_itself_says_so() {
         notifies,
         |bench| {
             bench.tell(&ToSvc::Act(Token(1), Action::Spawn(WEB, REASON)));
-            let before = bench.until(|heard| matches!(heard, FromSvc::Said { .. }));
+            let before = bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
             assert!(!before.iter().any(started), "it has not said so yet");
             bench.tell(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
             bench.until(started);
@@ -440,7 +457,7 @@ fn a_program_that_hangs_gives_way_to_the_next_one() {
         bench.spawn(1);
         for token in [2, 3] {
             bench.tell(&ToSvc::Probe(Token(token), WEB));
-            bench.until(|heard| matches!(heard, FromSvc::Said { .. }));
+            bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
         }
         let processes = bench.tree.join("services/web/cgroup.procs");
         let left = || std::fs::read_to_string(&processes).unwrap().lines().count();
@@ -456,7 +473,7 @@ fn what_runs_before_a_service_is_asked_to_end_has_its_time() {
     let script = "trap 'echo asked; exit 0' USR1; echo up; while :; do sleep 0.01; done";
     bench_of(script, asks, |bench| {
         bench.spawn(1);
-        bench.until(|heard| matches!(heard, FromSvc::Said { .. }));
+        bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
         bench.tell(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
         let before = bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(0))));
         assert_eq!(said(&before), ["STOP", "asked"]);

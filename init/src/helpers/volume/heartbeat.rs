@@ -11,13 +11,13 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use kodo_engine::surface::Level;
+use kodo_processes::volume::{FromVolume, HeartbeatSetup};
 use kodo_sys::disk::{Disk, PAGE, Page};
 use kodo_sys::{Result, clock};
 
 use super::Node;
 use super::partition::{self, APPEARS};
 use super::superblock::has_backup;
-use crate::helpers::volume::messages::{FromVolume, HeartbeatSetup};
 
 const MAGIC: &[u8] = b"kodo heartbeat\0";
 /// Pages that must be empty or have heartbeats: file systems have their marks there.

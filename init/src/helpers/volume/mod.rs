@@ -10,7 +10,6 @@ mod disk;
 mod file_system;
 mod format;
 mod heartbeat;
-pub(crate) mod messages;
 mod mirror;
 mod partition;
 mod shared;
@@ -33,14 +32,15 @@ use kodo_sys::Result;
 use kodo_sys::seqpacket::Channel;
 
 use self::archive::Archives;
+
 pub(crate) use self::archive::child::run as archive_child;
 use self::mirror::Mirror;
 pub(crate) use self::mirror::question::{KERNEL, ask};
 pub(crate) use self::synced::child as sync_child;
-use super::Link;
 use super::storage::{Next, Storage};
-use crate::helpers::volume::messages::{FromVolume, Secrets, StoreSetup, ToVolume, VolumeSetup};
-use crate::wire::{self, MESSAGE};
+use kodo_channel::DATAGRAM;
+use kodo_channel::Link;
+use kodo_processes::volume::{FromVolume, Secrets, StoreSetup, ToVolume, VolumeSetup};
 
 /// Volumes are mounted below this directory. It is a mount point, which services leave behind with
 /// everything below it.
@@ -67,8 +67,7 @@ struct Worker {
     wanted: Arc<AtomicBool>,
 }
 
-pub(crate) fn run() -> Result<()> {
-    let mut pid1 = Link::inherit("kodo-volume")?;
+pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let Some((ToVolume::Setup(setups, secrets, heartbeat), _)) = pid1.receive()? else {
         return Ok(());
     };
@@ -196,8 +195,8 @@ impl Node {
     }
 
     fn say_with(&self, message: &FromVolume, attached: Option<BorrowedFd<'_>>) {
-        let mut buffer = [0; MESSAGE];
-        if let Ok(bytes) = wire::encode(message, &mut buffer) {
+        let mut buffer = [0; DATAGRAM];
+        if let Ok(bytes) = kodo_channel::encode(message, &mut buffer) {
             // If PID 1 is gone, so is this node.
             let _ = self.channel.send_waiting(bytes, attached);
         }

@@ -13,6 +13,7 @@ use kodo_api::VolumeAction;
 use kodo_engine::surface::Level;
 use kodo_engine::{NodeId, NodeSet, limits};
 use kodo_node::io::{VolumeFacts, VolumeKind};
+use kodo_processes::volume::SharedSetup;
 use kodo_sys::clock;
 use kodo_sys::disk::{self, Disk};
 use kodo_sys::reservation::Reservations;
@@ -20,7 +21,6 @@ use kodo_sys::reservation::Reservations;
 use super::partition::{self, APPEARS, Partition};
 use super::usage::Monitor;
 use super::{Order, Outcome, Volume, file_system, format};
-use crate::helpers::volume::messages::SharedSetup;
 
 /// Interval at which the disk is checked, and on the holder its reservation.
 const CHECK: Duration = Duration::from_secs(1);

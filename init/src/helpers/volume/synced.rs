@@ -10,20 +10,20 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use kodo_config::start::COMMON_FILTER;
+use kodo_channel::Link;
 use kodo_engine::surface::{Level, Reason};
 use kodo_node::io::{VolumeFacts, VolumeKind};
+use kodo_processes::Process;
+use kodo_processes::spawn::{self, Place};
+use kodo_processes::volume::SyncSetup;
 use kodo_sync::{CURRENT, Replica, Round};
-use kodo_sys::confine::{Confinement, Files, Identity};
+use kodo_sys::confine::Identity;
 use kodo_sys::mount::{Guard, mount};
-use kodo_sys::process::{Child, Spawn};
-use kodo_sys::root::{Home, Root};
-use kodo_sys::seccomp::Filter;
+use kodo_sys::process::Child;
+use kodo_sys::root::Root;
 use kodo_sys::{Result, clock, seqpacket};
 
 use super::{MOUNTED, Order, Outcome, Volume, file_system};
-use crate::helpers::volume::messages::SyncSetup;
-use crate::helpers::{CHANNEL, Link, give, own_process};
 
 /// Time between two rounds.
 const ROUND: Duration = Duration::from_secs(1);
@@ -35,17 +35,21 @@ const HAND_OVER: Duration = Duration::from_secs(5);
 const LOG_PAUSE: Duration = Duration::from_secs(10 * 60);
 /// The child's root, and in it this program and the directory's memory.
 const ROOT: &str = "/run/sync";
-const PROGRAM: &str = "/init";
+const PROGRAM: &str = "/worker";
 const HOME: &str = "/home";
 
 /// The child: does the rounds that its parent asks for.
-pub(crate) fn child() -> Result<()> {
-    let mut parent = Link::inherit("kodo-sync")?;
+pub(crate) fn child(mut parent: Link) -> Result<()> {
     let Some((SyncSetup { size, peers, .. }, _)) = parent.receive()? else { return Ok(()) };
     let port = peers.first().map_or(0, SocketAddr::port);
     let listener = TcpListener::bind((Ipv6Addr::UNSPECIFIED, port))?;
     let mut replica = Replica::open(Path::new(HOME), size, listener, peers)?;
-    while let Some(((round, secrets), _)) = parent.receive::<(Round, Vec<String>)>()? {
+    // This thread answers pings during a long round.
+    let ((ask, asked), mut requests) = (std::sync::mpsc::channel(), parent.try_clone()?);
+    std::thread::Builder::new().spawn(move || {
+        while requests.expect::<(Round, Vec<String>)>().is_ok_and(|(it, _)| ask.send(it).is_ok()) {}
+    })?;
+    for (round, secrets) in asked {
         let done = replica.round(round, &secrets).map_err(|error| error.to_string());
         parent.send(&(done, replica.take_source()))?;
     }
@@ -141,7 +145,11 @@ impl Synced<'_> {
     fn round(&mut self, round: Round) -> Outcome {
         let done = self.ask(round).unwrap_or_else(|error| {
             self.child.take().into_iter().for_each(|(process, _)| process.end());
-            Err(format!("its process failed: {error}"))
+            let why = format!("its process failed: {error}");
+            if self.failures == 0 {
+                self.volume.log(Level::Warn, &why);
+            }
+            Err(why)
         });
         match &done {
             Ok(size) => {
@@ -168,7 +176,7 @@ impl Synced<'_> {
         let (_, link) = self.child.insert(child);
         let secrets = self.volume.node.secrets().replication.clone();
         link.send(&(round, secrets))?;
-        let ((answer, source), _) = link.receive()?.ok_or_else(|| Error::other("it has exited"))?;
+        let (answer, source) = spawn::answer(Process::Sync, link)?;
         self.log_version(source);
         // A link in its place would show services another directory of this node.
         match fs::symlink_metadata(self.home.join(CURRENT))?.is_dir() {
@@ -202,27 +210,9 @@ impl Synced<'_> {
             shown: Some((self.home.clone(), HOME.into())),
             hidden: MOUNTED.into(),
         };
-        let ((user, group), log) = (self.setup.owner, std::io::stderr());
-        let process = Spawn {
-            program: Path::new(PROGRAM),
-            home: Home::Own(&root),
-            confinement: Some(Confinement {
-                identity: Identity { user, group, groups: Vec::new() },
-                low_ports: false,
-                reach: Files::All,
-                network: true,
-                files: 4096,
-                // The service's processes count too, because it has the same user.
-                processes: u64::from(u32::MAX),
-                filter: Some(Filter::from_bytes(&fs::read(COMMON_FILTER)?)?),
-            }),
-            oom_score: 200,
-            ..own_process(
-                &["init", "sync"].map(str::to_owned),
-                &[give(CHANNEL, &theirs), give(2, &log)],
-            )
-        }
-        .start()?;
+        let (user, group) = self.setup.owner;
+        let owner = Some((&root, Identity { user, group, groups: Vec::new() }));
+        let process = spawn::start(Process::Sync, &theirs, Place { owner, ..Place::default() })?;
         Ok((process, link))
     }
 }

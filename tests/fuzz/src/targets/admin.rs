@@ -1,9 +1,9 @@
 //! The admin API's JSON, and the datagrams between PID 1 and its children.
 
-use kodo_admin::relay::{self, FileRead, FromNode, ToNode};
 use kodo_api::{self as api, FileRefused, Order};
 use kodo_node::io::{Reply, Request, ServiceId, Token};
-use kodo_probe::messages::{FromProbe, ProbeRequest, ProbeResult, ToProbe};
+use kodo_processes::admin::{FileRead, FromNode, ToNode};
+use kodo_processes::probe::{FromProbe, ProbeRequest, ProbeResult, ToProbe};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -39,7 +39,7 @@ pub const RELAY: Target = Target {
     run: run_relay,
     examples: datagrams,
     words: &[&[0x80], &[0xff, 0xff, 0xff, 0xff, 0x0f], &[0], &[31]],
-    longest: relay::DATAGRAM + 16,
+    longest: kodo_channel::DATAGRAM + 16,
     inputs: 20_000,
 };
 
@@ -77,10 +77,10 @@ fn run_relay(bytes: &[u8]) {
 }
 
 fn datagram<T: for<'de> Deserialize<'de> + Serialize + PartialEq + core::fmt::Debug>(bytes: &[u8]) {
-    if let Ok(message) = relay::decode::<T>(bytes) {
-        let mut buffer = vec![0; relay::DATAGRAM];
-        let written = relay::encode(&message, &mut buffer).expect("it came from a datagram");
-        assert_eq!(relay::decode::<T>(written), Ok(message));
+    if let Ok(message) = kodo_channel::decode::<T>(bytes) {
+        let mut buffer = vec![0; kodo_channel::DATAGRAM];
+        let written = kodo_channel::encode(&message, &mut buffer).expect("it came from a datagram");
+        assert_eq!(kodo_channel::decode::<T>(written), Ok(message));
     }
 }
 
@@ -130,13 +130,13 @@ fn datagrams() -> Vec<Vec<u8>> {
         datagrams.push(written(&FromNode::File { token, verdict }));
     }
     let reply = Reply::Status(super::node::status());
-    datagrams.push(written(&FromNode::Reply { token, reply }));
+    datagrams.push(written(&FromNode::Reply { token, reply: Box::new(reply) }));
     datagrams.push(written(&FromProbe::Result(ProbeResult { token, result: Ok(0) })));
     datagrams.push(written(&FromProbe::Certificate { service: ServiceId(1), days: 9 }));
     datagrams
 }
 
 fn written<T: Serialize>(message: &T) -> Vec<u8> {
-    let mut buffer = vec![0; relay::DATAGRAM];
-    relay::encode(message, &mut buffer).expect("it fits").to_vec()
+    let mut buffer = vec![0; kodo_channel::DATAGRAM];
+    kodo_channel::encode(message, &mut buffer).expect("it fits").to_vec()
 }

@@ -8,7 +8,6 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use kodo_admin::relay::{self, FromNode};
 use kodo_engine::surface::{Command, Level};
 use kodo_engine::{GroupId, NodeId};
 use kodo_netstack::ethernet;
@@ -18,6 +17,7 @@ use kodo_node::io::{
     ServiceId, Token,
 };
 use kodo_node::status::Status;
+use kodo_processes::admin::FromNode;
 
 use super::{Program, Target};
 
@@ -363,7 +363,7 @@ impl World {
             }
             Output::Reply(token, answer) => {
                 let reply = self.sides[at].node.reply(answer);
-                return fits(&FromNode::Reply { token, reply });
+                return fits(&FromNode::Reply { token, reply: Box::new(reply) });
             }
             Output::Log(line) => {
                 assert!(!line.text.is_empty() && !line.text.contains('\n'));
@@ -402,13 +402,13 @@ impl World {
     fn check_status(&self) {
         let status = self.sides[0].node.status();
         let _ = kodo_api::Status::from(&status);
-        fits(&FromNode::Reply { token: Token(1), reply: Reply::Status(status) });
+        fits(&FromNode::Reply { token: Token(1), reply: Box::new(Reply::Status(status)) });
     }
 }
 
 fn fits(message: &FromNode) {
-    let mut buffer = vec![0; relay::DATAGRAM];
-    assert!(relay::encode(message, &mut buffer).is_ok(), "an answer that does not fit");
+    let mut buffer = vec![0; kodo_channel::DATAGRAM];
+    assert!(kodo_channel::encode(message, &mut buffer).is_ok(), "an answer that does not fit");
 }
 
 /// Changes one byte of a heartbeat's body, and signs the heartbeat again.

@@ -52,7 +52,7 @@ fn lowered(name: &str) -> Config {
 
 fn bundles() -> Vec<Vec<u8>> {
     let load = |_, _: &str| Err("there is none".to_owned());
-    let (bundle, cluster) = Bundle::gather("new.toml", example(), &load).expect("it ships");
+    let (bundle, cluster) = Cluster::gather("new.toml", example(), &load).expect("it ships");
     let plain = bundle.to_bytes();
     let sealed = bundle.seal(&cluster.keys[0], &[cluster.file_hash()], [7; 12]);
     vec![plain, sealed.expect("it is small")]
@@ -63,7 +63,7 @@ fn run_bundle(bytes: &[u8]) {
     let opened = Bundle::open(bytes, &old.keys, old.file_hash()).ok();
     for bundle in opened.into_iter().chain(Bundle::from_bytes(bytes)) {
         assert_eq!(Bundle::from_bytes(&bundle.to_bytes()).as_ref(), Some(&bundle));
-        let Ok(new) = bundle.cluster("new.toml") else {
+        let Ok(new) = Cluster::of_bundle(&bundle, "new.toml") else {
             continue;
         };
         let changes = new.changes(&old);

@@ -29,6 +29,7 @@ mod plain;
 mod policy;
 mod ports;
 mod postgresql;
+mod processes;
 mod promotable;
 mod proxy;
 mod releases;

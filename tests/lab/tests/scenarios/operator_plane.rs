@@ -281,12 +281,18 @@ fn slow_connections_and_random_requests_delay_no_heartbeat() {
 }
 
 #[test]
-fn the_program_of_a_node_has_at_most_7_mb() {
+fn pid_1_has_at_most_2_mb_and_the_example_18() {
     if Effort::from_environment() == Effort::Quick {
         return kodo_tests_skip::skip("the quick build is larger");
     }
     let program = Programs::checkout(Path::new(ROOT).canonicalize().expect("the checkout"))
-        .node(&mut Silent)
+        .node(&kodo_program::INIT, &mut Silent)
         .expect("the program");
-    assert!(program.len() <= 7_000_000, "{} bytes", program.len());
+    assert!(program.len() <= 2_000_000, "{} bytes", program.len());
+    let boot = kodo_qemu::Boot::read(&kodo_tests_lab::boot_json(kodo_tests_lab::PAIR))
+        .expect("a boot.json");
+    let node = &boot.nodes["node1"];
+    let size = |path| std::fs::metadata(path).expect("a file").len();
+    let image = size(&node.kernel) + size(&node.initrd);
+    assert!(image < 18_000_000, "{image} bytes");
 }

@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use kodo_config::secrets::{hex, parse_keys};
-use kodo_config::update::manifest::AnyUpdate;
-use kodo_config::update::member_token;
 use kodo_qemu::WitnessProgram;
+use kodo_sealed::manifest::AnyUpdate;
+use kodo_sealed::member_token;
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::site::curl;
 use kodo_tests_lab::{Cluster, Desk, PAIR, Story, TOKEN, TWIN, Told, WITNESS, command, disk};

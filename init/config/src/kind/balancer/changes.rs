@@ -33,7 +33,7 @@ impl Named for Balancer {
         let rows = [
             ("group", group.clone()),
             ("address", self.listens()),
-            ("method", self.method()),
+            ("method", super::method(self)),
             ("sticky", or_none(&sticky.map(time))),
             ("emergency", or_none(emergency)),
             ("servers", each(servers)),

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use toml::Spanned;
 
 use crate::check::{at_least, port, take};
@@ -10,6 +10,8 @@ use crate::diagnostic::Sink;
 use crate::entry::Entry;
 use crate::kind::service::probe::{sound_body, sound_path, sound_status};
 use crate::value::{Choice, Text};
+
+pub use kodo_settings::balancer::{Check, CheckKind};
 
 /// The longest host name (RFC 1035, 2.3.4), and the longest datagram of a check.
 const TEXT: usize = 253;
@@ -50,54 +52,6 @@ impl Choice for Word {
         ("dns", Self::Dns),
         ("none", Self::None),
     ];
-}
-
-/// How a real server is checked.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Check {
-    /// The request, and the answer that it needs.
-    pub kind: CheckKind,
-    /// The port, if it is not the server's.
-    pub port: Option<u16>,
-    /// HTTP's `Host`, or the name to look up.
-    pub host: Option<String>,
-    /// The time from one check to the next.
-    pub interval: Duration,
-    /// The time after which a missing answer is a bad one.
-    pub timeout: Duration,
-    /// Good checks in a row that make a server healthy.
-    pub rise: u8,
-    /// Bad checks in a row that make it failed.
-    pub fall: u8,
-}
-
-/// A kind of health check.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum CheckKind {
-    /// The server always counts as healthy.
-    None,
-    /// Opens a connection.
-    Tcp,
-    /// Requests a page.
-    Http {
-        /// Whether to use TLS. Any certificate is accepted.
-        secure: bool,
-        /// The path of the request.
-        path: String,
-        /// The only healthy status. By default all below 400 are healthy.
-        status: Option<u16>,
-        /// A text that the page must contain.
-        body: Option<String>,
-    },
-    /// Sends a datagram.
-    Udp {
-        /// The datagram, which must be answered. Without one, silence is healthy.
-        send: Option<String>,
-        /// A text that the answer must contain.
-        body: Option<String>,
-    },
-    /// Looks up a name by UDP.
-    Dns,
 }
 
 impl Table {
@@ -200,28 +154,4 @@ pub(crate) fn host_name(sink: &mut Sink<'_>, host: Spanned<String>) -> String {
             .help("write a whole name without a port or wildcard, such as \"shop.example.org\"");
     }
     host.into_inner()
-}
-
-impl core::fmt::Display for Check {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        let Check { kind, port, host, interval, timeout, rise, fall } = self;
-        let body = match kind {
-            CheckKind::None => return f.write_str("no health check"),
-            CheckKind::Tcp => f.write_str("a connection").map(|()| &None),
-            CheckKind::Dns => f.write_str("a DNS query").map(|()| &None),
-            CheckKind::Udp { send: None, body } => f.write_str("a datagram").map(|()| body),
-            CheckKind::Udp { send: Some(send), body } => {
-                write!(f, "{send:?} by UDP").map(|()| body)
-            }
-            CheckKind::Http { secure, path, status, body } => {
-                write!(f, "{} {path}", if *secure { "HTTPS" } else { "HTTP" })?;
-                status.iter().try_for_each(|it| write!(f, " with status {it}")).map(|()| body)
-            }
-        }?;
-        body.iter().try_for_each(|body| write!(f, " containing {body:?}"))?;
-        host.iter().try_for_each(|host| write!(f, " for {host}"))?;
-        port.iter().try_for_each(|port| write!(f, " at port {port}"))?;
-        let [interval, timeout] = [*interval, *timeout].map(crate::time::Show);
-        write!(f, " every {interval}, timeout {timeout}, rise {rise}, fall {fall}")
-    }
 }

@@ -1,9 +1,7 @@
 //! Addresses of real servers, and the VIP that a balancer or proxy names.
 
-use core::fmt;
-use core::net::{IpAddr, SocketAddr};
+use core::net::IpAddr;
 
-use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
 use crate::check::{suggest, take};
@@ -11,52 +9,7 @@ use crate::cluster::{Cluster, Member};
 use crate::diagnostic::Sink;
 use crate::value::{Name, Parse, ParseError, Text};
 
-/// The address of a real server, with its port if the file names one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Endpoint {
-    /// The address.
-    pub address: IpAddr,
-    /// The port.
-    pub port: Option<u16>,
-}
-
-impl Endpoint {
-    /// Reads `ADDRESS` or `ADDRESS:PORT`.
-    #[must_use]
-    pub fn read(text: &str) -> Option<Endpoint> {
-        match text.parse::<SocketAddr>() {
-            Ok(both) => (both.port() != 0).then(|| both.into()),
-            Err(_) => text.parse().ok().map(|address| Endpoint { address, port: None }),
-        }
-    }
-
-    /// The tag of the mark that drains it.
-    #[must_use]
-    pub fn mark(self) -> u32 {
-        kodo_engine::operator::tag(&self.to_string()).max(1)
-    }
-
-    /// Whether one of these marks drains it, by its address alone or with its port.
-    #[must_use]
-    pub fn is_drained(self, marks: &[u32]) -> bool {
-        [self, Endpoint { port: None, ..self }].iter().any(|it| marks.contains(&it.mark()))
-    }
-}
-
-impl From<SocketAddr> for Endpoint {
-    fn from(both: SocketAddr) -> Endpoint {
-        Endpoint { address: both.ip(), port: Some(both.port()) }
-    }
-}
-
-impl fmt::Display for Endpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.port {
-            Some(port) => SocketAddr::new(self.address, port).fmt(f),
-            None => self.address.fmt(f),
-        }
-    }
-}
+pub use kodo_settings::balancer::Endpoint;
 
 impl Parse for Endpoint {
     const WHAT: &'static str = "an address in quotes, such as \"10.1.0.21:8080\"";

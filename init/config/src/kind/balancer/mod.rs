@@ -15,11 +15,10 @@ use core::ops::Range;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use serde::Deserialize;
 use serde::de::{Deserializer, SeqAccess, Visitor};
-use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
-use self::check::Check;
 use self::endpoint::{Endpoint, listener};
 use crate::check::{at_least, take, value};
 use crate::cluster::{Cluster, Member};
@@ -27,6 +26,8 @@ use crate::diagnostic::Sink;
 use crate::entry::Entry;
 use crate::lists::{Unique, too_many};
 use crate::value::{Choice, Name, Parse, Text};
+
+pub use kodo_settings::balancer::{Balancer, Forward, Protocol, RealServer};
 
 /// Balancers of a cluster. The largest known site has 70.
 const BALANCERS: usize = 256;
@@ -95,66 +96,6 @@ impl<'de> Deserialize<'de> for Ports {
     }
 }
 
-/// A checked balancer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Balancer {
-    /// Its name.
-    pub name: String,
-    /// The name of its VIP's group.
-    pub group: String,
-    /// The address that clients use.
-    pub address: IpAddr,
-    /// The ports that clients use, in ascending order. At least one.
-    pub ports: Vec<u16>,
-    /// The transport protocol.
-    pub protocol: Protocol,
-    /// How packets reach the servers.
-    pub forward: Forward,
-    /// The kernel's name of the scheduler.
-    pub schedule: String,
-    /// How long a client keeps its server.
-    pub sticky: Option<Duration>,
-    /// The server of last resort. A service of the node itself has the balancer's address.
-    pub emergency: Option<Endpoint>,
-    /// The different health checks of its servers.
-    pub checks: Vec<Check>,
-    /// Its servers. Each has a port, unless the balancer has several.
-    pub servers: Vec<RealServer>,
-}
-
-/// A real server of one balancer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RealServer {
-    /// Where it listens.
-    pub endpoint: Endpoint,
-    /// Its share of the clients.
-    pub weight: u16,
-    /// Its position in [`Balancer::checks`].
-    pub check: usize,
-}
-
-/// The transport protocol of a balancer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Protocol {
-    /// TCP.
-    Tcp,
-    /// UDP.
-    Udp,
-    /// TCP, with the data connections of FTP.
-    Ftp,
-}
-
-/// How packets reach a real server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Forward {
-    /// With its address as the destination. Answers return through the node.
-    Nat,
-    /// Unchanged, to its hardware address.
-    Direct,
-    /// Inside another IP packet.
-    Tunnel,
-}
-
 impl Choice for Protocol {
     const WHAT: &'static str = "a balancer's protocol";
     const WORDS: &'static [(&'static str, Self)] =
@@ -182,25 +123,10 @@ impl Choice for Scheduler {
     );
 }
 
-impl Balancer {
-    /// The firewall mark of a balancer with several ports. It is the same on all nodes.
-    #[must_use]
-    pub fn mark(&self) -> Option<u32> {
-        (self.ports.len() > 1).then(|| kodo_engine::operator::tag(&self.name).max(1))
-    }
-
-    /// Where clients reach it: `203.0.113.5:80,443`.
-    #[must_use]
-    pub fn listens(&self) -> String {
-        let first = Endpoint { address: self.address, port: self.ports.first().copied() };
-        self.ports.iter().skip(1).fold(first.to_string(), |text, port| format!("{text},{port}"))
-    }
-
-    /// Protocol, forwarding method and scheduler.
-    #[must_use]
-    pub fn method(&self) -> String {
-        format!("{}, {}, {}", self.protocol.word(), self.forward.word(), self.schedule)
-    }
+/// A balancer's protocol, forwarding method and scheduler.
+#[must_use]
+pub fn method(balancer: &Balancer) -> String {
+    format!("{}, {}, {}", balancer.protocol.word(), balancer.forward.word(), balancer.schedule)
 }
 
 impl Cluster {

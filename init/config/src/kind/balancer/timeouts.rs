@@ -2,12 +2,14 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::check::at_least;
 use crate::diagnostic::Sink;
 use crate::entry::Entry;
 use crate::value::Text;
+
+pub use kodo_settings::balancer::Balancing;
 
 /// The kernel counts ticks in 31 bits.
 const LONGEST: Duration = Duration::from_secs(576 * 3600);
@@ -18,37 +20,6 @@ pub(crate) struct Table {
     tcp_timeout: Option<Text<Duration>>,
     tcp_fin_timeout: Option<Text<Duration>>,
     udp_timeout: Option<Text<Duration>>,
-}
-
-/// The times after which an entry without traffic ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Balancing {
-    /// An established TCP connection.
-    pub tcp_timeout: Duration,
-    /// One that a side has closed.
-    pub tcp_fin_timeout: Duration,
-    /// A UDP flow.
-    pub udp_timeout: Duration,
-}
-
-/// The kernel's own.
-impl Default for Balancing {
-    fn default() -> Balancing {
-        let [tcp_timeout, tcp_fin_timeout, udp_timeout] = [900, 120, 300].map(Duration::from_secs);
-        Balancing { tcp_timeout, tcp_fin_timeout, udp_timeout }
-    }
-}
-
-impl Balancing {
-    /// The keys and their values, in the order of `ipvsadm --set`.
-    #[must_use]
-    pub fn all(&self) -> [(&'static str, Duration); 3] {
-        [
-            ("tcp_timeout", self.tcp_timeout),
-            ("tcp_fin_timeout", self.tcp_fin_timeout),
-            ("udp_timeout", self.udp_timeout),
-        ]
-    }
 }
 
 pub(crate) fn read(sink: &mut Sink<'_>, table: Option<Entry<Table>>) -> Balancing {

@@ -4,12 +4,14 @@
 //! Every text from the cluster file passes [`word`] or [`format`], or is a checked name.
 
 use core::fmt::Write as _;
-use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use core::net::{IpAddr, SocketAddr};
 
 use super::Proxy;
 use super::route::{Affinity, Backend, ProxyRoute, Schedule};
 use crate::cluster::{Cluster, NicRole, Node, Service};
 use crate::kind::balancer::check::{Check, CheckKind};
+
+pub use kodo_settings::haproxy::{MASTER, MAX_CONNECTIONS, STATISTICS};
 
 /// The directory of the generated files in the service's root, and its working directory.
 pub(super) const DIRECTORY: &str = "/etc/haproxy";
@@ -17,12 +19,6 @@ pub(super) const DIRECTORY: &str = "/etc/haproxy";
 pub const CONFIGURATION: &str = "haproxy.cfg";
 /// The name of a copy of the certificate that expires first.
 pub const EXPIRES_FIRST: &str = "expires-first.pem";
-/// The address of the read-only command socket. Its port is the service's.
-pub const STATISTICS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
-/// The address of the master's read-only command socket, with the same port.
-pub const MASTER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
-/// The highest `max_connections`.
-pub const MAX_CONNECTIONS: u32 = 500_000;
 /// Open files of the service: two for each connection, and the health checks. The kernel allows no
 /// more.
 pub const OPEN_FILES: u64 = 1 << 20;

@@ -1,7 +1,6 @@
 //! Resource limits of a service, and the signals that it gets. The service's own settings replace
 //! those of its recipe.
 
-use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
 use super::size::{self, Size};
@@ -9,44 +8,7 @@ use crate::check::take;
 use crate::diagnostic::Sink;
 use crate::value::{Choice, Text};
 
-/// The limits for all processes of a service together.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Bounds {
-    /// Memory in bytes, files in memory included. By default all services share the node's.
-    pub memory: Option<u64>,
-    /// The number of processes and threads. It stops a fork bomb.
-    pub pids: u32,
-    /// Percent of one processor. By default the service may use all that is free.
-    pub cpu: Option<u32>,
-}
-
-/// A signal to a service.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Signal {
-    /// SIGTERM: most programs end.
-    #[default]
-    Term,
-    /// SIGINT
-    Int,
-    /// SIGQUIT: nginx and PHP-FPM finish their open requests and end.
-    Quit,
-    /// SIGHUP: most servers read their files again.
-    Hup,
-    /// SIGUSR1: HAProxy finishes its open requests and ends; Apache httpd reads its files again.
-    Usr1,
-    /// SIGUSR2: HAProxy and PHP-FPM read their files again.
-    Usr2,
-    /// SIGWINCH: Apache httpd finishes its open requests and ends.
-    Winch,
-}
-
-impl Signal {
-    /// The signal's name in the cluster file.
-    #[must_use]
-    pub fn word(self) -> &'static str {
-        Choice::word(self)
-    }
-}
+pub use kodo_settings::service::{Bounds, Signal};
 
 impl Choice for Signal {
     const WHAT: &'static str = "the name of a signal";

@@ -247,7 +247,7 @@ fn id(number: i64) -> Result<User, ParseError> {
 }
 
 /// Whether a service may have this user number, which can come from `/etc/passwd` of its root.
-pub(crate) fn may_be(number: u32) -> Result<(), String> {
+pub fn may_be(number: u32) -> Result<(), String> {
     id(i64::from(number)).map(drop).map_err(|error| error.message)
 }
 

@@ -13,6 +13,8 @@ use crate::diagnostic::Sink;
 use crate::entry::Entry;
 use crate::value::{Choice, Text};
 
+pub use kodo_settings::service::ProbeKind;
+
 /// `[service.probe]`, and `[probe]` of a recipe
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct Table {
@@ -68,28 +70,6 @@ pub struct Probe {
 
 /// The default of [`Probe::busy_timeout`]. Servers drop idle clients after about a minute.
 pub(crate) const BUSY_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// A kind of health check.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ProbeKind {
-    /// Opens a connection to the service's port.
-    Tcp,
-    /// Requests a page from the service's port by HTTP GET.
-    Http {
-        /// Whether to use TLS. Any certificate is accepted.
-        secure: bool,
-        /// The path of the request.
-        path: String,
-        /// The only healthy status. By default all below 400 are healthy.
-        status: Option<u16>,
-        /// A text that the page must contain.
-        body: Option<String>,
-    },
-    /// Runs a program of the service's root, with arguments. Exit code 0 means healthy.
-    Exec(Vec<String>),
-    /// Runs the health check of the agent that runs the service.
-    Agent,
-}
 
 /// [`crate::Cluster::file_hash`] is older than [`ProbeKind::Agent`], so an agent is hashed here as
 /// [`ProbeKind::Tcp`]. The agent itself is hashed with the service's root.

@@ -9,20 +9,18 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::place;
+pub use kodo_settings::image::{BOOT, COMMON_FILTER};
+pub use kodo_settings::service::Identity;
+
+pub use super::place::may_be;
 use super::root::{Provider, Root, Seccomp};
-use crate::update::bundle::{encoded, whole};
+use kodo_sealed::bundle::{encoded, whole};
 
 /// The directory of an image that has the [`Start`] of each service, by the service's name.
 pub const DIRECTORY: &str = "/etc/kodo/start";
 /// The directory of an image that has the seccomp filters of services with a profile, by the
 /// service's name.
 pub const FILTERS: &str = "/etc/kodo/seccomp";
-/// The seccomp filter of all other services, and of the node's own children.
-pub const COMMON_FILTER: &str = "/etc/kodo/seccomp.common";
-/// The directory of an image that has the files for starting other machines. It exists if the
-/// cluster file has a `boot_range`.
-pub const BOOT: &str = "/boot";
 /// Size limit of a service's command, arguments and environment together: one message to a helper
 /// contains those of all services.
 pub const BYTES: usize = 3000;
@@ -43,17 +41,6 @@ pub struct Start {
     pub directory: Option<String>,
     /// The user that runs it; by default one of its own.
     pub identity: Option<Identity>,
-}
-
-/// A user of a service's root.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Identity {
-    /// The user's number.
-    pub user: u32,
-    /// The number of its first group.
-    pub group: u32,
-    /// The numbers of its other groups.
-    pub groups: Vec<u32>,
 }
 
 /// A service with all values for its start.
@@ -87,22 +74,6 @@ impl Start {
         read.ok_or_else(|| {
             "it is damaged, or from another release of kodo; rebuild the image".into()
         })
-    }
-}
-
-impl Identity {
-    /// A user that is alone in a group of the same number.
-    #[must_use]
-    pub fn alone(user: u32) -> Self {
-        Self { user, group: user, groups: Vec::new() }
-    }
-
-    /// Whether a service may run as this user.
-    ///
-    /// # Errors
-    /// Why it may not: the user is root, or one of this node's own.
-    pub fn allowed(&self) -> Result<(), String> {
-        place::may_be(self.user)
     }
 }
 

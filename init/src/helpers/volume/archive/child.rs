@@ -12,22 +12,18 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use kodo_api::Direction;
-use kodo_config::start::COMMON_FILTER;
-use kodo_config::update::archive::{Answer, LARGEST, PIECE, Request, Summary};
+use kodo_channel::Link;
+use kodo_channel::memory::content;
 use kodo_engine::Key;
-use kodo_sys::confine::{Access, jail};
-use kodo_sys::seccomp::Filter;
-use kodo_sys::{Result, machine, mount, schedule};
+use kodo_sealed::archive::{Answer, LARGEST, PIECE, Request, Summary};
+use kodo_sys::confine::Access;
+use kodo_sys::{Result, machine, mount};
 use serde::{Deserialize, Serialize};
 
 use super::staging::NEW;
 use super::{pack, unpack};
-use crate::helpers::Link;
 use crate::helpers::volume::Outcome;
-use crate::reader::content;
 
-/// Its user, `nobody`.
-const USER: u32 = 65534;
 /// Time that a request waits for the disk before it is answered with `Wait`.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Characters of a reason for a failure, which may quote an archive.
@@ -74,12 +70,10 @@ pub(super) enum Wish {
 /// The reply to a [`Step`]. The error says why its request has no answer.
 pub(super) type Reply = Outcome<Wish>;
 
-pub(crate) fn run() -> Result<()> {
-    let mut parent = Link::inherit("kodo-archive")?;
+pub(crate) fn run(mut parent: Link) -> Result<()> {
     let Some((setup, _)) = parent.receive::<Setup>()? else { return Ok(()) };
-    schedule::yield_to_others()?;
     let access = if setup.direction == Direction::Import { Access::Write } else { Access::Read };
-    jail(USER, access, &Filter::from_bytes(&fs::read(COMMON_FILTER)?)?)?;
+    kodo_processes::spawn::jail(access)?;
     let mut session = Session::new(setup, "/".into());
     while let Some((step, Some(memory))) = parent.receive::<Step>()? {
         let request = content(memory.try_clone()?, LARGEST)?;

@@ -12,27 +12,25 @@ mod staging;
 mod tests;
 mod unpack;
 
-use std::io::Error;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
 use std::time::Duration;
 
 use kodo_api::Direction;
+use kodo_channel::Link;
 use kodo_engine::surface::Level;
-use kodo_sys::poll::{Interest, Poller, Ready};
-use kodo_sys::process::{Child, Spawn};
+use kodo_processes::Process;
+use kodo_processes::spawn::{self, Place};
+use kodo_processes::volume::{FromVolume, Relayed};
+use kodo_sys::process::Child;
 use kodo_sys::{Result, clock, seqpacket};
 
 use self::child::{Reply, Setup, Stage, Step, Wish};
 use self::staging::Staging;
-use super::messages::{FromVolume, Relayed};
 use super::{Outcome, Volume, file_system};
-use crate::helpers::{CHANNEL, Link, give, own_process};
 
 /// Without a request for this long, a transfer ends, and the services start again.
 const IDLE: Duration = Duration::from_secs(30);
-/// Time for the child's reply. It never waits for the disk.
-const REPLY: Duration = Duration::from_secs(5);
 /// Requests that wait for their turn. More are dropped, and `kodo` repeats them.
 const QUEUE: usize = 2;
 
@@ -136,11 +134,7 @@ impl Transfer {
             None => Stage::Running,
         };
         self.link.send_with(&Step { number: relayed.step.number, stage }, Some(memory.as_fd()))?;
-        let (poller, mut ready) = (Poller::new()?, Ready::new());
-        poller.add(&self.link, 0, Interest::Read)?;
-        poller.wait(&mut ready, Some(REPLY))?;
-        ready.iter().next().ok_or_else(|| Error::other("it hangs"))?;
-        Ok(self.link.receive()?.ok_or_else(|| Error::other("it has exited"))?.0)
+        spawn::answer(Process::Archive, &mut self.link)
     }
 }
 
@@ -235,11 +229,8 @@ impl Server<'_> {
         let mut link = Link::new(ours);
         let keys = self.volume.node.secrets().archive.clone();
         link.send(&Setup { volume: self.volume.name.clone(), direction, keys })?;
-        let (arguments, log) = (["init", "archive"].map(str::to_owned), std::io::stderr());
-        let given = [give(CHANNEL, &theirs), give(2, &log)];
-        // It is the first process to be killed when memory runs out.
-        let spawn = Spawn { directory: &home, oom_score: 1000, ..own_process(&arguments, &given) };
-        self.process = Some(spawn.start()?);
+        let place = Place { directory: Some(&home), ..Place::default() };
+        self.process = Some(spawn::start(Process::Archive, &theirs, place)?);
         Ok(link)
     }
 

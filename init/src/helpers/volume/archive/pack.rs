@@ -10,7 +10,7 @@ use std::mem::ManuallyDrop;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use kodo_config::update::archive::Summary;
+use kodo_sealed::archive::Summary;
 use tar::{Builder, EntryType, Header};
 
 use super::staging::is_reserved;

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use kodo_api::Direction;
-use kodo_config::update::archive::{Answer, PIECE, Request};
 use kodo_engine::Key;
+use kodo_sealed::archive::{Answer, PIECE, Request};
 use tempfile::TempDir;
 
 use super::child::{Session, Setup, Stage, Step, Wish};

@@ -5,7 +5,7 @@ use std::error::Error as _;
 use std::io::{BufReader, Error, Read, Result};
 use std::path::Path;
 
-use kodo_config::update::archive::Summary;
+use kodo_sealed::archive::Summary;
 use tar::{Archive, EntryType};
 
 /// An archive ends with two blocks of zeroes. The parser reads the first.

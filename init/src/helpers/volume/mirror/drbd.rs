@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use kodo_node::io::VolumeId;
+use kodo_processes::volume::MirrorSetup;
 
-use crate::helpers::volume::messages::MirrorSetup;
 use crate::helpers::volume::tools::{METADATA, SETUP, run};
 
 /// Bytes per second up to which a resync may go beside the writes of services, and the most when

@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use kodo_engine::surface::{Level, Reason};
 use kodo_node::io::{CopyState, CopyStatus, Problem, Token, VolumeFacts};
+use kodo_processes::volume::{FromVolume, MirrorSetup};
 use kodo_sys::clock;
 use kodo_sys::disk::Disk;
 
@@ -32,7 +33,6 @@ use super::disk::{Content, content};
 use super::partition::{self, APPEARS};
 use super::usage::Monitor;
 use super::{FAILED, Order, Outcome, Volume, file_system, format};
-use crate::helpers::volume::messages::{FromVolume, MirrorSetup};
 
 /// Time for the news that the other copy is no longer the primary, after its node has unmounted it.
 const HANDED_OVER: Duration = Duration::from_secs(1);

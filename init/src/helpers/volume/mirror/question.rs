@@ -17,7 +17,7 @@ use super::Mirror;
 
 /// The path by which the kernel starts this program. It is what the module's parameter
 /// `usermode_helper` says.
-pub(crate) const KERNEL: &str = "/proc/1/exe";
+pub(crate) const KERNEL: &str = kodo_settings::image::WORKER;
 const SOCKET: &str = "/run/volume-questions";
 
 /// "The peer is unreachable": the kernel marks the other copy as outdated and goes on, but only

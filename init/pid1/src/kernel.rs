@@ -1,0 +1,91 @@
+//! Pseudo file systems and sysctls.
+//!
+//! A kernel that hangs, runs out of memory or detects an error in itself must reset the machine,
+//! because the other node is waiting for that.
+
+use std::fs;
+use std::path::Path;
+
+use kodo_engine::surface::Level;
+use kodo_sys::mount::{Guard, mount};
+
+/// File systems to mount, in this order. The last two do not exist on every machine.
+const MOUNTS: [(&str, &str, &str, Guard); 9] = [
+    ("devtmpfs", "/dev", "mode=0755", Guard::Devices),
+    ("proc", "/proc", "", Guard::Strict),
+    ("sysfs", "/sys", "", Guard::Strict),
+    ("tmpfs", "/run", "mode=0755,size=4m", Guard::Strict),
+    ("tmpfs", "/tmp", "mode=1777,size=8m", Guard::Strict),
+    ("devpts", "/dev/pts", "mode=0600,ptmxmode=0000", Guard::Strict),
+    ("cgroup2", "/sys/fs/cgroup", "", Guard::Strict),
+    ("pstore", "/sys/fs/pstore", "", Guard::Strict),
+    ("efivarfs", "/sys/firmware/efi/efivars", "", Guard::Strict),
+];
+const OPTIONAL: [&str; 2] = ["pstore", "efivarfs"];
+
+/// Settings below `/proc/sys`. Those that a kernel lacks are skipped.
+const SETTINGS: [(&str, &str); 19] = [
+    // Reset one second after a panic, and turn every serious error into a panic.
+    ("kernel/panic", "1"),
+    ("kernel/panic_on_oops", "1"),
+    ("kernel/softlockup_panic", "1"),
+    ("kernel/hardlockup_panic", "1"),
+    ("kernel/panic_on_rcu_stall", "1"),
+    ("kernel/panic_on_io_nmi", "1"),
+    ("kernel/unknown_nmi_panic", "1"),
+    ("kernel/panic_on_unrecovered_nmi", "1"),
+    ("kernel/hung_task_timeout_secs", "60"),
+    ("kernel/hung_task_panic", "1"),
+    // If a service uses too much memory, the kernel kills that service and not the node.
+    ("vm/panic_on_oom", "0"),
+    ("vm/overcommit_memory", "0"),
+    // The console shows only errors and worse, because it is for the node's own log.
+    ("kernel/printk", "4 4 1 4"),
+    ("kernel/printk_devkmsg", "on\n"),
+    ("kernel/sysrq", "0"),
+    // Each helper has a session of its own, and `nice` has no effect between automatic groups.
+    ("kernel/sched_autogroup_enabled", "0"),
+    ("kernel/dmesg_restrict", "1"),
+    // In its own user namespace a service would have all capabilities, and so reach rarely tested
+    // parts of the kernel.
+    ("user/max_user_namespaces", "0"),
+    // A node does not route between the LAN and the crossover.
+    ("net/ipv4/ip_forward", "0"),
+];
+
+/// Mounts everything. Adds the errors to the log's first lines.
+pub(crate) fn mount_all(notes: &mut Vec<(Level, String)>) {
+    for (kind, target, options, guard) in MOUNTS {
+        let target = Path::new(target);
+        // In sysfs the kernel makes the directories; the others are in the image or made here.
+        let made = if target.exists() { Ok(()) } else { fs::create_dir_all(target) };
+        let result = made.and_then(|()| mount(kind, target, options, guard));
+        if let Err(error) = result
+            && !OPTIONAL.contains(&kind)
+        {
+            let text = format!("mounting {kind} on {}: {error}", target.display());
+            notes.push((Level::Alert, text));
+        }
+    }
+}
+
+/// Makes the kernel fail fast, and sizes its neighbour tables. Adds the errors to the log's first lines.
+pub(crate) fn settle(notes: &mut Vec<(Level, String)>) {
+    let neighbours = kodo_processes::sizes::Sizes::of_this_machine().neighbours();
+    let thresholds = ["ipv4", "ipv6"].into_iter().flat_map(|family| {
+        let name = move |n| format!("net/{family}/neigh/default/gc_thresh{n}");
+        [(1, 8), (2, 2), (3, 1)].map(|(n, part)| (name(n), (neighbours / part).to_string()))
+    });
+    let fixed = SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    for (name, value) in fixed.into_iter().chain(thresholds) {
+        let path = Path::new("/proc/sys").join(name);
+        if path.exists()
+            && let Err(error) = fs::write(&path, value)
+        {
+            notes.push((Level::Warn, format!("{}: {error}", path.display())));
+        }
+    }
+    if let Err(error) = kodo_sys::machine::ctrl_alt_del_is_a_signal() {
+        notes.push((Level::Warn, format!("ctrl-alt-del: {error}")));
+    }
+}

@@ -1,0 +1,47 @@
+//! Hands the admin process's requests to the parts of the loop that they concern.
+
+use kodo_node::io::{Input, Token};
+use kodo_processes::Process;
+use kodo_processes::admin::ToNode;
+
+use super::reload::Asked;
+use super::{OWN_TOKEN, Pid1};
+
+impl Pid1 {
+    pub(super) fn admin_event(&mut self) {
+        let Some((message, memory)) = self.hear(Process::Admin) else {
+            return;
+        };
+        match message {
+            ToNode::Ask { token, request } if token < OWN_TOKEN => {
+                self.give(Input::Operator(token, request));
+            }
+            ToNode::File { token, operator, stage } => {
+                self.read_update(Asked::by_operator(token, operator, stage), memory);
+            }
+            ToNode::Image { token, step } => self.image(token, step, memory.as_ref()),
+            ToNode::Volume { token, operator, order } => {
+                self.volume_order(token, &operator, &order);
+            }
+            ToNode::Archive { token, operator, step } => {
+                self.archive_step(token, operator, step, memory.as_ref());
+            }
+            ToNode::Note(level, fact, text) => self.give(Input::Event(level, &fact, &text)),
+            ToNode::Journal => self.journal_changed(memory),
+            ToNode::Enrol(token) => self.enrol(token),
+            ToNode::Offer { token, operator } => {
+                self.read_update(Asked::announced(token, operator), memory);
+            }
+            ToNode::Transfer(token) => self.transfer(token, memory.as_ref()),
+            ToNode::Handed { token, node } => {
+                self.read_update(Asked::by_node(token, node), memory);
+            }
+            ToNode::Ask { .. } => {}
+        }
+    }
+
+    /// Whether a reply belongs to a request of this process.
+    pub(super) fn is_own(token: Token) -> bool {
+        token == OWN_TOKEN
+    }
+}

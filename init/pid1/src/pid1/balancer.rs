@@ -1,0 +1,167 @@
+//! PID 1's side of the balancer helper and the checker process.
+//!
+//! Owns the wait of a node that boots: it joins the cluster when it has the connection table and the
+//! servers' states, or when these make no progress.
+
+use std::os::fd::AsFd as _;
+use std::time::Duration;
+
+use kodo_node::io::{Input, Port, Token, VipIndex};
+use kodo_node::status::Status;
+use kodo_processes::Process;
+use kodo_processes::admin::{Balancing, FromNode};
+use kodo_processes::balancer::{BalancerSetup, FromBalancer, Situation, ToBalancer};
+use kodo_processes::checker::targets;
+use kodo_sys::clock;
+
+use super::{Level, Pid1};
+
+/// The longest wait of a node that boots, while no part of the table arrives.
+const JOIN: Duration = Duration::from_secs(15);
+
+#[derive(Debug)]
+pub(super) struct Balancers {
+    /// Until when the node waits before it joins.
+    joins_at: Option<Duration>,
+    told: Situation,
+}
+
+impl Balancers {
+    pub(super) fn new() -> Balancers {
+        let joins_at = Some(clock::boottime() + JOIN);
+        Balancers { joins_at, told: Situation::default() }
+    }
+
+    pub(super) fn delays_join(&self) -> bool {
+        self.joins_at.is_some()
+    }
+
+    pub(super) fn deadline(&self) -> Duration {
+        self.joins_at.unwrap_or(Duration::MAX)
+    }
+}
+
+impl Pid1 {
+    fn tell_balancer(&self, request: &ToBalancer) -> bool {
+        self.processes.tell(Process::Balancer, request)
+    }
+
+    /// Gives helper and checker the balancers of the active file. `old` are those before.
+    pub(super) fn renew_balancers(&mut self, old: &BalancerSetup) {
+        let setup = self.plan.duties.balancers.clone();
+        if setup == *old || self.balancers.is_none() {
+            return;
+        }
+        let same_checks = targets(&setup.balancers) == targets(&old.balancers);
+        if !self.tell_balancer(&ToBalancer::Setup(setup)) {
+            self.note(
+                Level::Alert,
+                "the balancer helper hangs, and keeps the old rules: reboot this node",
+            );
+        }
+        if !same_checks {
+            self.restart(Process::Checker);
+        }
+    }
+
+    /// A port works, with this link index.
+    pub(super) fn balancer_port(&self, port: Port, index: u32) {
+        if self.plan.crossover == Some(port) && !self.plan.duties.balancers.peers.is_empty() {
+            self.tell_balancer(&ToBalancer::Crossover(index));
+        }
+    }
+
+    /// Passes on changes of the cluster's state. Called regularly.
+    pub(super) fn watch_balancers(&mut self, status: &Status) {
+        let Some(balancers) = &mut self.balancers else { return };
+        let held = status.groups.iter().filter(|group| group.holder.as_ref() == Some(&status.node));
+        let all = &self.plan.duties.balancers.balancers;
+        let balanced =
+            status.groups.iter().filter(|it| all.iter().any(|one| *one.group == *it.name));
+        let situation = Situation {
+            active: balanced.filter_map(|it| Some(it.holder.as_ref()?.to_string())).collect(),
+            groups: held.map(|group| group.name.to_string()).collect(),
+            marks: status.marks.to_vec(),
+            conflicts: status
+                .strangers
+                .iter()
+                .map(|it| (it.address.to_string(), it.mac.to_string()))
+                .collect(),
+        };
+        if situation != balancers.told
+            && self
+                .processes
+                .send(Process::Balancer, &ToBalancer::Cluster(situation.clone()))
+                .is_ok()
+        {
+            balancers.told = situation;
+        }
+    }
+
+    fn is_balanced(&self, vip: VipIndex) -> bool {
+        let all = &self.plan.duties.balancers.balancers;
+        let mut addresses = self.plan.duties.vips.get(usize::from(vip.0)).into_iter().flatten();
+        addresses.any(|(address, _)| all.iter().any(|it| it.address == *address))
+    }
+
+    /// A VIP is about to be bound.
+    pub(super) fn balancer_binds(&self, vip: VipIndex) {
+        if self.is_balanced(vip) {
+            self.tell_balancer(&ToBalancer::Takeover);
+        }
+    }
+
+    /// Has the newest connections of a VIP sent to the other nodes, if it has any.
+    pub(super) fn flush_table(&mut self, token: Token, vip: VipIndex) {
+        if !self.is_balanced(vip) || !self.tell_balancer(&ToBalancer::Flush(token)) {
+            self.node.handle(clock::boottime(), Input::Done(token, Ok(())));
+        }
+    }
+
+    /// Ends the wait of a node that boots, if its time is over.
+    pub(super) fn end_balancer_waits(&mut self, now: Duration) {
+        if self.balancers.as_mut().and_then(|it| it.joins_at.take_if(|at| now >= *at)).is_some() {
+            self.note(
+                Level::Warn,
+                "balancers: joining without the connection table, or with unchecked servers",
+            );
+            self.tell_loading();
+        }
+    }
+
+    /// Has the status show a helper that has died. The kernel goes on forwarding without it.
+    pub(super) fn tell_dead_balancer(&self) {
+        let report = || Balancing {
+            failure: Some(super::supervise::obituary(Process::Balancer)),
+            ..Balancing::default()
+        };
+        if self.processes.is_dead(Process::Balancer)
+            && let Ok(memory) = kodo_channel::memory::encode(&report())
+        {
+            self.processes.tell_with(Process::Admin, &FromNode::Balancing, Some(memory.as_fd()));
+        }
+    }
+
+    pub(super) fn balancer_event(&mut self) {
+        let (Some((message, _)), Some(balancers)) =
+            (self.hear(Process::Balancer), &mut self.balancers)
+        else {
+            return;
+        };
+        match message {
+            FromBalancer::Ready => {
+                balancers.joins_at = None;
+                self.note(
+                    Level::Info,
+                    "balancers: all servers are checked, and the connection table is here",
+                );
+                self.tell_loading();
+            }
+            FromBalancer::Loading => {
+                balancers.joins_at = balancers.joins_at.map(|_| clock::boottime() + JOIN);
+            }
+            FromBalancer::Flushed(token) => self.give(Input::Done(token, Ok(()))),
+            FromBalancer::Log(level, fact, text) => self.give(Input::Event(level, &fact, &text)),
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! What PID 1 does for single processes, beyond their table. Any other process gets the settings that
+//! its row names, and may send lines for the log.
+
+use std::path::Path;
+
+use kodo_node::io::Input;
+use kodo_processes::Process;
+use kodo_processes::balancer::ToBalancer;
+use kodo_processes::fence::ToFence;
+use kodo_processes::probe::{FromProbe, ToProbe};
+use kodo_processes::spawn::BOOTED;
+use kodo_processes::spec::{Privileges, Reads};
+use kodo_processes::svc::ToSvc;
+use kodo_sys::seqpacket::{self, Channel};
+use kodo_sys::{AsFd, Result};
+
+use super::processes::{Heard, receive, send};
+use super::supervise::BACKOFF_MIN;
+use super::{Level, Pid1};
+
+impl Pid1 {
+    /// Sends the first message to a process that is about to start. `None` if it is not needed.
+    pub(super) fn send_settings(&self, process: Process, to: &Channel) -> Option<Result<()>> {
+        let duties = &self.plan.duties;
+        let boots_others =
+            matches!(process.spec().privileges, Privileges::User(_, Reads::BootFiles));
+        Some(match process {
+            _ if boots_others && !Path::new(BOOTED).exists() => return None,
+            Process::Console => Ok(()),
+            Process::Admin => send(to, &self.admin_config()?, None),
+            Process::Probe => send(to, &ToProbe::Setup(duties.probe.clone()), None),
+            Process::Fence if duties.can_fence() => {
+                send(to, &ToFence::Setup(duties.fences.clone()), None)
+            }
+            Process::Dhcp => {
+                let (socket, mac) = self.ports.dhcp()?;
+                send(to, &(&self.plan.node, mac, self.ports.lease_end), Some(socket.as_fd()))
+            }
+            Process::Checker if self.processes.runs(Process::Balancer) => seqpacket::pair()
+                .and_then(|(helper, checker)| {
+                    self.processes.send_with(
+                        Process::Balancer,
+                        &ToBalancer::Checker,
+                        Some(helper.as_fd()),
+                    )?;
+                    send(to, &duties.balancers.balancers, Some(checker.as_fd()))
+                }),
+            Process::Notify => {
+                let facts = (self.ports.leased, self.observers.clock_set_back);
+                to.send(duties.settings.get(&process)?, None).and_then(|()| send(to, &facts, None))
+            }
+            _ => to.send(duties.settings.get(&process)?, None),
+        })
+    }
+
+    pub(super) fn after_start(&mut self, process: Process) {
+        let end = self.processes.channel(process).map(AsFd::as_fd);
+        if matches!(process, Process::Console | Process::Admin) {
+            self.processes.tell_with(Process::Svc, &ToSvc::Observer(process), end);
+        }
+        if process == Process::Admin {
+            self.processes.tell_with(Process::Balancer, &ToBalancer::Observer, end);
+            self.tell_active();
+            self.tell_slots();
+            self.tell_devices();
+            self.tell_bonds();
+            self.tell_dead_balancer();
+            self.tell_setup();
+            self.tell_journal();
+            self.tell_clock();
+        }
+    }
+
+    /// Handles a message of a process.
+    pub(super) fn process_event(&mut self, process: Process) {
+        match process {
+            Process::Net => self.net_event(),
+            Process::Svc => self.svc_event(),
+            Process::Dev => self.dev_event(),
+            Process::Disk => self.disk_event(),
+            Process::Slots => self.slots_event(),
+            Process::Volume => self.volume_event(),
+            Process::Balancer => self.balancer_event(),
+            Process::Files => self.files_event(),
+            Process::Admin => self.admin_event(),
+            Process::Probe => self.probe_event(),
+            Process::Fence => self.fence_event(),
+            Process::Time => self.time_event(),
+            Process::Notify => self.notify_event(),
+            Process::Dhcp => self.lease_event(),
+            Process::Reader => {
+                if let Some((answer, memory)) = self.hear(process) {
+                    self.file_read(answer, memory);
+                }
+            }
+            _ => {
+                if let Some((line, _)) = self.hear::<String>(process) {
+                    self.note(Level::Info, &line);
+                }
+            }
+        }
+    }
+
+    fn probe_event(&mut self) {
+        let Some((message, _)) = self.hear(Process::Probe) else { return };
+        let files = &mut self.reload.files;
+        match message {
+            FromProbe::Result(probed) => self.give(Input::Probed(probed.token, probed.result)),
+            FromProbe::Certificate { service, days } => files.certificate_expires(service, days),
+            FromProbe::Routes { service, routes } => files.routes_seen(service, routes),
+        }
+    }
+
+    /// Gives up what depended on a process that has ended. Its channel may still have messages.
+    pub(super) fn after_end(&mut self, process: Process, channel: Option<Channel>, why: &str) {
+        match process {
+            Process::Disk => self.partition_gone(),
+            Process::Slots => self.slots = None,
+            Process::Balancer => self.tell_dead_balancer(),
+            Process::Files => self.files_lost(),
+            Process::Reader => {
+                if let Some(channel) = channel {
+                    while let Heard::Message(answer, memory) = receive(&channel) {
+                        self.file_read(answer, memory);
+                    }
+                }
+                self.reader_ended(why);
+            }
+            // It cannot show this itself.
+            Process::Console if self.processes.state(process).backoff == BACKOFF_MIN => {
+                crate::last_words::say(format_args!("console process: {why}"));
+            }
+            _ => {}
+        }
+    }
+}

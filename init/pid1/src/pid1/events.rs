@@ -1,0 +1,194 @@
+//! Turns messages of the helpers into inputs of the node.
+
+use std::os::fd::OwnedFd;
+
+use kodo_api::{Device, DeviceKind};
+use kodo_node::io::{Input, Token};
+use kodo_processes::Process;
+use kodo_processes::admin::FromNode;
+use kodo_processes::dev::{FromDev, ToDev};
+use kodo_processes::net::FromNet;
+use kodo_processes::svc::FromSvc;
+use kodo_sys::clock;
+use kodo_sys::link::LinkChange;
+use kodo_sys::seqpacket::Channel;
+use kodo_sys::watchdog::Watchdog;
+
+use super::perform::Feeder;
+use super::{Level, Pid1};
+
+/// Name that the kernel's software watchdog reports.
+const SOFTDOG: &str = "Software Watchdog";
+
+impl Pid1 {
+    /// Milliseconds since the first instruction of this process.
+    fn since_start(&self) -> u128 {
+        clock::boottime().saturating_sub(self.start).as_millis()
+    }
+
+    pub(super) fn net_event(&mut self) {
+        let Some((message, descriptor)) = self.hear(Process::Net) else {
+            return;
+        };
+        match message {
+            FromNet::Gate => self.gate_ready(descriptor),
+            FromNet::NoGate(why) => self.no_gate(&why),
+            FromNet::Done(token, result) => {
+                let bound = result.is_ok() && self.binding == Some(token);
+                self.give(Input::Done(token, result));
+                if bound {
+                    self.first_address();
+                }
+            }
+            FromNet::Socket(port, kind) => match descriptor {
+                Some(socket) => self.port_socket(port, kind, socket),
+                None => self.note(Level::Alert, "the net helper sent an invalid message"),
+            },
+            FromNet::Ready { port, index, mac, carrier, detail } => {
+                let plan = self.plan.ports().find(|plan| plan.port == port);
+                let role = plan.map_or(String::new(), |plan| plan.name.clone());
+                let text = format!(
+                    "boot: {role} port ready {} ms after PID 1 began, carrier {}",
+                    self.since_start(),
+                    if carrier { "on" } else { "off" },
+                );
+                self.note(Level::Info, &text);
+                if let Some(detail) = detail {
+                    self.note(Level::Alert, &format!("{role} port: {detail}"));
+                }
+                self.port_ready(port, index, mac, carrier);
+                self.balancer_port(port, index);
+            }
+            FromNet::Unusable(why) => {
+                self.note(Level::Alert, &format!("{why}: it cannot be used"));
+            }
+            FromNet::Carrier(index, carrier, backup) => {
+                self.link_change(LinkChange { index, carrier, backup });
+            }
+        }
+    }
+
+    /// Logs the end of the boot, when the first VIP is bound.
+    fn first_address(&mut self) {
+        if self.booting {
+            self.booting = false;
+            let resident = kodo_sys::memory::resident().unwrap_or(0) / 1024;
+            let text = format!(
+                "boot: first VIP bound {} ms after PID 1 began, PID 1 has {resident} kB resident",
+                self.since_start()
+            );
+            self.note(Level::Info, &text);
+        }
+    }
+
+    pub(super) fn svc_event(&mut self) {
+        let Some((message, _)) = self.hear(Process::Svc) else {
+            return;
+        };
+        match message {
+            FromSvc::Done(token, result) => self.give(Input::Done(token, result)),
+            FromSvc::Probed(token, result) => self.give(Input::Probed(token, result)),
+            FromSvc::Examined(service, finding) => self.give(Input::Examined(service, finding)),
+            FromSvc::Late { child, starved } => self.examined(child, starved),
+            FromSvc::Exited(service, exit) => self.give(Input::Exited(service, exit)),
+            FromSvc::ChildEnded(child, why) => self.ended(child, &why),
+            FromSvc::LastOutput(lines) => {
+                if let Some(disk) = &mut self.slots {
+                    disk.output = lines;
+                }
+            }
+            FromSvc::Trouble(text) => self.note(Level::Alert, &text),
+        }
+    }
+
+    pub(super) fn dev_event(&mut self) {
+        if let Some((event, descriptor)) = self.hear(Process::Dev) {
+            self.device(event, descriptor);
+        }
+    }
+
+    fn devices_found(&mut self, devices: Vec<Device>) {
+        let dark = |device: &&Device| device.kind == DeviceKind::Network && device.driver.is_none();
+        for Device { id, place, .. } in devices.iter().filter(dark) {
+            let text = format!("the NIC {id} at {place} has no driver in this image");
+            self.note(Level::Warn, &text);
+        }
+        self.devices = devices;
+        self.tell_devices();
+    }
+
+    /// Sends the list of devices to the admin child.
+    pub(super) fn tell_devices(&self) {
+        if !self.devices.is_empty() {
+            let devices = FromNode::Devices(self.devices.clone());
+            self.processes.tell(Process::Admin, &devices);
+        }
+    }
+
+    /// Lets the machine store the keys in its firmware, by order of an operator.
+    pub(super) fn enrol(&self, token: Token) {
+        let asked = self.reload.running().and_then(|running| {
+            let sent = self.processes.send_with(Process::Dev, &ToDev::Enrol(token), Some(running));
+            sent.map_err(|error| format!("the dev helper does not accept requests: {error}"))
+        });
+        if let Err(why) = asked {
+            self.answer_done(token, Err(why));
+        }
+    }
+
+    /// Handles a message of the dev helper, also one from before the loop.
+    pub(crate) fn device(&mut self, event: FromDev, descriptor: Option<OwnedFd>) {
+        match (event, descriptor) {
+            (FromDev::Nic(nic), _) => self.nic(nic),
+            (FromDev::Line(line), Some(tty)) => self.line_ready(line, tty),
+            (FromDev::LineGone(line), _) => self.line_gone(line),
+            (
+                FromDev::Watchdog { name, granted, caused_last_reset, through_helper },
+                Some(device),
+            ) => {
+                if caused_last_reset {
+                    let text = format!("the watchdog {name} caused the last reset");
+                    self.note(Level::Alert, &text);
+                }
+                if name == SOFTDOG {
+                    let text = "the watchdog is a software watchdog (softdog): it cannot reset a dead kernel";
+                    self.note(Level::Warn, text);
+                }
+                self.watchdog = Some(if through_helper {
+                    Feeder::Helper(Channel::from_fd(device))
+                } else {
+                    Feeder::Direct(Watchdog::from_fd(device))
+                });
+                self.give(Input::Watchdog { granted, name: &name });
+            }
+            (FromDev::NoWatchdog(why), _) => {
+                let text = format!("no watchdog: {why}; a hung PID 1 will not be reset");
+                self.note(Level::Alert, &text);
+            }
+            (FromDev::Settled { modules, took }, _) => {
+                let text = format!(
+                    "boot: {modules} modules loaded in {} ms, {} ms after PID 1 began",
+                    took.as_millis(),
+                    self.since_start()
+                );
+                self.note(Level::Info, &text);
+                self.missing_nics();
+                self.find_state();
+                self.find_slots();
+                self.find_volumes();
+            }
+            (FromDev::Devices(devices), _) => self.devices_found(devices),
+            (FromDev::Enrolled(token, result), _) => self.answer_done(token, result),
+            (FromDev::LastWords(text), _) => {
+                self.note(Level::Warn, &format!("before the last reset: {text}"));
+            }
+            (FromDev::Health(health, why), _) => self.give(Input::Health(health, &why)),
+            (FromDev::PowerButton, _) => self.give(Input::PowerButton),
+            (FromDev::Trouble(text), _) => self.note(Level::Warn, &text),
+            (FromDev::Line(_) | FromDev::Watchdog { .. }, None) => {
+                let text = "the dev helper sent a device without its descriptor";
+                self.note(Level::Alert, text);
+            }
+        }
+    }
+}

@@ -1,0 +1,298 @@
+//! PID 1's side of the files helper, and the certificates that health checks have seen.
+//!
+//! Starts the helper when it is first needed, and relays to it. Owns the order of files and
+//! processes: while the files of an update are being loaded, a node that boots does not join the
+//! cluster, and no service with files starts. That wait ends if loading makes no progress. A reload
+//! signal that a starting service may have missed is repeated.
+
+use std::collections::BTreeMap;
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use kodo_api::{Applied, Install};
+use kodo_node::io::{Action, Input, ServiceId, Token};
+use kodo_processes::Process;
+use kodo_processes::files::{DISK_TIMEOUT, FromFiles, Report, ToFiles};
+use kodo_processes::probe::Routes;
+use kodo_processes::svc::ToSvc;
+use kodo_settings::image::Digests;
+use kodo_sys::{AsFd, clock, seqpacket};
+
+use super::supervise::obituary;
+use super::{Level, Pid1};
+
+/// Time without progress after which the helper is not waited for. It reports a hanging disk first.
+const HELPER_TIMEOUT: Duration = DISK_TIMEOUT.saturating_add(Duration::from_secs(5));
+/// The same for files that must come from another node. Possibly no node has them.
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(super) struct Files {
+    /// Counts the updates that became active.
+    serial: u64,
+    /// The services that have files in the active update.
+    wanted: Digests,
+    /// Whether the helper needs the results of health checks.
+    watching: bool,
+    /// Set while files are being loaded: the time at which the wait ends without further progress.
+    wait_until: Option<Duration>,
+    /// Starts that wait for files.
+    held: Vec<(ServiceId, ToSvc)>,
+    /// By `ServiceId`.
+    services: BTreeMap<u8, Observed>,
+}
+
+#[derive(Debug, Default)]
+struct Observed {
+    /// The health check under way.
+    probe: Option<Token>,
+    /// The days left of a certificate, from that check.
+    days: Option<i64>,
+    /// The routes of a proxy, from that check during a trial.
+    routes: Routes,
+    /// It was started, and has not passed a health check since.
+    starting: bool,
+    /// Its files changed while it was starting.
+    stale: bool,
+}
+
+impl Files {
+    fn service(&mut self, id: ServiceId) -> &mut Observed {
+        self.services.entry(id.0).or_default()
+    }
+
+    /// A health check of this service begins.
+    pub(super) fn probing(&mut self, token: Token, id: ServiceId) {
+        let service = self.service(id);
+        (service.probe, service.days, service.routes) = (Some(token), None, Routes::default());
+    }
+
+    /// Whether new files are being tried.
+    pub(super) fn is_watching(&self) -> bool {
+        self.watching
+    }
+
+    /// The health check under way has seen a proxy's routes.
+    pub(super) fn routes_seen(&mut self, id: ServiceId, routes: Routes) {
+        self.service(id).routes = routes;
+    }
+
+    /// The health check under way has seen a certificate with few days left.
+    pub(super) fn certificate_expires(&mut self, id: ServiceId, days: i64) {
+        self.service(id).days = Some(days);
+    }
+}
+
+impl Pid1 {
+    /// Sends a request to the helper, which is started if necessary.
+    pub(super) fn tell_files(
+        &mut self,
+        request: &ToFiles,
+        memory: Option<&OwnedFd>,
+    ) -> Result<(), String> {
+        if self.processes.is_dead(Process::Files) {
+            return Err(obituary(Process::Files));
+        }
+        if !self.processes.runs(Process::Files) {
+            let started = seqpacket::pair().and_then(|pair| self.launch(Process::Files, pair));
+            started.map_err(|error| format!("the files helper does not start: {error}"))?;
+        }
+        let sent = self.processes.send_with(Process::Files, request, memory.map(AsFd::as_fd));
+        sent.map_err(|error| format!("the files helper does not accept requests: {error}"))
+    }
+
+    /// Hands the plan of an update that has become active to the helper, if there is a plan.
+    pub(super) fn activate_files(
+        &mut self,
+        plan: Option<&OwnedFd>,
+        wanted: Digests,
+        stored_on: Option<String>,
+    ) {
+        self.reload.files.wanted = wanted;
+        self.reload.files.serial += 1;
+        let request = ToFiles::Activate { serial: self.reload.files.serial, stored_on };
+        let (install, install_error) = match plan.map(|plan| self.tell_files(&request, Some(plan)))
+        {
+            None => (Install::Done, String::new()),
+            Some(Ok(())) => (Install::Working, String::new()),
+            Some(Err(why)) => (Install::Failed, why),
+        };
+        self.set_applied(Applied { install, install_error, ..Applied::default() }, true);
+        self.tell_partition();
+    }
+
+    /// Relays a sealed message about files from the admin process.
+    pub(super) fn transfer(&mut self, token: Token, memory: Option<&OwnedFd>) {
+        let sent = match self.processes.state(Process::Files).phase {
+            super::processes::Phase::Down => Err("this node does not know the update".to_owned()),
+            _ => self.tell_files(&ToFiles::Transfer(token), memory),
+        };
+        if sent.is_err() {
+            self.answer_done(token, sent);
+        }
+    }
+
+    pub(super) fn files_event(&mut self) {
+        let Some((message, _)) = self.hear(Process::Files) else { return };
+        match message {
+            FromFiles::Done(token, result) => self.answer_done(token, result),
+            FromFiles::Reload(id) => {
+                let service = self.reload.files.service(id);
+                service.stale = service.starting;
+                // If the svc helper takes no requests, its own overdue answers are reported.
+                let _ = self.processes.send(Process::Svc, &ToSvc::Reload(id));
+            }
+            FromFiles::Report(report) => self.files_reported(report),
+            FromFiles::Log(text, warning) => {
+                self.note(if warning { Level::Warn } else { Level::Info }, &text);
+            }
+        }
+    }
+
+    pub(super) fn files_lost(&mut self) {
+        self.reload.files.watching = false;
+        let (install, install_error) = (Install::Failed, obituary(Process::Files));
+        self.set_applied(Applied { install, install_error, ..Applied::default() }, true);
+    }
+
+    fn files_reported(&mut self, report: Report) {
+        self.reload.files.watching = report.watching;
+        if report.serial == self.reload.files.serial {
+            let files = &mut self.reload.active.files;
+            let changed = report.digests.iter().any(|(name, new)| files.get(name) != Some(new));
+            files.extend(report.digests);
+            if changed {
+                // They may be the repair for a group that is banned here.
+                self.node.files_replaced(clock::boottime());
+                self.drain();
+            }
+            let (old, new) = (&self.reload.active.applied, &report.applied);
+            let advanced = (old.install, old.progress) != (new.install, new.progress);
+            self.set_applied(report.applied, advanced);
+        }
+    }
+
+    /// `advanced`: the installation has begun, ended or made progress.
+    fn set_applied(&mut self, new: Applied, advanced: bool) {
+        let timeout = match new.install {
+            Install::Working => Some(HELPER_TIMEOUT),
+            Install::Missing => Some(PEER_TIMEOUT),
+            Install::Done | Install::Failed => None,
+        };
+        let applied = &mut self.reload.active.applied;
+        *applied = Applied { certificates: core::mem::take(&mut applied.certificates), ..new };
+        if advanced {
+            self.wait_for_files(timeout.map(|timeout| clock::boottime() + timeout));
+        }
+        self.tell_active();
+    }
+
+    /// Begins, extends or ends the wait for files.
+    fn wait_for_files(&mut self, until: Option<Duration>) {
+        let before = core::mem::replace(&mut self.reload.files.wait_until, until);
+        if until.is_none() {
+            self.send_held(|_| true);
+        }
+        if before.is_some() != until.is_some() {
+            self.tell_loading();
+        }
+    }
+
+    /// Whether files are being loaded, with recent progress.
+    pub(super) fn loads_files(&self) -> bool {
+        self.reload.files.wait_until.is_some()
+    }
+
+    /// Ends a wait for files that has made no progress. Called regularly.
+    pub(super) fn watch_files(&mut self, now: Duration) {
+        if self.reload.files.wait_until.is_some_and(|until| now >= until) {
+            let text = "loading the applied files makes no progress: services run with older files \
+                        until they arrive";
+            self.note(Level::Alert, text);
+            self.wait_for_files(None);
+        }
+    }
+
+    /// Whether this action on a service has to wait for files. It is sent later then.
+    pub(super) fn hold_for_files(&mut self, token: Token, action: &Action) -> bool {
+        match *action {
+            Action::Spawn(id, _) => {
+                self.reload.files.service(id).starting = true;
+                let setup = self.plan.duties.service(id);
+                let has_files =
+                    setup.is_some_and(|it| self.reload.files.wanted.contains_key(&it.name));
+                let waits = has_files && self.loads_files();
+                if waits {
+                    self.reload.files.held.push((id, ToSvc::Act(token, action.clone())));
+                }
+                return waits;
+            }
+            // The start has timed out, or is no longer wanted. Its stop must not overtake it.
+            Action::Terminate(id) | Action::Kill(id) => self.send_held(|held| held == id),
+            _ => {}
+        }
+        false
+    }
+
+    fn send_held(&mut self, selected: impl Fn(ServiceId) -> bool) {
+        for (_, start) in self.reload.files.held.extract_if(.., |(id, _)| selected(*id)) {
+            // If the svc helper takes no requests, the start fails by its deadline.
+            let _ = self.processes.send(Process::Svc, &start);
+        }
+    }
+
+    /// Takes note of the health checks and exits among the node's inputs.
+    pub(super) fn observe(&mut self, input: &Input<'_>) {
+        let files = &mut self.reload.files;
+        let (id, health) = match input {
+            Input::Exited(id, exit) => {
+                files.service(*id).days = None;
+                (*id, Err(format!("it {exit}")))
+            }
+            Input::Probed(token, result) => {
+                let mut services = files.services.iter();
+                let Some((id, _)) = services.find(|(_, it)| it.probe == Some(*token)) else {
+                    return;
+                };
+                let health =
+                    result.map(drop).map_err(|why| format!("its health check failed: {why}"));
+                (ServiceId(*id), health)
+            }
+            _ => return,
+        };
+        let service = files.service(id);
+        let (days, routes) = (service.days, core::mem::take(&mut service.routes));
+        if health.is_ok() {
+            service.starting = false;
+            if core::mem::take(&mut service.stale) {
+                let _ = self.processes.send(Process::Svc, &ToSvc::Reload(id));
+            }
+        }
+        // A failed check may not have seen the certificate.
+        if health.is_ok() || days.is_some() || matches!(input, Input::Exited(..)) {
+            self.certificate_seen(id, days);
+        }
+        if self.reload.files.watching {
+            // Without results, the trial fails by its deadline.
+            let _ = self.tell_files(&ToFiles::Health(id, health.map(|()| routes)), None);
+        }
+    }
+
+    /// Keeps the status up to date, and logs an expiring certificate once a day.
+    fn certificate_seen(&mut self, id: ServiceId, days: Option<i64>) {
+        let Some(name) = self.plan.duties.service(id).map(|setup| &setup.name) else {
+            return;
+        };
+        let known = &mut self.reload.active.applied.certificates;
+        if known.get(name) == days.as_ref() {
+            return;
+        }
+        known.remove(name);
+        if let Some(days) = days {
+            known.insert(name.clone(), days);
+            let text = format!("service {name}: its certificate {}", kodo_api::expiry(days));
+            self.note(Level::Warn, &text);
+        }
+        self.tell_active();
+    }
+}

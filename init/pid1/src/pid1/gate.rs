@@ -1,0 +1,91 @@
+//! PID 1's side of the kernel's gate: until when each VIP passes.
+//!
+//! Owns the latest value for each VIP, by its id. Moving a deadline is a store to
+//! a memory page that the kernel's BPF programs read: no system call, no wait, no failure. Until
+//! the net helper has sent that page, the values are only kept here.
+
+use std::os::fd::{AsFd, OwnedFd};
+
+use kodo_node::io::{Input, Passage, VipIndex};
+use kodo_node::limits::VIPS;
+use kodo_processes::Process;
+use kodo_processes::net::ToNet;
+use kodo_sys::gate::Slots;
+
+use super::{Level, Pid1};
+
+/// The gate's state on this node.
+#[derive(Debug)]
+pub(super) struct Gate {
+    vips: [Passage; VIPS],
+    slots: Option<Slots>,
+}
+
+impl Gate {
+    pub(super) fn new() -> Gate {
+        Gate { vips: [Passage::default(); VIPS], slots: None }
+    }
+
+    /// Sets the traffic that passes for a VIP.
+    pub(super) fn set(&mut self, vip: VipIndex, passage: Passage) {
+        self.vips[usize::from(vip.0)] = passage;
+        if let Some(slots) = &self.slots {
+            tell(slots, vip.0.into(), passage);
+        }
+    }
+
+    /// Closes all VIPs, because this machine is about to stop.
+    pub(super) fn close(&mut self) {
+        for vip in (0..).map(VipIndex).take(VIPS) {
+            self.set(vip, Passage::default());
+        }
+    }
+
+    fn open(&mut self, slots: Slots) {
+        for (slot, passage) in self.vips.iter().enumerate() {
+            tell(&slots, slot, *passage);
+        }
+        self.slots = Some(slots);
+    }
+}
+
+/// Writes a value. Sharing has to begin before the gate closes.
+fn tell(slots: &Slots, slot: usize, passage: Passage) {
+    slots.set_balanced(slot, passage.balanced);
+    slots.share(slot, passage.neighbour, passage.shared);
+    slots.set(slot, passage.until);
+}
+
+impl Pid1 {
+    /// Changes the gate to the new cluster file, before the net helper binds any new address.
+    pub(super) fn renew_gate(&mut self) {
+        // If the helper takes no requests it is stuck, and its overdue answers show that.
+        let _ = self.processes.send(Process::Net, &ToNet::Gate(self.plan.duties.vips.clone()));
+    }
+
+    /// The net helper has loaded the gate.
+    pub(super) fn gate_ready(&mut self, slots: Option<OwnedFd>) {
+        let Some(slots) = slots else {
+            return self.no_gate("its map was not attached");
+        };
+        match Slots::map(slots.as_fd()) {
+            Ok(slots) => {
+                self.gate.open(slots);
+                self.give(Input::Gate(true));
+            }
+            Err(error) => self.no_gate(&format!("its map cannot be mapped into memory: {error}")),
+        }
+    }
+
+    /// The gate cannot be loaded or used.
+    pub(super) fn no_gate(&mut self, why: &str) {
+        self.gate.slots = None;
+        // If the helper takes no requests it is stuck, and its overdue answers show that.
+        let _ = self.processes.send(Process::Net, &ToNet::Ungate);
+        self.give(Input::Gate(false));
+        self.note(
+            Level::Alert,
+            &format!("no kernel gate: {why}; if this node hangs, it answers for its VIPs until its watchdog fires"),
+        );
+    }
+}

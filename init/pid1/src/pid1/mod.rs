@@ -1,0 +1,266 @@
+//! The decision loop: takes one input, gives it to the node, and carries out the outputs.
+//!
+//! Owns the order of the loop; the node makes the decisions. The loop never blocks. It reads and
+//! writes descriptors only as far as they are ready, and sends requests that may block to a helper.
+//! It feeds the watchdog only when the node asks for that, which the node does after its own
+//! progress.
+//!
+//! Each source gives at most one input per turn, so a flood on one of them cannot starve the
+//! others. A turn handles at most [`kodo_sys::poll::EVENTS`] sources before it runs the timers.
+
+mod admin;
+mod balancer;
+mod disk;
+mod dispatch;
+mod events;
+mod fence;
+mod files;
+mod gate;
+mod key;
+mod lease;
+mod lines;
+mod nics;
+mod observers;
+mod perform;
+mod ports;
+mod processes;
+mod reload;
+mod slots;
+mod supervise;
+mod volume;
+
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use kodo_api::Device;
+use kodo_engine::NodeSet;
+use kodo_engine::surface::Level;
+use kodo_node::Node;
+use kodo_node::io::{Halt, Input, Request, Token};
+use kodo_processes::admin::Active;
+use kodo_sys::netlink::Events;
+use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::signal::{Signal, SignalFd};
+use kodo_sys::{AsFd, BorrowedFd, Result, clock};
+
+use self::gate::Gate;
+use self::key::Key;
+use self::lines::Lines;
+use self::perform::Feeder;
+use self::ports::Ports;
+
+pub(crate) use self::processes::Processes;
+use self::reload::Reload;
+use kodo_processes::Process;
+use kodo_processes::plan::Plan;
+
+/// Token of this process's own requests. The admin child uses smaller ones.
+const OWN_TOKEN: Token = Token(u32::MAX);
+/// Interval at which the panel on the console is refreshed.
+const PANEL: Duration = Duration::from_secs(1);
+
+/// Everything that the boot prepared for the loop.
+pub(crate) struct Parts {
+    /// Time of the first instruction of this process.
+    pub(crate) start: Duration,
+    /// Setup of this machine.
+    pub(crate) plan: Plan,
+    /// The node, which decides.
+    pub(crate) node: Box<Node>,
+    /// Signals. They were blocked before the first child started.
+    pub(crate) signals: SignalFd,
+    /// The helpers that the boot has started.
+    pub(crate) processes: Processes,
+    /// The image's name, if this node booted from a `kodo.img`.
+    pub(crate) image: Option<String>,
+    /// The image's name there, if this node started over the network.
+    pub(crate) served: Option<String>,
+    /// First lines of the log.
+    pub(crate) notes: Vec<(Level, String)>,
+    /// The cluster file and service files of the image.
+    pub(crate) active: Active,
+    /// The running file, for the reader of the next one. The error says why it cannot be replaced.
+    pub(crate) running: core::result::Result<OwnedFd, String>,
+}
+
+/// The state of the loop.
+pub(crate) struct Pid1 {
+    start: Duration,
+    plan: Plan,
+    node: Box<Node>,
+    poller: Poller,
+    timer: clock::Timer,
+    signals: SignalFd,
+    links: Events,
+    ports: Ports,
+    lines: Lines,
+    gate: Gate,
+    slots: Option<slots::Disk>,
+    /// The state of the image as the admin child knows it.
+    told_slots: Option<kodo_api::Slots>,
+    volumes: Option<volume::Volumes>,
+    balancers: Option<balancer::Balancers>,
+    served: Option<String>,
+    observers: observers::Observers,
+    processes: Processes,
+    /// Devices of this machine.
+    devices: Vec<Device>,
+    /// Nodes with a controller that failed its last check.
+    unfenceable: NodeSet,
+    reload: Reload,
+    watchdog: Option<Feeder>,
+    panel_due: Duration,
+    /// Whether the first VIP is still to be bound, which the log reports.
+    booting: bool,
+    /// The newest request to bind a VIP. The net helper answers removals in the same way.
+    binding: Option<Token>,
+}
+
+impl Pid1 {
+    /// Registers all sources with the poller.
+    ///
+    /// # Errors
+    /// Errors of the kernel. None of them occurs on a healthy machine.
+    pub(crate) fn new(parts: Parts) -> Result<Pid1> {
+        let poller = Poller::new()?;
+        let timer = clock::Timer::new()?;
+        let links = Events::links()?;
+        let watch =
+            |source: BorrowedFd<'_>, key: Key| poller.add(source, key.number(), Interest::Read);
+        watch(timer.as_fd(), Key::Timer)?;
+        watch(parts.signals.as_fd(), Key::Signals)?;
+        watch(links.as_fd(), Key::Links)?;
+        for process in Process::ALL {
+            if let Some(channel) = parts.processes.channel(process) {
+                watch(channel.as_fd(), Key::Process(process))?;
+            }
+        }
+        let mut pid1 = Pid1 {
+            start: parts.start,
+            ports: Ports::new(&parts.plan),
+            lines: Lines::new(&parts.plan),
+            gate: Gate::new(),
+            plan: parts.plan,
+            node: parts.node,
+            poller,
+            timer,
+            signals: parts.signals,
+            links,
+            slots: parts.image.map(slots::Disk::new),
+            told_slots: None,
+            volumes: parts.processes.runs(Process::Volume).then(volume::Volumes::default),
+            balancers: parts.processes.runs(Process::Balancer).then(balancer::Balancers::new),
+            served: parts.served,
+            observers: observers::Observers::default(),
+            processes: parts.processes,
+            devices: Vec::new(),
+            unfenceable: NodeSet::EMPTY,
+            reload: Reload::new(parts.active, parts.running),
+            watchdog: None,
+            panel_due: Duration::ZERO,
+            booting: true,
+            binding: None,
+        };
+        pid1.reload.partition.optional = pid1.plan.state_is_optional;
+        pid1.start_processes();
+        if pid1.balancers.is_some() {
+            pid1.tell_loading();
+        }
+        for (level, text) in &parts.notes {
+            pid1.give(Input::Note(*level, text));
+        }
+        Ok(pid1)
+    }
+
+    /// Runs the loop until the machine stops.
+    pub(crate) fn run(&mut self) -> ! {
+        let mut ready = Ready::new();
+        loop {
+            if let Err(error) = self.turn(&mut ready) {
+                // Only epoll and timerfd can fail here, and then this process cannot work.
+                panic!("the decision loop cannot wait: {error}");
+            }
+        }
+    }
+
+    fn turn(&mut self, ready: &mut Ready) -> Result<()> {
+        let due = self
+            .node
+            .poll_deadline()
+            .min(self.processes.deadline())
+            .min(self.lines.deadline())
+            .min(self.ports.deadline())
+            .min(self.balancers.as_ref().map_or(Duration::MAX, balancer::Balancers::deadline))
+            .min(self.panel_due);
+        self.timer.arm(due)?;
+        self.poller.wait(ready, None)?;
+        for wake in ready.iter() {
+            match Key::from_number(wake.key) {
+                Some(Key::Timer) => self.timer.acknowledge(),
+                Some(Key::Signals) => self.signal(),
+                Some(Key::Links) => self.link_changes(),
+                Some(Key::Process(process)) => self.process_event(process),
+                Some(Key::Port(port, socket)) => self.packet(port, socket),
+                Some(Key::Line(line)) => self.serial(line, wake.read || wake.gone, wake.write),
+                None => {}
+            }
+        }
+        let now = clock::boottime();
+        self.gather(now);
+        if now >= self.node.poll_deadline() {
+            self.give(Input::Timer);
+        }
+        self.supervise(now);
+        self.end_balancer_waits(now);
+        self.hurry_links(now);
+        if now >= self.panel_due {
+            self.panel_due = now + PANEL;
+            self.ping(now);
+            self.watch_bonds(now);
+            self.watch_partition(now);
+            self.watch_files(now);
+            self.give(Input::Operator(OWN_TOKEN, Request::Status));
+        }
+        Ok(())
+    }
+
+    /// Lets a source wake the loop.
+    fn listen(&self, source: &impl AsFd, key: Key) -> Result<()> {
+        self.poller.add(source, key.number(), Interest::Read)
+    }
+
+    /// Gives the node one input and carries out all its outputs.
+    fn give(&mut self, input: Input<'_>) {
+        self.observe(&input);
+        self.node.handle(clock::boottime(), input);
+        self.drain();
+    }
+
+    fn note(&mut self, level: Level, text: &str) {
+        self.give(Input::Note(level, text));
+    }
+
+    /// Tells the node whether it must wait for files or for the connection table before it joins.
+    fn tell_loading(&mut self) {
+        let table = self.balancers.as_ref().is_some_and(balancer::Balancers::delays_join);
+        self.node.files_loading(clock::boottime(), table || self.loads_files());
+        self.drain();
+    }
+
+    fn signal(&mut self) {
+        match self.signals.take() {
+            // The end of a helper shows in its channel.
+            Some(Signal::Child) => while kodo_sys::process::reap_any().is_some() {},
+            Some(Signal::Terminate | Signal::Power) => self.give(Input::PowerButton),
+            Some(Signal::Interrupt) => {
+                let operator = heapless::String::try_from("ctrl-alt-del").unwrap_or_default();
+                let halt = Halt::Reboot;
+                self.give(Input::Operator(OWN_TOKEN, Request::Halt { halt, operator }));
+            }
+            None => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

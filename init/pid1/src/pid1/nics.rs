@@ -1,0 +1,150 @@
+//! The NICs of this machine: which of them the cluster file means, and which members its bonds have
+//! lost.
+
+use std::time::Duration;
+
+use kodo_api::DegradedBond;
+use kodo_node::limits;
+use kodo_processes::admin::FromNode;
+use kodo_processes::dev::Nic;
+use kodo_processes::net::ToNet;
+use kodo_processes::plan::Plan;
+use kodo_processes::{Process, plan};
+use kodo_settings::network::{Mac, NicId};
+
+use super::{Level, Pid1};
+
+/// Time after boot for a member to get its carrier, and to negotiate LACP.
+const NEGOTIATION: Duration = Duration::from_secs(15);
+
+#[derive(Debug)]
+pub(super) struct Nics {
+    wanted: Vec<Wanted>,
+    /// Number of Ethernet NICs seen so far.
+    seen: usize,
+    /// The NICs that no port uses, as far as there is room.
+    unused: heapless::Vec<Nic, { limits::NICS }>,
+}
+
+/// A NIC of the cluster file.
+#[derive(Debug)]
+struct Wanted {
+    id: NicId,
+    /// Its position in [`Plan::wires`].
+    wire: usize,
+    index: Option<u32>,
+    /// For a member of a bond: whether it is lost, once that is known.
+    lost: Option<bool>,
+}
+
+impl Nics {
+    pub(super) fn new(plan: &Plan) -> Nics {
+        let wanted = plan.wires.iter().enumerate().flat_map(|(wire, plan)| {
+            plan.nics.iter().map(move |id| Wanted { id: id.clone(), wire, index: None, lost: None })
+        });
+        Nics { wanted: wanted.collect(), seen: 0, unused: heapless::Vec::new() }
+    }
+
+    /// The indices of the NICs in use.
+    pub(super) fn indices(&self) -> impl Iterator<Item = u32> {
+        self.wanted.iter().filter_map(|nic| nic.index)
+    }
+
+    /// Those of them that are in no bond.
+    pub(super) fn unbonded(&self, plan: &Plan) -> impl Iterator<Item = u32> {
+        let alone = self.wanted.iter().filter(|nic| plan.wires[nic.wire].setup.bond.is_none());
+        alone.filter_map(|nic| nic.index)
+    }
+
+    /// Names and hardware addresses of the NICs that the file does not have.
+    pub(super) fn unused(&self) -> Vec<(String, String)> {
+        self.unused.iter().map(|nic| (nic.name.clone(), Mac(nic.mac).to_string())).collect()
+    }
+
+    /// A link is gone.
+    pub(super) fn forget(&mut self, index: u32) {
+        self.unused.retain(|nic| nic.index != index);
+        for nic in &mut self.wanted {
+            nic.index = nic.index.filter(|own| *own != index);
+        }
+    }
+}
+
+impl Pid1 {
+    /// A NIC exists. If a port uses it, the net helper sets it up.
+    pub(super) fn nic(&mut self, nic: Nic) {
+        let nics = &mut self.ports.nics;
+        nics.seen += 1;
+        let Some(wanted) = nics.wanted.iter_mut().find(|it| plan::is(&it.id, &nic, nics.seen))
+        else {
+            let (name, mac) = (&nic.name, Mac(nic.mac));
+            let text = format!("NIC {name} with MAC address {mac} is not in the cluster file");
+            let _ = nics.unused.push(nic);
+            return self.note(Level::Info, &text);
+        };
+        wanted.index = Some(nic.index);
+        let setup = self.plan.wires[wanted.wire].setup.clone();
+        if let Err(error) = self.processes.send(Process::Net, &ToNet::Nic(nic.index, setup)) {
+            let text = format!("the net helper does not take requests: {error}");
+            self.note(Level::Alert, &text);
+        }
+    }
+
+    /// Logs the NICs that have not appeared.
+    pub(super) fn missing_nics(&mut self) {
+        let missing = self.ports.nics.wanted.iter().filter(|nic| nic.index.is_none());
+        let text = |nic: &Wanted| {
+            let port = self.plan.wires[nic.wire].name();
+            format!("{port} port: there is no NIC {} on this machine", nic.id)
+        };
+        for text in missing.map(text).collect::<Vec<_>>() {
+            self.note(Level::Alert, &text);
+        }
+    }
+
+    /// Logs the members that bonds have lost or got back. An 802.3ad member with carrier is lost too
+    /// if the bond does not use it: its partner is silent, or is another switch.
+    pub(super) fn watch_bonds(&mut self, now: Duration) {
+        for at in 0..self.ports.nics.wanted.len() {
+            let nic = &self.ports.nics.wanted[at];
+            let wire = &self.plan.wires[nic.wire];
+            let Some(bond) = &wire.setup.bond else { continue };
+            let link = nic.index.and_then(|index| self.ports.remembered(index));
+            let fault = match link.filter(|link| link.carrier == Some(true)) {
+                Some(link) => {
+                    (bond.lacp && link.backup).then_some("is not in the LACP aggregation")
+                }
+                None => Some("lost its link"),
+            };
+            let begins = nic.lost.is_none() && (fault.is_none() || now < self.start + NEGOTIATION);
+            let text = format!(
+                "bond of {}: member {} {}",
+                wire.name(),
+                nic.id,
+                fault.unwrap_or("is back")
+            );
+            let lost = &mut self.ports.nics.wanted[at].lost;
+            if begins {
+                *lost = fault.is_none().then_some(false);
+            } else if lost.replace(fault.is_some()) != Some(fault.is_some()) {
+                self.note(if fault.is_some() { Level::Alert } else { Level::Info }, &text);
+                self.tell_bonds();
+            }
+        }
+    }
+
+    /// Sends the bonds that have lost members to the admin child.
+    pub(super) fn tell_bonds(&self) {
+        if self.plan.wires.iter().all(|wire| wire.setup.bond.is_none()) {
+            return;
+        }
+        let bonds = self.plan.wires.iter().enumerate().filter_map(|(at, wire)| {
+            let members = self.ports.nics.wanted.iter().filter(|nic| nic.wire == at);
+            let lost = members.filter(|nic| nic.lost == Some(true)).map(|nic| nic.id.to_string());
+            let lost: Vec<_> = lost.collect();
+            let (port, members) = (wire.name().to_owned(), wire.nics.len());
+            (!lost.is_empty()).then_some(DegradedBond { port, members, lost })
+        });
+        self.processes.tell(Process::Admin, &FromNode::Bonds(bonds.collect()));
+    }
+}

@@ -1,0 +1,149 @@
+//! PID 1's side of what operators see: the admin child's settings, stored events,
+//! the time of day and alerts. No decision depends on any of it.
+
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::time::Duration;
+
+use kodo_node::fact::{EventKind, Fact};
+use kodo_node::io::Input;
+use kodo_node::status::{DiskStatus, Status};
+use kodo_processes::Process;
+use kodo_processes::admin::FromNode;
+use kodo_processes::admin_setup::AdminConfig;
+use kodo_processes::dev::ToDev;
+use kodo_processes::disk::ToDisk;
+use kodo_processes::time::{Correction, Report};
+use kodo_settings::monitoring::Delivery;
+use kodo_sys::clock;
+
+use super::{Level, Pid1};
+
+const _: () = assert!(
+    kodo_sys::time_of_day::SLEW_PPM * 20 <= 10_000,
+    "slewing uses at most a twentieth of the 1 % by which the clocks of a lease may differ"
+);
+
+#[derive(Debug, Default)]
+pub(super) struct Observers {
+    /// Whether the state partition was read, and the newest events for it or from it.
+    journal: Option<Option<OwnedFd>>,
+    /// Whether those are still to be written.
+    unstored: bool,
+    /// The uptime at which NTP last confirmed the clock, unless it was disputed since.
+    synchronized_at: Option<Duration>,
+    clock_problem: Option<String>,
+    /// The sum of all steps of the clock into the past.
+    pub(super) clock_set_back: Duration,
+}
+
+impl Pid1 {
+    /// The settings of the admin child, if there is one.
+    pub(super) fn admin_config(&self) -> Option<AdminConfig> {
+        let mut config = self.plan.duties.admin.clone()?;
+        config.addresses.extend(self.ports.leased);
+        config.boot = self.node.boot();
+        Some(config)
+    }
+
+    /// Sends the admin child its present settings. False if it does not take them.
+    pub(super) fn tell_setup(&self) -> bool {
+        let mut engine = Box::new(self.node.engine_config().clone());
+        (engine.keys, engine.witness_key, engine.witness_id) = Default::default();
+        let memory =
+            self.admin_config().and_then(|it| kodo_channel::memory::encode(&(it, engine)).ok());
+        memory.is_some_and(|it| {
+            self.processes.tell_with(Process::Admin, &FromNode::Setup, Some(it.as_fd()))
+        })
+    }
+
+    /// The disk helper has read the events on the state partition.
+    pub(super) fn journal_found(&mut self, events: Option<OwnedFd>) {
+        self.observers.journal = Some(events);
+        self.tell_journal();
+    }
+
+    pub(super) fn tell_journal(&self) {
+        if let Some(events) = &self.observers.journal {
+            self.processes.tell_with(
+                Process::Admin,
+                &FromNode::Journal,
+                events.as_ref().map(OwnedFd::as_fd),
+            );
+        }
+    }
+
+    /// The admin child has new events for the state partition. They are not read here.
+    pub(super) fn journal_changed(&mut self, events: Option<OwnedFd>) {
+        if let Some(known) = &mut self.observers.journal {
+            (*known, self.observers.unstored) = (events, true);
+        }
+    }
+
+    /// Has them written, once the engine has found that the partition is not another program's.
+    /// Called regularly.
+    pub(super) fn watch_journal(&mut self, status: &Status) {
+        let own = status.nodes.iter().find(|node| node.name == status.node);
+        if let Some(Some(events)) = &self.observers.journal
+            && self.observers.unstored
+            && own.is_some_and(|node| node.disk == DiskStatus::Kept)
+            && self.processes.is_idle(Process::Disk)
+        {
+            self.observers.unstored = self
+                .processes
+                .send_with(Process::Disk, &ToDisk::Journal, Some(events.as_fd()))
+                .is_err();
+        }
+    }
+
+    /// Handles a measurement of the time process.
+    pub(super) fn time_event(&mut self) {
+        let Some((Report { correction, problem }, _)) = self.hear(Process::Time) else { return };
+        if let Some(text) = problem.as_ref().filter(|_| problem != self.observers.clock_problem) {
+            self.note(Level::Warn, text);
+        }
+        self.observers.clock_problem = problem;
+        if let Some(correction) = correction {
+            self.observers.synchronized_at = self.correct_clock(correction).then(clock::boottime);
+        }
+        self.tell_clock();
+    }
+
+    fn correct_clock(&mut self, correction: Correction) -> bool {
+        let (micros, step) = match correction {
+            Correction::Slew(micros) => (micros, false),
+            Correction::Step(micros) => (micros, true),
+            Correction::Unknown => return false,
+        };
+        let is_sent = self.processes.send(Process::Dev, &ToDev::Clock { micros, step }).is_ok();
+        if is_sent && step {
+            self.observers.clock_set_back += Duration::from_micros(micros.min(0).unsigned_abs());
+            self.note(Level::Info, &format!("the clock is set by NTP: {:+} ms", micros / 1000));
+        }
+        is_sent
+    }
+
+    pub(super) fn tell_clock(&self) {
+        let (synchronized_at, problem) =
+            (self.observers.synchronized_at, self.observers.clock_problem.clone());
+        if self.plan.duties.settings.contains_key(&Process::Time) {
+            self.processes.tell(Process::Admin, &FromNode::Clock { synchronized_at, problem });
+        }
+    }
+
+    /// Logs the result of an alert.
+    pub(super) fn notify_event(&mut self) {
+        if let Some((Delivery { channel, sent, text }, _)) = self.hear(Process::Notify) {
+            let (level, kind) = if sent {
+                (Level::Info, EventKind::AlertSent)
+            } else {
+                (Level::Warn, EventKind::AlertFailed)
+            };
+            // It may quote a remote server.
+            self.give(Input::Event(
+                level,
+                &Fact::of(kind, &channel),
+                &text.replace(char::is_control, " "),
+            ));
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! Carries out the outputs of the node.
+
+use std::time::Duration;
+
+use kodo_node::io::{ActError, Action, Drill, Halt, Input, Output, Reply, ServiceId, Token};
+use kodo_processes::console::ToConsole;
+use kodo_processes::net::ToNet;
+use kodo_processes::probe::Target;
+use kodo_processes::svc::ToSvc;
+use kodo_processes::volume::ToVolume;
+use kodo_processes::{Process, admin as relay, feeder};
+use kodo_settings::service::ProbeKind;
+use kodo_sys::machine;
+use kodo_sys::seqpacket::Channel;
+use kodo_sys::watchdog::Watchdog;
+
+use super::Pid1;
+use crate::last_words;
+
+/// Time for the last lines to appear on a slow console before the machine stops.
+const FAREWELL: Duration = Duration::from_millis(300);
+/// Seconds that drivers get to stop their devices before a restart. After that the watchdog resets
+/// the machine.
+const RESTART: u32 = 10;
+
+/// How the watchdog is fed.
+#[derive(Debug)]
+pub(super) enum Feeder {
+    /// Directly: the driver never blocks.
+    Direct(Watchdog),
+    /// Through a process, because the driver may block.
+    Helper(Channel),
+}
+
+impl Feeder {
+    fn feed(&self) {
+        // If this fails the watchdog resets the machine, which is the safe result.
+        let _ = match self {
+            Feeder::Direct(watchdog) => watchdog.feed(),
+            Feeder::Helper(channel) => channel.send(feeder::FEED, None),
+        };
+    }
+
+    /// Gives a restart its time. The driver of a management controller does that by itself.
+    fn restart(&self) {
+        if let Feeder::Direct(watchdog) = self {
+            // If the driver refuses, the restart only ends earlier.
+            let _ = watchdog.set_timeout(RESTART);
+        }
+        self.feed();
+    }
+
+    /// Stops the watchdog before the machine is powered off.
+    fn disarm(self) {
+        let _ = match self {
+            Feeder::Direct(watchdog) => watchdog.disarm(),
+            Feeder::Helper(channel) => channel.send(feeder::DISARM, None).is_ok(),
+        };
+    }
+}
+
+impl Pid1 {
+    /// Carries out all outputs of the node.
+    pub(super) fn drain(&mut self) {
+        while let Some(output) = self.node.poll() {
+            self.perform(output);
+        }
+    }
+
+    fn perform(&mut self, output: Output) {
+        if let Output::Probe(token, service) = output {
+            self.reload.files.probing(token, service);
+        }
+        match output {
+            Output::Packet(port, frame) => self.ports.send(port, &frame),
+            Output::Serial(line, bytes) => self.transmit(line, &bytes),
+            Output::Act(token, action) => {
+                if let Err(error) = self.act(token, action) {
+                    self.node.handle(kodo_sys::clock::boottime(), Input::Done(token, Err(error)));
+                }
+            }
+            // If the probe child does not accept a request, there is no answer, which counts as a
+            // failed probe.
+            Output::Probe(token, service) if self.svc_asks(service) => {
+                // The same is true of the svc helper.
+                let _ = self.processes.send(Process::Svc, &ToSvc::Probe(token, service));
+            }
+            Output::Probe(token, service) => {
+                let ask =
+                    kodo_processes::probe::ToProbe::Ask(kodo_processes::probe::ProbeRequest {
+                        token,
+                        service,
+                        routes: self.reload.files.is_watching(),
+                    });
+                self.processes.tell(Process::Probe, &ask);
+            }
+            Output::Examine(service, _) if self.may_have_lost_check(service) => {}
+            Output::Examine(service, symptom) => {
+                // Without an answer, the service has its `busy_timeout`.
+                let _ = self.processes.send(Process::Svc, &ToSvc::Examine(service, symptom));
+            }
+            Output::Reply(token, answer) => self.reply(token, self.node.reply(answer)),
+            Output::Staged(token, verdict) => self.file_staged(token, verdict),
+            Output::Adopted(hash) => self.adopted(hash),
+            Output::Gate(vip, passage) => self.gate.set(vip, passage),
+            Output::GoAlone(volume) => self.go_alone(volume),
+            Output::Fence(node) => self.fence(node),
+            Output::Persist(serial, table) => self.persist(serial, &table),
+            Output::FeedWatchdog => {
+                if let Some(watchdog) = &self.watchdog {
+                    watchdog.feed();
+                }
+            }
+            Output::Reset(fatal) => {
+                self.gate.close();
+                last_words::reset(fatal);
+            }
+            Output::Halt(halt) => self.halt(halt),
+            Output::Log(line) => self.processes.log(line),
+            Output::Reload(service) => {
+                // If the svc helper takes no requests, its own overdue answers are reported.
+                let _ = self.processes.send(Process::Svc, &ToSvc::Reload(service));
+            }
+            Output::Drill(drill) => self.drill(drill),
+        }
+    }
+
+    /// Whether the svc helper checks this service, by its agent or a program beside it.
+    fn svc_asks(&self, service: ServiceId) -> bool {
+        let target = self.plan.duties.probe.services.get(usize::from(service.0));
+        matches!(target, Some(Some(Target { kind: ProbeKind::Exec(_) | ProbeKind::Agent, .. })))
+    }
+
+    /// Whether the probe process has ended during a service's last health check, which then says
+    /// nothing about that service.
+    fn may_have_lost_check(&self, service: ServiceId) -> bool {
+        let target = self.plan.duties.probe.services.get(usize::from(service.0));
+        let timeout = target.and_then(Option::as_ref).map_or(Duration::ZERO, |it| it.timeout);
+        !self.svc_asks(service) && !self.processes.has_run_for(Process::Probe, 2 * timeout)
+    }
+
+    /// Sends an action to its helper.
+    fn act(&mut self, token: Token, action: Action) -> Result<(), ActError> {
+        let sent = match action {
+            Action::Bind(vip, selection) | Action::Rebind(vip, selection) => {
+                let port = self.node.port_of(vip).ok_or(ActError::Absent)?;
+                let link = self.ports.link(port).ok_or(ActError::Absent)?;
+                let addresses = self.plan.duties.vips.get(usize::from(vip.0));
+                let addresses = selection.of(addresses.ok_or(ActError::Absent)?).collect();
+                self.binding = Some(token);
+                self.balancer_binds(vip);
+                self.processes.send(Process::Net, &ToNet::Bind(token, vip, link, addresses))
+            }
+            Action::Flush(vip) => {
+                self.flush_table(token, vip);
+                Ok(())
+            }
+            // The helper knows where the addresses are.
+            Action::Unbind(vip) => {
+                self.processes.send(Process::Net, &ToNet::Bind(token, vip, 0, Vec::new()))
+            }
+            action @ (Action::Mount(..) | Action::Unmount(_)) => {
+                self.volumes.as_ref().ok_or(ActError::Absent)?;
+                self.processes.send(Process::Volume, &ToVolume::Act(token, action))
+            }
+            action if self.hold_for_files(token, &action) => Ok(()),
+            action => self.processes.send(Process::Svc, &ToSvc::Act(token, action)),
+        };
+        // A helper that accepts no more requests counts as one that does not answer.
+        sent.map_err(|_| ActError::Overdue)
+    }
+
+    fn reply(&mut self, token: Token, reply: Reply) {
+        match reply {
+            Reply::Status(status) if Pid1::is_own(token) => {
+                self.judge_image(&status);
+                self.watch_partners(&status);
+                self.watch_balancers(&status);
+                self.watch_journal(&status);
+                self.processes.tell(
+                    Process::Console,
+                    &ToConsole::Status(status.into(), self.machine().into()),
+                );
+            }
+            _ if Pid1::is_own(token) => {}
+            reply => {
+                self.processes.tell(
+                    Process::Admin,
+                    &relay::FromNode::Reply { token, reply: Box::new(reply) },
+                );
+            }
+        }
+    }
+
+    /// Stops the machine. Everything of the cluster is down in order, so nothing here is urgent.
+    fn halt(&mut self, halt: Halt) {
+        kodo_sys::clock::sleep(FAREWELL);
+        let result = match halt {
+            Halt::PowerOff => {
+                if let Some(watchdog) = self.watchdog.take() {
+                    watchdog.disarm();
+                }
+                machine::power_off()
+            }
+            Halt::Reboot => {
+                if let Some(watchdog) = &self.watchdog {
+                    watchdog.restart();
+                }
+                machine::reset()
+            }
+        };
+        panic!("the machine does not stop: {result:?}");
+    }
+
+    fn drill(&mut self, drill: Drill) {
+        match drill {
+            Drill::ServiceKill => {
+                let _ = self.processes.send(Process::Svc, &ToSvc::Drill);
+            }
+            Drill::KernelPanic => {
+                let _ = machine::panic_kernel();
+            }
+            Drill::Pid1Stuck => loop {
+                core::hint::spin_loop();
+            },
+            Drill::Pid1Dies => std::process::abort(),
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! The network ports: the topmost link of each, its packet sockets and its carrier.
+//!
+//! This process follows the carrier itself, not through the net helper. Receiving link events takes
+//! no lock in the kernel. The net helper may block on the RTNL lock for seconds while a driver
+//! resets its NIC, and just then a lost carrier must be noticed.
+
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use kodo_node::io::{Input, Port};
+use kodo_node::limits;
+use kodo_processes::Process;
+use kodo_processes::console::{Link, Machine, PortState};
+use kodo_processes::net::{Lease, Socket, ToNet};
+use kodo_processes::plan::Plan;
+use kodo_settings::network::Mac;
+use kodo_sys::clock;
+use kodo_sys::link::LinkChange;
+use kodo_sys::netlink::Messages;
+use kodo_sys::packet::PacketSocket;
+
+use super::key::Key;
+use super::nics::Nics;
+use super::{Level, Pid1};
+
+/// Number of links whose state is remembered: NICs, bonds and VLANs, used or not.
+const LINKS: usize = 2 * (limits::NICS + limits::PORTS);
+/// After a link event the kernel holds further losses of carrier back for this long.
+const HELD_BACK: Duration = Duration::from_secs(1);
+/// Meanwhile it is asked for them at this interval.
+const HURRY: Duration = Duration::from_millis(20);
+
+#[derive(Debug)]
+pub(super) struct Ports {
+    ports: Vec<PortIo>,
+    pub(super) nics: Nics,
+    /// The latest state of each link, also from before a port used it.
+    links: heapless::Vec<LinkChange, LINKS>,
+    /// When the kernel is next asked for the link events that it holds back, and until when.
+    hurry: Option<(Duration, Duration)>,
+    /// The lease of the port that uses DHCP.
+    pub(super) lease: Option<Lease>,
+    /// When it ends, unless it is renewed.
+    pub(super) lease_end: Duration,
+    /// The latest leased address. The admin child listens on it.
+    pub(super) leased: Option<std::net::IpAddr>,
+    /// Number of frames that the kernel did not accept.
+    pub(super) unsent: u32,
+}
+
+#[derive(Debug, Default)]
+struct PortIo {
+    link: Option<u32>,
+    mac: [u8; 6],
+    sockets: [Option<PacketSocket>; Socket::ALL.len()],
+    carrier: bool,
+}
+
+impl Ports {
+    pub(super) fn new(plan: &Plan) -> Ports {
+        Ports {
+            ports: plan.ports().map(|_| PortIo::default()).collect(),
+            nics: Nics::new(plan),
+            links: heapless::Vec::new(),
+            hurry: None,
+            lease: None,
+            lease_end: Duration::ZERO,
+            leased: None,
+            unsent: 0,
+        }
+    }
+
+    /// The index of a port's topmost link.
+    pub(super) fn link(&self, port: Port) -> Option<u32> {
+        self.ports.get(usize::from(port.0))?.link
+    }
+
+    fn socket(&self, port: Port, kind: Socket) -> Option<&PacketSocket> {
+        self.ports.get(usize::from(port.0))?.sockets[kind as usize].as_ref()
+    }
+
+    /// The socket for the DHCP client, and the hardware address of its port, if that has carrier.
+    pub(super) fn dhcp(&self) -> Option<(&PacketSocket, [u8; 6])> {
+        let mut ready = self.ports.iter().filter(|io| io.carrier);
+        ready.find_map(|io| Some((io.sockets[Socket::Dhcp as usize].as_ref()?, io.mac)))
+    }
+
+    fn remember(&mut self, change: LinkChange) {
+        self.links.retain(|known| known.index != change.index);
+        if self.links.is_full() {
+            self.links.remove(0);
+        }
+        // There is room after the removal.
+        let _ = self.links.push(change);
+    }
+
+    /// The latest event of a link.
+    pub(super) fn remembered(&self, index: u32) -> Option<LinkChange> {
+        self.links.iter().find(|known| known.index == index).copied()
+    }
+
+    /// Sends a frame. A frame that cannot be sent now is lost. Announcements leave by a socket of
+    /// their own, so that they never use up the room of a heartbeat.
+    pub(super) fn send(&mut self, port: Port, frame: &[u8]) {
+        let kinds = match is_about_neighbours(frame) {
+            true => [Socket::Neighbours; 2],
+            false => [Socket::Heartbeats, Socket::Replies],
+        };
+        let socket = kinds.into_iter().find_map(|kind| self.socket(port, kind));
+        if socket.is_none_or(|socket| socket.send(frame).is_err()) {
+            self.unsent = self.unsent.saturating_add(1);
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Duration {
+        self.hurry.map_or(Duration::MAX, |(due, _)| due)
+    }
+}
+
+/// Whether a frame of the netstack is ARP or NDP.
+fn is_about_neighbours(frame: &[u8]) -> bool {
+    match frame.get(12..14) {
+        Some([0x08, 0x06]) => true,
+        Some([0x86, 0xdd]) => {
+            frame.get(20) == Some(&58) && matches!(frame.get(54), Some(135 | 136))
+        }
+        _ => false,
+    }
+}
+
+impl Pid1 {
+    /// The net helper has opened a socket of a port.
+    pub(super) fn port_socket(&mut self, port: Port, kind: Socket, socket: OwnedFd) {
+        let socket = PacketSocket::from_fd(socket);
+        if kind != Socket::Dhcp
+            && let Err(error) = self.listen(&socket, Key::Port(port, kind))
+        {
+            return self.note(Level::Alert, &format!("port {}: {error}", port.0));
+        }
+        if let Some(io) = self.ports.ports.get_mut(usize::from(port.0)) {
+            io.sockets[kind as usize] = Some(socket);
+        }
+    }
+
+    /// The net helper has set up a port.
+    pub(super) fn port_ready(&mut self, port: Port, index: u32, mac: [u8; 6], carrier: bool) {
+        let carrier = self.ports.remembered(index).map_or(Some(carrier), |known| known.carrier);
+        let Some(io) = self.ports.ports.get_mut(usize::from(port.0)) else { return };
+        (io.link, io.mac) = (Some(index), mac);
+        self.give(Input::PortReady(port, mac));
+        self.carrier(port, carrier);
+    }
+
+    /// Passes on the carrier of a port, or that its link is gone.
+    fn carrier(&mut self, port: Port, carrier: Option<bool>) {
+        let io = &mut self.ports.ports[usize::from(port.0)];
+        let Some(carrier) = carrier else {
+            for socket in std::mem::take(io).sockets.iter().flatten() {
+                // The kernel also does this when the descriptor is closed.
+                let _ = self.poller.remove(socket);
+            }
+            return self.give(Input::PortGone(port));
+        };
+        io.carrier = carrier;
+        let leases = carrier && io.sockets[Socket::Dhcp as usize].is_some();
+        self.give(Input::Carrier(port, carrier));
+        if leases {
+            self.find_lease();
+        }
+    }
+
+    /// What the console shows of this machine.
+    pub(super) fn machine(&self) -> Machine {
+        let wires = self.plan.wires.iter();
+        let ports = wires.flat_map(|wire| wire.setup.ports.iter().map(move |port| (wire, port)));
+        let ports = ports.map(|(wire, plan)| {
+            let io = &self.ports.ports[usize::from(plan.port.0)];
+            let lease = self.ports.lease.filter(|_| plan.sockets.contains(&Socket::Dhcp));
+            PortState {
+                role: plan.name.clone(),
+                link: match io.link {
+                    Some(_) => Link::Present { mac: Mac(io.mac).to_string(), carrier: io.carrier },
+                    None => Link::Missing(wire.nics[0].to_string()),
+                },
+                addresses: plan
+                    .addresses
+                    .iter()
+                    .copied()
+                    .chain(lease.map(|it| it.address))
+                    .collect(),
+            }
+        });
+        let vips = self.plan.duties.vips.iter().filter_map(|addresses| addresses.first());
+        Machine {
+            image: self.image_status(),
+            ports: ports.collect(),
+            unused_nics: self.ports.nics.unused(),
+            vips: vips.map(|(address, _)| *address).collect(),
+        }
+    }
+
+    /// Handles one frame.
+    pub(super) fn packet(&mut self, port: Port, kind: Socket) {
+        let Some(socket) = self.ports.socket(port, kind) else {
+            return;
+        };
+        let mut frame = [0; limits::PACKET];
+        // Errors (no frame after all, link down) are ignored: link events report them too.
+        if let Ok(len) = socket.receive(&mut frame) {
+            self.give(Input::Packet(port, &frame[..len]));
+        }
+    }
+
+    /// Handles one datagram of link events.
+    pub(super) fn link_changes(&mut self) {
+        let mut buffer = [0; 8192];
+        let len = match self.links.receive(&mut buffer) {
+            Ok(len) => len,
+            Err(error) if kodo_sys::would_block(&error) => return,
+            // Some events were lost: the net helper looks up the present state.
+            Err(_) => return self.ask_carriers(),
+        };
+        for change in
+            Messages::new(&buffer[..len]).filter_map(|message| LinkChange::parse(&message))
+        {
+            self.link_change(change);
+        }
+        let now = clock::boottime();
+        self.ports.hurry = Some((self.ports.deadline().min(now + HURRY), now + HELD_BACK));
+    }
+
+    /// Asks for the link events that the kernel holds back, if that is due. A bond watches its
+    /// members itself, and a link without carrier has none to lose.
+    pub(super) fn hurry_links(&mut self, now: Duration) {
+        let Some((_, until)) = self.ports.hurry.filter(|(due, _)| now >= *due) else { return };
+        self.ports.hurry = (now < until).then_some((now + HURRY, until));
+        let is_up =
+            |index: &u32| self.ports.remembered(*index).is_some_and(|it| it.carrier == Some(true));
+        let links: Vec<u32> = self.ports.nics.unbonded(&self.plan).filter(is_up).collect();
+        if !links.is_empty() && self.processes.is_idle(Process::Net) {
+            // If this fails, the helper is stuck, and its overdue answers show that.
+            let _ = self.processes.send(Process::Net, &ToNet::Hurry(links));
+        }
+    }
+
+    fn ask_carriers(&mut self) {
+        let tops = self.ports.ports.iter().filter_map(|port| port.link);
+        for index in
+            tops.chain(self.ports.nics.indices()).collect::<std::collections::BTreeSet<_>>()
+        {
+            // If this fails too, the helper is stuck, and its overdue answers show that.
+            let _ = self.processes.send(Process::Net, &ToNet::Carrier(index));
+        }
+    }
+
+    /// Handles a link's state, from the kernel or from the net helper.
+    pub(super) fn link_change(&mut self, change: LinkChange) {
+        self.ports.remember(change);
+        if change.carrier.is_none() {
+            self.ports.nics.forget(change.index);
+        }
+        let mut ports = (0..).map(Port).zip(&self.ports.ports);
+        let changed =
+            |io: &PortIo| io.link == Some(change.index) && Some(io.carrier) != change.carrier;
+        if let Some((port, _)) = ports.find(|(_, io)| changed(io)) {
+            self.carrier(port, change.carrier);
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! PID 1's ends of the channels to all processes. No call blocks.
+//!
+//! Requests wait in a channel, whose size the kernel limits. If its process cannot keep up, sending
+//! fails at once, and the node gets that as a failed action.
+
+use core::fmt::Write as _;
+use std::cell::RefCell;
+use std::io::ErrorKind;
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use kodo_channel::{DATAGRAM, PING};
+use kodo_engine::surface::Level;
+use kodo_node::io::LogLine;
+use kodo_processes::Process;
+use kodo_processes::console::ToConsole;
+use kodo_sys::seqpacket::Channel;
+use kodo_sys::{BorrowedFd, Result, clock};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+thread_local! {
+    /// Clearing a buffer of this size for each message would take longer than sending it.
+    static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; DATAGRAM]);
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Processes {
+    all: [State; Process::ALL.len()],
+    /// Number of log lines that the console process did not accept.
+    lost_lines: u32,
+}
+
+/// What PID 1 knows of one process.
+#[derive(Debug, Default)]
+pub(super) struct State {
+    pub(super) channel: Option<Channel>,
+    pub(super) phase: Phase,
+    pub(super) started_at: Duration,
+    pub(super) heard_at: Duration,
+    /// When to accept its messages again.
+    pub(super) listens_at: Option<Duration>,
+    /// The wait before its last restart.
+    pub(super) backoff: Duration,
+}
+
+#[derive(Debug, Default)]
+pub(super) enum Phase {
+    #[default]
+    Down,
+    /// It starts at this time.
+    Backoff(Duration),
+    Runs,
+    /// An answer is due. A ping that did not fit into the channel is still to be sent.
+    Pinged {
+        until: Duration,
+        is_sent: bool,
+    },
+    /// The answer is overdue. If it was only waiting for a processor, it is examined again at this time.
+    Late(Option<Duration>),
+    /// It is killed at this time, unless it has exited. `None` after that.
+    Ending(Option<Duration>),
+    /// It was killed to start with new settings. With a closed channel it would log that PID 1 is gone.
+    Renewed {
+        _channel: Option<Channel>,
+    },
+    /// It has died, and is not restarted.
+    Dead,
+}
+
+impl State {
+    /// When the present phase ends by itself.
+    pub(super) fn due(&self) -> Option<Duration> {
+        match self.phase {
+            Phase::Backoff(until) | Phase::Pinged { until, .. } => Some(until),
+            Phase::Late(until) | Phase::Ending(until) => until,
+            Phase::Down | Phase::Runs | Phase::Renewed { .. } | Phase::Dead => None,
+        }
+    }
+}
+
+impl Processes {
+    pub(super) fn state(&mut self, process: Process) -> &mut State {
+        &mut self.all[process as usize]
+    }
+
+    pub(super) fn channel(&self, process: Process) -> Option<&Channel> {
+        self.all[process as usize].channel.as_ref()
+    }
+
+    /// Registers a process that was started.
+    pub(crate) fn began(&mut self, process: Process, channel: Channel) {
+        let (state, now) = (self.state(process), clock::boottime());
+        let deadline = process.spec().deadline();
+        state.phase = deadline.map_or(Phase::Runs, |time| Phase::Ending(Some(now + time)));
+        (state.channel, state.started_at, state.heard_at) = (Some(channel), now, now);
+    }
+
+    /// When the next action is due.
+    pub(super) fn deadline(&self) -> Duration {
+        let due = self.all.iter().flat_map(|state| [state.due(), state.listens_at]);
+        due.flatten().min().unwrap_or(Duration::MAX)
+    }
+
+    /// Whether a process has its channel.
+    pub(crate) fn runs(&self, process: Process) -> bool {
+        self.channel(process).is_some()
+    }
+
+    pub(super) fn has_run_for(&self, process: Process, time: Duration) -> bool {
+        self.runs(process) && clock::boottime() >= self.all[process as usize].started_at + time
+    }
+
+    pub(super) fn is_dead(&self, process: Process) -> bool {
+        matches!(self.all[process as usize].phase, Phase::Dead)
+    }
+
+    /// Whether a process has taken all requests. Optional ones must not pile up before it.
+    pub(super) fn is_idle(&self, process: Process) -> bool {
+        self.channel(process).is_some_and(Channel::is_drained)
+    }
+
+    /// Sends a request. Fails if the process does not run or cannot keep up.
+    pub(crate) fn send(&self, process: Process, message: &impl Serialize) -> Result<()> {
+        self.send_with(process, message, None)
+    }
+
+    pub(super) fn send_with(
+        &self,
+        process: Process,
+        message: &impl Serialize,
+        attached: Option<BorrowedFd<'_>>,
+    ) -> Result<()> {
+        send(self.channel(process).ok_or(ErrorKind::NotConnected)?, message, attached)
+    }
+
+    /// Sends a message that may be lost. Returns whether it was sent.
+    pub(super) fn tell(&self, process: Process, message: &impl Serialize) -> bool {
+        self.tell_with(process, message, None)
+    }
+
+    pub(super) fn tell_with(
+        &self,
+        process: Process,
+        message: &impl Serialize,
+        attached: Option<BorrowedFd<'_>>,
+    ) -> bool {
+        self.send_with(process, message, attached).is_ok()
+    }
+
+    /// Sends a line of the log to the console child, after the number of lost lines if there are
+    /// any.
+    pub(super) fn log(&mut self, line: LogLine) {
+        if self.lost_lines > 0 {
+            let mut text = heapless::String::new();
+            // The text always fits.
+            let _ = write!(
+                text,
+                "{} log lines are not shown: the console is too slow",
+                self.lost_lines
+            );
+            let level = Level::Warn;
+            let lost = LogLine { text, level, ..line.clone() };
+            if self.tell(Process::Console, &ToConsole::Log(lost)) {
+                self.lost_lines = 0;
+            }
+        }
+        if !self.tell(Process::Console, &ToConsole::Log(line)) {
+            self.lost_lines = self.lost_lines.saturating_add(1);
+        }
+    }
+}
+
+/// The result of looking for a message.
+pub(super) enum Heard<T> {
+    Message(T, Option<OwnedFd>),
+    /// The answer to a ping.
+    Ping,
+    Nothing,
+    /// The other end is closed.
+    Gone,
+    /// Bytes that do not decode.
+    Nonsense,
+}
+
+pub(super) fn send(
+    channel: &Channel,
+    message: &impl Serialize,
+    attached: Option<BorrowedFd<'_>>,
+) -> Result<()> {
+    BUFFER.with_borrow_mut(|buffer| channel.send(kodo_channel::encode(message, buffer)?, attached))
+}
+
+pub(super) fn receive<T: DeserializeOwned>(channel: &Channel) -> Heard<T> {
+    BUFFER.with_borrow_mut(|buffer| match channel.receive(buffer) {
+        Ok(received) => match &buffer[..received.len] {
+            [] => Heard::Gone,
+            PING => Heard::Ping,
+            bytes => match kodo_channel::decode(bytes) {
+                Ok(message) => Heard::Message(message, received.descriptor),
+                Err(_) => Heard::Nonsense,
+            },
+        },
+        Err(error) if kodo_sys::would_block(&error) => Heard::Nothing,
+        Err(error) if error.kind() == ErrorKind::ConnectionReset => Heard::Gone,
+        Err(_) => Heard::Nonsense,
+    })
+}

@@ -1,0 +1,473 @@
+//! Changing the cluster file, on PID 1's side.
+//!
+//! Owns the data of the running and the staged file, and the requests to the reader. The file
+//! itself is memory that this process passes on unread. The node checks the reader's result before
+//! it stages the file. Nothing changes until the node activates it; then the settings of all
+//! helpers and children change at once.
+
+use std::os::fd::OwnedFd;
+
+use kodo_api::{FileRefused, KeyStep};
+use kodo_engine::surface::{Command, Level};
+use kodo_node::io::{Input, Request, Token};
+use kodo_node::status::Name;
+use kodo_processes::Process;
+use kodo_processes::admin::{Active, FileRead, FromNode};
+use kodo_processes::files::ToFiles;
+use kodo_processes::plan::Duties;
+use kodo_processes::probe::ToProbe;
+use kodo_processes::reader::{FromReader, Part, Read, Source, ToReader};
+use kodo_processes::svc::ToSvc;
+use kodo_sys::{AsFd, BorrowedFd, clock};
+
+use super::disk::Partition;
+use super::files::Files;
+use super::processes::send;
+use super::{OWN_TOKEN, Pid1};
+
+const _: () = assert!(
+    matches!(Process::Reader.spec().deadline(), Some(it) if it.as_secs() < kodo_api::MOST_EXTRA_TIME.as_secs()),
+    "clients wait for the reader"
+);
+
+/// Data that this process keeps of cluster files.
+#[derive(Debug)]
+pub(super) struct Reload {
+    /// Hashes of the active cluster file and service files.
+    pub(super) active: Active,
+    /// The image's file and the running one, for the next reader. The error says why they cannot be
+    /// replaced.
+    image: Result<OwnedFd, String>,
+    running: Result<OwnedFd, String>,
+    /// The active update, sealed for other nodes.
+    for_nodes: Option<OwnedFd>,
+    pub(super) partition: Partition,
+    pub(super) files: Files,
+    /// The update on the state partition, while it waits for the reader.
+    stored: Option<(Slots, OwnedFd)>,
+    /// The request that the reader works on.
+    reading: Option<Asked>,
+    /// The parts that the reader has sent so far.
+    parts: Parts,
+    /// The update that the node was asked to stage, until it answers or activates it at once.
+    offered: Option<(Question, Option<Staged>)>,
+    /// The staged update, to be activated when the node does.
+    staged: Option<Staged>,
+}
+
+/// The origin of the update that is being read.
+#[derive(Debug)]
+pub(super) enum Asked {
+    /// From an operator or another node.
+    Question(Question),
+    /// From this node's disk, which kept what this node ran before it booted. The tables of the
+    /// state partition wait until it is active, because that file's key signed them.
+    Disk(Slots),
+}
+
+/// A request to read an update.
+#[derive(Debug)]
+pub(super) struct Question {
+    token: Token,
+    /// Name of the operator or node that sent it.
+    by: Name,
+    /// Another node has it, and this node missed it.
+    kept: bool,
+    step: Step,
+    /// The differences that the reader found.
+    changes: Vec<String>,
+    key_step: Option<KeyStep>,
+}
+
+impl Question {
+    fn new(token: Token, by: Name, kept: bool, step: Step) -> Question {
+        Question { token, by, kept, step, changes: Vec::new(), key_step: None }
+    }
+}
+
+/// What is done with an update once it is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Compare,
+    /// Pass it to the files helper, which then accepts its content.
+    Announce,
+    Stage,
+}
+
+impl Asked {
+    /// By an operator. `stage`: the file is to be staged, not only compared.
+    pub(super) fn by_operator(token: Token, by: Name, stage: bool) -> Asked {
+        let step = if stage { Step::Stage } else { Step::Compare };
+        Asked::Question(Question::new(token, by, false, step))
+    }
+
+    /// By an operator who will send the content of its files next.
+    pub(super) fn announced(token: Token, by: Name) -> Asked {
+        Asked::Question(Question::new(token, by, false, Step::Announce))
+    }
+
+    /// By another node, because this one missed the update.
+    pub(super) fn by_node(token: Token, by: Name) -> Asked {
+        Asked::Question(Question::new(token, by, true, Step::Stage))
+    }
+}
+
+/// An update without the node's configuration.
+#[derive(Debug)]
+struct Staged {
+    active: Active,
+    duties: Duties,
+    running: OwnedFd,
+    parts: Parts,
+    /// The device from which it was read, if it was.
+    stored_on: Option<String>,
+}
+
+/// The parts of an update for other processes and nodes.
+#[derive(Debug, Default)]
+struct Parts {
+    nodes: Option<OwnedFd>,
+    files: Option<OwnedFd>,
+}
+
+/// The tables of a state partition.
+pub(super) type Slots = [Vec<u8>; 2];
+
+impl Reload {
+    pub(super) fn new(active: Active, running: Result<OwnedFd, String>) -> Reload {
+        let image = running.as_ref().map_err(Clone::clone);
+        let image = image.and_then(|image| image.try_clone().map_err(|error| error.to_string()));
+        Reload {
+            active,
+            image,
+            running,
+            for_nodes: None,
+            partition: Partition::default(),
+            files: Files::default(),
+            stored: None,
+            reading: None,
+            parts: Parts::default(),
+            offered: None,
+            staged: None,
+        }
+    }
+
+    /// The running file, as memory.
+    pub(super) fn running(&self) -> Result<BorrowedFd<'_>, String> {
+        let running = self.running.as_ref().map_err(Clone::clone)?;
+        Ok(running.as_fd())
+    }
+
+    /// Whether the update on the state partition is still to be read.
+    pub(super) fn reads_disk(&self) -> bool {
+        self.stored.is_some() || matches!(self.reading, Some(Asked::Disk(_)))
+    }
+
+    /// Whether an update is being read or staged.
+    fn is_busy(&self) -> bool {
+        self.reading.is_some() || self.offered.is_some()
+    }
+}
+
+impl Pid1 {
+    /// Has the update on the state partition read, as soon as no reader runs.
+    pub(super) fn read_stored_update(&mut self, slots: Slots, sealed: OwnedFd) {
+        match self.processes.runs(Process::Reader) || self.reload.is_busy() {
+            true => self.reload.stored = Some((slots, sealed)),
+            false => self.read_update(Asked::Disk(slots), Some(sealed)),
+        }
+    }
+
+    /// Lets a reader read an update.
+    pub(super) fn read_update(&mut self, asked: Asked, sealed: Option<OwnedFd>) {
+        let source = match &asked {
+            Asked::Question(question) if !question.kept => Source::Operator,
+            // The stored update may revoke the keys of the image.
+            Asked::Question(question) if self.awaits_stored_update() => {
+                return self.reply_file(question.token, Err(FileRefused::Busy));
+            }
+            Asked::Question(_) => Source::Peer,
+            Asked::Disk(_) => Source::Disk,
+        };
+        let begun = match sealed {
+            _ if self.reload.is_busy() => Err(FileRefused::Busy),
+            Some(sealed) => self.ask_reader(source, &sealed).map_err(FileRefused::Wrong),
+            None => Err(FileRefused::Unread),
+        };
+        match begun {
+            Ok(()) => self.reload.reading = Some(asked),
+            Err(refused) => self.refuse(asked, refused),
+        }
+    }
+
+    fn ask_reader(&mut self, source: Source, sealed: &OwnedFd) -> Result<(), String> {
+        let image = self.reload.image.as_ref().map_err(Clone::clone)?;
+        let running = self.reload.running.as_ref().map_err(Clone::clone)?;
+        let setup =
+            ToReader::Running { node: self.plan.node.clone(), active: self.reload.active.clone() };
+        let asked = kodo_sys::seqpacket::pair().and_then(|(ours, theirs)| {
+            send(&ours, &ToReader::Image, Some(image.as_fd()))?;
+            send(&ours, &setup, Some(running.as_fd()))?;
+            send(&ours, &ToReader::Update(source), Some(sealed.as_fd()))?;
+            Ok((ours, theirs))
+        });
+        let started = asked.and_then(|pair| self.launch(Process::Reader, pair));
+        started.map_err(|error| format!("the reader process does not start: {error}"))?;
+        self.reload.parts = Parts::default();
+        Ok(())
+    }
+
+    /// Handles a message of the reader.
+    pub(super) fn file_read(&mut self, answer: FromReader, memory: Option<OwnedFd>) {
+        if let FromReader::Part(part) = answer {
+            let parts = &mut self.reload.parts;
+            *match part {
+                Part::Nodes => &mut parts.nodes,
+                Part::Files => &mut parts.files,
+            } = memory;
+            return;
+        }
+        let Some(asked) = self.reload.reading.take() else {
+            return;
+        };
+        let (read, running) = match (answer, memory) {
+            (FromReader::Read(read), Some(running)) => (*read, running),
+            (FromReader::Refused(why), _) => return self.refuse(asked, FileRefused::Wrong(why)),
+            _ => return self.refuse(asked, FileRefused::Unread),
+        };
+        match asked {
+            Asked::Question(question) => self.offer(question, read, running),
+            Asked::Disk(slots) => {
+                let (config, mut staged) = self.staged(read, running);
+                staged.stored_on.clone_from(&self.reload.partition.device);
+                if let Err((_, staged)) = self.begin_with(&config, staged) {
+                    // The disk came late: the nodes have formed a cluster with their images' file.
+                    let by = Name::try_from("state partition").unwrap_or_default();
+                    self.stage(Question::new(OWN_TOKEN, by, true, Step::Stage), &config, *staged);
+                }
+                self.give(Input::StateFound([&slots[0], &slots[1]]));
+            }
+        }
+    }
+
+    /// Separates the node's configuration from the rest of an update.
+    fn staged(&mut self, read: Read, running: OwnedFd) -> (kodo_node::Config, Staged) {
+        let staged = Staged {
+            active: read.active,
+            duties: read.duties,
+            running,
+            parts: core::mem::take(&mut self.reload.parts),
+            stored_on: None,
+        };
+        (read.config, staged)
+    }
+
+    fn offer(&mut self, mut question: Question, read: Read, running: OwnedFd) {
+        let hash = read.active.file;
+        (question.changes, question.key_step) = (read.changes.clone(), read.key_step);
+        if question.step != Step::Stage {
+            let plan = core::mem::take(&mut self.reload.parts).files;
+            let plan = plan.filter(|_| question.step == Step::Announce);
+            return match plan.map(|plan| self.tell_files(&ToFiles::Offer, Some(&plan))) {
+                Some(Err(why)) => self.refuse(Asked::Question(question), FileRefused::Wrong(why)),
+                _ => self.answer_file(&question, hash, false),
+            };
+        }
+        let (config, mut staged) = self.staged(read, running);
+        if question.kept {
+            let text = format!("{} has a newer update than this node: {hash:016x}", question.by);
+            self.note(Level::Info, &text);
+            match self.begin_with(&config, staged) {
+                Ok(()) => return self.answer_file(&question, hash, true),
+                // Other nodes count on this one already, so it must change together with them.
+                Err((_, back)) => staged = *back,
+            }
+        }
+        self.stage(question, &config, staged);
+    }
+
+    /// Stages an update. If it was applied earlier, also orders the switch to it.
+    fn stage(&mut self, question: Question, config: &kodo_node::Config, staged: Staged) {
+        let hash = staged.active.file;
+        let (token, kept, operator) = (question.token, question.kept, question.by.clone());
+        self.reload.offered = Some((question, Some(staged)));
+        // `file_staged` answers within this call.
+        self.give(Input::Stage(token, config));
+        let staged = self.reload.staged.as_ref();
+        if kept && staged.is_some_and(|staged| staged.active.file == hash) {
+            // The operator who applied the update ordered it for all nodes.
+            let command = Command::Adopt(hash);
+            let wish = Request::Command { command, operator };
+            self.give(Input::Operator(OWN_TOKEN, wish));
+        }
+    }
+
+    /// Activates an update at once, which is possible while no other node counts on this one.
+    fn begin_with(
+        &mut self,
+        config: &kodo_node::Config,
+        staged: Staged,
+    ) -> Result<(), (kodo_node::Unfit, Box<Staged>)> {
+        if staged.active.file == self.reload.active.file {
+            // Only the service files differ, which do not concern the node.
+            self.activate(staged);
+            return Ok(());
+        }
+        let before = self.reload.staged.replace(staged);
+        match self.node.begin_with(clock::boottime(), config) {
+            Ok(()) => {
+                self.drain();
+                Ok(())
+            }
+            Err(why) => {
+                let staged = core::mem::replace(&mut self.reload.staged, before);
+                // The node may have activated the file that was staged before.
+                self.drain();
+                let Some(staged) = staged else {
+                    unreachable!("it was put there, and nothing has changed");
+                };
+                Err((why, Box::new(staged)))
+            }
+        }
+    }
+
+    /// The reader has ended. If it sent no answer, the request failed.
+    pub(super) fn reader_ended(&mut self, why: &str) {
+        match self.reload.reading.take() {
+            None => {}
+            Some(disk @ Asked::Disk(_)) => {
+                let why = format!("the reader process ended: {why}");
+                self.refuse(disk, FileRefused::Wrong(why));
+            }
+            Some(question) => {
+                let text = format!("the reader of a cluster file ended without an answer: {why}");
+                self.note(Level::Warn, &text);
+                self.refuse(question, FileRefused::Unread);
+            }
+        }
+        if let Some((slots, sealed)) = self.reload.stored.take() {
+            self.read_stored_update(slots, sealed);
+        }
+        self.tell_partition();
+    }
+
+    /// The node has staged the update, or refused it.
+    pub(super) fn file_staged(&mut self, token: Token, verdict: Result<u64, kodo_node::Unfit>) {
+        let Some((question, offered)) = self.reload.offered.take() else {
+            panic!("a file that nobody offered was staged");
+        };
+        assert!(question.token == token, "one file at a time is offered");
+        match verdict {
+            Ok(hash) => {
+                self.answer_file(&question, hash, true);
+                match offered {
+                    // Staging the running file removes the staged one. The service files may be
+                    // new.
+                    Some(staged) if hash == self.reload.active.file => {
+                        self.reload.staged = None;
+                        self.activate(staged);
+                    }
+                    offered => self.reload.staged = offered,
+                }
+            }
+            // The node has logged the reason.
+            Err(why) => {
+                self.reply_file(question.token, Err(FileRefused::Wrong(why.to_string())));
+            }
+        }
+    }
+
+    /// The node has activated the staged file, so all helpers and children get their new settings.
+    pub(super) fn adopted(&mut self, hash: u64) {
+        let reload = &mut self.reload;
+        let wanted = |staged: &mut Staged| staged.active.file == hash;
+        let offered = reload.offered.as_mut();
+        let offered = offered.and_then(|(_, staged)| staged.take_if(wanted));
+        // The node can only stage files that are kept here.
+        let Some(mut staged) = offered.or_else(|| reload.staged.take_if(wanted)) else {
+            panic!("a file that nobody kept was adopted: {hash:016x}");
+        };
+        core::mem::swap(&mut self.plan.duties, &mut staged.duties);
+        let Duties {
+            services,
+            admin: _,
+            settings,
+            probe,
+            fences,
+            vips: _,
+            uploads: _,
+            secrets: _,
+            balancers: _,
+        } = &self.plan.duties;
+        // If the helper takes no requests it is stuck, and its overdue answers show that.
+        let _ = self.processes.send(Process::Svc, &ToSvc::Setup(services.clone()));
+        self.processes.tell(Process::Probe, &ToProbe::Setup(probe.clone()));
+        let has_new_fences = *fences != staged.duties.fences;
+        let changed = |it: &Process| settings.get(it) != staged.duties.settings.get(it);
+        for process in Vec::from_iter(Process::ALL.into_iter().filter(changed)) {
+            self.restart(process);
+        }
+        // A token that was removed must not go on working.
+        if !self.tell_setup() {
+            self.restart(Process::Admin);
+        }
+        if has_new_fences {
+            self.renew_fences();
+        }
+        self.renew_balancers(&staged.duties.balancers);
+        self.renew_gate();
+        self.renew_secrets();
+        self.activate(staged);
+    }
+
+    /// Activates the rest of an update, which needs no agreement between nodes.
+    fn activate(&mut self, staged: Staged) {
+        let reload = &mut self.reload;
+        let Active { file, number, files, .. } = staged.active;
+        (reload.active.file, reload.active.number) = (file, number);
+        // New digests are reported when the files are installed.
+        reload.active.files.retain(|service, _| files.contains_key(service));
+        reload.active.applied.certificates.retain(|service, _| {
+            self.plan.duties.services.iter().flatten().any(|setup| setup.name == *service)
+        });
+        (reload.running, reload.for_nodes) = (Ok(staged.running), staged.parts.nodes);
+        self.activate_files(staged.parts.files.as_ref(), files, staged.stored_on);
+    }
+
+    /// Tells the admin child what is active, because other nodes ask for it over the API.
+    pub(super) fn tell_active(&self) {
+        let active = FromNode::Active(self.reload.active.clone());
+        let update = self.reload.for_nodes.as_ref().map(AsFd::as_fd);
+        self.processes.tell_with(Process::Admin, &active, update);
+    }
+
+    fn answer_file(&mut self, question: &Question, hash: u64, staged: bool) {
+        let (changes, key_step) = (question.changes.clone(), question.key_step);
+        self.reply_file(question.token, Ok(FileRead { hash, changes, staged, key_step }));
+    }
+
+    /// Logs why an update is not taken, and answers who asked. The tables of the state partition no
+    /// longer wait for it.
+    fn refuse(&mut self, asked: Asked, refused: FileRefused) {
+        let answer = kodo_api::Error::from(refused.clone());
+        let why = answer.error.lines().next().unwrap_or_default();
+        match asked {
+            Asked::Question(question) => {
+                let text = format!("a cluster file of {} is refused: {why}", question.by);
+                self.note(Level::Warn, &text);
+                self.reply_file(question.token, Err(refused));
+            }
+            Asked::Disk(slots) => {
+                let text = format!("the cluster file on the state partition is not used: {why}");
+                self.note(Level::Warn, &text);
+                self.give(Input::StateFound([&slots[0], &slots[1]]));
+            }
+        }
+    }
+
+    fn reply_file(&self, token: Token, verdict: Result<FileRead, FileRefused>) {
+        if !Pid1::is_own(token) {
+            self.processes.tell(Process::Admin, &FromNode::File { token, verdict });
+        }
+    }
+}

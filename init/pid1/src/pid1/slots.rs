@@ -1,0 +1,211 @@
+//! PID 1's part of a rolling upgrade: passes the operator's steps on, reports their progress, and
+//! carries out the verdicts of the [`trial`].
+
+mod trial;
+
+use std::os::fd::OwnedFd;
+
+use kodo_api::{Defect, GroupState, NETWORK, Rollback, Slots, Trial};
+use kodo_engine::surface::Level;
+use kodo_node::io::{Halt, Input, Request, Token};
+use kodo_node::status::Status;
+use kodo_processes::Process;
+use kodo_processes::admin::{FromNode, ImageStep};
+use kodo_processes::slots::{FromSlots, State, ToSlots};
+use kodo_settings::image::Uploads;
+use kodo_sys::{AsFd, clock};
+
+use self::trial::{Judge, Sample, Verdict};
+use super::{OWN_TOKEN, Pid1};
+
+/// The disk that this node booted from.
+#[derive(Debug)]
+pub(super) struct Disk {
+    /// The name of the running image.
+    image: String,
+    state: State,
+    /// Present during the trial and the probation of the running image.
+    judge: Option<Judge>,
+    /// The last distinct lines that services printed.
+    pub(super) output: Vec<String>,
+}
+
+impl Disk {
+    pub(super) fn new(image: String) -> Disk {
+        Disk { image, state: State::default(), judge: None, output: Vec::new() }
+    }
+}
+
+impl Pid1 {
+    /// Lets the helper look for its disk, once all other drivers are loaded.
+    pub(super) fn find_slots(&mut self) {
+        if let Some(disk) = &self.slots {
+            // If this fails, updates are impossible, and an operator who sends one gets that
+            // answer.
+            let _ = self.processes.send(Process::Slots, &ToSlots::Find(disk.image.clone()));
+        }
+    }
+
+    pub(super) fn slots_event(&mut self) {
+        match self.hear(Process::Slots) {
+            Some((FromSlots::State(state), _)) => self.slots_changed(state),
+            Some((FromSlots::Done(token, result), _)) => self.answer_done(token, result),
+            Some((FromSlots::RolledBack, _)) => {
+                let operator = heapless::String::try_from("rollback").unwrap_or_default();
+                let halt = Halt::Reboot;
+                self.give(Input::Operator(OWN_TOKEN, Request::Halt { halt, operator }));
+            }
+            Some((FromSlots::Trouble(text), _)) => self.note(Level::Alert, &text),
+            None => {}
+        }
+    }
+
+    fn slots_changed(&mut self, state: State) {
+        let Some(disk) = &mut self.slots else {
+            return;
+        };
+        let before = core::mem::replace(&mut disk.state, state.clone());
+        let (found, image) = (before.slot.is_empty(), &disk.image);
+        let line = match (state.trial, state.failed) {
+            (Trial::Running, _) if found => {
+                disk.judge = Some(Judge::new(clock::boottime() + self.plan.settled));
+                Some((Level::Info, format!("image {image} is on trial")))
+            }
+            (Trial::None, _) if before.trial == Trial::Running => {
+                Some((Level::Info, format!("image {image} is confirmed")))
+            }
+            (_, Some(failed)) if found => {
+                let (image, (reason, _)) = (&failed.image, failed.parts());
+                Some((Level::Alert, format!("rolled back from image {image}: {reason}")))
+            }
+            (Trial::Next, _) => {
+                // The image to roll back to was overwritten.
+                disk.judge = None;
+                None
+            }
+            _ => None,
+        };
+        self.tell_slots();
+        if let Some((level, text)) = line {
+            self.note(level, &text);
+        }
+    }
+
+    /// The image and its progress, if this node booted from an image that can be updated.
+    pub(super) fn image_status(&self) -> Option<Slots> {
+        let served = State { slot: NETWORK.to_owned(), ..State::default() };
+        let (image, state) = match &self.slots {
+            Some(disk) => (disk.image.clone(), disk.state.clone()),
+            None => (self.served.clone()?, served),
+        };
+        let node = self.plan.node.clone();
+        let rollback = state.failed.map(|failed| {
+            let (reason, output) = failed.parts();
+            Rollback { node, reason: reason.into(), output: output.into(), image: failed.image }
+        });
+        Some(Slots {
+            image,
+            slot: state.slot,
+            trial: state.trial,
+            guarded: true,
+            upload_id: Some(self.upload_id()),
+            old_fallback: state.old_fallback,
+            next: state.next,
+            leaving: self.node.is_departing(),
+            cancelled: self.node.cancelled_reboot().map(|why| self.node.explain(why).to_string()),
+            awaits_peers: self.node.awaits_peers(),
+            rollbacks: rollback.into_iter().collect(),
+        })
+    }
+
+    fn upload_id(&self) -> String {
+        kodo_api::hash(self.node.boot())
+    }
+
+    /// Sends the state of the image to the admin child.
+    pub(super) fn tell_slots(&mut self) {
+        let slots = self.image_status();
+        let send =
+            |slots: &Slots| self.processes.tell(Process::Admin, &FromNode::Slots(slots.clone()));
+        self.told_slots = slots.filter(send);
+    }
+
+    /// Carries out a step of an update, by order of an operator.
+    pub(super) fn image(&mut self, token: Token, step: ImageStep, memory: Option<&OwnedFd>) {
+        let message = match step {
+            ImageStep::Part(at) => {
+                let accepted = Uploads { id: self.upload_id(), ..self.plan.duties.uploads.clone() };
+                ToSlots::Write { token, at, accepted }
+            }
+            ImageStep::Start => ToSlots::Try(token),
+            ImageStep::Clear => ToSlots::Clear(token),
+            ImageStep::Reboot { operator, check } => return self.reboot(token, &operator, check),
+        };
+        let refused = match &self.slots {
+            None => {
+                "this node did not boot from a kodo.img: write one to its disk first, with \
+                 `kodo image --to`"
+            }
+            Some(_) => {
+                match self.processes.send_with(Process::Slots, &message, memory.map(AsFd::as_fd)) {
+                    Ok(()) => return,
+                    Err(_) => "the disk does not respond: see the node's log",
+                }
+            }
+        };
+        self.answer_done(token, Err(refused.to_owned()));
+    }
+
+    fn reboot(&mut self, token: Token, operator: &str, check: bool) {
+        let begun = match check {
+            true => self.node.hindrance().map_or(Ok(()), Err),
+            false => self.node.reboot_guarded(clock::boottime(), operator),
+        };
+        self.tell_slots();
+        self.answer_done(token, begun.map_err(|why| self.node.explain(why).to_string()));
+        self.drain();
+    }
+
+    /// Answers an operator's order that a helper carried out.
+    pub(super) fn answer_done(&self, token: Token, result: Result<(), String>) {
+        self.processes.tell(Process::Admin, &FromNode::Done { token, result });
+    }
+
+    /// Reports the progress of an update, and judges an image on trial. Called every second.
+    pub(super) fn judge_image(&mut self, status: &Status) {
+        let (image, loads_files) = (self.image_status(), self.loads_files());
+        if image != self.told_slots {
+            self.tell_slots();
+        }
+        let Some(disk) = &mut self.slots else {
+            return;
+        };
+        let Some(judge) = disk.judge.as_mut().filter(|_| !self.node.is_departing()) else {
+            return;
+        };
+        let status = kodo_api::Status { image, ..status.into() };
+        let started = status.groups.iter().filter(|group| group.state == GroupState::Started);
+        let sample = Sample {
+            defect: Defect::of(&status),
+            started: started.map(|group| group.name.clone()).collect(),
+            catching_up: loads_files || status.volumes.iter().any(|volume| volume.resync.is_some()),
+            indispensable: self.node.is_indispensable(),
+        };
+        // If the helper takes no requests, the image stays on trial, and the status shows that.
+        match judge.observe(clock::boottime(), sample) {
+            None => {}
+            Some(Verdict::Confirm) => drop(self.processes.send(Process::Slots, &ToSlots::Confirm)),
+            Some(Verdict::Keep) => disk.judge = None,
+            Some(Verdict::RollBack(defect)) => {
+                let mut reason = defect.to_string();
+                if matches!(defect, Defect::Failed(_)) && !disk.output.is_empty() {
+                    reason += &format!(" ({})", disk.output.join(" | "));
+                }
+                let text = format!("rolling back to the previous image: {defect}");
+                disk.judge = None;
+                let _ = self.processes.send(Process::Slots, &ToSlots::RollBack(reason));
+                self.note(Level::Alert, &text);
+            }
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! Starts, pings, kills and restarts processes as their table declares.
+//!
+//! The svc helper carries out starts and kills. An unprivileged process parses outside input and may
+//! be compromised, so the rate of its messages is limited.
+
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use kodo_channel::PING;
+use kodo_node::fact::{EventKind, Fact};
+use kodo_node::io::Input;
+use kodo_processes::Process;
+use kodo_processes::spec::{Death, Hang, Privileges, Spec, Start};
+use kodo_processes::svc::ToSvc;
+use kodo_sys::poll::Interest;
+use kodo_sys::seqpacket::{self, Channel};
+use kodo_sys::{AsFd as _, Result, clock};
+use serde::de::DeserializeOwned;
+
+use super::key::Key;
+use super::processes::{self, Heard, Phase};
+use super::{Level, Pid1};
+
+/// The wait before the first restart, and the longest one.
+pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(200);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// After a run this long, the wait before the next restart is the shortest again.
+const HEALTHY: Duration = Duration::from_secs(30);
+/// Time after each message of an unprivileged process in which its further ones wait.
+pub(super) const PAUSE: Duration = Duration::from_millis(5);
+/// Time after its start in which a process is not pinged.
+pub(super) const STARTING: Duration = Duration::from_secs(10);
+/// Time for a process to exit after it closed its channel.
+const EXIT: Duration = Duration::from_secs(1);
+
+/// The alert for a helper that is not restarted.
+pub(super) fn obituary(process: Process) -> String {
+    let Spec { name, job, .. } = process.spec();
+    format!("the {name} helper died: this node cannot {job} until it is rebooted")
+}
+
+impl Pid1 {
+    pub(super) fn start_processes(&mut self) {
+        for process in Process::ALL.into_iter().filter(|it| it.spec().start == Start::WithSettings)
+        {
+            self.start(process);
+        }
+    }
+
+    /// Starts a process, if there are settings for it.
+    fn start(&mut self, process: Process) {
+        self.processes.state(process).phase = Phase::Down;
+        let started =
+            seqpacket::pair().and_then(|pair| match self.send_settings(process, &pair.0) {
+                Some(sent) => sent.and_then(|()| self.launch(process, pair)),
+                None => Ok(()),
+            });
+        if let Err(error) = started {
+            self.ended(process, &format!("not started: {error}"));
+        }
+    }
+
+    /// Has the svc helper start a process, with the second end of this channel.
+    pub(super) fn launch(
+        &mut self,
+        process: Process,
+        (ours, theirs): (Channel, Channel),
+    ) -> Result<()> {
+        self.listen(&ours, Key::Process(process))?;
+        self.processes.send_with(Process::Svc, &ToSvc::Start(process), Some(theirs.as_fd()))?;
+        self.processes.began(process, ours);
+        self.after_start(process);
+        Ok(())
+    }
+
+    /// Starts a process with its present settings, in place of the one that runs, if any.
+    pub(super) fn restart(&mut self, process: Process) {
+        if matches!(self.processes.state(process).phase, Phase::Down) {
+            self.start(process);
+        } else if let Some(channel) = self.disconnect(process) {
+            // If the request is lost, the closed channel ends the process.
+            let is_killed = self.processes.tell(Process::Svc, &ToSvc::Kill(process));
+            self.processes.state(process).phase =
+                Phase::Renewed { _channel: is_killed.then_some(channel) };
+        }
+    }
+
+    fn disconnect(&mut self, process: Process) -> Option<Channel> {
+        let channel = self.processes.state(process).channel.take()?;
+        // Closing is not enough, because helpers may have this end too.
+        let _ = self.poller.remove(&channel);
+        Some(channel)
+    }
+
+    fn set_interest(&self, process: Process, interest: Interest) {
+        if let Some(channel) = self.processes.channel(process) {
+            // The channel was registered when it was made, so this does not fail.
+            let _ = self.poller.modify(channel, Key::Process(process).number(), interest);
+        }
+    }
+
+    /// Pings the processes that have been silent, so that a hang is found before a failover needs them.
+    pub(super) fn ping(&mut self, now: Duration) {
+        for process in Process::ALL {
+            let state = self.processes.state(process);
+            let (Hang::Ping { silence, patience }, Some(channel)) =
+                (process.spec().hang, &state.channel)
+            else {
+                continue;
+            };
+            let until = match state.phase {
+                Phase::Runs
+                    if now >= (state.heard_at + silence).max(state.started_at + STARTING) =>
+                {
+                    now + patience
+                }
+                Phase::Pinged { until, is_sent: false } => until,
+                // Its ping may never have fitted into the channel.
+                Phase::Late(_) if channel.is_drained() => {
+                    let _ = channel.send(PING, None);
+                    continue;
+                }
+                _ => continue,
+            };
+            state.phase = Phase::Pinged { until, is_sent: channel.send(PING, None).is_ok() };
+        }
+    }
+
+    /// Carries out the actions that are due.
+    pub(super) fn supervise(&mut self, now: Duration) {
+        for process in Process::ALL {
+            if self.processes.state(process).listens_at.take_if(|at| now >= *at).is_some() {
+                self.set_interest(process, Interest::Read);
+            }
+            if self.processes.state(process).due().is_some_and(|at| now >= at) {
+                self.end_phase(process);
+            }
+        }
+    }
+
+    /// If the svc helper takes no requests, its own hang is reported.
+    fn end_phase(&mut self, process: Process) {
+        let (Spec { name, job, death, .. }, phase) =
+            (process.spec(), &mut self.processes.state(process).phase);
+        match core::mem::replace(phase, Phase::Late(None)) {
+            Phase::Backoff(_) => self.start(process),
+            Phase::Ending(_) => {
+                *phase = Phase::Ending(None);
+                self.processes.tell(Process::Svc, &ToSvc::Kill(process));
+            }
+            before if *death == Death::Restart => {
+                let first = matches!(before, Phase::Pinged { .. });
+                self.processes.tell(Process::Svc, &ToSvc::Overdue { child: process, first });
+            }
+            // A request that is made meanwhile fails by its own deadline.
+            _ => {
+                let text = format!(
+                    "the {name} helper hangs: this node cannot {job}. If that lasts, reboot it"
+                );
+                self.note(Level::Alert, &text);
+            }
+        }
+    }
+
+    /// Kills a process whose answer is overdue, unless it is only waiting for a busy processor.
+    pub(super) fn examined(&mut self, process: Process, starved: bool) {
+        let phase = &mut self.processes.state(process).phase;
+        let (Phase::Late(_), Hang::Ping { patience, .. }) = (&phase, process.spec().hang) else {
+            return;
+        };
+        if starved {
+            *phase = Phase::Late(Some(clock::boottime() + patience));
+        } else {
+            self.processes.tell(Process::Svc, &ToSvc::Kill(process));
+            self.note(Level::Warn, &format!("{} process: it hangs, and is killed", process.name()));
+        }
+    }
+
+    /// A process has ended.
+    pub(super) fn ended(&mut self, process: Process, why: &str) {
+        let (spec, channel, now) = (process.spec(), self.disconnect(process), clock::boottime());
+        let state = self.processes.state(process);
+        match (spec.death, core::mem::replace(&mut state.phase, Phase::Dead)) {
+            (_, Phase::Dead) => return,
+            (Death::Reset, _) => self.give(Input::HelperLost(spec.name)),
+            (Death::Alert, _) => {
+                let fact = Fact::of(EventKind::ServiceFailed, spec.name);
+                self.give(Input::Event(Level::Alert, &fact, &obituary(process)));
+            }
+            (Death::TaskFails, _) => state.phase = Phase::Down,
+            (Death::Restart, Phase::Renewed { .. }) => {
+                (state.phase, state.backoff) = (Phase::Backoff(now), Duration::ZERO);
+                return;
+            }
+            (Death::Restart, _) => {
+                let was_healthy = now >= state.started_at + HEALTHY;
+                let pause = if was_healthy {
+                    BACKOFF_MIN
+                } else {
+                    (state.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX)
+                };
+                (state.phase, state.backoff) = (Phase::Backoff(now + pause), pause);
+                let text = format!(
+                    "{} process: {why}; restarting it in {} ms",
+                    spec.name,
+                    pause.as_millis()
+                );
+                self.note(Level::Warn, &text);
+            }
+        }
+        self.after_end(process, channel, why);
+    }
+
+    /// The next message of a process.
+    pub(super) fn hear<T: DeserializeOwned>(
+        &mut self,
+        process: Process,
+    ) -> Option<(T, Option<OwnedFd>)> {
+        let is_helper = process.spec().privileges == Privileges::Root;
+        match processes::receive(self.processes.channel(process)?) {
+            Heard::Message(message, attached) => {
+                self.heard(process, is_helper);
+                return Some((message, attached));
+            }
+            Heard::Nonsense if is_helper => {
+                self.note(
+                    Level::Alert,
+                    &format!("the {} helper sent an invalid message", process.name()),
+                );
+            }
+            Heard::Ping | Heard::Nonsense => self.heard(process, is_helper),
+            Heard::Nothing => {}
+            Heard::Gone if is_helper => self.ended(process, ""),
+            // It is probably exiting, and the svc helper reports why.
+            Heard::Gone => {
+                self.disconnect(process);
+                self.processes.state(process).phase = Phase::Ending(Some(clock::boottime() + EXIT));
+            }
+        }
+        None
+    }
+
+    fn heard(&mut self, process: Process, is_helper: bool) {
+        let state = self.processes.state(process);
+        let was_late = matches!(state.phase, Phase::Late(_));
+        if was_late || matches!(state.phase, Phase::Pinged { .. }) {
+            state.phase = Phase::Runs;
+        }
+        state.heard_at = clock::boottime();
+        if !is_helper {
+            state.listens_at = Some(state.heard_at + PAUSE);
+            self.set_interest(process, Interest::Nothing);
+        } else if was_late {
+            self.note(Level::Info, &format!("the {} helper works again", process.name()));
+        }
+    }
+}

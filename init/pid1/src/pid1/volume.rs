@@ -1,0 +1,159 @@
+//! PID 1's side of the volume helper. Unlike the other helpers for disks, the node depends on it:
+//! without it a volume could not be unmounted.
+
+use std::net::IpAddr;
+use std::os::fd::{AsFd as _, OwnedFd};
+
+use kodo_api::{ArchiveStep, VolumeAction, VolumeOrder};
+use kodo_engine::surface::PathState;
+use kodo_node::io::{Input, Token, VolumeId};
+use kodo_node::limits::VOLUMES;
+use kodo_node::status::{Name, Status};
+use kodo_processes::Process;
+use kodo_processes::net::ToNet;
+use kodo_processes::volume::{FromVolume, Relayed, StoreSetup, ToVolume, VolumeSetup};
+
+use super::{Level, Pid1};
+
+const UNKNOWN: &str = "this node has no such volume";
+const NOT_READY: &str = "this node has not set up its volumes yet";
+
+#[derive(Debug, Default)]
+pub(super) struct Volumes {
+    /// The number of the newest question that the node knows, by [`VolumeId`].
+    questions: [u32; VOLUMES],
+    /// Whether no path brings heartbeats of the node with the other copy.
+    silent: [bool; VOLUMES],
+    /// The address through which the replication is routed, while it uses the LAN.
+    detours: [Option<IpAddr>; VOLUMES],
+    /// The helper has its setup.
+    begun: bool,
+}
+
+impl Pid1 {
+    /// Lets the helper set up the volumes, once all other drivers are loaded.
+    pub(super) fn find_volumes(&mut self) {
+        if let Some(volumes) = &mut self.volumes {
+            let (plan, secrets) = (&self.plan, self.plan.duties.secrets.clone());
+            let setup = ToVolume::Setup(plan.volumes.clone(), secrets, plan.heartbeat.clone());
+            // If this fails, no copy can be used, and the node logs that.
+            volumes.begun = self.processes.send(Process::Volume, &setup).is_ok();
+        }
+    }
+
+    /// Sends a request to the helper. False if it takes none at present.
+    fn tell_volumes(&self, request: &ToVolume) -> bool {
+        self.volumes.as_ref().is_some_and(|it| it.begun)
+            && self.processes.tell(Process::Volume, request)
+    }
+
+    /// Passes on the keys of a new cluster file.
+    pub(super) fn renew_secrets(&self) {
+        self.tell_volumes(&ToVolume::Secrets(self.plan.duties.secrets.clone()));
+    }
+
+    /// Routes each replication over the LAN while heartbeats do not pass its crossover both ways.
+    /// Its addresses stay the same, so its connection may even survive. Called regularly.
+    pub(super) fn watch_partners(&mut self, status: &Status) {
+        let Some(volumes) = &mut self.volumes else { return };
+        let mut news = Vec::new();
+        for (at, setup) in self.plan.volumes.iter().enumerate() {
+            let Some(VolumeSetup { name, store: StoreSetup::Mirrored(mirror), .. }) = setup else {
+                continue;
+            };
+            let paths = &status.nodes[mirror.node.index()].paths;
+            volumes.silent[at] = paths.iter().all(|path| path.state == PathState::Down);
+            let Some((crossover, lan)) = &mirror.fallback else { continue };
+            let up = || paths.iter().filter(|path| path.state == PathState::Up);
+            let (detour, way) = match up().any(|path| path.name == crossover.as_str()) {
+                true => (None, "the crossover again"),
+                false if up().any(|path| path.name.starts_with("lan")) => (Some(*lan), "the LAN"),
+                false => continue,
+            };
+            let route = ToNet::Detour(mirror.peer.ip(), detour);
+            if volumes.detours[at] != detour && self.processes.send(Process::Net, &route).is_ok() {
+                volumes.detours[at] = detour;
+                news.push(format!("volume {name}: mirrored over {way}"));
+            }
+        }
+        news.iter().for_each(|text| self.note(Level::Info, text));
+    }
+
+    /// Passes on an operator's order.
+    pub(super) fn volume_order(&mut self, token: Token, operator: &str, order: &VolumeOrder) {
+        let (name, action) = (order.volume.as_str(), order.action);
+        let silent =
+            |id: VolumeId| self.volumes.as_ref().is_some_and(|it| it.silent[usize::from(id.0)]);
+        let why = match self.volume_named(name) {
+            None => UNKNOWN,
+            Some(id) if action == VolumeAction::Vouch && !silent(id) => {
+                "vouch is for a mirrored volume whose other node is powered off"
+            }
+            Some(id) if self.tell_volumes(&ToVolume::Obey(token, id, action)) => {
+                let action = format!("{action:?}").to_lowercase();
+                return self
+                    .note(Level::Info, &format!("operator {operator}: volume {name} {action}"));
+            }
+            Some(_) => NOT_READY,
+        };
+        self.answer_done(token, Err(why.to_owned()));
+    }
+
+    /// Passes on a request of an export or import. Its memory is not read here.
+    pub(super) fn archive_step(
+        &mut self,
+        token: Token,
+        operator: Name,
+        step: ArchiveStep,
+        memory: Option<&OwnedFd>,
+    ) {
+        let sent = self.volume_named(&step.volume).ok_or(UNKNOWN).and_then(|id| {
+            let relayed = Relayed { token, operator, step, held: self.node.is_held(id) };
+            self.volumes.as_ref().filter(|it| it.begun).ok_or(NOT_READY)?;
+            let request = ToVolume::Archive(id, relayed);
+            self.processes
+                .send_with(Process::Volume, &request, memory.map(OwnedFd::as_fd))
+                .or(Err(NOT_READY))
+        });
+        if let Err(why) = sent {
+            self.answer_done(token, Err(why.to_owned()));
+        }
+    }
+
+    fn volume_named(&self, name: &str) -> Option<VolumeId> {
+        let mut all = (0..).map(VolumeId).zip(&self.plan.volumes);
+        all.find_map(|(id, setup)| (setup.as_ref()?.name == name).then_some(id))
+    }
+
+    /// Passes on the node's answer to the newest question that it knows.
+    pub(super) fn go_alone(&self, id: VolumeId) {
+        if let Some(volumes) = &self.volumes
+            && let Some(question) = volumes.questions.get(usize::from(id.0))
+        {
+            // If the helper takes no requests, the copy here stays as it is, which is safe.
+            let _ = self.processes.send(Process::Volume, &ToVolume::GoAlone(id, *question));
+        }
+    }
+
+    pub(super) fn volume_event(&mut self) {
+        let Some((message, attached)) = self.hear(Process::Volume) else {
+            return;
+        };
+        match message {
+            FromVolume::Copy(id, status, question) => {
+                let questions = self.volumes.as_mut().map(|volumes| &mut volumes.questions);
+                let known = questions.and_then(|all| all.get_mut(usize::from(id.0)));
+                if let Some(known) = known {
+                    *known = question;
+                    self.give(Input::Copy(id, status));
+                }
+            }
+            FromVolume::Facts(id, facts) => self.give(Input::Volume(id, facts)),
+            FromVolume::Hold(id, wanted) => self.give(Input::Hold(id, wanted)),
+            FromVolume::Done(token, result) => self.give(Input::Done(token, result)),
+            FromVolume::Obeyed(token, result) => self.answer_done(token, result),
+            FromVolume::Line(line) => attached.into_iter().for_each(|it| self.line_ready(line, it)),
+            FromVolume::Log(level, text) => self.note(level, &text),
+        }
+    }
+}

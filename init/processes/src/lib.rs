@@ -1,0 +1,11 @@
+//! The processes of a node beside PID 1: the [table](table!) that declares them, how they are
+//! [started](spawn), and their messages.
+
+mod messages;
+pub mod sizes;
+pub mod spawn;
+pub mod spec;
+mod table;
+
+pub use messages::*;
+pub use table::Process;

@@ -1,0 +1,24 @@
+//! The messages of each process. [`kodo_channel`] encodes them.
+
+#![expect(missing_docs, reason = "most fields of a message are explained by their names")]
+
+pub mod admin;
+pub mod admin_setup;
+pub mod balancer;
+pub mod checker;
+pub mod console;
+pub mod dev;
+pub mod dhcp;
+pub mod disk;
+pub mod feeder;
+pub mod fence;
+pub mod files;
+pub mod loader;
+pub mod net;
+pub mod plan;
+pub mod probe;
+pub mod reader;
+pub mod slots;
+pub mod svc;
+pub mod time;
+pub mod volume;

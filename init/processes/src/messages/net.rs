@@ -1,0 +1,113 @@
+//! Messages between PID 1 and the net helper.
+
+use std::net::IpAddr;
+
+use kodo_node::io::{ActError, Port, Token, VipIndex};
+use serde::{Deserialize, Serialize};
+
+/// An address with the length of its prefix.
+pub type Prefixed = (IpAddr, u8);
+
+/// To the net helper, which answers only where that is said.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ToNet {
+    /// Put a gate for these VIPs, by their ids, on every public port from now on. The first
+    /// message, answered by `Gate` or `NoGate`. A later one changes the VIPs, and is answered only
+    /// if that fails.
+    Gate(Vec<Vec<Prefixed>>),
+    /// Remove the gates: PID 1 cannot open them.
+    Ungate,
+    /// A NIC of this wire has appeared. Add it to its bond, and set up the ports that do not exist
+    /// yet. Answered for each of those by its `Socket`s and `Ready`, or by `Unusable`.
+    Nic(u32, WireSetup),
+    /// Bind exactly these addresses of a VIP to the link with this index, and remove its others.
+    /// Answered by `Done`.
+    Bind(Token, VipIndex, u32, Vec<Prefixed>),
+    /// Replace the address and the default gateway that a port has by DHCP.
+    Lease(Port, Option<Lease>),
+    /// Reach this address through that host. Without a host, reach it directly again.
+    Detour(IpAddr, Option<IpAddr>),
+    /// Answer with the `Carrier` of the link with this index, because notifications were lost.
+    Carrier(u32),
+    /// Make the kernel send the notifications that it holds back for these links.
+    Hurry(Vec<u32>),
+}
+
+/// A NIC or a bond, and the ports on it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WireSetup {
+    pub bond: Option<BondSetup>,
+    pub ports: Vec<PortSetup>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BondSetup {
+    pub name: String,
+    /// Its hardware address. Without one it takes that of the first NIC that appears.
+    pub mac: Option<[u8; 6]>,
+    pub lacp: bool,
+}
+
+/// How to set up a port.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PortSetup {
+    pub port: Port,
+    /// Its name for operators: `lan`, `lan2`.
+    pub name: String,
+    pub vlan: Option<u16>,
+    pub mtu: u16,
+    /// Whether clients are behind it. VIPs are bound there, and it gets a gate.
+    pub public: bool,
+    pub forward: bool,
+    /// Whether a balancer's packets pass it.
+    pub balanced: bool,
+    pub addresses: Vec<Prefixed>,
+    pub gateways: Vec<IpAddr>,
+    /// Networks and their routers.
+    pub routes: Vec<(Prefixed, IpAddr)>,
+    pub sockets: Vec<Socket>,
+    /// The UDP port of its heartbeats, if they use UDP.
+    pub udp: Option<u16>,
+}
+
+/// One of the packet sockets of a port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Socket {
+    Heartbeats,
+    /// Replies of ping targets and of the witness.
+    Replies,
+    /// ARP and NDP.
+    Neighbours,
+    /// For the DHCP client.
+    Dhcp,
+}
+
+impl Socket {
+    pub const ALL: [Socket; 4] =
+        [Socket::Heartbeats, Socket::Replies, Socket::Neighbours, Socket::Dhcp];
+}
+
+/// What a DHCP server has granted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lease {
+    pub address: Prefixed,
+    pub router: Option<IpAddr>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum FromNet {
+    /// All VIPs are closed. The map with their deadlines is attached.
+    Gate,
+    /// There is no gate, and why.
+    NoGate(String),
+    /// A packet socket of a port is attached.
+    Socket(Port, Socket),
+    /// A port works. `index` is that of its topmost link. `detail` tells what failed all the same.
+    Ready { port: Port, index: u32, mac: [u8; 6], carrier: bool, detail: Option<String> },
+    /// What cannot be used, and why.
+    Unusable(String),
+    /// The result of `Bind`.
+    Done(Token, Result<(), ActError>),
+    /// A link's index, and `None` when it is gone; whether its bond leaves it unused.
+    Carrier(u32, Option<bool>, bool),
+}

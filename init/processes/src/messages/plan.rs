@@ -1,0 +1,104 @@
+//! The validated settings of one node, as PID 1 gets them from the loader and the reader.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kodo_node::io::{Port, ServiceId};
+use kodo_settings::image::Uploads;
+use kodo_settings::network::NicId;
+use serde::{Deserialize, Serialize};
+
+use crate::Process;
+use crate::admin_setup::AdminConfig;
+use crate::balancer::BalancerSetup;
+use crate::dev::{self, LineSetup};
+use crate::fence::FencedNode;
+use crate::net::{PortSetup, Prefixed, WireSetup};
+use crate::probe::ProbeConfig;
+use crate::svc::ServiceSetup;
+use crate::volume::{HeartbeatSetup, Secrets, VolumeSetup};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Plan {
+    pub node: String,
+    /// NICs and bonds, with their ports.
+    pub wires: Vec<WirePlan>,
+    /// The first crossover.
+    pub crossover: Option<Port>,
+    /// Serial lines, by [`Line`].
+    pub lines: Vec<LineSetup>,
+    /// The partition that keeps operators' orders, if any.
+    pub state_partition: Option<String>,
+    /// The cluster file does not name that partition, so it may be missing.
+    pub state_is_optional: bool,
+    /// Volumes, by [`VolumeId`](kodo_node::io::VolumeId). `None` for one that is never used here.
+    pub volumes: Vec<Option<VolumeSetup>>,
+    pub heartbeat: Option<HeartbeatSetup>,
+    /// Time after boot at which this node takes part, if it can.
+    pub settled: Duration,
+    /// The part that depends on the active cluster file.
+    pub duties: Duties,
+}
+
+impl Plan {
+    /// All network ports.
+    pub fn ports(&self) -> impl Iterator<Item = &PortSetup> {
+        self.wires.iter().flat_map(|wire| &wire.setup.ports)
+    }
+}
+
+/// The part of the setup that changes with the cluster file while the machine runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Duties {
+    /// The addresses of each VIP, by `VipIndex`.
+    pub vips: Vec<Vec<Prefixed>>,
+    /// Services by `ServiceId`. `None` for one that the file no longer has.
+    pub services: Vec<Option<ServiceSetup>>,
+    /// Setup of the admin child. `None` if the file has no API.
+    pub admin: Option<AdminConfig>,
+    /// The encoded first message of each process whose settings do not concern PID 1.
+    pub settings: BTreeMap<Process, Vec<u8>>,
+    pub probe: ProbeConfig,
+    /// Signers whose images this node accepts.
+    pub uploads: Uploads,
+    /// Controllers of the other nodes, by `NodeId`.
+    pub fences: Vec<FencedNode>,
+    pub balancers: BalancerSetup,
+    /// The secrets of the volume helper.
+    pub secrets: Secrets,
+}
+
+impl Duties {
+    /// Whether another node has a controller.
+    pub fn can_fence(&self) -> bool {
+        self.fences.iter().any(|node| !node.devices.is_empty())
+    }
+
+    pub fn service(&self, id: ServiceId) -> Option<&ServiceSetup> {
+        self.services.get(usize::from(id.0))?.as_ref()
+    }
+}
+
+/// A NIC or a bond, and the ports on it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct WirePlan {
+    /// How to recognise its NICs.
+    pub nics: Vec<NicId>,
+    pub setup: WireSetup,
+}
+
+impl WirePlan {
+    /// The name of its first port, for the log.
+    pub fn name(&self) -> &str {
+        self.setup.ports.first().map_or("", |port| &port.name)
+    }
+}
+
+/// Whether a NIC is the one that the file means. It was the `nth` to appear, counted from 1.
+pub fn is(id: &NicId, nic: &dev::Nic, nth: usize) -> bool {
+    match id {
+        NicId::Mac(mac) => mac.0 == nic.mac,
+        NicId::Pci(address) => nic.pci.as_ref() == Some(&address.0),
+        NicId::Order(n) => usize::from(*n) == nth,
+    }
+}

@@ -1,0 +1,64 @@
+//! Messages between PID 1 and the reader process.
+
+use serde::{Deserialize, Serialize};
+
+use crate::admin::Active;
+use crate::plan::Duties;
+
+/// To the reader, one after the other, each with its data attached as memory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ToReader {
+    /// The cluster file of this node's image.
+    Image,
+    /// The cluster file that this node runs.
+    Running {
+        node: String,
+        /// The cluster file and the service files that are active here.
+        active: Active,
+    },
+    /// The sealed update to read.
+    Update(Source),
+}
+
+/// Where an update comes from, which decides the keys that may open it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Source {
+    Operator,
+    /// This node's state partition.
+    Disk,
+    /// A host at the address of another node.
+    Peer,
+}
+
+/// Further results of reading an update, each in memory of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Part {
+    /// The sealed update for other nodes.
+    Nodes,
+    /// The plan for the files helper, if the update concerns it.
+    Files,
+}
+
+/// From the reader: its parts, and then one answer.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum FromReader {
+    /// One part of the result. Comes before `Read`.
+    Part(Part),
+    /// The update was refused, and why.
+    Refused(String),
+    /// This node can run the file. The data that the node must keep of it is attached.
+    Read(Box<Read>),
+}
+
+/// The result for a file that this node can run.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Read {
+    /// The differences from the running file, one in each line.
+    pub changes: Vec<String>,
+    pub key_step: Option<kodo_api::KeyStep>,
+    pub config: kodo_node::Config,
+    /// Settings for helpers and children.
+    pub duties: Duties,
+    /// Hashes of the cluster file and service files, once they are active.
+    pub active: Active,
+}

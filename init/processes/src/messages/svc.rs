@@ -1,0 +1,115 @@
+//! Messages between PID 1 and the svc helper.
+
+use kodo_node::io::{ActError, Action, Exit, Finding, ProbeError, ServiceId, Symptom, Token};
+use kodo_settings::service::{Bounds, Identity, Signal};
+use serde::{Deserialize, Serialize};
+
+use crate::Process;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ToSvc {
+    /// All services by their ids, `None` for one that was removed. Sent again when the cluster file
+    /// changes. Running services continue, and use the new settings from their next start on.
+    Setup(Vec<Option<ServiceSetup>>),
+    /// Act on a service. Answered when that is done: when its program runs or reports that it is
+    /// ready, when no process can run again after a kill, and when the hook or the agent's action that
+    /// changes its role has ended.
+    Act(Token, Action),
+    /// Check a service through its agent or a program beside it. Answered by `Probed`, or not at
+    /// all.
+    Probe(Token, ServiceId),
+    /// Find out whether a service is busy or has failed. Answered by `Examined`.
+    Examine(ServiceId, Symptom),
+    /// Send a service its reload signal. Not answered.
+    Reload(ServiceId),
+    /// PID 1's end of the channel to this process is attached. Services' output goes there from now on.
+    Observer(Process),
+    /// Kill the main process of every service, for an operator's drill. Not answered.
+    Drill,
+    /// Start one of the node's own processes. Its channel is attached. `ChildEnded` reports
+    /// its end or its failure to start.
+    Start(Process),
+    /// Kill such a process and all that it has started.
+    Kill(Process),
+    /// A child's answer is overdue: for the first time in a row, or not. Answered by `Late`.
+    Overdue { child: Process, first: bool },
+}
+
+/// Settings of a service for the svc helper.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceSetup {
+    /// From the cluster file. Also the name of its cgroup.
+    pub name: String,
+    pub program: String,
+    /// The program's arguments, starting with its name.
+    pub arguments: Vec<String>,
+    /// The only directory that it may read, if any.
+    pub reads: Option<String>,
+    /// Its own root, if it has one. The program is inside.
+    pub root: Option<RootSetup>,
+    /// Its user and groups.
+    pub identity: Identity,
+    /// The file with its seccomp filter, if it has one.
+    pub filter: Option<String>,
+    pub promotable: bool,
+    /// The hook that promotes its instance: a program to run beside it, with its arguments. It
+    /// succeeds when the instance has taken the role. Empty if an agent does that.
+    pub promote: Vec<String>,
+    /// The hook that demotes it.
+    pub demote: Vec<String>,
+    /// Whether its main process runs an OCF agent and takes requests on its channel.
+    pub agent: bool,
+    /// Whether it binds a port below 1024.
+    pub low_port: bool,
+    /// The most files that each of its processes may have open.
+    pub open_files: u64,
+    /// This node's name, for the service's environment variables.
+    pub node: String,
+    /// Limits for all its processes together.
+    pub bounds: Bounds,
+    /// The signal that asks it to end, unless an agent stops it.
+    pub stop_signal: Signal,
+    /// The signal that asks it to read its files again, if it supports that.
+    pub reload_signal: Option<Signal>,
+    /// A program to run beside it before it is asked to end, with its arguments. May be empty.
+    pub before_stop: Vec<String>,
+    /// A program to run beside it as its health check, with its arguments. Empty if it is checked
+    /// in another way.
+    pub probe: Vec<String>,
+    /// Whether it reports by itself when it is ready. Its start ends only then.
+    pub notifies: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RootSetup {
+    pub directory: String,
+    /// Paths in it that the service may write to.
+    pub writable: Vec<String>,
+    /// Environment variables as `NAME=value`, in addition to those of every service.
+    pub environment: Vec<String>,
+    /// The working directory in it.
+    pub work: String,
+    /// The volume of its group, if there is one, and where the service sees it.
+    pub volume: Option<(String, String)>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum FromSvc {
+    /// To `Act`.
+    Done(Token, Result<(), ActError>),
+    /// To `Probe`: its promotion score if it is healthy, else why it is not.
+    Probed(Token, Result<i16, ProbeError>),
+    /// To `Examine`.
+    Examined(ServiceId, Finding),
+    /// To `Overdue`. A child that is `starved` has lacked the processor time to answer.
+    Late {
+        child: Process,
+        starved: bool,
+    },
+    /// The main process of a service ended.
+    Exited(ServiceId, Exit),
+    ChildEnded(Process, String),
+    /// The last distinct lines of all services, for the reason of a rollback. Precedes `Exited`.
+    LastOutput(Vec<String>),
+    Trouble(String),
+}

@@ -1,0 +1,129 @@
+//! Messages between PID 1 and the volume helper.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use kodo_api::{ArchiveStep, VolumeAction};
+use kodo_engine::surface::Level;
+use kodo_engine::{Key, NodeId, NodeSet};
+use kodo_node::io::{ActError, Action, CopyStatus, Line, Token, VolumeFacts, VolumeId};
+use kodo_node::status::Name;
+use kodo_settings::volume::Partition;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ToVolume {
+    /// All volumes by their ids, `None` for one that is never used here; the first secrets; and the
+    /// disk for heartbeats. The first message, sent when all other drivers are loaded.
+    Setup(Vec<Option<VolumeSetup>>, Secrets, Option<HeartbeatSetup>),
+    /// The secrets of a new cluster file.
+    Secrets(Secrets),
+    /// Mount or unmount a volume. Answered by `Done`.
+    Act(Token, Action),
+    /// Carry out an operator's order. Answered by `Obeyed`.
+    Obey(Token, VolumeId, VolumeAction),
+    /// Answer the question with this number: the copy here may write alone.
+    GoAlone(VolumeId, u32),
+    /// A request of an export or import, sealed in the attached memory. Answered by `Obeyed`, and in
+    /// that memory.
+    Archive(VolumeId, Relayed),
+}
+
+/// Each list has one secret for each key of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Secrets {
+    /// By these, replicas know each other.
+    pub replication: Vec<String>,
+    /// These seal exports and imports.
+    pub archive: Vec<Key>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Relayed {
+    pub token: Token,
+    pub operator: Name,
+    pub step: ArchiveStep,
+    /// The volume's services are held, and are down.
+    pub held: bool,
+}
+
+/// Settings of a volume that this node may use.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeSetup {
+    pub name: String,
+    pub store: StoreSetup,
+    /// Time for a mount, with the check of the file system.
+    pub start_timeout: Duration,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StoreSetup {
+    Mirrored(MirrorSetup),
+    Shared(SharedSetup),
+    Synced(SyncSetup),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorSetup {
+    pub partition: Partition,
+    /// The end of the replication here.
+    pub own: SocketAddr,
+    /// The end at the other node.
+    pub peer: SocketAddr,
+    /// That node.
+    pub node: NodeId,
+    /// The name of the crossover between the ends, and the other node's address on the LAN, which
+    /// replaces it.
+    pub fallback: Option<(String, IpAddr)>,
+    /// Whether this node does what only one of the two may do.
+    pub first: bool,
+    /// Days between two comparisons of the copies; `None` for never.
+    pub compare: Option<u32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedSetup {
+    pub partition: Partition,
+    /// The cluster's id, which is a part of its reservation keys.
+    pub cluster: u32,
+    pub own: NodeId,
+    /// The other nodes that may use it.
+    pub others: NodeSet,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SyncSetup {
+    /// Bytes of its files at most.
+    pub size: u64,
+    /// The user and group of its files.
+    pub owner: (u32, u32),
+    /// All addresses of the other nodes. The port is the same here.
+    pub peers: Vec<SocketAddr>,
+}
+
+/// Settings of the heartbeat path over a shared disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeartbeatSetup {
+    pub partition: String,
+    /// The line that it is to the node.
+    pub line: Line,
+    pub own: NodeId,
+    pub others: NodeSet,
+    pub keepalive: Duration,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum FromVolume {
+    /// The copy here has this state. If it asks, the number is that of its newest question.
+    Copy(VolumeId, CopyStatus, u32),
+    Facts(VolumeId, VolumeFacts),
+    /// To `Act`.
+    Done(Token, Result<(), ActError>),
+    /// Stop the volume's services and keep them down, or start them again.
+    Hold(VolumeId, bool),
+    /// To `Obey` and `Archive`: done or begun, or why not.
+    Obeyed(Token, Result<(), String>),
+    /// The disk carries heartbeats. Attached is a stream that works like a serial line.
+    Line(Line),
+    Log(Level, String),
+}

@@ -1,0 +1,215 @@
+//! The table of processes.
+
+use std::time::Duration;
+
+use kodo_settings::image::{NOTIFY, WORKER};
+use serde::{Deserialize, Serialize};
+
+use crate::spec::{Death, Hang, Limits, Network, Privileges, Reads, Share, Spec, Start};
+
+/// Passes the rows of the table to a macro. A row has:
+///
+/// - the variant of [`Process`];
+/// - in parentheses the function of the worker program that runs it, unless it has a program of its own;
+/// - in brackets the function of the worker program that makes its settings, unless PID 1 needs those
+///   too. It runs while that function returns some, and is restarted when they change;
+/// - its [`Spec`].
+#[macro_export]
+macro_rules! table {
+    ($with:ident) => {
+        $with! {
+            Dev (helpers::dev::run) = Spec {
+                death: Death::Reset,
+                ..helper("dev", "load drivers, or watch sensors and the power button")
+            };
+            // Above svc, because the other node waits for the address.
+            Net (helpers::net::run) = Spec {
+                share: Share::RealTime(11),
+                death: Death::Reset,
+                ..helper("net", "bind or remove addresses")
+            };
+            Svc (helpers::svc::run) = Spec {
+                share: Share::RealTime(10),
+                death: Death::Reset,
+                ..helper("svc", "start or stop services")
+            };
+            Volume (helpers::volume::run) = Spec {
+                death: Death::Reset,
+                ..helper("volume", "mount or unmount volumes")
+            };
+            // Every new connection passes through it on its way to the standby.
+            Balancer (helpers::balancer::run) = Spec {
+                share: Share::High,
+                ..helper("balancer", "update the balancers' rules, or copy their connections")
+            };
+            Disk (helpers::disk::run) = helper("disk", "write to the state partition");
+            Slots (helpers::slots::run) = helper("slots", "install or confirm images");
+            Files (helpers::files::run) = Spec {
+                start: Start::OnDemand,
+                ..helper("files", "install or store applied files")
+            };
+            Feeder (helpers::feeder::run) = Spec {
+                start: Start::ByHelper,
+                share: Share::RealTime(10),
+                hang: Hang::Watchdog,
+                death: Death::Reset,
+                ..helper("feeder", "feed a slow watchdog")
+            };
+            Loader (loader::run) = Spec {
+                privileges: Privileges::Jailed,
+                hang: deadline(60),
+                death: Death::Reset,
+                ..helper("loader", "read the image's cluster file")
+            };
+            // It never waits for the disk before it replies.
+            Archive (helpers::volume::archive_child) = Spec {
+                start: Start::ByHelper,
+                privileges: Privileges::Jailed,
+                share: Share::Low,
+                hang: deadline(5),
+                death: Death::TaskFails,
+                ..helper("archive", "export or import a volume")
+            };
+            // Its task is one round, which may copy the whole directory.
+            Sync (helpers::volume::sync_child) = Spec {
+                start: Start::ByHelper,
+                privileges: Privileges::Owner,
+                hang: ping(5, 30),
+                death: Death::TaskFails,
+                ..helper("sync", "copy a synced directory")
+            };
+            Console (console::run) = Spec {
+                privileges: Privileges::User(Network::Ports, Reads::Consoles),
+                hang: Hang::Tolerated,
+                ..child("console", "show the log and the status on the consoles")
+            };
+            Probe (entries::probe) = Spec {
+                hang: ping(2, 3),
+                ..child("probe", "run the services' health checks")
+            };
+            Admin (entries::admin) = Spec {
+                privileges: Privileges::User(Network::Ports, Reads::Kernel),
+                share: Share::Restrained(USUAL),
+                hang: ping(2, 3),
+                ..child("admin", "serve the API and the web page")
+            };
+            // It has an update and the parts made from it in memory, and the services come first.
+            Reader (reader::run) = Spec {
+                start: Start::OnDemand,
+                privileges: Privileges::User(Network::None, Reads::Nothing),
+                share: Share::Restrained(Limits { memory: 64 << 20, ..USUAL }),
+                hang: deadline(30),
+                death: Death::TaskFails,
+                ..child("reader", "check a new cluster file")
+            };
+            Boot (boot_server::run) [boot_server::settings] = Spec {
+                privileges: Privileges::User(Network::LowPorts, Reads::BootFiles),
+                share: Share::Restrained(USUAL),
+                ..child("boot", "boot other machines over the network")
+            };
+            // A thread for each BMC and each request.
+            Fence (fence::run) = Spec {
+                share: Share::Favoured(Limits { threads: 256, ..USUAL }),
+                ..child("fence", "power other nodes off")
+            };
+            Dhcp (dhcp::run) = child("dhcp", "lease the management port's address");
+            // A socket for each server.
+            Checker (entries::checker) = Spec {
+                share: Share::Favoured(Limits { files: 4096, ..USUAL }),
+                ..child("checker", "check the balancers' real servers")
+            };
+            Time (sntp::run) [sntp::settings] = Spec {
+                privileges: Privileges::User(Network::Ports, Reads::Etc),
+                ..child("time", "query NTP servers")
+            };
+            Notify [setup::admin::notify] = Spec {
+                program: NOTIFY,
+                privileges: Privileges::User(Network::LowPorts, Reads::Etc),
+                share: Share::Restrained(USUAL),
+                ..child("notify", "answer SNMP, or send syslog and alerts")
+            };
+        }
+    };
+}
+
+const USUAL: Limits = Limits { memory: 32 << 20, threads: 32, files: 256 };
+
+const fn ping(silence: u64, patience: u64) -> Hang {
+    Hang::Ping { silence: Duration::from_secs(silence), patience: Duration::from_secs(patience) }
+}
+
+const fn deadline(seconds: u64) -> Hang {
+    Hang::Deadline(Duration::from_secs(seconds))
+}
+
+/// A privileged helper. A driver that resets its hardware can hold it up for many seconds.
+const fn helper(name: &'static str, job: &'static str) -> Spec {
+    Spec {
+        name,
+        program: WORKER,
+        job,
+        start: Start::AtBoot,
+        privileges: Privileges::Root,
+        share: Share::Normal,
+        hang: ping(10, 30),
+        death: Death::Alert,
+    }
+}
+
+/// An unprivileged process.
+const fn child(name: &'static str, job: &'static str) -> Spec {
+    Spec {
+        start: Start::WithSettings,
+        privileges: Privileges::User(Network::Ports, Reads::Nothing),
+        share: Share::Favoured(USUAL),
+        hang: ping(10, 3),
+        death: Death::Restart,
+        ..helper(name, job)
+    }
+}
+
+/// Refuses, at compile time, a row that could not be carried out.
+const fn checked(spec: Spec, has_entry: bool) -> Spec {
+    let is_worker = spec.program.eq_ignore_ascii_case(WORKER);
+    assert!(has_entry == is_worker, "a process has an entry or a program of its own");
+    let is_user = matches!(spec.privileges, Privileges::User(..));
+    assert!(is_user == spec.limits().is_some(), "a user of its own comes with a cgroup");
+    let by_svc = matches!(spec.start, Start::WithSettings | Start::OnDemand);
+    assert!(by_svc || !is_user, "only the svc helper makes cgroups");
+    spec
+}
+
+macro_rules! declare {
+    ($($name:ident $(($entry:path))? $([$settings:path])? = $spec:expr;)*) => {
+        /// A process of a node.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[expect(missing_docs, reason = "the table describes them")]
+        pub enum Process {
+            $($name),*
+        }
+
+        impl Process {
+            /// All processes, in the order in which they are started.
+            pub const ALL: [Process; [$(Process::$name),*].len()] = [$(Process::$name),*];
+        }
+
+        static SPECS: [Spec; Process::ALL.len()] =
+            [$(checked($spec, !stringify!($($entry)?).is_empty())),*];
+    };
+}
+
+table!(declare);
+
+impl Process {
+    /// Its row of the table.
+    #[must_use]
+    pub const fn spec(self) -> &'static Spec {
+        &SPECS[self as usize]
+    }
+
+    /// Its [name](Spec::name).
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        self.spec().name
+    }
+}

@@ -1,0 +1,114 @@
+//! The messages that carry a tar archive of a volume, between `kodo` and the volume's active node.
+//!
+//! `kodo` leads: each request gets one answer, and a request whose answer was lost is repeated. Both
+//! are sealed for a serial number. The first answer names a random one from which the later messages
+//! count, so no message can be replayed, reordered or left out.
+
+use kodo_engine::Key;
+use serde::{Deserialize, Serialize};
+
+use super::bundle::{NONCE, TooLarge};
+use super::seal::Kind;
+use crate::cipher::derive;
+
+/// Size limit of a sealed message in bytes.
+pub const LARGEST: usize = 1_000_000;
+/// Bytes of the archive in one message.
+pub const PIECE: usize = LARGEST - 1024;
+
+const MAGIC: &[u8] = b"kodo archive 1\0";
+const REQUEST: Kind = Kind { magic: MAGIC, purpose: b"request", largest: LARGEST };
+const ANSWER: Kind = Kind { magic: MAGIC, purpose: b"answer", largest: LARGEST };
+
+/// Derives the key for archives from a cluster key.
+#[must_use]
+pub fn key(cluster: &Key) -> Key {
+    Key(derive(cluster, b"kodo archive"))
+}
+
+/// From `kodo` to the node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Request {
+    /// The first request, with the serial number 0. It has no effect, because it can be replayed.
+    Hello {
+        /// The random serial number of its answer.
+        answer: u64,
+        /// The volume's name.
+        volume: String,
+    },
+    /// Asks for the next piece of an export.
+    Read {
+        /// The services must be down during the whole export.
+        stop: bool,
+    },
+    /// The next piece of an import. After `Wait` it must be sent again.
+    Write(#[serde(with = "crate::files::bytes")] Vec<u8>),
+    /// The import has no more pieces: replace the volume's files. Repeated until `Done`.
+    Replace,
+    /// Ends the transfer. Answered by `Failed`.
+    Cancel,
+}
+
+/// From the node to `kodo`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Answer {
+    /// To `Hello`. Request number N and its answer have this serial number plus N.
+    Session(u64),
+    /// Not yet: ask again.
+    Wait,
+    /// A piece of an export.
+    Piece {
+        /// The content.
+        #[serde(with = "crate::files::bytes")]
+        bytes: Vec<u8>,
+        /// The expected size of the whole archive.
+        total: u64,
+    },
+    /// A piece of an import was accepted.
+    Written,
+    /// The transfer is complete. An import is on the disk, and in the place of the old files.
+    Done(Summary),
+    /// The transfer has ended, for this reason.
+    Failed(String),
+}
+
+/// The result of a complete transfer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Summary {
+    /// Files, directories and links.
+    pub entries: u64,
+    /// Files changed during the export, so the archive may be inconsistent.
+    pub changed: bool,
+}
+
+impl Request {
+    /// Seals the request. The nonce must be random.
+    ///
+    /// # Errors
+    /// If it has more than a piece.
+    pub fn seal(&self, key: &Key, serial: u64, nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
+        REQUEST.seal(key, &[serial], nonce, self)
+    }
+
+    /// Opens a request; `None` unless it was sealed with this key for this serial number.
+    #[must_use]
+    pub fn open(sealed: Vec<u8>, key: &Key, serial: u64) -> Option<Request> {
+        REQUEST.open(core::slice::from_ref(key), serial, sealed).ok()
+    }
+}
+
+impl Answer {
+    /// As [`Request::seal`].
+    ///
+    /// # Errors
+    /// If it has more than a piece.
+    pub fn seal(&self, key: &Key, serial: u64, nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
+        ANSWER.seal(key, &[serial], nonce, self)
+    }
+
+    /// As [`Request::open`].
+    #[must_use]
+    pub fn open(sealed: Vec<u8>, key: &Key, serial: u64) -> Option<Answer> {
+        ANSWER.open(core::slice::from_ref(key), serial, sealed).ok()
+    }
+}

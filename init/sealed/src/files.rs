@@ -1,0 +1,249 @@
+//! The files that services serve: the directories that `files` names in the cluster file.
+//!
+//! Owns how a directory becomes a list of files, and the digest by which nodes compare their files.
+
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+pub use kodo_settings::image::Digests;
+
+/// The directory of an image that has the [`Listing`] of each service, by the service's name.
+pub const DIRECTORY: &str = "/etc/kodo/files";
+/// Size limit of the listings in an update, or of the files in the form that contains them.
+pub const LARGEST: usize = 4 << 20;
+
+/// One file of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct File {
+    /// The path below the service's directory, with `/` between its parts.
+    pub path: String,
+    /// The permissions.
+    pub mode: u32,
+    /// The content.
+    #[serde(with = "bytes")]
+    pub content: Vec<u8>,
+}
+
+/// What a node must know of a service's files to compare and replace them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Listing {
+    /// The digest of the paths, permissions and contents.
+    pub digest: u64,
+    /// The files, in the order of their paths.
+    pub entries: Vec<Entry>,
+}
+
+/// Identifies the permissions and the content of a file: their SHA-256.
+pub type Id = [u8; 32];
+
+/// A file without its content.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// As [`File::path`].
+    pub path: String,
+    /// The permissions.
+    pub mode: u32,
+    /// The size in bytes.
+    pub size: u64,
+    /// The hash by which nodes ask for the content, and verify it.
+    pub id: Id,
+}
+
+impl Entry {
+    /// The entry of a file.
+    #[must_use]
+    pub fn of(File { path, mode, content }: &File) -> Entry {
+        let mut hash = IdHasher::new(*mode);
+        hash.update(content);
+        Entry { path: path.clone(), mode: *mode, size: content.len() as u64, id: hash.finish() }
+    }
+}
+
+/// Computes the [`Id`] of a file that arrives in parts.
+#[derive(Clone, Debug)]
+pub struct IdHasher(Sha256);
+
+impl IdHasher {
+    /// Begins a file with these permissions.
+    #[must_use]
+    pub fn new(mode: u32) -> IdHasher {
+        IdHasher(Sha256::new().chain_update(mode.to_le_bytes()))
+    }
+
+    /// Adds the next part of the content.
+    pub fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    /// The id.
+    #[must_use]
+    pub fn finish(self) -> Id {
+        self.0.finalize().into()
+    }
+}
+
+/// A file or directory that cannot be read, and the reason.
+#[derive(Debug)]
+pub struct Unread {
+    /// Its path.
+    pub path: PathBuf,
+    /// The reason.
+    pub error: io::Error,
+}
+
+/// Reads all files below a directory, in the order of their paths. Follows links.
+///
+/// # Errors
+/// For anything that is neither a file nor a directory, has a name that is not UTF-8, or cannot be
+/// read.
+pub fn read(directory: &Path) -> Result<Vec<File>, Unread> {
+    let mut files = Vec::new();
+    gather(directory, "", &mut files)?;
+    files.sort_unstable_by(|one, other| one.path.cmp(&other.path));
+    Ok(files)
+}
+
+fn gather(directory: &Path, below: &str, files: &mut Vec<File>) -> Result<(), Unread> {
+    let unread = |path: &Path| {
+        let path = path.to_owned();
+        move |error| Unread { path, error }
+    };
+    for entry in std::fs::read_dir(directory).map_err(unread(directory))? {
+        let path = entry.map_err(unread(directory))?.path();
+        let why = |text: &str| unread(&path)(io::Error::other(text));
+        let name = path.file_name().and_then(|name| name.to_str());
+        let name = format!("{below}{}", name.ok_or_else(|| why("its name is not UTF-8"))?);
+        let meta = std::fs::metadata(&path).map_err(unread(&path))?;
+        if meta.is_dir() {
+            gather(&path, &format!("{name}/"), files)?;
+        } else if meta.is_file() {
+            files.push(File {
+                path: name,
+                mode: 0o644 | (meta.permissions().mode() & 0o111),
+                content: std::fs::read(&path).map_err(unread(&path))?,
+            });
+        } else {
+            return Err(why("it is neither a file nor a directory"));
+        }
+    }
+    Ok(())
+}
+
+impl Listing {
+    /// The listing of these files, which must be in the order of their paths.
+    #[must_use]
+    pub fn of(files: &[File]) -> Listing {
+        let mut hash = Sha256::new();
+        for file in files {
+            for bytes in [file.path.as_bytes(), &file.mode.to_le_bytes(), &file.content] {
+                hash.update((bytes.len() as u64).to_le_bytes());
+                hash.update(bytes);
+            }
+        }
+        Listing { digest: first(hash), entries: files.iter().map(Entry::of).collect() }
+    }
+
+    /// Encodes the listing for an image.
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        crate::bundle::encoded(self)
+    }
+
+    /// Decodes the listing from an image; `None` for anything else.
+    #[must_use]
+    pub fn from_bytes(bytes: &[u8]) -> Option<Listing> {
+        crate::bundle::whole(bytes)
+    }
+}
+
+/// Identifies an image: the number is the same for images with the same cluster file and the same
+/// files of services.
+#[must_use]
+pub fn image(file_hash: u64, files: &Digests) -> u64 {
+    let mut hash = Sha256::new();
+    hash.update(file_hash.to_le_bytes());
+    for (service, digest) in files {
+        hash.update((service.len() as u64).to_le_bytes());
+        hash.update(service);
+        hash.update(digest.to_le_bytes());
+    }
+    first(hash)
+}
+
+fn first(hash: Sha256) -> u64 {
+    let [a, b, c, d, e, f, g, h, ..]: [u8; 32] = hash.finalize().into();
+    u64::from_be_bytes([a, b, c, d, e, f, g, h])
+}
+
+/// Encodes contents in one piece. Byte by byte, an emulated node would take seconds.
+pub(crate) mod bytes {
+    use serde::de::{Deserializer, Error, Visitor};
+    use serde::ser::Serializer;
+
+    pub(crate) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_bytes(bytes)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+        struct Whole;
+        impl Visitor<'_> for Whole {
+            type Value = Vec<u8>;
+
+            fn expecting(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+                f.write_str("bytes")
+            }
+
+            fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Vec<u8>, E> {
+                Ok(bytes.to_vec())
+            }
+        }
+        from.deserialize_bytes(Whole)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_has_one_digest_until_something_in_it_changes() {
+        let root = std::env::temp_dir().join(format!("kodo-files-{}", std::process::id()));
+        let write = |path: &str, text: &str| {
+            let path = root.join(path);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        };
+        write("site/b.html", "b");
+        write("site/a/c.html", "c");
+        write("outside", "linked");
+        std::os::unix::fs::symlink("../outside", root.join("site/link")).unwrap();
+        let listing = || Listing::of(&read(&root.join("site")).unwrap());
+        let first = listing();
+        let paths: Vec<&str> = first.entries.iter().map(|entry| &*entry.path).collect();
+        assert_eq!(paths, ["a/c.html", "b.html", "link"]);
+        assert_eq!(listing(), first);
+        assert_eq!(Listing::from_bytes(&first.to_bytes()), Some(first.clone()));
+        write("outside", "changed");
+        let changed = listing();
+        assert_ne!(changed.digest, first.digest);
+        let mode = std::fs::Permissions::from_mode(0o755);
+        std::fs::set_permissions(root.join("site/b.html"), mode).unwrap();
+        assert_ne!(listing().digest, changed.digest);
+        std::fs::remove_file(root.join("outside")).unwrap();
+        let unread = read(&root.join("site")).unwrap_err();
+        assert_eq!(unread.path, root.join("site/link"));
+        std::fs::remove_dir_all(&root).unwrap();
+    }
+
+    #[test]
+    fn an_image_differs_by_its_file_and_by_what_it_serves() {
+        let files = Digests::from([("web".to_owned(), 1)]);
+        let other = Digests::from([("web".to_owned(), 2)]);
+        let all = [image(1, &files), image(2, &files), image(1, &other)];
+        assert!(all[0] != all[1] && all[0] != all[2] && all[1] != all[2]);
+    }
+}

@@ -1,0 +1,177 @@
+//! The formats that are encrypted and authenticated with a key derived from the cluster key. The
+//! main one is the update for running nodes: a cluster file, and the files that its services serve.
+//!
+//! There are three sealed forms: a [`manifest::Manifest`], and the older [`Update`] and [`Bundle`].
+//! Nodes read all of them, and `kodo` sends the newest that all nodes know.
+//! A node stores an update, and passes it on, sealed for the
+//! image from which it booted. An image that is built later is newer than the update.
+
+pub mod archive;
+pub mod bundle;
+pub mod cipher;
+pub mod files;
+pub mod manifest;
+mod seal;
+pub mod slot;
+pub mod transfer;
+
+use std::collections::BTreeMap;
+
+use bundle::{Bundle, NONCE, TooLarge, Unopened};
+use kodo_engine::Key;
+use seal::Kind;
+use serde::{Deserialize, Serialize};
+
+use crate::cipher::{derive, hex};
+use crate::files::File;
+
+/// The size limit of an update in bytes.
+pub const LARGEST: usize = bundle::LARGEST + files::LARGEST;
+
+const SEALED: Kind = Kind { magic: b"kodo file 2\0", purpose: b"kodo file 2", largest: LARGEST };
+
+/// The form in which a node stores an update.
+const KEPT: Kind = Kind { magic: b"kodo kept 1\0", purpose: b"kodo kept", largest: LARGEST };
+
+/// A config update for running nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Update {
+    /// The number of the update, counted since the image was built. The older form has none.
+    pub number: Option<u64>,
+    /// The cluster file.
+    pub bundle: Bundle,
+    /// The files of each service, by its name. A service that is missing here keeps its files.
+    pub files: BTreeMap<String, Vec<File>>,
+}
+
+impl Update {
+    /// An update that leaves the files of all services as they are.
+    #[must_use]
+    pub fn without_files(number: u64, bundle: &Bundle) -> Update {
+        Update { number: Some(number), bundle: bundle.clone(), files: BTreeMap::new() }
+    }
+
+    /// Seals the update with a cluster key. It may replace the cluster files with these hashes.
+    ///
+    /// # Errors
+    /// If it is larger than a node accepts.
+    pub fn seal(
+        &self,
+        key: &Key,
+        replaces: &[u64],
+        nonce: [u8; NONCE],
+    ) -> Result<Vec<u8>, TooLarge> {
+        self.sealed(&SEALED, key, replaces, nonce)
+    }
+
+    /// Opens an update that was sealed with one of these keys to replace the cluster file with this
+    /// hash.
+    ///
+    /// # Errors
+    /// Why this node refuses it.
+    pub fn open(sealed: Vec<u8>, keys: &[Key], running: u64) -> Result<Update, Unopened> {
+        if sealed.starts_with(SEALED.magic) {
+            return SEALED.open(keys, running, sealed);
+        }
+        Ok(Update {
+            number: None,
+            bundle: Bundle::open(&sealed, keys, running)?,
+            files: BTreeMap::new(),
+        })
+    }
+
+    /// Seals the update for nodes whose image has this key and this number ([`files::image`]).
+    ///
+    /// # Errors
+    /// As [`Update::seal`].
+    pub fn keep(&self, key: &Key, image: u64, nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
+        self.sealed(&KEPT, key, &[image], nonce)
+    }
+
+    /// Opens a stored update with the keys and the number of this node's image.
+    ///
+    /// # Errors
+    /// Why it is not for this image.
+    pub fn kept(sealed: Vec<u8>, keys: &[Key], image: u64) -> Result<Update, Unopened> {
+        KEPT.open(keys, image, sealed)
+    }
+
+    fn sealed(
+        &self,
+        kind: &Kind,
+        key: &Key,
+        replaces: &[u64],
+        nonce: [u8; NONCE],
+    ) -> Result<Vec<u8>, TooLarge> {
+        self.bundle.fits()?;
+        kind.seal(key, replaces, nonce, self)
+    }
+}
+
+/// The key that seals an update for other nodes. During a rotation it takes both cluster keys to
+/// derive it, so the old one can neither read nor forge such an update.
+///
+/// # Panics
+/// Without a key.
+#[must_use]
+pub fn peer_key(keys: &[Key]) -> Key {
+    let [one, other] = keys else { return keys[0].clone() };
+    let (low, high) = (one.0.min(other.0), one.0.max(other.0));
+    Key(derive(&Key(low), &[b"kodo both keys", &high[..]].concat()))
+}
+
+/// A token that proves to another node that this one has the cluster key, without revealing the
+/// key.
+#[must_use]
+pub fn member_token(key: &Key) -> String {
+    hex(&derive(key, b"kodo member"))
+}
+
+const SECRET: Kind = Kind { magic: b"kodo secret 1\0", purpose: b"kodo secret", largest: LARGEST };
+const REPORT: Kind = Kind { magic: b"kodo report 1\0", purpose: b"kodo report", largest: LARGEST };
+
+/// Seals a secret for an image, which may be public. Equal inputs give equal bytes.
+///
+/// # Errors
+/// If it is larger than any update.
+pub fn seal_secret(key: &Key, text: &str) -> Result<Vec<u8>, TooLarge> {
+    let unique = derive(key, &[b"kodo secret nonce", text.as_bytes()].concat());
+    SECRET.seal(key, &[0], core::array::from_fn(|at| unique[at]), &text)
+}
+
+/// Opens the result of [`seal_secret`].
+#[must_use]
+pub fn open_secret(keys: &[Key], sealed: Vec<u8>) -> Option<String> {
+    SECRET.open(keys, 0, sealed).ok()
+}
+
+/// The key for reports between the nodes' APIs. It does not reveal the cluster key.
+#[must_use]
+pub fn report_key(key: &Key) -> Key {
+    Key(derive(key, b"kodo peer"))
+}
+
+/// Seals a report as the answer to one request.
+///
+/// # Errors
+/// If it is larger than any update.
+pub fn seal_report(
+    key: &Key,
+    request: u64,
+    nonce: [u8; NONCE],
+    json: &str,
+) -> Result<Vec<u8>, TooLarge> {
+    REPORT.seal(key, &[request], nonce, &json)
+}
+
+/// Opens the answer to this request.
+#[must_use]
+pub fn open_report(keys: &[Key], request: u64, sealed: Vec<u8>) -> Option<String> {
+    REPORT.open(keys, request, sealed).ok()
+}
+
+/// The token with which a node's notify process reads its API on loopback.
+#[must_use]
+pub fn local_token(key: &Key) -> String {
+    hex(&derive(key, b"kodo notify"))
+}

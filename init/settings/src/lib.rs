@@ -1,0 +1,14 @@
+//! The types of the settings that a node's processes get. `kodo-config` makes them from the cluster
+//! file. Their serialized form enters that file's hash, so fields and variants keep their order.
+
+pub mod admin;
+pub mod balancer;
+pub mod fence;
+pub mod haproxy;
+pub mod image;
+pub mod monitoring;
+pub mod network;
+pub mod password;
+pub mod service;
+pub mod time;
+pub mod volume;

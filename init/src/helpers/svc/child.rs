@@ -1,0 +1,71 @@
+//! One of the node's own processes that the svc helper starts.
+
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::time::Duration;
+
+use kodo_processes::{Process, spawn};
+use kodo_sys::threads::{self, Doing};
+use kodo_sys::{Result, process};
+
+use super::cgroup::{Cgroup, Tree, figure};
+
+/// Processor time in which any child answers, unless it spins.
+const ANSWER: Duration = Duration::from_secs(2);
+
+/// One of the node's own children.
+pub(super) struct OwnChild {
+    which: Process,
+    main: Option<process::Child>,
+    cgroup: Option<Cgroup>,
+    /// Its processor time when its answer first was overdue.
+    used_when_late: Duration,
+}
+
+impl OwnChild {
+    pub(super) fn new(which: Process) -> OwnChild {
+        OwnChild { which, main: None, cgroup: None, used_when_late: Duration::ZERO }
+    }
+
+    /// Whether a child that does not answer waits for a processor, and has had too little of one.
+    pub(super) fn is_starved(&mut self, first: bool) -> bool {
+        let Some(cgroup) = &self.cgroup else { return false };
+        let used =
+            Duration::from_micros(figure(&cgroup.path, "cpu.stat", "usage_usec").unwrap_or(0));
+        if first {
+            self.used_when_late = used;
+        }
+        used < self.used_when_late + ANSWER && threads::of(&cgroup.path).contains(&Doing::Runs)
+    }
+
+    pub(super) fn is_main(&self, pid: i32) -> bool {
+        self.main.as_ref().is_some_and(|main| main.pid == pid)
+    }
+
+    /// Signals the end of its main process.
+    pub(super) fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        self.main.as_ref().map(|main| main.pidfd.as_fd())
+    }
+
+    /// Its main process has ended. Returns which child it was.
+    pub(super) fn ended(&mut self) -> Process {
+        self.main = None;
+        self.kill();
+        self.which
+    }
+
+    /// Kills all its processes.
+    pub(super) fn kill(&mut self) {
+        if let Some(cgroup) = &self.cgroup {
+            // This file exists as long as the cgroup, which nobody removes.
+            let _ = cgroup.kill();
+        }
+    }
+
+    pub(super) fn start(&mut self, tree: &Tree, channel: &OwnedFd) -> Result<()> {
+        self.cgroup = tree.make_own(self.which).transpose()?;
+        let cgroup = self.cgroup.as_ref().map(|it| it.directory.as_fd());
+        let place = spawn::Place { cgroup, ..spawn::Place::default() };
+        self.main = Some(spawn::start(self.which, channel, place)?);
+        Ok(())
+    }
+}

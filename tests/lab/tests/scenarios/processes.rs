@@ -1,0 +1,229 @@
+//! Walks the table of processes: kills each one, stops each one, and sees the declared result.
+
+use std::time::Duration;
+
+use kodo_processes::Process;
+use kodo_processes::spec::{Death, Hang, Privileges};
+use kodo_qemu::{Mark, Watchdog};
+use kodo_tests_lab::records::{SOON, cluster};
+use kodo_tests_lab::site::WEBHOOK;
+use kodo_tests_lab::{Cluster, Story, sabotage};
+
+const KILL: u8 = 9;
+const CONTINUE: u8 = 18;
+const STOP: u8 = 19;
+/// Added to the table's times: PID 1 pings at whole seconds, and not in a process's first ten.
+const SLACK: Duration = Duration::from_secs(15);
+const ACTIVE: &str = "node1";
+const STANDBY: &str = "node2";
+
+const DHCP: &str = r#"role = "management"
+order = 2
+address = "dhcp"
+
+[[node.nic]]
+role = "crossover""#;
+const BMC: &str = r#"name = "node2"
+fence = [{ kind = "ipmi", address = "192.168.0.8", user = "kodo", password = "secret" }]"#;
+const RESOURCES: &str = r#"[[balancer]]
+name = "mail"
+vip = "vip"
+port = 25
+forward = "direct"
+server = [{ address = "192.168.0.21" }]
+
+[[sync]]
+name = "spool"
+mount = "/data"
+
+[[service]]
+name = "spooler"
+program = "../records"
+user = "1001"
+port = 81
+arguments = ["81"]
+probe = { kind = "tcp" }
+
+[[group]]
+name = "spooling"
+members = ["spool", "spooler"]
+
+[[group]]"#;
+const SETTINGS: &str =
+    "[cluster]\nboot_range = \"192.168.0.211-192.168.0.220\"\nntp = [\"192.168.0.1\"]\n";
+
+/// A cluster that needs every process.
+fn everything() -> Cluster {
+    cluster(&[
+        WEBHOOK,
+        ("[cluster]\n", SETTINGS),
+        ("role = \"crossover\"", DHCP),
+        ("name = \"node2\"", BMC),
+        ("[[group]]", RESOURCES),
+    ])
+}
+
+/// The machines, with further kernel parameters for each.
+fn machines(parameters: [&str; 2]) -> Story {
+    let mut boot = sabotage::with_signaller(everything());
+    for (node, words) in boot.nodes.values_mut().zip(parameters) {
+        // As from a `kodo.img`, so that the helpers for its partitions run.
+        node.append += &format!(" kodo.image=0123456789abcdef retain_initrd {words}");
+    }
+    let story = Story::dark_from(everything(), boot, |options| {
+        options.memory_mb = 512;
+        options.watchdogs = [(STANDBY.to_owned(), Watchdog::Ipmi)].into();
+    });
+    story.lab.power_on_all().expect("power");
+    story
+}
+
+/// Sends a signal as soon as the process exists.
+fn signal(story: &Story, node: &str, number: u8, process: Process) -> Mark {
+    let (before, line) = (story.now(), format!("{number} kodo-{}\n", process.name()));
+    story.lab.type_in(node, line.as_bytes()).expect("a console");
+    before
+}
+
+fn noticed_within(process: Process) -> Duration {
+    SLACK
+        + match process.spec().hang {
+            Hang::Ping { silence, patience } => silence + patience,
+            Hang::Deadline(time) => time,
+            Hang::Watchdog | Hang::Tolerated => Duration::ZERO,
+        }
+}
+
+fn declared(death: Death) -> impl Iterator<Item = Process> {
+    Process::ALL.into_iter().filter(move |it| it.spec().death == death)
+}
+
+fn restarts(story: &Story) {
+    for process in declared(Death::Restart) {
+        let (name, killed) = (process.name(), signal(story, ACTIVE, KILL, process));
+        story.says(ACTIVE, &format!("{name} process: signal 9"), killed, SLACK);
+    }
+    for process in declared(Death::Restart) {
+        let (name, stopped) = (process.name(), signal(story, ACTIVE, STOP, process));
+        if process.spec().hang == Hang::Tolerated {
+            story.watch(SLACK);
+            assert!(!story.said(ACTIVE, &format!("{name} process"), stopped));
+        } else {
+            story.says(
+                ACTIVE,
+                &format!("{name} process: it hangs"),
+                stopped,
+                noticed_within(process),
+            );
+            story.says(ACTIVE, &format!("{name} process: signal 9"), stopped, SLACK);
+        }
+        let next = signal(story, ACTIVE, CONTINUE, process);
+        story.says(ACTIVE, &format!("signal {CONTINUE} to kodo-{name}"), next, SLACK);
+    }
+}
+
+/// Gives a process a task. Returns whether that succeeded, if a command shows it.
+fn task(story: &Story, process: Process) -> Option<bool> {
+    let (home, file) = (tempfile::tempdir().expect("a directory"), story.cluster_file());
+    let archive = home.path().join("data.tar").display().to_string();
+    let changed = format!("{file}.new");
+    let text = std::fs::read_to_string(file).expect("the cluster file");
+    std::fs::write(&changed, text.replace("drills = true", "drills = false")).expect("written");
+    let told = match process {
+        Process::Archive => story.kodo(&["volume", "data", "export", &archive, "--cluster", file]),
+        Process::Reader => story.kodo(&["apply", "--yes", &changed]),
+        _ => return None,
+    };
+    Some(told.code == 0)
+}
+
+fn tasks(story: &Story) {
+    for process in declared(Death::TaskFails) {
+        for (number, why) in [(KILL, ""), (STOP, "it hangs")] {
+            let before = signal(story, ACTIVE, number, process);
+            match task(story, process) {
+                Some(succeeded) => assert!(!succeeded, "{process:?}"),
+                None => {
+                    story.says(
+                        ACTIVE,
+                        &format!("its process failed: {why}"),
+                        before,
+                        noticed_within(process),
+                    );
+                    story.watch(SLACK / 3);
+                }
+            }
+            assert!(story.said(ACTIVE, &format!("signal {number} to"), before), "{process:?}");
+        }
+        assert_ne!(task(story, process), Some(false), "{process:?}");
+    }
+}
+
+fn alerts(story: &Story) {
+    let is_pinged = |it: &Process| {
+        it.spec().privileges == Privileges::Root && matches!(it.spec().hang, Hang::Ping { .. })
+    };
+    let helpers = Vec::from_iter(Process::ALL.into_iter().filter(is_pinged));
+    let dispensable = Vec::from_iter(declared(Death::Alert));
+    let before = story.now();
+    for (number, victims, result) in [
+        (STOP, &helpers, "hangs"),
+        (CONTINUE, &helpers, "works again"),
+        (KILL, &dispensable, "died"),
+    ] {
+        for process in victims {
+            signal(story, STANDBY, number, *process);
+        }
+        for process in victims {
+            story.says(
+                STANDBY,
+                &format!("the {} helper {result}", process.name()),
+                before,
+                noticed_within(*process),
+            );
+        }
+    }
+    story.admin(STANDBY).status().expect("it goes on");
+    assert!(!story.said(STANDBY, "reset: reason", before));
+}
+
+fn resets(story: &Story) {
+    let kills = declared(Death::Reset).filter(|it| *it != Process::Loader).map(|it| (KILL, it));
+    let feeders = Process::ALL.into_iter().filter(|it| it.spec().hang == Hang::Watchdog);
+    for (number, process) in kills.chain(feeders.map(|it| (STOP, it))) {
+        let before = signal(story, STANDBY, number, process);
+        story.resets(STANDBY, before, SLACK);
+        story.says(STANDBY, "hardware watchdog fires after", before, SOON);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn each_process_dies_and_hangs_as_the_table_declares() {
+    let story = machines(["", ""]);
+    story.served_by(ACTIVE, 2 * SOON);
+    story.says(ACTIVE, "spooling: started", story.began(), SOON);
+    let before = story.now();
+    restarts(&story);
+    for blame in ["is busy", "answers no client"] {
+        assert!(!story.said(ACTIVE, blame, before), "a service is blamed for its probe");
+    }
+    // The update also starts the files helper.
+    tasks(&story);
+    alerts(&story);
+    story.undisturbed(ACTIVE, before);
+    resets(&story);
+    assert_eq!(story.takeovers(before), [""; 0]);
+    story.measured();
+}
+
+#[test]
+#[ignore = "long"]
+fn node_without_its_loader_reboots() {
+    let story = machines(["-- 9 kodo-loader", "-- 19 kodo-loader"]);
+    for (node, why) in [(ACTIVE, "died"), (STANDBY, "hangs")] {
+        story.says(node, &format!("the loader process {why}"), story.began(), SOON);
+        story.resets(node, story.began(), SOON);
+    }
+    story.measured();
+}
