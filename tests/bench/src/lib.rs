@@ -19,6 +19,7 @@ pub use gate::run as gate;
 pub use kernels::run as kernels;
 pub use modes::run as modes;
 pub use peers::balancer::run as balancer;
+pub use peers::cost::run as cost;
 pub use peers::{Comparison, run as peers};
 pub use placement::run as placement;
 pub use quiet::{Watch, run as quiet};

@@ -3,8 +3,10 @@
 
 pub(crate) mod balancer;
 mod chain;
+pub(crate) mod cost;
 mod image;
 mod pairs;
+mod profile;
 mod report;
 mod rows;
 

@@ -76,6 +76,12 @@ enum What {
         #[arg(long, default_value = "100")]
         heartbeat: u64,
     },
+    /// Instructions of an idle node and of a connection beside keepalived, by process and function; needs root
+    Cost {
+        /// Leave out the pair with a proxy
+        #[arg(long)]
+        no_proxy: bool,
+    },
     /// Cost of a mirrored volume: writes, takeover, resync, and the stall when the standby dies
     Volumes {
         /// Repetitions of each measurement
@@ -118,6 +124,7 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
     let needs = match args.what {
         What::Takeover { .. }
         | What::Balancer { .. }
+        | What::Cost { .. }
         | What::Modes { .. }
         | What::Peers { .. }
         | What::Quiet { .. }
@@ -150,6 +157,9 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         What::Balancer { times, seconds, heartbeat } => {
             let beat = std::time::Duration::from_millis(heartbeat);
             show("balancer", &bench::balancer(times.get(), seconds.get(), beat, tell)?)
+        }
+        What::Cost { no_proxy } => {
+            show("cost", &bench::cost(!no_proxy, &target().join("node"), tell)?)
         }
         What::Volumes { times } => show("volumes", &bench::volumes(times, tell)),
         What::Gate { rounds } => show("gate", &bench::gate(rounds, tell)?),

@@ -16,7 +16,7 @@ use crate::Report;
 use crate::figures::{Outages, share};
 
 /// The example for real machines, with an echo service instead of FTP, and with a proxy.
-const CLUSTER: Variant = &[
+pub(super) const CLUSTER: Variant = &[
     ("profile = \"lab\"", "profile = \"prompt\""),
     ("port = 21\nprotocol = \"ftp\"", "port = 7000"),
     (

@@ -13,7 +13,7 @@ use kodo_tests_lab::{Cluster, boot_json};
 use super::Result;
 use super::rows::Setup;
 
-const INIT: &str = "peer-init";
+pub(super) const INIT: &str = "peer-init";
 
 /// What a node runs beside keepalived.
 struct Role<'a> {
@@ -50,6 +50,17 @@ pub(super) fn directors(cluster: Cluster, beat: Duration) -> Result<Boot> {
         script: include_str!("../../peer/director"),
         file: ("etc/haproxy/haproxy.cfg", include_str!("../../peer/haproxy.cfg")),
         keepalived: include_str!("../../peer/director.conf"),
+    };
+    build(Boot::read(&boot_json(cluster))?, &role, beat)
+}
+
+/// Builds the image with IPVS and the nginx configuration of this cluster, which has both.
+pub(super) fn like(cluster: Cluster, beat: Duration) -> Result<Boot> {
+    let role = Role {
+        package: "nginx",
+        script: include_str!("../../peer/cost"),
+        file: ("etc/nginx/nginx.conf", ""),
+        keepalived: include_str!("../../peer/cost.conf"),
     };
     build(Boot::read(&boot_json(cluster))?, &role, beat)
 }

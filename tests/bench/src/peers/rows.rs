@@ -7,7 +7,7 @@ use kodo_tests_lab::{Cluster, PAIR, Variant};
 use super::NO_SERIAL;
 
 /// Makes both pairs do the same work. keepalived does not probe the page, and has no serial line.
-const KODO: Variant = &[
+pub(super) const KODO: Variant = &[
     ("fall = 2 ", "fall = 30 "),
     NO_SERIAL[0],
     NO_SERIAL[1],

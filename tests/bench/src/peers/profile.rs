@@ -1,0 +1,170 @@
+//! Counts the instructions of a guest, and attributes them to processes and functions.
+//!
+//! Address randomisation gives each process addresses of its own. The functions of kodo's programs
+//! are from the linker's maps.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{BufReader, Read as _};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use kodo_image::archive::Tree;
+use kodo_program::{Effort, NODE};
+use kodo_qemu::{Accel, Boot, Options};
+use kodo_tests_lab::sabotage::{compile, extended};
+use tempfile::TempDir;
+
+use super::Result;
+
+/// The port on which a guest sends its [`Layout`].
+pub(super) const PORT: u16 = 999;
+
+/// Instructions, by the address of their block.
+pub(super) type Counts = BTreeMap<u64, f64>;
+/// Names, by their first address.
+type Symbols = BTreeMap<u64, String>;
+
+/// The directory with QEMU's plugin and its counts.
+pub(super) struct Counter(TempDir);
+
+impl Counter {
+    pub(super) fn new() -> Result<Counter> {
+        let version = Command::new(Options::default().qemu).arg("--version").output()?.stdout;
+        let major =
+            str::from_utf8(&version)?.split([' ', '.']).find_map(|it| it.parse::<u32>().ok());
+        let api = if major < Some(9) { "-DAPI=1" } else { "-DAPI=2" };
+        let home = tempfile::tempdir()?;
+        fs::write(
+            home.path().join("counter.so"),
+            compile("tests/bench/cost/counter.c", &["-shared", "-O2", api]),
+        )?;
+        Ok(Counter(home))
+    }
+
+    /// Makes the machines count.
+    pub(super) fn attach(&self, options: &mut Options) {
+        let home = self.0.path().display();
+        options.accel = Some(Accel::Tcg);
+        options.qemu_args = vec!["-plugin".into(), format!("{home}/counter.so,directory={home}")];
+    }
+
+    /// The instructions of each block so far, in the machine with this process id.
+    pub(super) fn read(&self, pid: u32) -> Result<Vec<u8>> {
+        let (mut file, mut all) =
+            (BufReader::new(File::open(self.0.path().join(pid.to_string()))?), Vec::new());
+        while (&mut file).take(RECORD as u64 * 4096).read_to_end(&mut all)? > 0
+            && !all.ends_with(&[0; RECORD])
+        {}
+        Ok(all)
+    }
+}
+
+/// Bytes of a record of the plugin: a block's address, its length, and how often it ran.
+const RECORD: usize = 24;
+
+/// The instructions between two results of [`Counter::read`].
+pub(super) fn between(before: &[u8], after: &[u8]) -> Counts {
+    let field = |record: &[u8], n: usize| u64::from_le_bytes(record.as_chunks().0[n]);
+    let (mut counts, mut before) = (Counts::new(), before.chunks(RECORD));
+    for record in after.chunks(RECORD) {
+        let runs = field(record, 2) - before.next().map_or(0, |it| field(it, 2));
+        if runs > 0 {
+            *counts.entry(field(record, 0)).or_default() += (runs * field(record, 1)) as f64;
+        }
+    }
+    counts
+}
+
+/// Adds the server for the layout to an image whose PID 1 is `init`.
+pub(super) fn with_layout(boot: Boot, init: &str) -> Boot {
+    let mut tree = Tree::default();
+    tree.file("layout", 0o755, compile("tests/bench/cost/layout.c", &["-static"]), "the bench");
+    let mut boot = extended(boot, &tree);
+    boot.nodes.values_mut().for_each(|it| it.append += &format!(" rdinit=/layout next=/{init}"));
+    boot
+}
+
+/// What is at each address of a guest.
+#[derive(Default)]
+pub(super) struct Layout {
+    kernel: Symbols,
+    /// By their first address.
+    code: BTreeMap<u64, Mapping>,
+    /// By the name of the program's file.
+    programs: BTreeMap<&'static str, Symbols>,
+}
+
+struct Mapping {
+    end: u64,
+    /// Where its file begins.
+    base: u64,
+    process: String,
+    file: String,
+}
+
+fn hex(text: &str) -> Option<u64> {
+    u64::from_str_radix(text, 16).ok()
+}
+
+/// The functions in a map of lld: address, load address, size, alignment, and a name.
+fn functions(map: PathBuf) -> Symbols {
+    let function = |line: &str| {
+        let mut words = line.split_whitespace();
+        let (address, name) = (hex(words.next()?)?, Vec::from_iter(words.skip(3)).join(" "));
+        let bare = name.rsplit_once("::h").filter(|it| it.1.len() >= 16).map_or(&*name, |it| it.0);
+        (!name.contains(":(")).then(|| (address, bare.to_owned()))
+    };
+    fs::read_to_string(map).unwrap_or_default().lines().filter_map(function).collect()
+}
+
+impl Layout {
+    /// Parses what a guest has sent. `target` has its compiled programs.
+    pub(super) fn parse(text: &str, target: &Path) -> Layout {
+        let (mut layout, mut process, mut first) = (Layout::default(), "", ("", 0));
+        for line in text.lines() {
+            let words = Vec::from_iter(line.split_whitespace());
+            let range = words
+                .first()
+                .and_then(|it| it.split_once('-'))
+                .and_then(|(from, to)| hex(from).zip(hex(to)));
+            match (range, &words[..]) {
+                (Some((start, end)), [_, access, .., file]) => {
+                    first = if first.0 == *file { first } else { (file, start) };
+                    if access.contains('x') {
+                        let (process, file) = (process.into(), file.rsplit('/').take(1).collect());
+                        layout.code.insert(start, Mapping { end, base: first.1, process, file });
+                    }
+                }
+                (None, [address, _, name, ..]) => {
+                    layout.kernel.extend(hex(address).map(|it| (it, (*name).to_owned())));
+                }
+                _ => process = line,
+            }
+        }
+        for program in NODE {
+            let map =
+                kodo_program::compiled(&program, Effort::Release, target).with_extension("map");
+            layout.programs.insert(program.file_name(), functions(map));
+        }
+        layout
+    }
+
+    /// The process and the function at an address. Other programs have their file for a function.
+    pub(super) fn name(&self, address: u64) -> (&str, &str) {
+        fn find(symbols: &Symbols, address: u64) -> Option<&str> {
+            symbols.range(..=address).next_back().map(|(_, name)| name.as_str())
+        }
+        match self.code.range(..=address).next_back() {
+            Some((_, it)) if address < it.end => {
+                let function =
+                    self.programs.get(&*it.file).and_then(|all| find(all, address - it.base));
+                (&it.process, function.unwrap_or(&it.file))
+            }
+            _ if address.cast_signed() < 0 => {
+                ("kernel", find(&self.kernel, address).unwrap_or("?"))
+            }
+            _ => ("exited processes", "?"),
+        }
+    }
+}
