@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a failing test")]
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
 use kodo_tests_mock::{self as mock, Response};

@@ -33,9 +33,12 @@ static int find(const char *wanted) {
 }
 
 static void deliver(int number, const char *name) {
+    /* A killed process can be found until it has exited. */
+    static int killed;
     int pid;
-    while ((pid = find(name)) == 0)
+    while ((pid = find(name)) == 0 || pid == killed)
         usleep(20000);
+    killed = number == SIGKILL ? pid : 0;
     dprintf(1, "\nsignal %d to %s\n", number, name);
     kill(pid, number);
 }
@@ -45,8 +48,9 @@ int main(int count, char **arguments) {
         return execl("/init", "/init", NULL);
     /* A process with a single task must not finish between two searches. */
     sched_setscheduler(0, SCHED_FIFO, &(struct sched_param){.sched_priority = 1});
-    if (count >= 3)
-        deliver(atoi(arguments[count - 2]), arguments[count - 1]);
+    for (int at = 2; at < count; at++)
+        if (strncmp(arguments[at], "kodo-", 5) == 0)
+            deliver(atoi(arguments[at - 1]), arguments[at]);
     int number;
     char name[32];
     while (scanf("%d %31s", &number, name) == 2)
