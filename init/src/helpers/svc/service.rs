@@ -1,4 +1,4 @@
-//! One service, or one of the node's own children: a cgroup and its main process.
+//! One service: a cgroup and its main process.
 //!
 //! A service with an OCF agent is controlled over a channel ([`Talk`]). A service with hooks for
 //! its role has a socket pair in each run: its own end and the hooks' end are descriptor
