@@ -25,7 +25,7 @@ pub struct Plan {
     pub wires: Vec<WirePlan>,
     /// The first crossover.
     pub crossover: Option<Port>,
-    /// Serial lines, by [`Line`].
+    /// Serial lines, by [`Line`](kodo_node::io::Line).
     pub lines: Vec<LineSetup>,
     /// The partition that keeps operators' orders, if any.
     pub state_partition: Option<String>,
