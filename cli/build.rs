@@ -7,7 +7,7 @@ mod embed;
 
 use std::path::{Path, PathBuf};
 
-use kodo_program::{Effort, NODE, NODE_PROGRAM, Program, compile, compiled};
+use kodo_program::{Effort, NODE, NODE_PROGRAM, compile, compiled};
 
 fn main() {
     let variable = |name| PathBuf::from(std::env::var_os(name).expect("cargo sets it"));
@@ -18,13 +18,19 @@ fn main() {
         embed::directory(&workspace.join("image").join(name), &out.join(format!("{name}.rs")));
     }
     println!("cargo::rerun-if-env-changed={NODE_PROGRAM}");
-    let is_release = variable("PROFILE") == Path::new("release");
+    let target = out.join("target");
+    let builds =
+        variable("PROFILE") == Path::new("release") && std::env::var_os(NODE_PROGRAM).is_none();
+    if builds {
+        build(workspace, &target);
+    }
     for program in NODE {
         let bytes = match std::env::var_os(NODE_PROGRAM) {
             Some(init) if !init.is_empty() => {
                 given(&Path::new(&init).with_file_name(program.file_name()))
             }
-            None if is_release => build(workspace, &program, &out.join("target")),
+            _ if builds => std::fs::read(compiled(&program, Effort::Release, &target))
+                .expect("what was compiled"),
             _ => Vec::new(),
         };
         std::fs::write(out.join(program.file_name()), bytes).expect("room for it");
@@ -37,13 +43,11 @@ fn given(path: &Path) -> Vec<u8> {
     std::fs::read(path).unwrap_or_default()
 }
 
-fn build(workspace: &Path, program: &Program, target: &Path) -> Vec<u8> {
-    let status = compile(workspace, program, Effort::Release, target).status();
+fn build(workspace: &Path, target: &Path) {
+    let status = compile(workspace, &NODE, Effort::Release, target).status();
     assert!(
         status.expect("cargo runs").success(),
-        "{} does not compile: see above. It needs the static C library (Debian: libc6-dev); with \
+        "the node's programs do not compile: see above. They need the static C library (Debian: libc6-dev); with \
          {NODE_PROGRAM}= a kodo is built that builds no images",
-        program.what
     );
-    std::fs::read(compiled(program, Effort::Release, target)).expect("what was compiled")
 }

@@ -108,6 +108,10 @@ fn assemble(
     let cache = repository.cache();
     make_directory(&request.out)?;
     forget(&request.out)?;
+    // They are compiled while packages are downloaded.
+    let programs: &[_] =
+        if request.plan.notifies { &[INIT, WORKER, NOTIFY] } else { &[INIT, WORKER] };
+    let compiled = request.programs.node(programs);
     let mut manifest = Manifest::parse(MANIFEST)?;
     let disks = std::mem::take(&mut manifest.disks);
     manifest
@@ -150,10 +154,9 @@ fn assemble(
     }
     let tools = volumes::tools(&request.plan.volumes, repository, progress)?;
     let mut node = node_tree(&request.plan, &roots);
-    let notify = request.plan.notifies.then_some((image::NOTIFY, NOTIFY));
     let mut program_sizes = Vec::new();
-    for (path, program) in [("/init", INIT), (image::WORKER, WORKER)].into_iter().chain(notify) {
-        let bytes = request.programs.node(&program, progress)?;
+    let paths = ["/init", image::WORKER, image::NOTIFY];
+    for ((path, program), bytes) in paths.into_iter().zip(programs).zip(compiled(progress)?) {
         program_sizes.push(Line::new(&format!("  of that, {path}"), bytes.len() as u64));
         node.file(path.trim_start_matches('/'), 0o755, bytes, program.file_name());
     }

@@ -2,6 +2,9 @@
 //! released `kodo`.
 
 use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
+use std::sync::mpsc::{self, Receiver};
+use std::thread::JoinHandle;
 
 use kodo_program::{COMMAND, Effort, NODE, NODE_PROGRAM, Program, compile, compiled};
 use serde::Deserialize;
@@ -27,17 +30,20 @@ impl Programs {
         Programs::Checkout(workspace, Effort::from_environment())
     }
 
-    /// One of the programs that run on a node.
-    pub fn node(&self, program: &Program, progress: &mut dyn Progress) -> Result<Vec<u8>> {
-        match self {
+    /// Begins to compile programs that run on a node, in the background. The result waits for them.
+    pub fn node(
+        &self,
+        programs: &[Program],
+    ) -> impl FnOnce(&mut dyn Progress) -> Result<Vec<Vec<u8>>> {
+        let build = match self {
             Self::Checkout(workspace, effort) => {
-                read(&build(workspace, program, *effort, Path::new(""), progress)?)
+                Ok(Build::start(workspace, programs, *effort, Path::new("")))
             }
-            Self::Carried(all) => match NODE.iter().zip(all).find(|(it, _)| *it == program) {
-                Some((_, bytes)) if !bytes.is_empty() => Ok(bytes.to_vec()),
-                _ => Err(Error::new(format!("this kodo was built without {}", program.what))
-                    .next("use a released kodo")),
-            },
+            Self::Carried(all) => Err(all),
+        };
+        move |progress| match build {
+            Ok(build) => build?.finish(progress)?.iter().map(|path| read(path)).collect(),
+            Err(all) => programs.iter().map(|it| carried(all, it)).collect(),
         }
     }
 
@@ -45,7 +51,9 @@ impl Programs {
     pub fn command(&self, progress: &mut dyn Progress) -> Result<PathBuf> {
         match self {
             Self::Checkout(workspace, _) => {
-                build(workspace, &COMMAND, Effort::Quick, Path::new(""), progress)
+                Ok(Build::start(workspace, &[COMMAND], Effort::Quick, Path::new(""))?
+                    .finish(progress)?
+                    .remove(0))
             }
             Self::Carried(..) => std::env::current_exe()
                 .map_err(|error| Error::new("cannot find this program's file").because(error)),
@@ -55,9 +63,16 @@ impl Programs {
 
 /// Compiles the command with the node's programs embedded, for hosts without a checkout.
 pub fn release(workspace: &Path, progress: &mut dyn Progress) -> Result<PathBuf> {
-    let node = NODE.iter().map(|it| build(workspace, it, Effort::Release, Path::new(""), progress));
-    let node = node.collect::<Result<Vec<_>>>()?;
-    build(workspace, &COMMAND, Effort::Release, &node[0], progress)
+    let node = Build::start(workspace, &NODE, Effort::Release, Path::new(""))?.finish(progress)?;
+    Ok(Build::start(workspace, &[COMMAND], Effort::Release, &node[0])?.finish(progress)?.remove(0))
+}
+
+fn carried(all: &[&[u8]], program: &Program) -> Result<Vec<u8>> {
+    match NODE.iter().zip(all).find(|(it, _)| *it == program) {
+        Some((_, bytes)) if !bytes.is_empty() => Ok(bytes.to_vec()),
+        _ => Err(Error::new(format!("this kodo was built without {}", program.what))
+            .next("use a released kodo")),
+    }
 }
 
 /// The fields of cargo's message about a finished crate that the progress display needs.
@@ -73,35 +88,59 @@ struct Target {
     name: String,
 }
 
-fn build(
-    workspace: &Path,
-    program: &Program,
-    effort: Effort,
-    carried: &Path,
-    progress: &mut dyn Progress,
-) -> Result<PathBuf> {
-    let target = target_directory(workspace)?.join("node");
-    progress.begin(&format!("compile {}", program.what), None);
-    let mut cargo = compile(workspace, program, effort, &target);
-    cargo.args(["--message-format", "json-render-diagnostics"]).env(NODE_PROGRAM, carried);
-    let (status, words) = watched(&mut cargo, |line| {
-        // Ignore other kinds of messages.
-        if let Ok(Message { reason, target: Some(target) }) = serde_json::from_str(line)
-            && reason == "compiler-artifact"
-        {
-            progress.item(&target.name);
-        }
-    })
-    .map_err(|error| Error::new("cannot run cargo").because(error))?;
-    if !status.success() {
-        return Err(Error::new(format!("{} does not compile", program.what)).because(words).next(
-            "correct what the compiler names; a missing linker or libc is `apt-get install gcc libc6-dev`",
-        ));
+/// A running cargo. If this process exits first, cargo ends at its next message.
+struct Build {
+    what: String,
+    results: Vec<PathBuf>,
+    crates: Receiver<String>,
+    cargo: JoinHandle<std::io::Result<(ExitStatus, String)>>,
+}
+
+impl Build {
+    fn start(
+        workspace: &Path,
+        programs: &[Program],
+        effort: Effort,
+        carried: &Path,
+    ) -> Result<Build> {
+        let target = target_directory(workspace)?.join("node");
+        let mut cargo = compile(workspace, programs, effort, &target);
+        cargo.args(["--message-format", "json-render-diagnostics"]).env(NODE_PROGRAM, carried);
+        let (finished, crates) = mpsc::channel();
+        let cargo = std::thread::spawn(move || {
+            watched(&mut cargo, |line| {
+                if let Ok(Message { reason, target: Some(target) }) = serde_json::from_str(line)
+                    && reason == "compiler-artifact"
+                {
+                    // Nobody listens after another step has failed.
+                    let _ = finished.send(target.name);
+                }
+            })
+        });
+        let what = Vec::from_iter(programs.iter().map(|it| it.what)).join(" and ");
+        Ok(Build {
+            what,
+            results: programs.iter().map(|it| compiled(it, effort, &target)).collect(),
+            crates,
+            cargo,
+        })
     }
-    let program = compiled(program, effort, &target);
-    let size = std::fs::metadata(&program).map_or(0, |meta| meta.len());
-    progress.end(&crate::report::size(size));
-    Ok(program)
+
+    fn finish(self, progress: &mut dyn Progress) -> Result<Vec<PathBuf>> {
+        progress.begin(&format!("compile {}", self.what), None);
+        self.crates.iter().for_each(|name| progress.item(&name));
+        let ended = self.cargo.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        let (status, words) =
+            ended.map_err(|error| Error::new("cannot run cargo").because(error))?;
+        if !status.success() {
+            return Err(Error::new(format!("cannot compile {}", self.what)).because(words).next(
+                "correct what the compiler names; a missing linker or libc is `apt-get install gcc libc6-dev`",
+            ));
+        }
+        let size = self.results.iter().flat_map(std::fs::metadata).map(|it| it.len()).sum();
+        progress.end(&crate::report::size(size));
+        Ok(self.results)
+    }
 }
 
 fn target_directory(workspace: &Path) -> Result<PathBuf> {

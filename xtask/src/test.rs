@@ -183,7 +183,7 @@ fn compile_ahead() {
     // On Linux this concerns only the thread and its children.
     let _ = rustix::process::nice(10);
     let programs = Programs::checkout(workspace());
-    let _ = kodo_program::NODE.iter().try_for_each(|it| programs.node(it, &mut Silent).map(drop));
+    let _ = programs.node(&kodo_program::NODE)(&mut Silent);
 }
 
 impl Part {

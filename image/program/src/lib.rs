@@ -36,7 +36,7 @@ pub enum Effort {
 }
 
 /// A program of the product.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Program {
     package: &'static str,
     bin: &'static str,
@@ -61,16 +61,19 @@ pub const NOTIFY: Program =
 /// The command for operators and witnesses.
 pub const COMMAND: Program = Program { package: "kodo", bin: "kodo", what: "the kodo command" };
 
-/// The command line that compiles a program of the checkout at `workspace`. `target` must be a
+/// The command line that compiles programs of the checkout at `workspace`. `target` must be a
 /// directory of its own: the flags differ from those of the host's build, and each build would
 /// discard the other's results.
 #[must_use]
-pub fn compile(workspace: &Path, program: &Program, effort: Effort, target: &Path) -> Command {
+pub fn compile(workspace: &Path, programs: &[Program], effort: Effort, target: &Path) -> Command {
+    // With all packages named, libraries get the same features whichever programs are built, and are compiled once.
+    let packages = if programs.contains(&COMMAND) { programs } else { &NODE };
     let mut command = cargo();
     command
         .current_dir(workspace)
         .args(["build", "--quiet", "--locked"])
-        .args(["--package", program.package, "--bin", program.bin])
+        .args(packages.iter().flat_map(|it| ["--package", it.package]))
+        .args(programs.iter().flat_map(|it| ["--bin", it.bin]))
         .args(["--profile", effort.profile(), "--target", TARGET])
         .arg("--target-dir")
         .arg(target)

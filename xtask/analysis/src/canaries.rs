@@ -5,10 +5,12 @@
 //! that it names must fail within the number of seeds that it names. If it names a model, that must
 //! fail too. The source tree itself does not change.
 
-use crate::{Result, target, workspace};
-use kodo_program::cargo;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+
+use kodo_program::cargo;
+
+use crate::{Result, target, workspace};
 
 /// A patch that removes one rule.
 struct Canary {
@@ -149,7 +151,7 @@ fn hunt(home: &Path, tree: &Path, canary: &Canary, hunter: Hunter, jobs: usize) 
         }
         Hunter::Checker => {
             let args = canary.model.clone().into_iter().chain([jobs]).collect();
-            ("kodo-tests-model", "hunt", "release", args)
+            ("kodo-tests-model", "hunt", "test", args)
         }
     };
     let output = cargo()

@@ -286,8 +286,9 @@ fn pid_1_has_at_most_2_mb_and_the_example_18() {
         return kodo_tests_skip::skip("the quick build is larger");
     }
     let program = Programs::checkout(Path::new(ROOT).canonicalize().expect("the checkout"))
-        .node(&kodo_program::INIT, &mut Silent)
-        .expect("the program");
+        .node(&[kodo_program::INIT])(&mut Silent)
+    .map(|it| it.concat())
+    .expect("the program");
     assert!(program.len() <= 2_000_000, "{} bytes", program.len());
     let boot = kodo_qemu::Boot::read(&kodo_tests_lab::boot_json(kodo_tests_lab::PAIR))
         .expect("a boot.json");
