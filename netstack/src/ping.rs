@@ -70,9 +70,9 @@ impl Target {
         }
     }
 
-    /// Sends the next request when it is due.
+    /// Sends the next request when it is due, or a little earlier: so it shares the heartbeat's wake-up.
     pub(crate) fn timer(&mut self, now: Now) {
-        if self.due.is_none_or(|due| due > now) {
+        if self.due.is_none_or(|due| due > now.saturating_add(self.interval / 8)) {
             return;
         }
         self.due = Some(now.saturating_add(self.interval));

@@ -1,15 +1,17 @@
 //! `lab`: boots a cluster in QEMU and shows a prompt, sends a command to a running lab, or runs a
 //! script of faults.
 
-use crate::kernel_choice::KernelChoice;
-use crate::{Need, Result, Steps, Tools, image, lab_servers};
+use std::path::{Path, PathBuf};
+
 use kodo_config::cluster::{Cluster, Member, ProbeKind, Service};
 use kodo_image::EXAMPLE;
 use kodo_image::program::Programs;
 use kodo_program::Effort;
 use kodo_qemu::front::{self, FrontOptions, control};
 use kodo_qemu::{Accel, Boot, Lab, NicModel, Options, Script, WitnessProgram};
-use std::path::{Path, PathBuf};
+
+use crate::kernel_choice::KernelChoice;
+use crate::{Need, Result, Steps, Tools, image, lab_servers};
 
 /// The operator's token in the example cluster file, which is public.
 const EXAMPLE_TOKEN: &str = "kodo-example-token";
@@ -33,7 +35,7 @@ pub struct Args {
     /// An existing boot.json, instead of a new build
     #[arg(long, value_name = "FILE")]
     boot: Option<PathBuf>,
-    /// Keep the times of profile "prompt"; otherwise it runs with those of "lab"
+    /// Keep the times of profile "prompt" or "instant"; otherwise it runs with those of "lab"
     #[arg(long, conflicts_with = "boot")]
     real_times: bool,
     /// Loopback port that leads to the first VIP; 0 for any free port
@@ -124,7 +126,7 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
             let text = slowed(&cluster).filter(|_| !args.real_times);
             if text.is_some() {
                 eprintln!(
-                    "  note: profile \"prompt\" runs as \"lab\" here, with a failover after 2s; --real-times keeps it"
+                    "  note: this file's profile runs as \"lab\" here, with a failover after 2s; --real-times keeps it"
                 );
             }
             let text = text.or_else(|| kodo_config::text::read(&cluster).ok());

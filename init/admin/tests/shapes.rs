@@ -124,17 +124,14 @@ fn steal(status: &mut Status) {
         mac: "52:54:00:00:09:01".try_into().unwrap(),
         group: "www".try_into().unwrap(),
     };
-    status.strangers.push(stranger).unwrap();
+    status.strangers.push(stranger);
 }
 
 /// Gives node1 a volume in this state.
 fn copy(status: &mut Status, state: CopyState) -> &mut VolumeStatus {
     let copy = CopyStatus { state, asks: false };
     let name = "data".try_into().unwrap();
-    status
-        .volumes
-        .push(VolumeStatus { name, copy, mounted: false, facts: VolumeFacts::default() })
-        .unwrap();
+    status.volumes.push(VolumeStatus { name, copy, mounted: false, facts: VolumeFacts::default() });
     &mut status.volumes[0]
 }
 
@@ -517,7 +514,7 @@ fn largest() -> Status {
     let view = status.view.as_mut().unwrap();
     view.epoch = u64::MAX;
     view.members.clear();
-    while view.members.push(name.clone()).is_ok() {}
+    view.members.resize(kodo_engine::limits::NODES, name.clone());
     let every = NodeSet(u32::MAX);
     view.written_off = every;
     status.file = u64::MAX;
@@ -540,9 +537,9 @@ fn largest() -> Status {
     let mut path = node.paths[0].clone();
     path.name = name.clone();
     node.paths.clear();
-    while node.paths.push(path.clone()).is_ok() {}
+    node.paths.resize(kodo_engine::limits::PATHS, path);
     status.nodes.clear();
-    while status.nodes.push(node.clone()).is_ok() {}
+    status.nodes.resize(kodo_engine::limits::NODES, node.clone());
     let mut group = status.groups[0].clone();
     group.name = name.clone();
     group.holder = Some(name.clone());
@@ -568,7 +565,7 @@ fn largest() -> Status {
         mac: "f".repeat(kodo_node::limits::MAC).as_str().try_into().unwrap(),
         group: name.clone(),
     };
-    while status.strangers.push(stranger.clone()).is_ok() {}
+    status.strangers.resize(kodo_node::limits::VIPS, stranger);
     let resync = Some(Resync { done: u8::MAX, left: Some(Now::MAX) });
     let copy = CopyStatus { state: CopyState::Alone, asks: true };
     let facts = VolumeFacts {
@@ -582,7 +579,7 @@ fn largest() -> Status {
         ..VolumeFacts::default()
     };
     let volume = VolumeStatus { name: name.clone(), copy, mounted: true, facts };
-    while status.volumes.push(volume.clone()).is_ok() {}
+    status.volumes.resize(kodo_node::limits::VOLUMES, volume);
     group.waits_for = Some(name.clone());
     group.stuck_on = Some(name.clone());
     group.promotes = Some(name.clone());
@@ -590,9 +587,9 @@ fn largest() -> Status {
     let mut member = status.members[0].clone();
     member.name = name;
     status.members.clear();
-    while status.members.push(member.clone()).is_ok() {}
+    status.members.resize(kodo_engine::limits::RESOURCES, member);
     status.groups.clear();
-    while status.groups.push(group.clone()).is_ok() {}
+    status.groups.resize(kodo_engine::limits::GROUPS, group);
     status.counters.forged = u32::MAX;
     status
 }

@@ -176,6 +176,8 @@ pub enum Profile {
     /// For new clusters: as many heartbeats as the default, and the shortest deadtime that
     /// tolerates the loss of one.
     Prompt,
+    /// For dedicated hardware: 10 ms and 45 ms.
+    Instant,
 }
 
 /// Which firmware for network cards an image contains. Much of it is not free software.

@@ -216,6 +216,7 @@ impl Choice for Profile {
         ("lab", Self::Lab),
         ("fast", Self::Fast),
         ("prompt", Self::Prompt),
+        ("instant", Self::Instant),
     ];
 }
 

@@ -267,8 +267,9 @@ impl Codec {
         registers: impl Iterator<Item = Register>,
         budget: usize,
     ) -> Frame {
-        let mut bytes = [0u8; limits::HEARTBEAT];
-        let room = budget.min(limits::HEARTBEAT).saturating_sub(MAC);
+        let mut bytes = Frame::new();
+        bytes.resize(budget.min(limits::HEARTBEAT), 0).expect("within its capacity");
+        let room = bytes.len().saturating_sub(MAC);
         bytes[0] = VERSION;
         bytes[1..HEADER].copy_from_slice(&self.cluster_id.to_le_bytes());
         let mut end = HEADER;
@@ -289,7 +290,8 @@ impl Codec {
         }
         let mac = self.sign(&bytes[..end]);
         bytes[end..end + MAC].copy_from_slice(&mac);
-        Frame::from_slice(&bytes[..end + MAC]).unwrap_or_default()
+        bytes.truncate(end + MAC);
+        bytes
     }
 
     /// Checks and decodes bytes from outside.

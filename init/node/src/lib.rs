@@ -5,6 +5,8 @@
 //! out each [`io::Output`].
 #![no_std]
 
+extern crate alloc;
+
 pub mod config;
 mod departure;
 pub mod fact;

@@ -30,7 +30,7 @@ use crate::update::Unfit;
 use crate::{limits, status};
 
 /// One node. Call [`Node::handle`], then [`Node::poll`] until `None`, then sleep until
-/// [`Node::poll_deadline`] or the next input. `now` must not go back. Allocates nothing.
+/// [`Node::poll_deadline`] or the next input. `now` must not go back. Only a status allocates.
 #[derive(Debug)]
 pub struct Node {
     pub(crate) config: Config,

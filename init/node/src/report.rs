@@ -2,7 +2,8 @@
 
 use core::fmt::Write as _;
 
-use heapless::{String, Vec};
+use alloc::vec::Vec;
+use heapless::String;
 use kodo_engine::config::Group;
 use kodo_engine::surface::{self, Health, MemberState, RunState};
 use kodo_engine::witness::{Reach, Word};
@@ -73,7 +74,7 @@ impl Node {
         &self.config.engine
     }
 
-    fn strangers(&self) -> Vec<Stranger, { limits::VIPS }> {
+    fn strangers(&self) -> Vec<Stranger> {
         let groups = &self.config.engine.groups;
         let targets = (0..).map(ResourceId).zip(&self.config.resources);
         let strangers = targets.filter_map(|(resource, target)| {

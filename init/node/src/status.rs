@@ -4,8 +4,8 @@
 
 use core::fmt::Write as _;
 
-use heapless::{String, Vec};
-use kodo_engine::limits as engine;
+use alloc::vec::Vec;
+use heapless::String;
 use kodo_engine::placement::{Nodes, State};
 use kodo_engine::surface::{Health, PathState};
 use kodo_engine::{NodeSet, Now};
@@ -48,13 +48,13 @@ pub struct Status {
     /// Placement's input about the nodes.
     pub sees: Nodes,
     /// All nodes of the cluster file, this one included.
-    pub nodes: Vec<NodeStatus, { engine::NODES }>,
+    pub nodes: Vec<NodeStatus>,
     /// All groups of the cluster file.
-    pub groups: Vec<GroupStatus, { engine::GROUPS }>,
+    pub groups: Vec<GroupStatus>,
     /// The members of all groups, in their order.
-    pub members: Vec<MemberStatus, { engine::RESOURCES }>,
+    pub members: Vec<MemberStatus>,
     /// The volumes, as they are on this node.
-    pub volumes: Vec<VolumeStatus, { limits::VOLUMES }>,
+    pub volumes: Vec<VolumeStatus>,
     /// The watchdog's name and the timeout that its driver granted.
     pub watchdog: Option<(Name, Now)>,
     /// Whether the kernel's gate is in place, which silences the VIPs of a stuck node.
@@ -64,7 +64,7 @@ pub struct Status {
     /// Whether the public network is reachable, as far as known.
     pub reachable: bool,
     /// The cluster's addresses for which machines outside the cluster answer, as seen from here.
-    pub strangers: Vec<Stranger, { limits::VIPS }>,
+    pub strangers: Vec<Stranger>,
     /// The witness, where there is one.
     pub witness: Option<WitnessStatus>,
     /// Frames that were rejected, by reason, and errors on paths.
@@ -74,7 +74,7 @@ pub struct Status {
     /// Alerts in the log since boot.
     pub alerts: u32,
     /// The marks that operators have set: the tags of drained servers.
-    pub marks: Vec<u32, { engine::MARKS }>,
+    pub marks: Vec<u32>,
     /// The newest alert, and its age.
     pub last_alert: Option<(Now, String<{ limits::LOG_TEXT }>)>,
 }
@@ -177,7 +177,7 @@ pub struct View {
     /// Grows with every change.
     pub epoch: u64,
     /// Names of its members.
-    pub members: Vec<Name, { engine::NODES }>,
+    pub members: Vec<Name>,
     /// Nodes that operators declared dead, by position in [`Status::nodes`].
     pub written_off: NodeSet,
 }
@@ -207,7 +207,7 @@ pub struct NodeStatus {
     /// False if it runs another cluster file.
     pub same_file: bool,
     /// Paths between it and this node. Empty for this node itself.
-    pub paths: Vec<PathStatus, { engine::PATHS }>,
+    pub paths: Vec<PathStatus>,
 }
 
 /// Whether a node's state partition holds the operators' orders, as far as known.

@@ -3,7 +3,6 @@
 //! The helper mounts and unmounts it and reports the state of the copy here. The engine decides
 //! whether that copy may be used.
 
-use heapless::Vec;
 use kodo_engine::ResourceId;
 use kodo_engine::surface::Reason;
 use kodo_resource::volume::{Cue, Step, Volume};
@@ -57,7 +56,7 @@ impl Node {
     }
 
     /// The state of each volume that this node may use.
-    pub(crate) fn volume_status(&self) -> Vec<VolumeStatus, { limits::VOLUMES }> {
+    pub(crate) fn volume_status(&self) -> alloc::vec::Vec<VolumeStatus> {
         let here = |(resource, target): (ResourceId, Target)| {
             let Target::Volume(id) = target else { return None };
             let engine = &self.config.engine;

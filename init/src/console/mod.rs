@@ -9,16 +9,21 @@ mod panel;
 mod wrap;
 
 use std::io::Write;
+
 use std::os::fd::OwnedFd;
+use std::time::Duration;
 
 use kodo_channel::Link;
 use kodo_engine::surface::Level;
+use kodo_node::fact::EventKind;
 use kodo_node::io::LogLine;
 use kodo_processes::console::ToConsole;
-use kodo_sys::Result;
+use kodo_sys::{Result, clock};
 
 /// Log lines that the panel shows.
 const SHOWN: usize = 8;
+/// How long the lines of a failover wait, so that the processor serves the first clients instead.
+const FIRST_CLIENTS: Duration = Duration::from_millis(50);
 
 pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let console = std::fs::File::from(kodo_sys::process::inherited(1)?);
@@ -29,6 +34,9 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     while let Some((message, _)) = pid1.receive::<ToConsole>()? {
         match message {
             ToConsole::Log(line) => {
+                if matches!(line.fact.kind, EventKind::NodeDead | EventKind::Failover) {
+                    clock::sleep((line.at + FIRST_CLIENTS).saturating_sub(clock::boottime()));
+                }
                 let line = render(&line);
                 // One write per line, so that the kernel's own lines do not interrupt it. If the
                 // console fails, only its reader loses something.
@@ -39,7 +47,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
                 }
                 recent.push(line);
             }
-            // Comes once a second. The panel also shows the latest lines.
+            // The panel also shows the latest lines.
             ToConsole::Status(status, machine) => {
                 if let Some(screen) = &screen {
                     let text =

@@ -40,7 +40,7 @@ fn port(cluster: &Cluster, node: &Node, at: usize) -> PortSetup {
     let needs = |socket: &Socket| match socket {
         Socket::Heartbeats => nic.heartbeat != Transport::None,
         Socket::Replies => public && asks,
-        Socket::Neighbours => public || udp,
+        Socket::Arp | Socket::Ndp => public || udp,
         Socket::Dhcp => nic.dhcp,
     };
     PortSetup {

@@ -8,8 +8,9 @@ pub(crate) mod code;
 
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
-use crate::{Error, Result};
 use code::Instruction;
+
+use crate::{Error, Result};
 
 const MAP_CREATE: libc::c_int = 0;
 const MAP_UPDATE_ELEM: libc::c_int = 2;
@@ -36,7 +37,7 @@ const COMPLAINT: usize = 4096;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub(crate) enum Hook {
-    /// Incoming frames, after packet sockets have received them.
+    /// Incoming frames, before packet sockets for one EtherType receive them.
     Ingress = 46,
     /// Outgoing frames, including those from packet sockets.
     Egress = 47,

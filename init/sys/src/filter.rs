@@ -16,12 +16,30 @@ pub enum Traffic {
         /// The UDP port, where heartbeats use one.
         udp: Option<u16>,
     },
-    /// Echo replies of both families, and UDP to this port.
+    /// Echo replies of both families, and UDP to this port. A socket for IPv4 alone would cost more:
+    /// it comes after the kernel's IP stack, which must then copy each packet that it changes.
     Replies(u16),
-    /// ARP, and IPv6 neighbour solicitations and advertisements.
-    Neighbours,
+    /// ARP.
+    Arp,
+    /// IPv6 neighbour solicitations and advertisements.
+    Ndp,
     /// UDP to the port of DHCP clients, and ARP.
     Dhcp,
+}
+
+/// `ETH_P_ALL`.
+pub(crate) const ALL_TYPES: u16 = 3;
+
+impl Traffic {
+    /// The EtherType to bind its socket to. Frames of other types then do not even reach the filter.
+    pub(crate) fn ethertype(self) -> u16 {
+        match self {
+            Traffic::Heartbeats { ethertype, udp: None, .. } => ethertype,
+            Traffic::Arp => 0x0806,
+            Traffic::Ndp => 0x86dd,
+            Traffic::Heartbeats { .. } | Traffic::Replies(_) | Traffic::Dhcp => ALL_TYPES,
+        }
+    }
 }
 
 /// The UDP port of DHCP clients (RFC 2131, 4.1).
@@ -32,6 +50,7 @@ pub(crate) type Instruction = libc::sock_filter;
 
 const LD_B_ABS: u16 = 0x30;
 const LD_H_ABS: u16 = 0x28;
+const LD_W_ABS: u16 = 0x20;
 const LD_B_IND: u16 = 0x50;
 const LD_H_IND: u16 = 0x48;
 const LDX_MSH: u16 = 0xb1;
@@ -46,6 +65,12 @@ const VLAN_TAG_PRESENT: u32 = 0xffff_f000 + 48;
 /// `SKF_AD_VLAN_TAG`. With VLAN 0, a tag carries only a priority, and the frame counts as untagged.
 const VLAN_TAG: u32 = 0xffff_f000 + 44;
 
+/// `SKF_AD_PKTTYPE` and `SKF_AD_IFINDEX`. A socket for one EtherType gets a frame after the kernel has
+/// removed its tag. It is then marked `PACKET_OTHERHOST`, or has the index of the VLAN's link.
+const PACKET_TYPE: u32 = 0xffff_f000 + 4;
+const LINK: u32 = 0xffff_f000 + 8;
+const OTHER_HOST: u32 = 3;
+
 const fn op(code: u16, k: u32) -> Instruction {
     Instruction { code, jt: 0, jf: 0, k }
 }
@@ -54,8 +79,8 @@ const fn jump(code: u16, k: u32, jt: u8, jf: u8) -> Instruction {
     Instruction { code, jt, jf, k }
 }
 
-/// The program that accepts this traffic.
-pub(crate) fn program(traffic: Traffic) -> [Instruction; 29] {
+/// The program that accepts this traffic on the link with this index.
+pub(crate) fn program(link: u32, traffic: Traffic) -> [Instruction; 33] {
     const ARP: u32 = 0x0806;
     // No field of a header has this value.
     const NONE: u32 = u32::MAX;
@@ -64,11 +89,12 @@ pub(crate) fn program(traffic: Traffic) -> [Instruction; 29] {
             (ethertype.into(), NONE, [NONE; 2], udp.map_or(NONE, u32::from))
         }
         Traffic::Replies(udp) => (NONE, 0, [129, NONE], udp.into()),
-        Traffic::Neighbours => (ARP, NONE, [135, 136], NONE),
+        Traffic::Arp => (ARP, NONE, [NONE; 2], NONE),
+        Traffic::Ndp => (NONE, NONE, [135, 136], NONE),
         Traffic::Dhcp => (ARP, NONE, [NONE; 2], DHCP_CLIENT.into()),
     };
     const ACCEPT: u8 = 27;
-    const DROP: u8 = 28;
+    const DROP: u8 = 32;
     // A jump is relative to the next instruction.
     const fn to(here: u8, there: u8) -> u8 {
         there - here - 1
@@ -105,6 +131,10 @@ pub(crate) fn program(traffic: Traffic) -> [Instruction; 29] {
         jump(JEQ, 17, 0, to(24, DROP)),
         op(LD_H_ABS, 14 + 40 + 2),
         jump(JEQ, udp, to(26, ACCEPT), to(26, DROP)),
+        op(LD_B_ABS, PACKET_TYPE),
+        jump(JEQ, OTHER_HOST, to(28, DROP), 0),
+        op(LD_W_ABS, LINK),
+        jump(JEQ, link, 0, to(30, DROP)),
         op(RET, 0xffff),
         op(RET, 0),
     ]

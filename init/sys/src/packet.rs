@@ -46,12 +46,12 @@ pub(crate) fn raw_socket(flags: SocketFlags) -> Result<OwnedFd> {
     Ok(fd)
 }
 
-/// Binds such a socket to a NIC, for all types of frames.
-pub(crate) fn bind(fd: &OwnedFd, nic: u32) -> Result<()> {
+/// Binds such a socket to a NIC, for one EtherType or [`filter::ALL_TYPES`].
+pub(crate) fn bind(fd: &OwnedFd, nic: u32, ethertype: u16) -> Result<()> {
     // SAFETY: sockaddr_ll is plain data; all zero is a valid value.
     let mut address: libc::sockaddr_ll = unsafe { std::mem::zeroed() };
     address.sll_family = u16::try_from(libc::AF_PACKET).unwrap_or(0);
-    address.sll_protocol = u16::try_from(libc::ETH_P_ALL).unwrap_or(0).to_be();
+    address.sll_protocol = ethertype.to_be();
     address.sll_ifindex = i32::try_from(nic).unwrap_or(0);
     let len = libc::socklen_t::try_from(size_of_val(&address)).unwrap_or(0);
     // SAFETY: `address` is a sockaddr_ll of `len` bytes that the call only reads.
@@ -64,11 +64,11 @@ impl PacketSocket {
     /// sends, and its filter cannot be removed. Needs CAP_NET_RAW and CAP_NET_ADMIN.
     pub fn open(index: u32, traffic: Traffic) -> Result<PacketSocket> {
         let fd = raw_socket(SocketFlags::NONBLOCK)?;
-        attach(&fd, &mut filter::program(traffic))?;
+        attach(&fd, &mut filter::program(index, traffic))?;
         option(&fd, libc::SOL_SOCKET, libc::SO_LOCK_FILTER, &1i32)?;
         // Heartbeats are sent before the service's bulk traffic.
         option(&fd, libc::SOL_SOCKET, libc::SO_PRIORITY, &7i32)?;
-        bind(&fd, index)?;
+        bind(&fd, index, traffic.ethertype())?;
         let Traffic::Heartbeats { group, .. } = traffic else {
             return Ok(PacketSocket { fd });
         };
@@ -130,6 +130,8 @@ mod tests {
     const HEARTBEATS: Traffic =
         Traffic::Heartbeats { ethertype: TYPE, group: GROUP, udp: Some(BEATS) };
 
+    const WITHOUT_UDP: Traffic = Traffic::Heartbeats { ethertype: 0x88b7, group: GROUP, udp: None };
+
     fn frame(ethertype: u16, payload: &[u8]) -> Vec<u8> {
         let mut frame = vec![0; 12];
         frame.extend(ethertype.to_be_bytes());
@@ -148,7 +150,7 @@ mod tests {
             let mut route = crate::netlink::Route::open(std::time::Duration::from_secs(5)).unwrap();
             route.request(crate::link::SET, 0, &crate::link::up(1)).unwrap();
             let ours = PacketSocket::open(1, traffic).unwrap();
-            let sender = PacketSocket::open(1, Traffic::Neighbours).unwrap();
+            let sender = PacketSocket::open(1, Traffic::Arp).unwrap();
             for frame in frames {
                 sender.send(&frame).unwrap();
             }
@@ -200,7 +202,9 @@ mod tests {
         };
         let wanted = [
             (HEARTBEATS, vec![frame(TYPE, b"heartbeat"), udp4(BEATS, 0), udp6(BEATS)]),
-            (Traffic::Neighbours, vec![frame(0x0806, &[0; 28]), ipv6(58, 135), ipv6(58, 136)]),
+            (WITHOUT_UDP, vec![frame(0x88b7, b"heartbeat")]),
+            (Traffic::Arp, vec![frame(0x0806, &[0; 28])]),
+            (Traffic::Ndp, vec![ipv6(58, 135), ipv6(58, 136)]),
             (
                 Traffic::Replies(ANSWERS),
                 vec![ipv4(1, 0, 0), ipv6(58, 129), udp4(ANSWERS, 0), udp6(ANSWERS)],
@@ -230,9 +234,12 @@ mod tests {
         if !kodo_tests_skip::require_root() {
             return;
         }
-        let tagged = |tag: u16| frame(0x8100, &[tag.to_be_bytes(), TYPE.to_be_bytes()].concat());
-        let counts = [0xc000, 0xc007].map(|tag| admitted(HEARTBEATS, &[tagged(tag)]).len());
-        assert_eq!(counts, [1, 0], "VLAN 0 and VLAN 7");
+        for (traffic, kind) in [(HEARTBEATS, TYPE), (WITHOUT_UDP, 0x88b7), (Traffic::Arp, 0x0806)] {
+            let tagged =
+                |tag: u16| frame(0x8100, &[tag.to_be_bytes(), kind.to_be_bytes()].concat());
+            let counts = [0xc000, 0xc007].map(|tag| admitted(traffic, &[tagged(tag)]).len());
+            assert_eq!(counts, [1, 0], "VLAN 0 and VLAN 7 for {traffic:?}");
+        }
     }
 
     #[test]
@@ -251,7 +258,7 @@ mod tests {
             return;
         }
         assert_eq!(
-            PacketSocket::open(u32::MAX >> 1, Traffic::Neighbours).unwrap_err().raw_os_error(),
+            PacketSocket::open(u32::MAX >> 1, Traffic::Arp).unwrap_err().raw_os_error(),
             Some(libc::ENODEV)
         );
         // On a socket of another kind, the option must fail.

@@ -90,7 +90,7 @@ impl VethPair {
             add_address(&mut route, nic, *address, *prefix)?;
         }
         let socket = raw_socket(SocketFlags::empty())?;
-        bind(&socket, plug)?;
+        bind(&socket, plug, crate::filter::ALL_TYPES)?;
         Ok(VethPair { plug: socket, nic })
     }
 

@@ -50,6 +50,7 @@ scenarios! {
     lossy "lossy" 6,
     lossy_hour "lossy-hour" 1,
     sound_hour "sound-hour" 1,
+    instant "instant" 20,
     simultaneous_boot "simultaneous-boot" 30,
     lonely_boot "lonely-boot" 15,
     slow_link "slow-link" 15,

@@ -66,14 +66,14 @@ pub(crate) fn healthy() -> Status {
             found: NodeSet::first(2),
             ..Nodes::default()
         },
-        nodes: heapless::Vec::new(),
-        groups: heapless::Vec::new(),
+        nodes: Vec::new(),
+        groups: Vec::new(),
         watchdog: Some((name("i6300esb"), Now::from_secs(5))),
         gate: true,
         illness: heapless::String::new(),
         reachable: true,
-        volumes: heapless::Vec::new(),
-        strangers: heapless::Vec::new(),
+        volumes: Vec::new(),
+        strangers: Vec::new(),
         witness: None,
         counters: Counters::default(),
         last_event: "www: started on node1".try_into().unwrap(),
@@ -87,7 +87,7 @@ pub(crate) fn healthy() -> Status {
     ] {
         let paths = match silent {
             Some(_) => ["crossover", "lan", "serial"].map(path).into_iter().collect(),
-            None => heapless::Vec::new(),
+            None => Vec::new(),
         };
         let node = NodeStatus {
             name: name(node),
@@ -102,7 +102,7 @@ pub(crate) fn healthy() -> Status {
             same_file: true,
             paths,
         };
-        status.nodes.push(node).unwrap();
+        status.nodes.push(node);
     }
     let member = |text: &str| MemberStatus {
         busy: None,
@@ -133,6 +133,6 @@ pub(crate) fn healthy() -> Status {
         once: true,
     };
     status.members.extend(["web", "vip"].map(member));
-    status.groups.push(group).unwrap();
+    status.groups.push(group);
     status
 }

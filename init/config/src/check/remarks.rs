@@ -8,7 +8,7 @@ use super::nodes::Nodes;
 use super::policy::General;
 use super::split::{Clocks, total};
 use super::timing;
-use crate::cluster::{EvenSplit, Profile, SplitBrain, guard};
+use crate::cluster::{EvenSplit, SplitBrain, guard};
 use crate::diagnostic::Sink;
 use crate::time::Show;
 
@@ -59,11 +59,14 @@ pub(crate) fn tell(
         .help("give it a VIP, or write `guarded = true` if it must never run twice");
     }
     if let (Some((timing, watchdog)), Some(place)) = (clocks, &groups.light_role) {
-        if timing.value.profile == Profile::Prompt && !timing.value.written.release {
+        if timing.value.profile.is_tight() && !timing.value.written.release {
             let release = Show(timing.value.release);
             sink.warning(
                 place,
-                format!("profile \"prompt\" leaves {release} to kill a promoted instance"),
+                format!(
+                    "profile \"{}\" leaves {release} to kill a promoted instance",
+                    timing.value.profile.word()
+                ),
             )
             .because("a node that has lost its lease resets itself if that takes longer")
             .help("write `release = \"50ms\"` in [timing], with a `deadtime` of 260ms or more");

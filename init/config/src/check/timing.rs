@@ -41,6 +41,8 @@ impl Profile {
             Self::Fast => (40, 200, 50),
             // The gate in the kernel closes by itself, so nothing else has to be done in time.
             Self::Prompt => (100, 215, 5),
+            // A lease of four heartbeats: one for the acknowledgement, two until pings count, one for a ping.
+            Self::Instant => (10, 45, 2),
         };
         Preset {
             keepalive: Duration::from_millis(keepalive),
@@ -49,10 +51,24 @@ impl Profile {
         }
     }
 
+    /// Whether its times need real machines, and leave only the gate enough time for a release.
+    pub(crate) fn is_tight(self) -> bool {
+        matches!(self, Self::Prompt | Self::Instant)
+    }
+
     /// The profile's name in the cluster file.
     #[must_use]
     pub fn word(self) -> &'static str {
         Choice::word(self)
+    }
+}
+
+impl Timing {
+    /// The time between two pings. An answer renews the lease as a heartbeat does, but has to pass a
+    /// lossy LAN both ways. More than 100 a second are sent only if the lease needs them.
+    pub(crate) fn ping_interval(&self) -> Duration {
+        let half = self.keepalive / 2;
+        if self.lease >= self.keepalive * 4 { half.max(KEEPALIVE_MIN) } else { half }
     }
 }
 
@@ -97,7 +113,7 @@ pub(crate) fn read(
     let late = match profile {
         // A heartbeat that is only a little late is not worth a warning.
         Profile::Prompt => (deadtime / 2).max(keepalive * 3 / 2),
-        Profile::Default | Profile::Lab | Profile::Fast => deadtime / 2,
+        Profile::Default | Profile::Lab | Profile::Fast | Profile::Instant => deadtime / 2,
     };
     let largest = largest_lease(deadtime, release).unwrap_or_default();
     let value = Timing {

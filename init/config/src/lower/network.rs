@@ -45,9 +45,7 @@ impl Cluster {
             targets: all(self.ping.iter().map(|address| TargetConfig {
                 address: *address,
                 port: self.towards(node, *address),
-                // An answer renews the lease as a heartbeat does. It has to pass a lossy LAN both
-                // ways, so twice as many are lost.
-                interval: self.timing.keepalive / 2,
+                interval: self.timing.ping_interval(),
             })),
             witness: self.witness.as_ref().map(|witness| WitnessConfig {
                 address: witness.address,

@@ -8,17 +8,16 @@
 //! per half of its interval. While heartbeats get lost, one more goes out halfway between two
 //! ticks, because a lease spans few heartbeats.
 
+use core::ops::Range;
+
 use super::Engine;
 use super::outbox::Queued;
 use crate::codec::{Acceptance, Core, GroupLine, Hears, Standing};
-use crate::limits;
-use crate::operator;
 use crate::schedule::Timer;
 use crate::sends::Sends;
 use crate::surface::{Frame, MemberState};
-use crate::timing;
 use crate::types::{GroupId, NodeId, Now, PathId};
-use core::ops::Range;
+use crate::{limits, operator, timing};
 
 /// When heartbeats were sent and are due.
 #[derive(Clone, Debug, Hash)]
@@ -108,7 +107,7 @@ impl Engine {
             }
         }
         self.send_on(now, paths, false);
-        self.beats.question = Some(self.question_due(now));
+        self.beats.question = self.witness.is_some().then(|| self.question_due(now));
         true
     }
 

@@ -24,16 +24,16 @@
 //! holds a lease. The reachable side may change as often as it likes, if not faster than a gap
 //! shows (two and a half heartbeats).
 
+use heapless::Vec;
+
 use super::Engine;
 use crate::codec::{Acceptance, Beat};
 use crate::config::{SplitBrain, Tie};
-use crate::limits;
 use crate::membership::Authority;
 use crate::schedule::Timer;
 use crate::surface::{Event, MemberState};
-use crate::timing;
 use crate::types::{GroupId, NodeId, NodeSet, Now};
-use heapless::Vec;
+use crate::{limits, timing};
 
 /// Where heartbeats are answered at once, one without an answer after this long counts as lost.
 const PATIENCE: Now = timing::ANSWER.saturating_mul(2);
@@ -284,8 +284,8 @@ impl Engine {
         })
     }
 
-    /// The longest time between two answers without a gap. Pings go out twice per keepalive, and a
-    /// few may get lost.
+    /// The longest time between two answers without a gap. Pings go out once or twice per keepalive,
+    /// and some may get lost.
     pub(super) fn ping_patience(&self) -> Now {
         self.config.timing.keepalive * 5 / 2
     }

@@ -21,6 +21,7 @@ mod lease;
 mod lines;
 mod nics;
 mod observers;
+mod panel;
 mod perform;
 mod ports;
 mod processes;
@@ -56,8 +57,8 @@ use kodo_processes::plan::Plan;
 
 /// Token of this process's own requests. The admin child uses smaller ones.
 const OWN_TOKEN: Token = Token(u32::MAX);
-/// Interval at which the panel on the console is refreshed.
-const PANEL: Duration = Duration::from_secs(1);
+/// Interval of the checks that no event causes.
+const CHECKS: Duration = Duration::from_secs(1);
 
 /// Everything that the boot prepared for the loop.
 pub(crate) struct Parts {
@@ -109,7 +110,8 @@ pub(crate) struct Pid1 {
     unfenceable: NodeSet,
     reload: Reload,
     watchdog: Option<Feeder>,
-    panel_due: Duration,
+    checks_due: Duration,
+    panel: panel::Panel,
     /// Whether the first VIP is still to be bound, which the log reports.
     booting: bool,
     /// The newest request to bind a VIP. The net helper answers removals in the same way.
@@ -157,7 +159,8 @@ impl Pid1 {
             unfenceable: NodeSet::EMPTY,
             reload: Reload::new(parts.active, parts.running),
             watchdog: None,
-            panel_due: Duration::ZERO,
+            checks_due: Duration::ZERO,
+            panel: panel::Panel::default(),
             booting: true,
             binding: None,
         };
@@ -184,14 +187,15 @@ impl Pid1 {
     }
 
     fn turn(&mut self, ready: &mut Ready) -> Result<()> {
+        let supervision = self.processes.deadline();
         let due = self
             .node
             .poll_deadline()
-            .min(self.processes.deadline())
+            .min(supervision)
             .min(self.lines.deadline())
             .min(self.ports.deadline())
             .min(self.balancers.as_ref().map_or(Duration::MAX, balancer::Balancers::deadline))
-            .min(self.panel_due);
+            .min(self.checks_due);
         self.timer.arm(due)?;
         self.poller.wait(ready, None)?;
         for wake in ready.iter() {
@@ -210,11 +214,13 @@ impl Pid1 {
         if now >= self.node.poll_deadline() {
             self.give(Input::Timer);
         }
-        self.supervise(now);
+        if now >= supervision {
+            self.supervise(now);
+        }
         self.end_balancer_waits(now);
         self.hurry_links(now);
-        if now >= self.panel_due {
-            self.panel_due = now + PANEL;
+        if now >= self.checks_due {
+            self.checks_due = now + CHECKS;
             self.ping(now);
             self.watch_bonds(now);
             self.watch_partition(now);

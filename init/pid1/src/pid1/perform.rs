@@ -116,7 +116,10 @@ impl Pid1 {
                 last_words::reset(fatal);
             }
             Output::Halt(halt) => self.halt(halt),
-            Output::Log(line) => self.processes.log(line),
+            Output::Log(line) => {
+                self.panel.event_at = line.at;
+                self.processes.log(line);
+            }
             Output::Reload(service) => {
                 // If the svc helper takes no requests, its own overdue answers are reported.
                 let _ = self.processes.send(Process::Svc, &ToSvc::Reload(service));
@@ -177,10 +180,12 @@ impl Pid1 {
                 self.watch_partners(&status);
                 self.watch_balancers(&status);
                 self.watch_journal(&status);
-                self.processes.tell(
-                    Process::Console,
-                    &ToConsole::Status(status.into(), self.machine().into()),
-                );
+                if self.panel.takes(status.uptime, (status.sees, status.maintenance)) {
+                    self.processes.tell(
+                        Process::Console,
+                        &ToConsole::Status(status.into(), self.machine().into()),
+                    );
+                }
             }
             _ if Pid1::is_own(token) => {}
             reply => {

@@ -102,11 +102,7 @@ impl Ports {
     /// Sends a frame. A frame that cannot be sent now is lost. Announcements leave by a socket of
     /// their own, so that they never use up the room of a heartbeat.
     pub(super) fn send(&mut self, port: Port, frame: &[u8]) {
-        let kinds = match is_about_neighbours(frame) {
-            true => [Socket::Neighbours; 2],
-            false => [Socket::Heartbeats, Socket::Replies],
-        };
-        let socket = kinds.into_iter().find_map(|kind| self.socket(port, kind));
+        let socket = sockets_for(frame).into_iter().find_map(|kind| self.socket(port, kind));
         if socket.is_none_or(|socket| socket.send(frame).is_err()) {
             self.unsent = self.unsent.saturating_add(1);
         }
@@ -117,14 +113,12 @@ impl Ports {
     }
 }
 
-/// Whether a frame of the netstack is ARP or NDP.
-fn is_about_neighbours(frame: &[u8]) -> bool {
-    match frame.get(12..14) {
-        Some([0x08, 0x06]) => true,
-        Some([0x86, 0xdd]) => {
-            frame.get(20) == Some(&58) && matches!(frame.get(54), Some(135 | 136))
-        }
-        _ => false,
+/// The sockets that may send a frame of the netstack, the better one first.
+fn sockets_for(frame: &[u8]) -> [Socket; 2] {
+    match (frame.get(12..14), frame.get(20), frame.get(54)) {
+        (Some([0x08, 0x06]), ..) => [Socket::Arp; 2],
+        (Some([0x86, 0xdd]), Some(58), Some(135 | 136)) => [Socket::Ndp; 2],
+        _ => [Socket::Heartbeats, Socket::Replies],
     }
 }
 

@@ -642,11 +642,11 @@ fn the_gate_follows_the_node_and_closes_with_it() {
     }
     let kernel = Gate::load(vips.into_iter().zip(0..).collect()).unwrap();
     let mut bench = Bench::new();
-    // An ARP request for 192.168.0.33 (RFC 826).
+    // An ARP request from 192.168.0.33 (RFC 826).
     let mut question = [0; 42];
     question[12..22].copy_from_slice(&[0x08, 0x06, 0, 1, 8, 0, 6, 4, 0, 1]);
-    question[38..].copy_from_slice(&[192, 168, 0, 33]);
-    let open = || kernel.try_frame(true, &question, 1).unwrap().0;
+    question[28..32].copy_from_slice(&[192, 168, 0, 33]);
+    let open = || kernel.try_frame(false, &question, 1).unwrap().0;
     let until = clock::boottime() + Duration::from_secs(60);
 
     // Values from before the kernel's page are kept.

@@ -76,15 +76,15 @@ pub enum Socket {
     Heartbeats,
     /// Replies of ping targets and of the witness.
     Replies,
-    /// ARP and NDP.
-    Neighbours,
+    Arp,
+    Ndp,
     /// For the DHCP client.
     Dhcp,
 }
 
 impl Socket {
-    pub const ALL: [Socket; 4] =
-        [Socket::Heartbeats, Socket::Replies, Socket::Neighbours, Socket::Dhcp];
+    pub const ALL: [Socket; 5] =
+        [Socket::Heartbeats, Socket::Replies, Socket::Arp, Socket::Ndp, Socket::Dhcp];
 }
 
 /// What a DHCP server has granted.

@@ -1,9 +1,10 @@
 //! The text of the screen.
 
-use super::*;
 use kodo_engine::placement::{Nodes, State};
 use kodo_engine::{NodeId, NodeSet};
 use kodo_node::status::{Counters, MemberStatus, PathStatus, Stranger};
+
+use super::*;
 
 fn status() -> Status {
     let name = |text: &str| heapless::String::try_from(text).unwrap();
@@ -57,8 +58,8 @@ fn status() -> Status {
         gate: true,
         illness: heapless::String::new(),
         reachable: true,
-        volumes: heapless::Vec::new(),
-        strangers: heapless::Vec::new(),
+        volumes: Vec::new(),
+        strangers: Vec::new(),
         witness: None,
         counters: Counters::default(),
         last_event: heapless::String::try_from("www: started").unwrap(),
@@ -157,7 +158,7 @@ fn the_screen_tells_what_is_left_alone_and_what_waits() {
     itself.health = Health::Red;
     status.illness =
         heapless::String::try_from("acpitz has 97 C, its limit is 95 C (hot 95 C)").unwrap();
-    let _ = status.nodes.insert(0, itself);
+    status.nodes.insert(0, itself);
     let mut cache = status.groups[0].clone();
     cache.name = name("cache");
     (cache.holder, cache.clones) = (None, Some(2));
@@ -166,13 +167,13 @@ fn the_screen_tells_what_is_left_alone_and_what_waits() {
     cache.state = GroupState::Stopped;
     cache.waits_for = Some(name("www"));
     cache.managed = false;
-    let _ = status.strangers.push(Stranger {
+    status.strangers.push(Stranger {
         address: heapless::String::try_from("192.168.0.33").unwrap(),
         mac: heapless::String::try_from("52:54:00:00:09:01").unwrap(),
         group: name("cache"),
     });
-    let _ = status.groups.push(cache);
-    let _ = status.members.push(MemberStatus { busy: None, group: 1, ..status.members[0].clone() });
+    status.groups.push(cache);
+    status.members.push(MemberStatus { busy: None, group: 1, ..status.members[0].clone() });
     let text = plain(&render(&status, &Machine::default(), &[], Some((25, 200))));
     for line in [
         "maintenance: nothing is started, stopped or moved",

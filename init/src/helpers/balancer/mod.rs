@@ -91,7 +91,8 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
 struct Helper {
     pid1: Link,
     checker: Option<Link>,
-    admin: Option<Link>,
+    /// The admin process, and the report that it has.
+    admin: Option<(Link, kodo_processes::admin::Balancing)>,
     poller: Poller,
     ipvs: Ipvs,
     setup: BalancerSetup,
@@ -281,7 +282,7 @@ impl Helper {
             }
             ToBalancer::Checker => return self.set_checker(attached),
             ToBalancer::Observer => {
-                self.admin = attached.map(Link::from);
+                self.admin = attached.map(|it| (it.into(), Default::default()));
                 return self.report(now);
             }
             ToBalancer::Cluster(situation) => self.situation = situation,

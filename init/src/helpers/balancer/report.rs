@@ -55,9 +55,12 @@ impl Helper {
             conflicts: self.conflicts()?,
             failure: self.failure.clone(),
         };
-        if let Some(admin) = &mut self.admin {
-            // The next report replaces a lost one.
-            admin.offer(&FromNode::Balancing, Some(kodo_channel::memory::encode(&report)?.as_fd()));
+        if let Some((admin, known)) = &mut self.admin
+            && report != *known
+            && admin
+                .offer(&FromNode::Balancing, Some(kodo_channel::memory::encode(&report)?.as_fd()))
+        {
+            *known = report;
         }
         Ok(())
     }

@@ -43,7 +43,8 @@ pub(super) struct Service {
 /// Identifies a connection, or a sticky client. `service` is a number of [`Table::services`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
-    ports: [u16; 2],
+    /// The client's port and the VIP's, as one number that is quick to compare.
+    ports: u32,
     service: u16,
     client: Address,
 }
@@ -153,7 +154,7 @@ impl Table {
         let (protocol, flags, state, timeout) = (bytes[1], half(6) & FLAGS, bytes[9], word(20));
         let service = Service { address: address(bytes, 1)?, mark: word(16), protocol };
         let (client, service) = (mapped(address(bytes, 0)?), self.services.number(service)?);
-        let key = Key { ports: [half(10), half(12)], service, client };
+        let key = Key { ports: word(10), service, client };
         if protocol == TCP && flags & TEMPLATE == 0 && !OPEN.contains(&state) {
             self.entries.remove(&key);
         } else if self.entries.len() < self.limit || self.entries.contains_key(&key) {
@@ -221,10 +222,9 @@ impl Table {
         // The kernel keeps a sticky client's timeout for all its later connections.
         let timeout = if entry.flags & TEMPLATE == 0 { entry.expires - now } else { entry.timeout };
         out.extend_from_slice(&[u8::from(ipv6), service.protocol]);
-        let [client, port] = key.ports;
-        for half in [size, 0, entry.flags, entry.state.into(), client, port, entry.server[1]] {
-            out.extend_from_slice(&half.to_be_bytes());
-        }
+        out.extend([size, 0, entry.flags, entry.state.into()].map(u16::to_be_bytes).as_flattened());
+        out.extend_from_slice(&key.ports.to_be_bytes());
+        out.extend_from_slice(&entry.server[1].to_be_bytes());
         out.extend_from_slice(&service.mark.to_be_bytes());
         out.extend_from_slice(&timeout.to_be_bytes());
         let server = self.servers.values[usize::from(entry.server[0])];

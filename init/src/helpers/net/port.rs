@@ -108,7 +108,8 @@ fn traffic(setup: &PortSetup, socket: Socket) -> Traffic {
             Traffic::Heartbeats { ethertype: ETHERTYPE, group: GROUP_MAC.0, udp: setup.udp }
         }
         Socket::Replies => Traffic::Replies(WITNESS_PORT),
-        Socket::Neighbours => Traffic::Neighbours,
+        Socket::Arp => Traffic::Arp,
+        Socket::Ndp => Traffic::Ndp,
         Socket::Dhcp => Traffic::Dhcp,
     }
 }

@@ -49,7 +49,7 @@ fn port(addresses: &[&str], gateways: &[&str]) -> PortSetup {
         addresses: addresses.iter().map(|text| prefixed(text)).collect(),
         gateways: gateways.iter().map(|gateway| gateway.parse().unwrap()).collect(),
         routes: Vec::new(),
-        sockets: vec![Socket::Heartbeats, Socket::Neighbours],
+        sockets: vec![Socket::Heartbeats, Socket::Arp],
         udp: None,
     }
 }

@@ -13,7 +13,7 @@ use kodo_processes::Process;
 use kodo_processes::spec::Share;
 use kodo_sys::Result;
 
-/// Bytes that services leave to PID 1, its helpers and the kernel. A node runs with 96 MB.
+/// Bytes that services leave to PID 1, its helpers and the kernel.
 const RESERVE: u64 = 48 << 20;
 
 /// The branches below the root of the hierarchy.
@@ -66,6 +66,10 @@ impl Tree {
                     missing = Some(error);
                 }
             }
+        }
+        // The kernel would update these figures at each task switch. Only the leaves' are read.
+        for branch in [self.services(), self.children(), self.listeners()] {
+            limit(&branch, "cgroup.pressure", 0)?;
         }
         let total = kodo_sys::memory::total();
         limit(&self.services(), "memory.max", (total / 2).max(total.saturating_sub(RESERVE * 2)))?;

@@ -2,10 +2,11 @@
 //!
 //! Read first: RFC 826 (ARP), RFC 5227 (probes), RFC 4861 (neighbour discovery), RFC 9669 (BPF).
 //!
-//! An incoming frame belongs to a VIP if the VIP is its target; an outgoing one, if the VIP is its
-//! sender. It is dropped once the VIP's deadline has passed. All other frames pass unchanged:
+//! An incoming frame belongs to a VIP if the VIP is its IP destination; an outgoing one, if the VIP is
+//! its sender. It is dropped once the VIP's deadline has passed. All other frames pass unchanged:
 //! heartbeats, static addresses, ARP probes (sender 0.0.0.0), and frames that are too short for
-//! these fields. The kernel checks the bounds of each read, so no program can read beyond a frame.
+//! these fields. ARP and multicast solicitations come in, because PID 1 must see other machines' claims;
+//! the kernel's answers do not go out. The kernel checks the bounds of each read.
 //!
 //! VLAN tags are skipped, whether the NIC has stripped them or not, because the kernel treats a
 //! frame for VLAN 0 like an untagged one. IPv6 neighbour discovery after extension headers is
@@ -33,10 +34,11 @@
 
 use std::os::fd::{AsRawFd, BorrowedFd};
 
+use Register::{R0, R1, R2, R3, R4, R5, R6, R7, R8, R9, R10};
+
 use super::{BALANCED, NEIGHBOUR, SHARED, UNTIL};
 use crate::bpf::Hook;
 use crate::bpf::code::{Code, Function, Instruction, Label, Register, Size, When};
-use Register::{R0, R1, R2, R3, R4, R5, R6, R7, R8, R9, R10};
 
 /// `TCX_NEXT`: the next program decides, and then the kernel.
 pub(super) const PASS: i32 = -1;
@@ -56,6 +58,10 @@ const LISTENS: i32 = 10;
 const STATE: i16 = 72;
 /// Offset of the NIC's index in `struct __sk_buff`.
 const NIC: i16 = 40;
+/// Offsets there of the pointers to the beginning and the end of the frame's first buffer.
+const DATA: i16 = 76;
+const DATA_END: i16 = 80;
+const HEADER: i16 = 14;
 const MAC: i32 = 6;
 
 // Offsets on the stack, from the frame pointer.
@@ -75,23 +81,10 @@ const ETHERNET: i16 = -48;
 /// Addresses and ports of a connection: up to 36 bytes.
 const TUPLE: i16 = -88;
 
-/// Offsets of the addresses after the Ethernet header, and the type of the neighbour discovery
-/// message with a target.
-struct Layout {
-    arp: i32,
-    ipv4: i32,
-    ipv6: i32,
-    discovery: i32,
-}
-
-const fn layout(hook: Hook) -> Layout {
-    match hook {
-        // ARP target, IP destination, target of a neighbour solicitation.
-        Hook::Ingress => Layout { arp: 24, ipv4: 16, ipv6: 24, discovery: 135 },
-        // ARP sender, IP source, target of a neighbour advertisement.
-        Hook::Egress => Layout { arp: 14, ipv4: 12, ipv6: 8, discovery: 136 },
-    }
-}
+/// Offsets of an ARP packet's sender and of a neighbour advertisement's target, and the latter's type.
+const ARP_SENDER: i32 = 14;
+const TARGET: i32 = 48;
+const ADVERTISEMENT: i32 = 136;
 
 /// Offsets of the fields of a TCP segment after the Ethernet header. TCP rarely has IPv4 options or
 /// IPv6 extension headers. Such segments are treated like other protocols.
@@ -128,13 +121,31 @@ struct Ends {
 }
 
 pub(super) fn program(hook: Hook, tables: Tables<'_>) -> Vec<Instruction> {
-    let at = layout(hook);
+    // The offsets of the destination or the source address.
+    let (in_ipv4, in_ipv6): (i16, _) = match hook {
+        Hook::Ingress => (16, 24),
+        Hook::Egress => (12, 8),
+    };
     let mut code = Code::default();
-    let [pass, drop, typed, arp, ipv4, ipv6] = std::array::from_fn(|_| code.label());
+    let [pass, drop, unusual, typed, ipv4, addressed, ipv6] = std::array::from_fn(|_| code.label());
     let ends = Ends { pass, drop };
 
     // R6 = the frame, R7 = offset of its EtherType, R8 = the EtherType after all tags.
     code.copy(R6, R1);
+    // The usual frame is read in place: IPv4 without a tag.
+    code.load(R2, Size::Word, R6, DATA);
+    code.load(R3, Size::Word, R6, DATA_END);
+    code.copy(R4, R2);
+    code.add(R4, i32::from(HEADER) + 20);
+    code.go_if_register(R4, When::AtLeast, R3, unusual);
+    code.load(R8, Size::Half, R2, HEADER - 2);
+    code.go_if(R8, When::NotEqual, in_order(0x0800), unusual);
+    code.load(R1, Size::Word, R2, HEADER + in_ipv4);
+    code.store(Size::Word, R10, ADDRESS_IPV4, R1);
+    code.set(R7, HEADER.into());
+    code.go(addressed);
+
+    code.place(unusual);
     code.set(R7, ETHERTYPE);
     for tags in 0..=TAGS {
         field(&mut code, 0, Size::Half, pass);
@@ -153,24 +164,25 @@ pub(super) fn program(hook: Hook, tables: Tables<'_>) -> Vec<Instruction> {
     code.add(R7, 2);
     code.go_if(R8, When::Equal, in_order(0x0800), ipv4);
     code.go_if(R8, When::Equal, in_order(0x86dd), ipv6);
-    code.go_if(R8, When::Equal, in_order(0x0806), arp);
-    code.go(pass);
-
-    code.place(arp);
-    read(&mut code, at.arp, 4, ADDRESS_IPV4, pass);
-    map_ipv4(&mut code);
-    find(&mut code, tables, pass);
-    code.go_if_register(R0, When::AtLeast, R1, drop);
+    if hook == Hook::Egress {
+        code.go_if(R8, When::NotEqual, in_order(0x0806), pass);
+        read(&mut code, ARP_SENDER, 4, ADDRESS_IPV4, pass);
+        map_ipv4(&mut code);
+        find(&mut code, tables, pass);
+        drop_if_closed(&mut code, drop);
+    }
     code.go(pass);
 
     code.place(ipv4);
-    read(&mut code, at.ipv4, 4, ADDRESS_IPV4, pass);
+    read(&mut code, in_ipv4.into(), 4, ADDRESS_IPV4, pass);
+    code.place(addressed);
     map_ipv4(&mut code);
     find(&mut code, tables, pass);
+    let plain = code.label();
+    go_if_alone(&mut code, plain);
     // Twenty bytes of header, without options.
     field(&mut code, 0, Size::Byte, pass);
     code.load(R8, Size::Byte, R10, FIELD);
-    let plain = code.label();
     code.go_if(R8, When::NotEqual, 0x45, plain);
     speak(&mut code, hook, &TCP_IPV4, plain, ends);
     code.place(plain);
@@ -178,22 +190,25 @@ pub(super) fn program(hook: Hook, tables: Tables<'_>) -> Vec<Instruction> {
     code.go(pass);
 
     code.place(ipv6);
-    read(&mut code, at.ipv6, 16, ADDRESS, pass);
+    read(&mut code, in_ipv6, 16, ADDRESS, pass);
     let (plain, discovery) = (code.label(), code.label());
     find(&mut code, tables, discovery);
+    go_if_alone(&mut code, plain);
     speak(&mut code, hook, &TCP_IPV6, plain, ends);
     code.place(plain);
     drop_if_closed(&mut code, drop);
     // Neighbour discovery for a VIP may have other addresses in its IPv6 header.
     code.place(discovery);
-    for (offset, value) in [(6, ICMP6), (40, at.discovery)] {
-        field(&mut code, offset, Size::Byte, pass);
-        code.load(R8, Size::Byte, R10, FIELD);
-        code.go_if(R8, When::NotEqual, value, pass);
+    if hook == Hook::Egress {
+        for (offset, value) in [(6, ICMP6), (40, ADVERTISEMENT)] {
+            field(&mut code, offset, Size::Byte, pass);
+            code.load(R8, Size::Byte, R10, FIELD);
+            code.go_if(R8, When::NotEqual, value, pass);
+        }
+        read(&mut code, TARGET, 16, ADDRESS, pass);
+        find(&mut code, tables, pass);
+        drop_if_closed(&mut code, drop);
     }
-    read(&mut code, 48, 16, ADDRESS, pass);
-    find(&mut code, tables, pass);
-    code.go_if_register(R0, When::AtLeast, R1, drop);
 
     code.place(pass);
     code.answer(PASS);
@@ -238,8 +253,8 @@ fn map_ipv4(code: &mut Code) {
     code.store_value(Size::Half, R10, ADDRESS + 10, -1);
 }
 
-/// Looks up the address on the stack. R9 = its slot, R0 = the time (also on the stack), R1 = the
-/// slot's deadline. Jumps to `stranger` if the address is not a VIP.
+/// Looks up the address on the stack. R9 = its slot, and the time is on the stack.
+/// Jumps to `stranger` if the address is not a VIP.
 fn find(code: &mut Code, tables: Tables<'_>, stranger: Label) {
     code.map(R1, tables.addresses.as_raw_fd());
     code.copy(R2, R10);
@@ -256,7 +271,12 @@ fn find(code: &mut Code, tables: Tables<'_>, stranger: Label) {
     code.copy(R9, R0);
     code.call(Function::BootTime);
     code.store(Size::Double, R10, NOW, R0);
-    code.load(R1, Size::Double, R9, UNTIL);
+}
+
+/// Jumps in the usual case: the VIP in R9 has no neighbour, so nothing is shared.
+fn go_if_alone(code: &mut Code, to: Label) {
+    code.load(R1, Size::Double, R9, NEIGHBOUR);
+    code.go_if(R1, When::Equal, 0, to);
 }
 
 fn drop_if_closed(code: &mut Code, drop: Label) {
@@ -275,9 +295,6 @@ fn go_if_syn(code: &mut Code, tcp: &Tcp, to: Label, ends: Ends) {
 
 /// Decides on TCP from or to the VIP in R9. Jumps to `plain` for all other frames.
 fn speak(code: &mut Code, hook: Hook, tcp: &Tcp, plain: Label, ends: Ends) {
-    // The usual case: without a neighbour, nothing is shared.
-    code.load(R1, Size::Double, R9, NEIGHBOUR);
-    code.go_if(R1, When::Equal, 0, plain);
     field(code, tcp.protocol, Size::Byte, ends.pass);
     code.load(R8, Size::Byte, R10, FIELD);
     code.go_if(R8, When::NotEqual, TCP, plain);

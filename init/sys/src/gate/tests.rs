@@ -1,8 +1,9 @@
 //! Tests of the gate: the verdict on each kind of frame, and the effect on a virtual cable.
 
+use cable::Cable;
+
 use super::*;
 use crate::clock;
-use cable::Cable;
 
 mod cable;
 mod frames;
@@ -38,7 +39,7 @@ fn other_vips_where_it_stands() {
         return;
     };
     let other = std::net::Ipv4Addr::new(192, 168, 0, 99);
-    let passes = |gate: &Gate, vip| gate.try_frame(true, &arp(true, CLIENT4, vip), 1).unwrap().0;
+    let passes = |gate: &Gate, vip| gate.try_frame(false, &arp(false, vip, CLIENT4), 1).unwrap().0;
     let until = clock::boottime() + Duration::from_secs(60);
     deadlines.set(0, until);
     assert!(passes(&gate, VIP4) && passes(&gate, other), "not its business yet");
@@ -57,11 +58,9 @@ fn other_vips_where_it_stands() {
 fn speaks() -> Vec<(bool, Vec<u8>, &'static str)> {
     let (inward, outward) = (true, false);
     vec![
-        (inward, arp(true, CLIENT4, VIP4), "who has the VIP?"),
         (inward, ipv4(CLIENT4, VIP4, 6, &[0; 20]), "TCP to the VIP"),
         (inward, ipv4(CLIENT4, VIP4, 1, &[8; 8]), "ping of the VIP"),
         (inward, ipv6(CLIENT6, VIP6, 6, &[0; 20]), "TCP to the VIP"),
-        (inward, solicitation(CLIENT6, VIP6), "who has the VIP?"),
         (outward, arp(false, VIP4, CLIENT4), "I have the VIP"),
         (outward, arp(true, VIP4, VIP4), "an announcement"),
         (outward, arp(true, VIP4, CLIENT4), "the VIP asks"),
@@ -107,8 +106,9 @@ fn an_open_gate_passes_everything_and_a_closed_one_all_but_the_vip() {
     let nobody = "0.0.0.0".parse().unwrap();
     assert!(passes(false, &arp(true, nobody, VIP4)));
     assert!(passes(false, &solicitation("::".parse().unwrap(), VIP6)));
-    // The kernel must see ARP claims of other machines.
-    assert!(passes(true, &arp(true, VIP4, VIP4.octets().map(|_| 9).into())));
+    // PID 1 must see the claims and probes of other machines.
+    assert!(passes(true, &arp(true, VIP4, VIP4)));
+    assert!(passes(true, &solicitation("::".parse().unwrap(), VIP6)));
     assert!(passes(true, &advertisement(VIP6, VIP6)));
     for (frame, what) in speaks_not() {
         assert!(passes(true, &frame) && passes(false, &frame), "{what}");
@@ -123,7 +123,7 @@ fn an_open_gate_passes_everything_and_a_closed_one_all_but_the_vip() {
     }
     // Each VIP has its own deadline.
     deadlines.set(1, clock::boottime());
-    assert!(passes(true, &arp(true, CLIENT4, VIP4)));
+    assert!(passes(true, &ipv4(CLIENT4, VIP4, 6, &[0; 20])));
     assert!(!passes(true, &ipv6(CLIENT6, VIP6, 6, &[0; 20])));
 }
 
@@ -132,7 +132,7 @@ fn a_gate_closes_by_itself_and_not_before() {
     let Some((gate, deadlines)) = gate(&vips()) else {
         return;
     };
-    let frame = arp(true, CLIENT4, VIP4);
+    let frame = ipv4(CLIENT4, VIP4, 6, &[0; 20]);
     for _ in 0..20 {
         let until = clock::boottime() + Duration::from_millis(3);
         deadlines.set(0, until);

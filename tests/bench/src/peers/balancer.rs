@@ -230,7 +230,11 @@ impl fmt::Display for BalancerReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         type Figure = fn(&Side) -> u64;
         let medians: [(&str, Figure, &str); 3] = [
-            ("balancer: connections per second", |it| median(&it.connections_per_second), ">= 0.9"),
+            (
+                "balancer: connections per second",
+                |it| median(&it.connections_per_second),
+                ">= 0.95",
+            ),
             ("balancer: pause after a power loss, ms", |it| it.pause.median(), "<= 0.7"),
             ("proxy: requests per second", |it| median(&it.requests_per_second), ">= 0.95"),
         ];

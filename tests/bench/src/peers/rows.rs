@@ -20,7 +20,7 @@ const LIST: Variant = &[
     ("\"192.168.0.33/24\"", "[\"192.168.0.33/24\", \"192.168.1.1-192.168.1.255/24\"]"),
     ("/24", "/22"),
 ];
-const FAST: Variant = &[("# [timing]\n", "[timing]\nkeepalive = \"10ms\"\ndeadtime = \"70ms\"\n")];
+const FAST: Variant = &[("profile = \"prompt\"", "profile = \"instant\"")];
 
 /// A fault of the node that serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,5 +85,5 @@ pub(super) const ROWS: [Row; 6] = [
     row("server", "its web server", Setup::Plain, Fault::ServerKilled, 0.6),
     row("move", "nothing: planned move", Setup::Plain, Fault::PlannedMove, 0.3),
     row("256", "power, 256 addresses", Setup::List, Fault::PowerLoss, 0.7),
-    row("10ms", "power, 10 ms heartbeats", Setup::Fast, Fault::PowerLoss, 1.0),
+    row("10ms", "power, 10 ms heartbeats", Setup::Fast, Fault::PowerLoss, 1.2),
 ];

@@ -259,6 +259,24 @@ pub(super) const SOUND_HOUR: Scenario = Scenario {
     judge: judge_lossy,
 };
 
+/// With the `instant` profile, the standby's power loss does not end the active node's lease.
+pub(super) const INSTANT: Scenario = Scenario {
+    name: "instant",
+    make: |draft| {
+        draft.cluster(2, Policy::Ping);
+        draft.profile("instant");
+        draft.plan.cluster.baud = None;
+        let phase = draft.rng.time(ms(0), ms(10));
+        draft.fault(secs(20) + phase, secs(2), Fault::PowerCut(1));
+        draft.fault(secs(40) + phase, secs(14), Fault::PowerCut(0));
+    },
+    judge: |_, facts, _| {
+        expect(facts.of(0).filter(|it| it.from < secs(40)).count() == 1, || {
+            "the active node released its VIP".into()
+        })
+    },
+};
+
 pub(super) fn lossy(draft: &mut Draft, until: Duration) {
     // The draft may have the `prompt` profile, whose deadtime forgives the loss of one heartbeat,
     // but not of several in a row.

@@ -25,13 +25,14 @@ mod witness;
 
 use core::time::Duration;
 
+use draft::Draft;
+
 use crate::clock::At;
 use crate::facts::Facts;
 use crate::plan::{ClusterPlan, Part, Plan, Policy};
 use crate::rng::Rng;
 use crate::story::Story;
 
-use draft::Draft;
 pub use draft::calm;
 
 /// The verdict of a scenario's judge: nothing, or the fault.
@@ -87,6 +88,7 @@ static ALL: &[Scenario] = &[
     links::LOSSY,
     links::LOSSY_HOUR,
     links::SOUND_HOUR,
+    links::INSTANT,
     boots::SIMULTANEOUS_BOOT,
     boots::LONELY_BOOT,
     boots::SLOW_LINK,

@@ -53,7 +53,7 @@ impl Cable {
 
     /// A packet socket like PID 1's for ARP and NDP.
     pub(super) fn pid1(&self) -> PacketSocket {
-        PacketSocket::open(self.nic(), crate::filter::Traffic::Neighbours).unwrap()
+        PacketSocket::open(self.nic(), crate::filter::Traffic::Arp).unwrap()
     }
 
     pub(super) fn unplug(&self) {

@@ -1,0 +1,45 @@
+//! When the status panel is redrawn. Drawing it costs more than a second of heartbeats.
+
+use std::time::Duration;
+
+use kodo_engine::placement::Nodes;
+
+/// How long after an event each status is drawn: other nodes react to it without an event here.
+const AFTERMATH: Duration = Duration::from_secs(5);
+/// The interval otherwise, which shows that the node runs.
+const QUIET: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(super) struct Panel {
+    /// The time of the latest line of the log.
+    pub(super) event_at: Duration,
+    drawn_at: Duration,
+    /// What an operator can change through another node.
+    shown: (Nodes, bool),
+}
+
+impl Panel {
+    /// Whether to draw a status with these nodes and this maintenance mode.
+    pub(super) fn takes(&mut self, now: Duration, new: (Nodes, bool)) -> bool {
+        let is_due =
+            new != self.shown || now < self.event_at + AFTERMATH || now >= self.drawn_at + QUIET;
+        if is_due {
+            (self.drawn_at, self.shown) = (now, new);
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_panel_is_drawn_after_events_and_changes_and_rarely_otherwise() {
+        let mut panel = Panel { event_at: Duration::from_secs(100), ..Panel::default() };
+        let is_drawn = |second: &u64| {
+            panel.takes(Duration::from_secs(*second), (Nodes::default(), *second >= 150))
+        };
+        assert_eq!(Vec::from_iter((103..200).filter(is_drawn)), [103, 104, 134, 150, 180]);
+    }
+}
