@@ -13,8 +13,8 @@ use crate::exit::Error;
 use crate::table::table;
 use crate::terminal::print;
 
-/// Time until a node's kernel has a drain: its helper learns of it within a second.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Time until a drain is in force: a busy proxy reloads, and its node reports that to the others.
+const PATIENCE: Duration = Duration::from_secs(30);
 /// Time for a large connection table to reach another node.
 const TABLE: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(300);
@@ -27,7 +27,7 @@ pub(crate) struct Asked {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Action {
-    /// Send a real server no new clients, in all balancers. It keeps its connections.
+    /// Send a real server no new clients, in all balancers and proxies. It keeps its connections.
     #[command(alias = "disable")]
     Drain {
         /// Its address; with a port for the balancers of that port only.
@@ -57,7 +57,7 @@ fn meant<'s>(status: &'s Status, server: &str) -> impl Iterator<Item = (&'s Bala
 /// show whether it is drained.
 pub(crate) fn drained_ports(status: &Status, server: &str) -> BTreeSet<String> {
     meant(status, server)
-        .filter(|(balancer, it)| !balancer.proxy && it.state != ServerState::Up)
+        .filter(|(_, it)| it.state != ServerState::Up)
         .map(|(_, it)| it.address.clone())
         .filter(|address| address != server)
         .collect()
@@ -65,11 +65,15 @@ pub(crate) fn drained_ports(status: &Status, server: &str) -> BTreeSet<String> {
 
 /// Waits until the node's balancers show a drain or its end, and prints the server's states.
 pub(crate) fn confirm(client: &Client, server: &str, drained: bool) -> Result<(), Error> {
-    let old = if drained { ServerState::Up } else { ServerState::Drained };
+    let is_old = |route: &Balancer, it: &Server| match drained {
+        true if route.proxy => it.state != ServerState::Drained,
+        true => it.state == ServerState::Up,
+        false => it.state == ServerState::Drained,
+    };
     let status = client.watch(LOOK, PATIENCE, |status| {
         let status = status.ok_or("no node answers")?;
         let waits = meant(&status, server)
-            .find(|(balancer, it)| !balancer.proxy && it.state == old && it.weight > 0)
+            .find(|(balancer, it)| is_old(balancer, it) && it.weight > 0)
             .map(|(balancer, it)| {
                 format!("waiting for the change of {} in {}", it.address, balancer.name)
             });
@@ -79,11 +83,14 @@ pub(crate) fn confirm(client: &Client, server: &str, drained: bool) -> Result<()
         "try: kodo balancer; a server that was drained without a port is enabled without one";
     let status = status.map_err(|why| Error::Refused(format!("gave up {why}\n  {hint}")))?;
     let all = || meant(&status, server);
+    if drained && all().next().is_none() {
+        return Err(Error::Refused("the drain is ordered, but no proxy runs on the node that answered\n  try: kodo balancer, on the active node".into()));
+    }
     print(&table(all().map(|(it, server)| [vec![it.name.clone()], row(server)].concat())))?;
     for (balancer, _) in all().filter(|(it, _)| serves_nobody(it)) {
         print(&format!("warning: {} has no server that takes clients\n", balancer.name))?;
     }
-    if drained { check_proxies(&status, server) } else { Ok(()) }
+    Ok(())
 }
 
 /// Waits while the node that is to get a group with balancers lacks connections. If that lasts, says
@@ -96,17 +103,6 @@ pub(crate) fn before_move(client: &Client, group: &str, node: &str) -> Result<()
         target.filter(|_| is_balanced).and_then(|it| status.table_gap(it)).map_or(Ok(()), Err)
     })?;
     waited.or_else(|why| print(&format!("warning: {why}. So does this move\n")))
-}
-
-/// A drain does not reach proxies, so it is no success while one may use the server.
-fn check_proxies(status: &Status, server: &str) -> Result<(), Error> {
-    match meant(status, server).find(|(route, it)| route.proxy && it.weight > 0) {
-        Some((route, it)) => Err(Error::Refused(format!(
-            "{} is NOT drained in the proxy {}\n  try: give it `weight = 0` there, and run `kodo apply`",
-            it.address, route.name
-        ))),
-        None => Ok(()),
-    }
 }
 
 /// Whether every server of a balancer is down or drained, the emergency server too.
@@ -146,6 +142,14 @@ pub(crate) fn show(status: &Status) -> String {
         let place = holder.map_or("NOWHERE".to_owned(), |node| format!("on {node}"));
         let _ = writeln!(out, "  {name}   {address} ({method})   {place}");
         out.extend(table(servers.iter().map(row)).lines().map(|line| format!("  {line}\n")));
+    }
+    let now = status.clock.as_ref().map_or(0, |it| (it.time_ms / 1000).cast_signed());
+    for (proxy, expires) in status.acme.iter().filter_map(|it| Some((&it.proxy, it.expires?))) {
+        let _ = writeln!(
+            out,
+            "  {proxy} has a certificate by ACME, with {} days left",
+            (expires - now).div_euclid(86_400)
+        );
     }
     let alive = status.nodes.iter().filter(|node| node.role != ClusterRole::Dead);
     for (node, table) in alive.filter_map(|node| Some((&node.name, node.table?))) {

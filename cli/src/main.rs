@@ -18,6 +18,7 @@ mod exit;
 mod fence;
 mod file;
 mod hardware;
+mod import;
 mod init;
 mod kept;
 mod keygen;

@@ -1,12 +1,12 @@
-//! Commands that need no cluster: check a cluster file, explain its timing, simulate it, convert
-//! other programs' files, create secrets.
+//! Commands that need no cluster: check a cluster file, explain its timing, simulate it,
+//! create secrets.
 //!
 //! Owns the output and the files that it writes; `kodo_config` checks cluster files. Talks to no
 //! node. Never overwrites a key, because the old one may be the only way to talk to a running
 //! cluster.
 
 use std::fs::OpenOptions;
-use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
@@ -14,9 +14,9 @@ use itertools::Itertools as _;
 use kodo_api::Status;
 use kodo_config::report::{Style, load, summary};
 use kodo_config::{Cluster, explain, secrets, text, words};
+
 pub(crate) use kodo_sys::machine::random;
 
-use crate::cli::Import;
 use crate::exit::Error;
 use crate::simulate::{self, Simulate};
 use crate::terminal::say;
@@ -32,6 +32,17 @@ pub(crate) fn check(path: &Path) -> Result<(), Error> {
     say(&remarks);
     crate::apply::check_published(path, &cluster).map_err(Error::Refused)?;
     crate::certificates::check(&cluster, path).map_err(Error::Refused)?;
+    for directory in cluster.services.iter().filter_map(|it| it.files.as_ref()) {
+        for file in ["haproxy.cfg", "etc/haproxy/haproxy.cfg"]
+            .map(|it| path.with_file_name(directory.get_ref()).join(it))
+        {
+            for (line, why) in
+                kodo_import::unfit_haproxy_lines(&text::read(&file).unwrap_or_default())
+            {
+                say(&format!("{}:{line}: warning: {why}\n", file.display()));
+            }
+        }
+    }
     say(&verdict(path, &cluster));
     Ok(())
 }
@@ -72,50 +83,6 @@ pub(crate) fn diff(old: &Path, new: &Path) -> Result<(), Error> {
         say("The two files mean the same.\n");
     }
     new.unfit(&old, &changes).map_err(Error::Refused)
-}
-
-/// `kodo import FILES`: writes a cluster file from other programs' files. Lists on standard error
-/// what was not converted.
-pub(crate) fn import(asked: &Import) -> Result<(), Error> {
-    let kodo_import::Imported { text, notes } = imported(asked).map_err(Error::Refused)?;
-    for note in notes {
-        eprintln!("{note}");
-    }
-    let Some(output) = &asked.output else {
-        say(&text);
-        return Ok(());
-    };
-    let written = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .open(output)
-        .and_then(|mut file| file.write_all(text.as_bytes()));
-    let output = output.display();
-    written.map_err(|error| {
-        Error::Refused(format!(
-            "{output} was not written: {error}; name a file that does not exist yet"
-        ))
-    })?;
-    say(&format!("Wrote {output}. Edit the lines marked REPLACE, then run: kodo check {output}\n"));
-    Ok(())
-}
-
-fn imported(asked: &Import) -> Result<kodo_import::Imported, String> {
-    let mut files = Vec::new();
-    for path in &asked.files {
-        let name = path.display().to_string();
-        let mut bytes = Vec::new();
-        std::fs::File::open(path)
-            .and_then(|file| {
-                // Reads one byte more than the limit, so that the parser refuses a larger file as
-                // too large.
-                file.take(kodo_import::TEXT_MAX as u64 + 1).read_to_end(&mut bytes)
-            })
-            .map_err(|error| format!("{name}: {error}; name a file that can be read"))?;
-        files.push(kodo_import::Source { path: name, bytes });
-    }
-    let known = kodo_import::Known { nodes: asked.nodes.clone(), gateway: asked.gateway };
-    kodo_import::import(&files, &known).map_err(|fault| fault.to_string())
 }
 
 /// `kodo keygen FILE`: writes a new cluster key to a file that does not exist yet.

@@ -95,7 +95,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         }
         Command::Fence(asked) => return fence::run(&asked),
         Command::Init(asked) => crate::init::run(&asked),
-        Command::Import(asked) => offline::import(&asked),
+        Command::Import(asked) => crate::import::run(&asked).map_err(Error::Refused),
         Command::Check { file } => offline::check(&file),
         Command::Explain { what: Explain::Timing { file } } => offline::explain_timing(&file),
         Command::Simulate(asked) => {
@@ -147,10 +147,11 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
 
 /// The resources that `kodo` provides to build images and run labs.
 fn tools(no_install: bool) -> Tools {
-    const NODE: [&[u8]; 3] = [
+    const NODE: [&[u8]; 4] = [
         include_bytes!(concat!(env!("OUT_DIR"), "/init")),
         include_bytes!(concat!(env!("OUT_DIR"), "/worker")),
         include_bytes!(concat!(env!("OUT_DIR"), "/notify")),
+        include_bytes!(concat!(env!("OUT_DIR"), "/acme")),
     ];
     let programs = match NODE {
         // This build belongs to a checkout: see build.rs.

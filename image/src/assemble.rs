@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use kodo_config::start::{BOOT, DIRECTORY};
-use kodo_program::{Effort, INIT, NOTIFY, WORKER};
+use kodo_program::{ACME, Effort, INIT, NOTIFY, WORKER};
 use kodo_settings::image;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -109,9 +109,11 @@ fn assemble(
     make_directory(&request.out)?;
     forget(&request.out)?;
     // They are compiled while packages are downloaded.
-    let programs: &[_] =
-        if request.plan.notifies { &[INIT, WORKER, NOTIFY] } else { &[INIT, WORKER] };
-    let compiled = request.programs.node(programs);
+    let notify = request.plan.notifies.then_some((image::NOTIFY, NOTIFY));
+    let acme = request.plan.orders_certificates.then_some((image::ACME, ACME));
+    let (paths, programs): (Vec<_>, Vec<_>) =
+        [("/init", INIT), (image::WORKER, WORKER)].into_iter().chain(notify).chain(acme).unzip();
+    let compiled = request.programs.node(&programs);
     let mut manifest = Manifest::parse(MANIFEST)?;
     let disks = std::mem::take(&mut manifest.disks);
     manifest
@@ -155,8 +157,7 @@ fn assemble(
     let tools = volumes::tools(&request.plan.volumes, repository, progress)?;
     let mut node = node_tree(&request.plan, &roots);
     let mut program_sizes = Vec::new();
-    let paths = ["/init", image::WORKER, image::NOTIFY];
-    for ((path, program), bytes) in paths.into_iter().zip(programs).zip(compiled(progress)?) {
+    for ((path, program), bytes) in paths.into_iter().zip(&programs).zip(compiled(progress)?) {
         program_sizes.push(Line::new(&format!("  of that, {path}"), bytes.len() as u64));
         node.file(path.trim_start_matches('/'), 0o755, bytes, program.file_name());
     }

@@ -64,6 +64,8 @@ pub struct Plan {
     pub(crate) all_firmware: bool,
     /// The image needs the program for SNMP, syslog and alerts.
     pub notifies: bool,
+    /// Whether the image needs the program for ACME.
+    pub orders_certificates: bool,
     /// Suite, console, additional modules and microcode.
     pub image: Image,
 }
@@ -204,6 +206,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
         files,
         roots: root::wanted(&cluster, base)?,
         notifies: !cluster.monitoring.is_empty(),
+        orders_certificates: cluster.acme.is_some(),
         modules: ports::modules(&cluster)
             .chain(crate::volumes::modules(&cluster.volumes))
             .chain(kodo_config::ipvs::modules(&cluster.balancers))

@@ -28,6 +28,13 @@ fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<Fi
     for proxy in cluster.proxies_of(service) {
         let of_proxy = |error: Error| error.within(&format!("proxy {}", proxy.name));
         regexes(proxy).map_err(of_proxy)?;
+        for (path, _) in proxy.routes.iter().flat_map(|it| &it.servers).flat_map(|it| &it.verified)
+        {
+            let name = haproxy::authority(path);
+            if files.iter().all(|it| it.path != name) {
+                files.push(file(name, authorities(&base.join(path)).map_err(of_proxy)?));
+            }
+        }
         let mut list = String::new();
         for (n, path) in proxy.certificates.iter().enumerate() {
             let (identity, name) =
@@ -79,6 +86,26 @@ fn regexes(proxy: &Proxy) -> Result<()> {
         })?;
     }
     Ok(())
+}
+
+/// Reads a server's `ca_file`.
+fn authorities(path: &Path) -> Result<String> {
+    let text = kodo_config::text::read(path).map_err(|why| Error::file("read", path, &why))?;
+    let refusal = || {
+        Error::file("use", path, &"it has no certificate in PEM format").next("correct `ca_file`")
+    };
+    Some(kodo_tls::certificates_as_pem(&text)).filter(|it| !it.is_empty()).ok_or_else(refusal)
+}
+
+/// The file that the node's proxy helper replaces.
+pub(crate) fn local() -> crate::file::File {
+    use kodo_settings::haproxy::{LOCAL, LOCAL_CONFIGURATION};
+    crate::file::File {
+        path: format!("{LOCAL}/{LOCAL_CONFIGURATION}"),
+        mode: 0o644,
+        content: b"global\n".into(),
+        origin: "proxies".into(),
+    }
 }
 
 /// `/etc/resolv.conf`, if the cluster has name servers.

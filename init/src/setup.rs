@@ -6,6 +6,7 @@
 
 pub(crate) mod admin;
 mod network;
+pub(crate) mod proxy;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -13,7 +14,6 @@ use std::time::Duration;
 
 use kodo_config::admin::TlsMode;
 use kodo_config::cluster::{self, Agent, Cluster, Node, ProbeKind, Root, Service, ServiceKind};
-use kodo_config::haproxy;
 use kodo_config::start::{COMMON_FILTER, Identity, Start};
 use kodo_node::ServiceSlots;
 use kodo_node::io::{Line, Port, ServiceId};
@@ -155,8 +155,8 @@ fn service(
         agent: false,
         identity: Identity::alone(id),
         filter: Some(COMMON_FILTER.to_owned()),
-        low_port: service.port < 1024 || service.proxies_of.is_some(),
-        open_files: Sizes::of_this_machine().open_files(),
+        low_port: service.has_low_port(),
+        open_files: service.open_files.unwrap_or_else(|| Sizes::of_this_machine().open_files()),
         node: node.name.clone(),
         bounds: service.bounds,
         stop_signal: service.stop_signal,
@@ -167,19 +167,18 @@ fn service(
     };
     match &service.kind {
         ServiceKind::Builtin => Ok(builtin(cluster, service, common)),
-        ServiceKind::Root(root) => rooted(cluster, service, root, starts, common)
-            .map(|setup| if service.proxies_of.is_some() { proxy(service, setup) } else { setup })
-            .map_err(|why| format!("service {}: {why}", service.name)),
+        ServiceKind::Root(root) => {
+            rooted(cluster, service, root, starts, common)
+                .map(|setup| {
+                    if service.proxies_of.is_some() {
+                        proxy::service(service, setup)
+                    } else {
+                        setup
+                    }
+                })
+                .map_err(|why| format!("service {}: {why}", service.name))
+        }
     }
-}
-
-/// Adds what HAProxy needs to the setup of a group's proxies. None of it enters the file's hash.
-fn proxy(service: &Service, mut setup: ServiceSetup) -> ServiceSetup {
-    (setup.open_files, setup.bounds.pids) = (haproxy::OPEN_FILES, haproxy::THREADS);
-    setup.arguments.extend(haproxy::master_arguments(service.port));
-    let limit = format!("{}={}", haproxy::NODE_LIMIT, Sizes::of_this_machine().proxy_connections());
-    setup.root.iter_mut().for_each(|root| root.environment.push(limit.clone()));
-    setup
 }
 
 /// The setup of the built-in web server.
@@ -232,7 +231,9 @@ fn rooted(
     };
     let probe = match &service.probe.kind {
         ProbeKind::Exec(command) => command.clone(),
-        ProbeKind::Tcp | ProbeKind::Http { .. } | ProbeKind::Agent => Vec::new(),
+        ProbeKind::Tcp | ProbeKind::Http { .. } | ProbeKind::Dns(_) | ProbeKind::Agent => {
+            Vec::new()
+        }
     };
     Ok(ServiceSetup {
         program,

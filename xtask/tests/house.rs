@@ -83,6 +83,20 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "kodo-channel",
         ],
     ),
+    (
+        "kodo-acme",
+        &[
+            "kodo-engine",
+            "kodo-settings",
+            "kodo-processes",
+            "kodo-sealed",
+            "kodo-http",
+            "kodo-tls",
+            "kodo-api",
+            "kodo-sys",
+            "kodo-channel",
+        ],
+    ),
     ("kodo-web-server", &[]),
     ("kodo-boot-server", &["kodo-web-server"]),
     (
@@ -244,7 +258,13 @@ fn deciding_crates_are_no_std_and_read_no_clock() {
             let text = std::fs::read_to_string(root().join(&file)).expect("source");
             let shipped = text.split("#[cfg(test)]").next().expect("a first part");
             for word in ["extern crate std", "extern crate alloc", "Instant::now", "cfg(feature"] {
-                assert!(!shipped.contains(word), "{}: {word} outside tests", file.display());
+                // For its status only, as `no_allocation.rs` shows.
+                let is_allowed = word.ends_with("alloc") && file.ends_with("init/node/src/lib.rs");
+                assert!(
+                    is_allowed || !shipped.contains(word),
+                    "{}: {word} outside tests",
+                    file.display()
+                );
             }
         }
     }

@@ -3,14 +3,16 @@
 //! Installs missing packages as root on Debian, after a message. Otherwise prints the command to
 //! install them. Does not change package sources.
 
-use crate::Result;
-use kodo_program::cargo;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use kodo_program::cargo;
+
+use crate::Result;
+
 const MONITORS: &str = "snmp snmptrapd mrtg smitools rsyslog rsyslog-gnutls python3-aiosmtpd chrony prometheus \
-     prometheus-alertmanager libfaketime dnsmasq-base vsftpd";
+     prometheus-alertmanager libfaketime dnsmasq-base vsftpd pebble";
 
 /// A requirement of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,6 +14,7 @@ use super::network::{Medium, Route, Vip};
 use super::pound::Proxy;
 use super::storage::Mirror;
 use super::time::Time;
+
 pub(crate) use group::{Failback, Group, Member, Service};
 use names::{NAME_MAX, unused};
 pub(crate) use names::{is_host, is_made_of, listed, quoted, shorten, tidy};
@@ -58,8 +59,10 @@ pub(crate) enum Weight {
     Dropped,
     /// The files lack something, and it was guessed.
     Guessed,
-    /// A setting was not carried over, or in another form.
+    /// A setting has another form, or another effect.
     Different,
+    /// A setting was not carried over, which changes nothing.
+    Unneeded,
 }
 
 /// A directive that was not carried over, or was changed.
@@ -69,6 +72,20 @@ pub struct Note {
     pub(crate) place: Place,
     pub(crate) what: String,
     pub(crate) why: String,
+}
+
+impl Note {
+    /// The title of the notes of its kind.
+    #[must_use]
+    pub fn heading(&self) -> &'static str {
+        match self.weight {
+            Weight::Lost => "What the new cluster would no longer do",
+            Weight::Dropped => "Settings and constraints that no longer apply",
+            Weight::Guessed => "Guessed",
+            Weight::Different => "Works differently",
+            Weight::Unneeded => "Not needed",
+        }
+    }
 }
 
 impl fmt::Display for Note {
@@ -161,6 +178,13 @@ pub(crate) struct Draft {
     pub(crate) tables: Vec<Table>,
     pub(crate) balancers: Vec<Balancer>,
     pub(crate) proxies: Vec<Proxy>,
+    /// keepalived's checks that no service has taken over yet.
+    pub(crate) watches: Vec<crate::site::Watch>,
+    /// The files of services, relative to the cluster file.
+    pub(crate) files: Vec<crate::Source>,
+    /// The servers that those files name.
+    pub(crate) hosts: Vec<IpAddr>,
+    pub(crate) dns: Vec<IpAddr>,
     pub(crate) timing: Option<Timing>,
     pub(crate) ping: Vec<(IpAddr, Place)>,
     pub(crate) media: Vec<Medium>,
@@ -193,7 +217,9 @@ impl Draft {
     /// The addresses of all servers of balancers and proxies.
     pub(crate) fn servers(&self) -> impl Iterator<Item = IpAddr> {
         let balanced = self.balancers.iter().flat_map(Balancer::addresses);
-        balanced.chain(self.proxies.iter().flat_map(Proxy::addresses))
+        balanced
+            .chain(self.proxies.iter().flat_map(Proxy::addresses))
+            .chain(self.hosts.iter().chain(&self.dns).copied())
     }
 
     /// Removes the VIPs for which `why` returns a reason, with a note.
@@ -237,7 +263,7 @@ impl Draft {
 
     /// Reports a setting that was not carried over, or has another meaning.
     pub(crate) fn note(&mut self, place: &Place, what: &str, why: &str) {
-        self.say(Weight::Different, place, what, why);
+        self.say(crate::reasons::weight(why), place, what, why);
     }
 
     pub(crate) fn say(&mut self, weight: Weight, place: &Place, what: &str, why: &str) {

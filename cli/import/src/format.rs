@@ -27,6 +27,8 @@ pub(crate) enum Format {
     /// Piranha's `lvs.cf`.
     Piranha,
     Pound,
+    /// The configuration of a server that a recipe runs.
+    Site(crate::site::Program),
     /// An init script, or one of Heartbeat's resource scripts.
     Script,
 }
@@ -134,6 +136,7 @@ impl Format {
                 || nodes.iter().any(|node| is_same_host(node, words[0]))
         };
         Ok(match named {
+            _ if let Some(program) = crate::site::Program::of(name, text) => Self::Site(program),
             _ if pound::is_pound(name, text) => Self::Pound,
             _ if piranha::is_piranha(text) => Self::Piranha,
             _ if ldirectord::is_ldirectord(text) => Self::Ldirectord,
@@ -157,9 +160,29 @@ impl Format {
                     "the format of this file is not recognised",
                     "pass ha.cf and haresources under these names, cib.xml, the output of `crm \
                      configure show`, DRBD's *.res, every node's keepalived.conf, ldirectord.cf, \
-                     lvs.cf, pound.cfg, or the output of `ipvsadm --save -n`",
+                     lvs.cf, pound.cfg, haproxy.cfg, nginx.conf, unbound.conf with the files that they name, \
+                     or the output of `ipvsadm --save -n`",
                 );
             }
+        })
+    }
+
+    /// Its defaults that a cluster file does not keep.
+    pub(crate) fn changed_defaults(self) -> Option<&'static str> {
+        Some(match self {
+            Self::HaCf => {
+                "unless set: `baud` is 115200, not 19200; `initdead` is twice `deadtime`, where Heartbeat waited 12s to 20s, or one long deadtime"
+            }
+            Self::HaResources => {
+                "every service has a health check: a failed one is restarted, and its group moves after 3 failures"
+            }
+            Self::Cib | Self::Crm => {
+                "unless set: a group moves after 3 failures, not never; failures expire after 10min; a service without a monitor has a health check too; a BMC gets 20s, not 60s"
+            }
+            Self::Pound => {
+                "connecting to a server may take 5s, not 15s; servers are checked every 2s, not 30s; an emergency server has its route's timeout, not 120s; no X-SSL header is set"
+            }
+            _ => return None,
         })
     }
 

@@ -8,9 +8,13 @@ mod instance;
 mod language;
 mod routes;
 mod shared;
+mod tracking;
 mod virtual_server;
 
 use std::collections::BTreeSet;
+
+use instance::Instance;
+use language::{Source, Statement, named};
 
 use super::File;
 use super::agents::is_secret;
@@ -18,8 +22,6 @@ use super::draft::{Draft, Fault, NODES_MAX, Place, Timing, is_host, shorten};
 use super::reasons::reason;
 use super::time::Time;
 use crate::balancer::NO_EQUIVALENT;
-use instance::Instance;
-use language::{Source, Statement, named};
 
 /// Limit of characters of a block in its note.
 const BLOCK_MAX: usize = 4_000;
@@ -99,6 +101,7 @@ pub(crate) fn read(
     for View { blocks, .. } in &views {
         blocks.iter().for_each(|block| foreign(draft, block, blocks));
     }
+    let has_scripts = !draft.watches.is_empty();
     let forwarding = views.iter().find_map(|view| routes::forwarding(&view.blocks));
     draft.forwards = forwarding.map(|line| line.place.clone());
     let slowest = views.iter().flat_map(|view| &view.instances);
@@ -117,6 +120,14 @@ pub(crate) fn read(
         });
     }
     shared::join(draft, &views);
+    for list in views
+        .iter()
+        .flat_map(|it| &it.blocks)
+        .flat_map(|it| named(it.inside(), "track_script"))
+        .filter(|_| !has_scripts)
+    {
+        draft.lost(&list.place, &shown(list), "its `vrrp_script` is not in the given files");
+    }
     Ok(parts)
 }
 
@@ -184,6 +195,7 @@ fn foreign(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
     match block.word(0) {
         // Read elsewhere.
         "vrrp_instance" | "vrrp_sync_group" | "virtual_server_group" => {}
+        "vrrp_script" | "vrrp_track_process" => tracking::read(draft, block, blocks),
         "static_routes" => routes::read(draft, block),
         "global_defs" => {
             let mut rest = block.clone();
@@ -197,7 +209,7 @@ fn foreign(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
             });
             if !inside.is_empty() {
                 let why = "not imported; for alerts add `[[mail]]` or `[[snmp.trap]]` (docs/monitoring.md)";
-                draft.note(&block.place, &shown(&rest), why);
+                draft.dropped(&block.place, &shown(&rest), why);
             }
         }
         "virtual_server" => virtual_server::read(draft, block, blocks),

@@ -1,4 +1,5 @@
-//! Converts the files of Heartbeat, Pacemaker, keepalived, DRBD, LVS and Pound to a cluster file.
+//! Converts the files of Heartbeat, Pacemaker, keepalived, DRBD, LVS and Pound to a cluster file, and
+//! carries over those of HAProxy, nginx and Unbound.
 //!
 //! [`format`] detects each file's format. One module for each format reads all files of it into a
 //! `Draft`, and `write` makes the cluster file from that. The order of the files
@@ -30,15 +31,19 @@ mod pound;
 mod reasons;
 mod scripts;
 mod section;
+mod site;
 mod storage;
 mod text;
 mod time;
 mod write;
 
 use draft::{Draft, Place};
+
 pub use draft::{Fault, Note};
 use format::Format;
 use scripts::Scripts;
+pub use site::haproxy::unfit_haproxy_lines;
+pub use site::{Find, Found};
 pub use write::{Known, NodeOption};
 
 /// Largest file that is read: far larger than any real one, and small enough to be harmless.
@@ -65,6 +70,8 @@ pub struct Imported {
     /// Directives that were not carried over, or were changed. Lost addresses and services come
     /// first.
     pub notes: Vec<Note>,
+    /// The files of its services, with paths relative to the cluster file.
+    pub files: Vec<Source>,
 }
 
 /// Makes a cluster file from the files of all nodes.
@@ -73,6 +80,14 @@ pub struct Imported {
 /// If a file cannot be understood, or files contradict each other. The error names the problem, its
 /// place and the remedy.
 pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
+    import_with(files, known, &|_| Ok(Vec::new()))
+}
+
+/// The same with access to the files that a server's configuration refers to.
+///
+/// # Errors
+/// As [`import`].
+pub fn import_with(files: &[Source], known: &Known, find: Find<'_>) -> Result<Imported, Fault> {
     let mut texts: Vec<(&str, String)> = Vec::new();
     for Source { path, bytes } in files {
         if bytes.len() > TEXT_MAX {
@@ -97,6 +112,15 @@ pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
         files.map(|(file, _)| *file).collect()
     };
     let mut draft = Draft::default();
+    for (at, ((path, _), format)) in files.iter().enumerate() {
+        let is_first =
+            |it: &&Format| files[..at].iter().all(|other| other.1.as_ref().ok() != Some(it));
+        if let Some(why) =
+            format.as_ref().ok().filter(is_first).and_then(|it| it.changed_defaults())
+        {
+            draft.note(&Place::new(path, 1), "defaults", why);
+        }
+    }
     // These come first: whether they were given decides what becomes of the resources that ran them.
     of(Some(Format::Ldirectord)).into_iter().for_each(|file| ldirectord::read(&mut draft, file));
     of(Some(Format::Ipvsadm)).into_iter().for_each(|file| ipvsadm::read(&mut draft, file));
@@ -150,7 +174,15 @@ pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
         }
     }
     let keepalived = of(Some(Format::Keepalived));
-    included.extend(keepalived::read(&mut draft, &keepalived, &of(None))?);
+    // A pattern such as `*.conf` also matches a server's includes.
+    let is_foreign =
+        |(_, line): (Place, &str)| line.ends_with([';', ':']) || line.starts_with("nameserver");
+    let parts =
+        Vec::from_iter(of(None).into_iter().filter(|it| {
+            !text::lines("", it.1).filter(|it| !it.1.starts_with('!')).any(is_foreign)
+        }));
+    included.extend(keepalived::read(&mut draft, &keepalived, &parts)?);
+    included.extend(site::read(&mut draft, |it| of(Some(Format::Site(it))), &of(None), find));
     piranha::read(&mut draft, &of(Some(Format::Piranha)))?;
     drbd::read(&mut draft, &of(Some(Format::Drbd)))?;
     let authkeys = of(Some(Format::AuthKeys));
@@ -164,5 +196,5 @@ pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
     }
     scripts.unused(&mut draft);
     let (text, draft) = write::write(draft, known)?;
-    Ok(Imported { text, notes: draft.notes })
+    Ok(Imported { text, notes: draft.notes, files: draft.files })
 }

@@ -28,6 +28,12 @@ pub(crate) struct Vip {
 }
 
 impl Vip {
+    /// The VIP of a listener on all addresses, in a network for documentation (RFC 5737).
+    pub(crate) fn placeholder(place: &Place) -> Self {
+        let doubt = Some("a placeholder; the old listener used all of its machine's addresses");
+        Self { doubt, ..Self::new(([192, 0, 2, 100].into(), Some(24)), None, place) }
+    }
+
     pub(crate) fn new(
         (address, prefix): (IpAddr, Option<u8>),
         interface: Option<Interface>,

@@ -1,6 +1,5 @@
 //! Piranha's `lvs.cf`: two directors, their VIPs, and virtual services with their real servers.
 
-use super::File;
 use super::assignment::{Assignment, Block};
 use super::balancer::{
     Balancer, Endpoint, FIREWALL_MARK, Forward, NO_PROGRAM, Probe, Server, port, weight,
@@ -8,7 +7,7 @@ use super::balancer::{
 use super::draft::{Draft, Failback, Fault, Group, Member, Place, Timing, shorten};
 use super::haresources::{NO_ADDRESS, prefix};
 use super::network::{Interface, Medium, NodeAddress, Traffic, Vip};
-use super::text;
+use super::{File, text};
 
 const FORMAT: &str = "lvs.cf";
 
@@ -129,7 +128,14 @@ fn directors(draft: &mut Draft, whole: &Part<'_>) {
             draft.media.push(Medium { traffic, interface: None, addresses, place });
         }
     }
-    draft.udp_port = draft.udp_port.or(global.parsed("heartbeat_port", port));
+    draft.udp_port = draft.udp_port.or(global.parsed("heartbeat_port", port)).or(Some(539));
+    if global.time("keepalive").and(global.time("deadtime")).is_none() {
+        draft.guessed(
+            place,
+            "keepalive and deadtime",
+            "one of them is not set: kodo's defaults apply to both",
+        );
+    }
     if let (Some(keepalive), Some(deadtime)) = (global.time("keepalive"), global.time("deadtime")) {
         let source = format!("from {}", place.file);
         let place = global.get("deadtime").map(|line| line.place.clone());
@@ -175,6 +181,12 @@ fn service(draft: &mut Draft, part: &Part<'_>, forward: Forward) -> Result<Balan
         balancer.emergency(draft, &line.place, Endpoint::parse(line.value()));
     }
     let probe = check(draft, own, balancer.udp);
+    for name in ["timeout", "reentry", "scheduler"]
+        .into_iter()
+        .filter(|name| own.0.iter().all(|it| it.name != *name))
+    {
+        draft.guessed(&part.place, name, "it is not set: kodo's default applies");
+    }
     for server in &part.inner {
         let lines = &server.lines;
         let at =

@@ -10,14 +10,16 @@ mod route;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use headers::Headers;
+use language::Directive;
+
 use super::File;
 use super::balancer::{Endpoint, NO_EQUIVALENT, port};
 use super::draft::{Draft, Fault, Place, listed, quoted};
 use super::reasons::reason;
 use super::section::{Section, set};
 use super::time::Time;
-use headers::Headers;
-use language::Directive;
+
 pub(crate) use language::is_pound;
 
 /// Limit of listeners, and of the routes of one: far more than real files have.
@@ -82,7 +84,12 @@ pub(crate) fn read(
 }
 
 fn configuration(draft: &mut Draft, top: &[Directive]) {
-    let mut defaults = Defaults { top, ..Defaults::default() };
+    let mut defaults = Defaults {
+        top,
+        timeout: Some(Time(15_000)),
+        client: Some(Time(10_000)),
+        ignore_case: false,
+    };
     let (mut listeners, mut shared) = (Vec::new(), Vec::new());
     for line in top {
         match (line.name.as_str(), Time::read(line.value())) {
@@ -198,7 +205,15 @@ fn listener(
             )
         }
         None => {
-            draft.proxies.push(Proxy { address, port: number, section });
+            let proxy = Proxy { address, port: number, section };
+            if proxy.addresses().any(|it| it == address) {
+                draft.lost(
+                    &block.place,
+                    &format!("the program behind the server {address}"),
+                    route::LOCAL,
+                );
+            }
+            draft.proxies.push(proxy);
             return Ok(());
         }
     };

@@ -1,8 +1,20 @@
 //! Reasons why words of the old files have no equivalent in a cluster file, from `reasons.txt`.
 
 use super::agents::is_in;
+use super::draft::Weight;
 
 const TABLE: &str = include_str!("reasons.txt");
+
+/// How much a note with this reason matters. Only these two beginnings promise that nothing changes.
+pub(crate) fn weight(why: &str) -> Weight {
+    match why.split(':').next() {
+        Some("not needed" | "built in") => Weight::Unneeded,
+        _ if why == crate::balancer::NO_EQUIVALENT || TABLE.lines().any(|it| it == why) => {
+            Weight::Dropped
+        }
+        _ => Weight::Different,
+    }
+}
 
 /// The reason for a word in a format or section; `None` if it is not in the table.
 pub(crate) fn reason(place: &str, word: &str) -> Option<&'static str> {

@@ -45,7 +45,7 @@ pub struct Program {
 }
 
 /// The programs that run on a node.
-pub const NODE: [Program; 3] = [INIT, WORKER, NOTIFY];
+pub const NODE: [Program; 4] = [INIT, WORKER, NOTIFY, ACME];
 
 /// PID 1.
 pub const INIT: Program = Program { package: "kodo-pid1", bin: "init", what: "PID 1" };
@@ -58,6 +58,9 @@ pub const WORKER: Program =
 pub const NOTIFY: Program =
     Program { package: "kodo-notify", bin: "notify", what: "the program for SNMP and alerts" };
 
+/// The program that orders certificates.
+pub const ACME: Program =
+    Program { package: "kodo-acme", bin: "acme", what: "the program for ACME" };
 /// The command for operators and witnesses.
 pub const COMMAND: Program = Program { package: "kodo", bin: "kodo", what: "the kodo command" };
 

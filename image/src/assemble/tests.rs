@@ -64,12 +64,13 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
         origin: "cluster.key".into(),
     };
     Request {
-        programs: Programs::Carried([b"elf", b"worker", b"second"]),
+        programs: Programs::Carried([b"elf", b"worker", b"second", b"third"]),
         kernel: kernel::Source::Deb(package(dir)),
         disk: None,
         lock: None,
         out: dir.join(out),
         plan: Plan {
+            orders_certificates: false,
             warnings: Vec::new(),
             notifies: false,
             cluster: "web".into(),

@@ -15,6 +15,14 @@ mod recipes;
 mod script;
 pub mod unpack;
 
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use kodo_config::cluster::{
+    Agent, Cluster, Member, Origin, ProbeKind, Provider, Root, ServiceKind, Volume,
+};
+use kodo_config::start::{Launch, Start};
+
 use crate::apt::Repository;
 use crate::archive::{Node, Tree};
 use crate::error::{Error, Result};
@@ -22,12 +30,6 @@ use crate::file::{File, add_directory, placed};
 use crate::progress::Progress;
 use crate::served;
 use crate::source::{Source, SourceKind};
-use kodo_config::cluster::{
-    Agent, Cluster, Member, Origin, ProbeKind, Provider, Root, ServiceKind, Volume,
-};
-use kodo_config::start::{Launch, Start};
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 
 /// A service with a root, as requested.
 #[derive(Clone, Debug)]
@@ -73,6 +75,7 @@ pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<Wanted>> {
         let mut generated = Vec::from_iter(served::resolver(cluster));
         let mut files = service.files.as_ref().map(|files| files.get_ref().clone());
         if let Some(at) = root.files_at.as_ref().filter(|_| service.proxies_of.is_some()) {
+            generated.push(served::local());
             let made = served::files(cluster, service, base)?.unwrap_or_default();
             generated.extend(placed(made, &files.take().unwrap_or_default(), at));
         }

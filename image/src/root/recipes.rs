@@ -1,12 +1,14 @@
 //! Overlays of recipes: configuration files for a service's root. Those of built-in recipes are
 //! embedded in the program, so it needs no checkout.
 
+use std::path::Path;
+
+use kodo_config::cluster::Recipe;
+
 use super::put;
 use crate::archive::Tree;
 use crate::error::Result;
 use crate::file::{File, add_directory};
-use kodo_config::cluster::Recipe;
-use std::path::Path;
 
 /// Placeholders in an overlay's text files: the service's port and name.
 const PORT: &str = "@PORT@";
@@ -35,6 +37,7 @@ const READY: &[Overlay] = overlay! {
         "usr/lib/ocf/resource.d/kodo/postgresql";
     "postgresql-volume": "etc/passwd", "etc/postgresql/pg_hba.conf", "etc/postgresql/postgresql.conf",
         "usr/bin/check-database", "usr/bin/postgres", "usr/bin/prepare-database";
+    "unbound": "etc/unbound/unbound.conf", "usr/bin/run-unbound";
 };
 
 /// The overlay of a recipe for one service; `base` is the cluster file's directory.

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that panics has failed")]
 
 mod site;
+mod tcp;
 
 use site::{Site, eventually, servers};
 

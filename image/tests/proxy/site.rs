@@ -174,7 +174,7 @@ fn echo(mut stream: TcpStream, name: char, is_sick: bool) {
     if !text.starts_with("GET /silent") {
         let status = if is_sick && text.starts_with("GET /health") { 500 } else { 200 };
         let asked = head.iter().filter_map(|line| line.strip_prefix("x-answer: "));
-        let response = Response::new(status, text + "\n").with(&format!("X-Server: {name}"));
+        let response = Response::new(status, text + "\n").with(&format!("x-server: {name}"));
         asked.fold(response, Response::with).send(&stream);
     }
     let _ = stream.read_to_end(&mut Vec::new());

@@ -10,7 +10,7 @@ use crate::{Node, Status};
 pub struct Balancer {
     /// Its name. For a route: the proxy's name, a dot, and the route's number.
     pub name: String,
-    /// Whether it is a route of a proxy, whose servers are drained by their weight in the file.
+    /// Whether it is a route of a proxy.
     pub proxy: bool,
     /// Where clients reach it: `203.0.113.5:80`.
     pub address: String,
@@ -51,7 +51,7 @@ pub enum ServerState {
     Down,
     /// It keeps its connections, and gets no new ones.
     Drained,
-    /// It is the emergency server, and is not needed.
+    /// It is a backup or emergency server, and is not needed.
     Spare,
     /// It was not checked yet.
     #[serde(other)]

@@ -66,6 +66,7 @@ impl From<&status::Status> for Status {
             clock: None,
             certificate_days: None,
             certificate_due: false,
+            acme: Vec::new(),
             last_alert: node
                 .last_alert
                 .as_ref()

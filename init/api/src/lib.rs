@@ -4,6 +4,7 @@
 //! ids are hexadecimal strings, because a JavaScript number cannot hold them. Readers skip unknown
 //! fields and read unknown words as `unknown`, so that an older `kodo` still shows a newer node.
 
+mod acme;
 mod balancer;
 mod events;
 mod files;
@@ -21,6 +22,7 @@ mod refusal;
 mod timeouts;
 mod volume;
 
+pub use acme::AcmeCertificate;
 pub use balancer::{Balancer, ConnectionTable, Server, ServerState};
 pub use events::{
     ALERT_TEST, EVENTS, Event, EventKind, Events, Failover, KERNEL_LOG, OUTPUT, Output, OutputLine,
@@ -169,6 +171,9 @@ pub struct Status {
     /// Whether it is due for renewal: in its last 30 days, or in the last third of a shorter life.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub certificate_due: bool,
+    /// The certificates of proxies with `acme`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub acme: Vec<AcmeCertificate>,
 }
 
 /// The version of all nodes that do not report one.

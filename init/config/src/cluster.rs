@@ -98,6 +98,9 @@ pub struct Cluster {
     /// All proxies.
     #[serde(skip)]
     pub proxies: Vec<Proxy>,
+    /// The authority of their certificates, if any has `acme`.
+    #[serde(skip)]
+    pub acme: Option<kodo_settings::acme::Authority>,
     /// Names or addresses of NTP servers.
     #[serde(skip)]
     pub ntp: Vec<String>,

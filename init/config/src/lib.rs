@@ -68,7 +68,8 @@ pub mod ipvs {
 pub mod haproxy {
     pub use crate::kind::proxy::haproxy::{
         CONFIGURATION, EXPIRES_FIRST, MASTER, MAX_CONNECTIONS, NODE_LIMIT, OPEN_FILES, STATISTICS,
-        THREADS, certificate, configuration, described, description, master_arguments, server_name,
+        THREADS, authority, certificate, configuration, described, description, master_arguments,
+        server_name,
     };
 }
 

@@ -57,6 +57,7 @@ pub(crate) struct File {
     pub(crate) balancers: Vec<balancer::Tables>,
     pub(crate) balancing: Option<Entry<balancer::timeouts::Table>>,
     pub(crate) proxies: Vec<proxy::Tables>,
+    pub(crate) acme: Option<Entry<proxy::acme::Table>>,
     pub(crate) monitoring: monitoring::Tables,
     pub(crate) groups: Vec<Entry<raw::Group>>,
     pub(crate) locations: Vec<Entry<raw::Location>>,
@@ -96,6 +97,7 @@ pub(crate) fn vocabulary() -> Vec<(&'static str, Vec<&'static str>)> {
         ("[[balancer.server]]", fields::<balancer::ServerTable>()),
         ("[balancer.probe]", fields::<balancer::check::Table>()),
         ("[balancing]", fields::<balancer::timeouts::Table>()),
+        ("[acme]", fields::<proxy::acme::Table>()),
         ("[[proxy]]", fields::<proxy::Table>()),
         ("[[proxy.route]]", fields::<proxy::route::Table>()),
         ("[[proxy.route.server]]", fields::<proxy::route::ServerTable>()),
@@ -172,6 +174,7 @@ pub(crate) fn file(sink: &mut Sink<'_>) -> Option<File> {
             Some(balancer::Tables { own: table.read(sink, &["probe", "server"])?, probe, servers })
         }),
         balancing: root.one(sink, "balancing", "[balancing]"),
+        acme: root.one(sink, "acme", "[acme]"),
         proxies: root.each(sink, "proxy", "[[proxy]]", |sink, mut table| {
             let routes = table.each(sink, "route", "[[proxy.route]]", |sink, mut table| {
                 let probe = table.one(sink, "probe", "[proxy.route.probe]");

@@ -93,6 +93,11 @@ fn lasts(Event { kind, subject, peer, .. }: &Event, status: &Status) -> bool {
             peer.flat_map(|it| &it.paths).any(|it| it.name == *subject && it.state != PathState::Up)
         }
         EventKind::CertificateExpiry if subject == API_CERTIFICATE => status.certificate_due,
+        EventKind::CertificateExpiry
+            if status.acme.iter().any(|it| it.proxy == *subject && it.concern().is_some()) =>
+        {
+            true
+        }
         EventKind::CertificateExpiry => status
             .active
             .iter()

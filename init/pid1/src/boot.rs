@@ -79,6 +79,7 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Outcome<(Pid1, Earl
     for (process, is_needed) in [
         (Process::Disk, plan.state_partition.is_some()),
         (Process::Slots, image.is_some()),
+        (Process::Proxy, plan.duties.settings.contains_key(&Process::Proxy)),
         (Process::Volume, plan.volumes.iter().any(Option::is_some) || plan.heartbeat.is_some()),
         (Process::Balancer, !balancers.balancers.is_empty()),
     ] {

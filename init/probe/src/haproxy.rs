@@ -73,6 +73,12 @@ impl<'t> Row<'t> {
         self.get("status").starts_with("DOWN")
     }
 
+    /// Whether an operator has drained the server, or it has no weight.
+    #[must_use]
+    pub fn is_drained(self) -> bool {
+        self.get("status").starts_with("MAINT") || self.get("weight") == "0"
+    }
+
     /// The result of its last health check, as HAProxy names it.
     #[must_use]
     pub fn check(self) -> &'t str {
@@ -123,8 +129,7 @@ impl Servers {
         let rows: Vec<_> = self.rows().filter(|((route, _), _)| !route.contains(':')).collect();
         let mut routes = Routes::default();
         for route in rows.chunk_by(|one, other| one.0.0 == other.0.0) {
-            let mut usable =
-                route.iter().filter(|(_, it)| !it.is_down() && it.get("weight") != "0");
+            let mut usable = route.iter().filter(|(_, it)| !it.is_down() && !it.is_drained());
             if usable.clone().next().is_none() {
                 routes.unserved += 1;
                 route[0].0.0.clone_into(&mut routes.example);

@@ -163,20 +163,24 @@ async fn exchange(
     tls: &tls::Client,
     days: &mut Option<i64>,
 ) -> Result<i16, ProbeError> {
-    let stream =
-        TcpStream::connect((Ipv4Addr::LOCALHOST, target.port)).await.map_err(
-            |error| match error.kind() {
-                ErrorKind::ConnectionRefused => ProbeError::Refused,
-                ErrorKind::ConnectionReset => ProbeError::Closed,
-                _ => ProbeError::NotRun,
-            },
-        )?;
+    let address = (Ipv4Addr::LOCALHOST, target.port);
+    let failed = |error: io::Error| match error.kind() {
+        ErrorKind::ConnectionRefused => ProbeError::Refused,
+        ErrorKind::ConnectionReset => ProbeError::Closed,
+        _ => ProbeError::NotRun,
+    };
+    let connect = async || TcpStream::connect(address).await.map_err(failed);
     match &target.kind {
         // PID 1 sends these to the svc helper, which can run programs.
         ProbeKind::Exec(_) | ProbeKind::Agent => Err(ProbeError::Refused),
-        ProbeKind::Tcp => Ok(0),
+        ProbeKind::Tcp => connect().await.map(|_| 0),
+        ProbeKind::Dns(name) => servers::look_up(address.into(), name.as_deref())
+            .await
+            .map_err(failed)?
+            .map(|()| 0)
+            .map_err(|_| ProbeError::Text),
         ProbeKind::Http { secure, path, status, body } => {
-            let (status, body) = (*status, body.as_deref());
+            let (stream, status, body) = (connect().await?, *status, body.as_deref());
             if !secure {
                 return page(stream, ("localhost", path), status, body).await;
             }
@@ -216,11 +220,7 @@ async fn page(
             None => return Err(ProbeError::Garbage),
         }
     };
-    let right = match status {
-        Some(status) => head.status == status,
-        None => (200..=399).contains(&head.status),
-    };
-    if !right {
+    if !kodo_settings::balancer::healthy_statuses(status).contains(&head.status) {
         return Err(ProbeError::Status(head.status));
     }
     let Some(text) = body.map(str::as_bytes) else {

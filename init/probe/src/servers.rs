@@ -140,13 +140,20 @@ async fn ask((address, check): &Target, tls: &tls::Client) -> Result<(), Failure
             let found = holds(&answer, body.as_deref().unwrap_or_default().as_bytes());
             found.then_some(()).ok_or(Failure::Probe(ProbeError::Text))
         }
-        CheckKind::Dns => match exchange(*address, &query(check.host.as_deref())).await?[..] {
-            // Without a name, any answer shows that the server works.
-            [_, _, 0x80..=0xff, flags, ..] if flags & 0xf == 0 || check.host.is_none() => Ok(()),
-            [_, _, 0x80..=0xff, flags, ..] => Err(Failure::Dns(flags & 0xf)),
-            _ => Err(Failure::Probe(ProbeError::Text)),
-        },
+        CheckKind::Dns => look_up(*address, check.host.as_deref()).await?,
     }
+}
+
+/// Queries a DNS server. Without a name, any answer shows that it works.
+pub(crate) async fn look_up(
+    address: SocketAddr,
+    name: Option<&str>,
+) -> io::Result<Result<(), Failure>> {
+    Ok(match exchange(address, &query(name)).await?[..] {
+        [_, _, 0x80..=0xff, flags, ..] if flags & 0xf == 0 || name.is_none() => Ok(()),
+        [_, _, 0x80..=0xff, flags, ..] => Err(Failure::Dns(flags & 0xf)),
+        _ => Err(Failure::Probe(ProbeError::Text)),
+    })
 }
 
 /// Sends a datagram, and returns the answer or the ICMP error.
@@ -166,9 +173,10 @@ async fn exchange(address: SocketAddr, datagram: &[u8]) -> io::Result<Vec<u8>> {
     Ok(answer)
 }
 
-/// A recursive query for the address of a name, or of the root (RFC 1035, 4.1).
+/// A recursive query for the address of a name (RFC 1035, 4.1). That for the root is not recursive, so
+/// that a resolver answers it without the internet.
 fn query(name: Option<&str>) -> Vec<u8> {
-    let mut query = vec![b'k', b'o', 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    let mut query = vec![b'k', b'o', name.is_some().into(), 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.unwrap_or_default().split_terminator('.') {
         query.push(u8::try_from(label.len()).unwrap_or(0));
         query.extend(label.as_bytes());

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_settings::image::{NOTIFY, WORKER};
+use kodo_settings::image::{ACME, NOTIFY, WORKER};
 use serde::{Deserialize, Serialize};
 
 use crate::spec::{Death, Hang, Limits, Network, Privileges, Reads, Share, Spec, Start};
@@ -127,6 +127,13 @@ macro_rules! table {
                 privileges: Privileges::User(Network::LowPorts, Reads::Etc),
                 share: Share::Restrained(USUAL),
                 ..child("notify", "answer SNMP, or send syslog and alerts")
+            };
+            Proxy (helpers::proxy::run) [setup::proxy::helper] = helper("proxy", "drain the proxies' servers, or install and store their certificates");
+            Acme [setup::proxy::acme] = Spec {
+                program: ACME,
+                privileges: Privileges::User(Network::Ports, Reads::Etc),
+                share: Share::Restrained(USUAL),
+                ..child("acme", "order or renew certificates")
             };
         }
     };

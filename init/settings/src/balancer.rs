@@ -100,6 +100,19 @@ pub struct Check {
     pub fall: u8,
 }
 
+/// In place of a status: 200 to 299.
+pub const ANY_SUCCESS: u16 = 2;
+
+/// The healthy statuses of an HTTP check with this `status`.
+#[must_use]
+pub fn healthy_statuses(status: Option<u16>) -> core::ops::RangeInclusive<u16> {
+    match status {
+        None => 200..=399,
+        Some(ANY_SUCCESS) => 200..=299,
+        Some(status) => status..=status,
+    }
+}
+
 /// A kind of health check.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum CheckKind {
@@ -113,7 +126,7 @@ pub enum CheckKind {
         secure: bool,
         /// The path of the request.
         path: String,
-        /// The only healthy status. By default all below 400 are healthy.
+        /// The only healthy status, or [`ANY_SUCCESS`]. By default all below 400 are healthy.
         status: Option<u16>,
         /// A text that the page must contain.
         body: Option<String>,
@@ -142,7 +155,7 @@ impl core::fmt::Display for Check {
             }
             CheckKind::Http { secure, path, status, body } => {
                 write!(f, "{} {path}", if *secure { "HTTPS" } else { "HTTP" })?;
-                status.iter().try_for_each(|it| write!(f, " with status {it}")).map(|()| body)
+                status.iter().try_for_each(|it| write!(f, " with status {it:x<3}")).map(|()| body)
             }
         }?;
         body.iter().try_for_each(|body| write!(f, " containing {body:?}"))?;

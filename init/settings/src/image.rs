@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The program of all processes but PID 1 and notify.
+/// The program of all processes but PID 1, notify and acme.
 pub const WORKER: &str = "/lib/worker";
 /// The program for SNMP, syslog and alerts. Only images that use them have it.
 pub const NOTIFY: &str = "/lib/notify";
+/// The program that orders certificates.
+pub const ACME: &str = "/lib/acme";
 /// An empty file in images whose machines may have the keys in their firmware.
 pub const ENROLLED: &str = "/etc/kodo/enrolled";
 /// The seccomp filter of all other services, and of the node's own children.

@@ -1,6 +1,7 @@
 //! The types of the settings that a node's processes get. `kodo-config` makes them from the cluster
 //! file. Their serialized form enters that file's hash, so fields and variants keep their order.
 
+pub mod acme;
 pub mod admin;
 pub mod balancer;
 pub mod fence;

@@ -72,4 +72,6 @@ pub enum ProbeKind {
     Exec(Vec<String>),
     /// Runs the health check of the agent that runs the service.
     Agent,
+    /// Sends a DNS query by UDP. With a name, the lookup must succeed.
+    Dns(Option<String>),
 }

@@ -8,11 +8,11 @@
 //! The partition starts with two slots: pages 0 and 2, and pages 1 and 3. Only a table for many
 //! groups reaches into the second page. The lowest bit of a table's serial number
 //! selects its slot, so the newest table that is certainly on the disk is never overwritten.
-//! Pages 4 to 63 have the newest events ([`journal`]).
+//! Pages 4 to 63 have the newest events, and 192 to 255 the certificates from ACME ([`area`]).
 //! Further on is the latest applied update ([`record`]). This helper reads it at boot; the files
 //! helper writes it.
 
-mod journal;
+pub(crate) mod area;
 pub(crate) mod record;
 
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -45,8 +45,8 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
             Next::Asked(ToDisk::Journal, events) => {
                 if let (Some((_, disk)), Some(events)) = (&helper.open, events) {
                     // The next write of a table reports a disk that fails.
-                    let _ =
-                        content(events, JOURNAL).and_then(|events| journal::write(disk, &events));
+                    let _ = content(events, JOURNAL)
+                        .and_then(|events| area::EVENTS.write(disk, &events));
                 }
             }
             Next::Asked(ToDisk::Find(_), _) => {}
@@ -102,7 +102,7 @@ impl Helper {
                     }
                 };
                 self.pid1.send_with(&found, kept.as_ref().map(OwnedFd::as_fd))?;
-                let events = journal::read(&disk).and_then(|events| share(&events).ok());
+                let events = area::EVENTS.read(&disk).and_then(|events| share(&events).ok());
                 self.open = Some((device.clone(), disk));
                 self.pid1.send_with(&FromDisk::Journal, events.as_ref().map(OwnedFd::as_fd))
             }

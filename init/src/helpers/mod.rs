@@ -7,6 +7,7 @@ pub(crate) mod feeder;
 pub(crate) mod files;
 mod index;
 pub(crate) mod net;
+pub(crate) mod proxy;
 pub(crate) mod slots;
 mod storage;
 pub(crate) mod svc;

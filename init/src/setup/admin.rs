@@ -10,7 +10,7 @@ use kodo_config::cluster::{Cluster, NicRole, Node, Proxy, Service};
 use kodo_config::{monitoring, secrets};
 use kodo_sealed::{local_token, member_token, report_key};
 
-fn addresses(node: &Node, roles: &[NicRole]) -> Vec<IpAddr> {
+pub(super) fn addresses(node: &Node, roles: &[NicRole]) -> Vec<IpAddr> {
     let ports = node.nics.iter().filter(|nic| roles.contains(&nic.role));
     ports.flat_map(|nic| &nic.addresses).map(|cidr| cidr.address).collect()
 }
@@ -110,8 +110,7 @@ fn proxies(cluster: &Cluster, service: &Service) -> Proxies {
             name: format!("{}.{n}", proxy.name),
             proxy: true,
             address: SocketAddr::new(proxy.addresses[0], proxy.port).to_string(),
-            method: if proxy.certificates.is_empty() { "http, proxy" } else { "https, proxy" }
-                .into(),
+            method: format!("{}, proxy", proxy.scheme()),
             group: proxy.group.clone(),
             servers: (route.servers.iter())
                 .map(|it| Server {

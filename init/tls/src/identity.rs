@@ -19,6 +19,18 @@ pub struct Identity {
     validity: Validity,
 }
 
+fn section((label, der): (&str, &[u8])) -> String {
+    let line = |part| base64::engine::general_purpose::STANDARD.encode(part) + "\n";
+    let lines: String = der.chunks(48).map(line).collect();
+    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
+}
+
+/// The certificates in a text as clean PEM, without anything else.
+#[must_use]
+pub fn certificates_as_pem(text: &str) -> String {
+    crate::der::certificates(text).iter().map(|it| section(("CERTIFICATE", it))).collect()
+}
+
 impl Identity {
     /// Reads a chain and a key from PEM, in any order.
     ///
@@ -63,11 +75,6 @@ impl Identity {
             _ => "PRIVATE KEY",
         };
         let chain = self.chain().iter().map(|certificate| ("CERTIFICATE", &certificate[..]));
-        let section = |(label, der): (&str, &[u8])| {
-            let line = |part| base64::engine::general_purpose::STANDARD.encode(part) + "\n";
-            let lines: String = der.chunks(48).map(line).collect();
-            format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
-        };
         chain.chain([(label, self.key.secret_der())]).map(section).collect()
     }
 

@@ -11,7 +11,7 @@ mod identity;
 mod validity;
 
 pub use authority::{Authority, Permitted};
-pub use identity::Identity;
+pub use identity::{Identity, certificates_as_pem};
 pub use validity::Validity;
 
 use std::sync::Arc;

@@ -33,6 +33,8 @@ pub struct Cluster {
     tuned: bool,
     /// Arguments for `kodo import`, in the directory of its samples, if the cluster is imported.
     imported: &'static [&'static str],
+    /// The text that an import has written elsewhere.
+    written: Option<&'static str>,
 }
 
 /// The pair that most scenarios use.
@@ -117,7 +119,11 @@ const HOLD_OFF: &str = "3s";
 
 impl Cluster {
     const fn of(file: &'static str, voter: Option<&'static str>) -> Self {
-        Self { file, voter, ports: &[80], words: &[], tuned: false, imported: &[] }
+        Self { file, voter, ports: &[80], words: &[], tuned: false, imported: &[], written: None }
+    }
+
+    pub(crate) fn written(text: String) -> Self {
+        Self { written: Some(text.leak()), words: &[OPERATOR], ..Self::of("", None) }
     }
 
     /// Sets the services' ports, one for each VIP.
@@ -153,7 +159,9 @@ pub(crate) fn programs() -> Programs {
 
 /// The text of the cluster file. An example has the profile `lab`, as in `kodo lab`.
 pub(crate) fn text(cluster: Cluster) -> String {
-    let mut text = if cluster.imported.is_empty() {
+    let mut text = if let Some(text) = cluster.written {
+        kodo_config::lab::plain(text)
+    } else if cluster.imported.is_empty() {
         let example = workspace().join("image/examples").join(cluster.file);
         let text = std::fs::read_to_string(example).expect("the example cluster file");
         kodo_config::lab::slowed(&text).expect("an example has the profile `prompt`")
@@ -204,7 +212,7 @@ pub fn disk(cluster: Cluster, name: &'static str) -> PathBuf {
 
 /// Builds the pair's `kodo.img` with a PID 1 that cannot be executed.
 pub fn broken_disk() -> PathBuf {
-    disk_of(|| Programs::Carried([b"not a program"; 3]), PAIR, "bad")
+    disk_of(|| Programs::Carried([b"not a program"; _]), PAIR, "bad")
 }
 
 fn disk_of(programs: fn() -> Programs, cluster: Cluster, name: &'static str) -> PathBuf {

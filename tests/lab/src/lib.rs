@@ -22,6 +22,7 @@ pub mod sabotage;
 pub mod scripted;
 mod simulated;
 pub mod site;
+pub mod sites;
 mod story;
 pub mod traffic;
 

@@ -12,7 +12,8 @@ pub(crate) struct Probe {
     pub(crate) doubt: Option<&'static str>,
     pub(crate) port: Option<u16>,
     pub(crate) path: Option<String>,
-    pub(crate) status: Option<u16>,
+    /// In TOML.
+    pub(crate) status: Option<String>,
     pub(crate) body: Option<String>,
     pub(crate) host: Option<String>,
     pub(crate) send: Option<String>,
@@ -58,7 +59,7 @@ impl Probe {
             ("kind", Some(quoted(self.kind) + &mark)),
             ("port", self.port.map(|port| port.to_string())),
             ("path", self.path.as_ref().map(quoted)),
-            ("status", self.status.map(|status| status.to_string())),
+            ("status", self.status.clone()),
             ("body", self.body.as_ref().map(quoted)),
             ("host", self.host.as_ref().map(quoted)),
             ("send", self.send.as_ref().map(quoted)),

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::super::agents::{is_in, is_secret, is_word, no_place, recipe, setting};
-use super::super::balancer;
 use super::super::draft::{Failback, Group, Member, Service, Words, quoted};
-use super::super::haresources;
 use super::super::network::{Interface, Vip};
 use super::super::reasons::reason;
 use super::super::storage::{is_drbd, is_file_system};
 use super::super::time::Time;
+use super::super::{balancer, haresources};
 use super::element::Element;
 use super::{Reader, SCORE_MAX, pair, score, yes};
 
@@ -358,6 +357,7 @@ impl<'a> Reader<'a> {
         }
         let (words, probe) = self.actions(node, recipe, group);
         Some(Member::Service(Service {
+            is_carried: false,
             name: self.draft.fresh(id),
             was: agent,
             recipe,

@@ -1,7 +1,8 @@
 //! Keeps resources together that mandatory colocations tied together.
 //!
-//! A `[[colocation]]` is not enough in two cases, and the groups are merged instead: a service sees
-//! only the volume of its own group, and a resource that was not imported cannot be referred to.
+//! A `[[colocation]]` is not enough in three cases, and the groups are merged instead: a service sees
+//! only the volume of its own group, a resource that was not imported cannot be referred to, and a set
+//! has more than two resources.
 
 use std::collections::BTreeMap;
 
@@ -85,7 +86,7 @@ impl<'a> Reader<'a> {
         let ids = units.iter().enumerate();
         let ids = ids.flat_map(|(at, unit)| unit.ids.iter().map(move |id| (*id, at)));
         let by_id: BTreeMap<&str, usize> = ids.collect();
-        let (mut ties, mut orders) = (Vec::new(), Vec::new());
+        let (mut ties, mut in_sets, mut orders) = (Vec::new(), Vec::new(), Vec::new());
         for rule in rules {
             let known = operands(rule).into_iter().filter(|(id, _)| !self.fences.contains(*id));
             let known = known.filter_map(|(id, role)| Some((*by_id.get(id)?, role)));
@@ -93,6 +94,12 @@ impl<'a> Reader<'a> {
             let known: Vec<usize> = known.map(|(at, _)| at).collect();
             let edges = known.windows(2).map(|pair| [pair[0], pair[1]]);
             if is_tie(rule) {
+                if rule
+                    .inside(&["resource_set"])
+                    .any(|it| it.attribute("sequential") != Some("false"))
+                {
+                    in_sets.extend(edges.clone());
+                }
                 ties.extend(edges);
             } else if rule.is("rsc_order") {
                 orders.extend(edges.filter(|[first, then]| first != then));
@@ -105,7 +112,7 @@ impl<'a> Reader<'a> {
             edge.iter().any(|at| units[*at].group.is_none())
                 || with_volume.contains(&all.root(edge[0]))
         });
-        let mut tied = Sets::of(units.len(), needed);
+        let mut tied = Sets::of(units.len(), needed.chain(&in_sets));
         let mut sets: BTreeMap<usize, Vec<&Unit<'a>>> = BTreeMap::new();
         for at in start_order(units.len(), &orders) {
             sets.entry(tied.root(at)).or_default().push(&units[at]);
@@ -172,7 +179,7 @@ impl<'a> Reader<'a> {
         for other in others {
             let why = format!(
                 "merged into the group {name}: mandatory colocations tied them together through a \
-                 file system, or through a resource that was not imported"
+                 file system, a set, or a resource that was not imported"
             );
             let members: Vec<&str> = other.members.iter().map(Member::name).collect();
             self.draft.note(&other.place, &members.join(", "), &why);

@@ -15,6 +15,8 @@ pub(crate) struct Service {
     pub(crate) was: String,
     pub(crate) recipe: &'static str,
     pub(crate) port: Option<u16>,
+    /// Whether it runs the site's own configuration.
+    pub(crate) is_carried: bool,
     pub(crate) words: Words,
     /// Keys of `[service.probe]`.
     pub(crate) probe: Words,

@@ -72,8 +72,8 @@ impl Instance {
                 "preempt_delay" if value.parse::<f64>().is_ok_and(|delay| delay <= 0.0) => {}
                 "interface" | "dev" => instance.interface = Interface::parse(value),
                 "virtual_routes" => routes::read(draft, line),
-                // Read below.
-                "unicast_peer" => {}
+                // Read below, or with the blocks that they name.
+                "unicast_peer" | "track_script" | "track_process" => {}
                 "virtual_router_id" => instance.router = Some(value.to_owned()),
                 "advert_int" if let Some(time) = Time::read(value) => {
                     instance.advert = (time, Some(line.place.clone()));

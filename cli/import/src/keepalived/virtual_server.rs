@@ -6,15 +6,16 @@ use super::super::balancer::{
     BALANCERS_MAX, Balancer, Endpoint, FIREWALL_MARK, Forward, NO_EQUIVALENT, NO_PROGRAM, Probe,
     Server, port, weight,
 };
-use super::super::draft::{Draft, Place, shorten};
+use super::super::draft::{Draft, Place, quoted, shorten};
 use super::super::reasons::reason;
 use super::super::time::Time;
 use super::language::{Statement, named};
 use super::shown;
 
-/// keepalived's defaults for `persistence_timeout` without a value, and for `connect_timeout`.
+/// keepalived's defaults for `persistence_timeout` without a value, `connect_timeout` and `delay_loop`.
 const PERSISTENCE: Time = Time(360_000);
 const TIMEOUT: Time = Time(5_000);
+const INTERVAL: Time = Time(60_000);
 
 /// Reads one block. `blocks` are all of its file, with the groups that it may refer to.
 pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
@@ -70,7 +71,14 @@ fn service(
     let mut balancer = Balancer::new(place, at)?;
     balancer.name = is_member.then(|| block.word(2).to_owned());
     let mut forward = Forward::Nat;
-    let mut probe = Probe { timeout: Some(TIMEOUT), ..Probe::default() };
+    let mut probe = Probe { interval: Some(INTERVAL), timeout: Some(TIMEOUT), ..Probe::default() };
+    if named(block.inside(), "protocol").next().is_none() {
+        draft.guessed(
+            place,
+            &balancer.was(),
+            "it has no `protocol`: TCP is imported, but keepalived 2 takes UDP",
+        );
+    }
     for line in block.inside() {
         let value = line.word(1);
         match line.word(0) {
@@ -193,16 +201,27 @@ fn check(draft: &mut Draft, block: &Statement, udp: bool, probe: &mut Probe) {
             _ => shared_setting(draft, line, probe),
         }
     }
+    if probe.kind == "dns" {
+        probe.fall.get_or_insert(4);
+    } else if probe.fall != Some(1) {
+        draft.note(&block.place, block.word(0), "a failed check is repeated after its `interval`, not after 1s or 3s: a long one removes a server later");
+    }
     if !is_http {
         probe.host = name;
         return;
     }
+    probe.status = Some(quoted("2xx"));
     let mut urls = named(block.inside(), "url");
     for line in urls.next().into_iter().flat_map(Statement::inside) {
         match line.word(0) {
             "path" => probe.request(draft, &line.place, line.word(1)),
-            "status_code" if let (Ok(status), "") = (line.word(1).parse(), line.word(2)) => {
-                probe.status = Some(status);
+            "status_code" if line.words[1..] == ["200-299"] => {}
+            "status_code" => {
+                probe.status =
+                    line.words[1..].join(" ").parse::<u16>().ok().map(|it| it.to_string());
+                if probe.status.is_none() {
+                    shared_setting(draft, line, probe);
+                }
             }
             // The inverse of the text would be wrong.
             "regex" if !has_inverse(block) => probe.expect(draft, &line.place, line.word(1)),

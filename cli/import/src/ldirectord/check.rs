@@ -8,6 +8,8 @@ use super::super::time::Time;
 /// ldirectord's default timeouts, for a connection and for a request.
 const CONNECT: Time = Time(5_000);
 const NEGOTIATE: Time = Time(30_000);
+/// Its default `checkinterval`.
+const INTERVAL: Time = Time(10_000);
 
 /// The protocol that ldirectord assumes for a port.
 fn usual_service(port: u16) -> &'static str {
@@ -43,8 +45,8 @@ pub(super) fn read(
     let count = |block: &Block<'_>| block.parsed("failurecount", |value| value.parse().ok());
     let mut probe = Probe {
         port: own.parsed("checkport", port),
-        interval: own.time("checkinterval").or(global.time("checkinterval")),
-        fall: count(own).or(count(global)),
+        interval: own.time("checkinterval").or(global.time("checkinterval")).or(Some(INTERVAL)),
+        fall: count(own).or(count(global)).or(Some(1)),
         ..Probe::default()
     };
     // Each of the two timeouts is the default of the other.
@@ -90,6 +92,7 @@ fn negotiate(
     match service {
         "http" | "https" => {
             probe.kind = if service == "http" { "http" } else { "https" };
+            draft.note(place, &format!("the check by {service}"), "a redirect is not followed, and its status counts as healthy: check the final page, with `status = \"2xx\"`");
             probe.host = own.value("virtualhost").map(str::to_owned);
             if let Some(line) = own.get("request") {
                 probe.request(draft, &line.place, line.value());

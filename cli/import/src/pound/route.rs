@@ -16,6 +16,8 @@ const WEIGHT_MAX: u32 = 256;
 /// The affinity of a `Session` without `TTL`.
 const TTL: Time = Time(300_000);
 
+pub(super) const LOCAL: &str = "it ran on Pound's own machine: add its program as a `[[service]]`, and write `service = NAME` in place of `address`";
+
 struct Backend {
     section: Section,
     priority: u32,
@@ -145,9 +147,7 @@ fn backend(draft: &mut Draft, block: &Directive, defaults: Defaults<'_>) -> Opti
     let address = match (Endpoint::of(host, ""), number) {
         (Ok(at), Some(_)) => {
             if at.address.is_loopback() {
-                let why = "it ran on Pound's own machine: add its program as a `[[service]]`, and \
-                           write `service = NAME` in place of `address`";
-                draft.lost(&block.place, &format!("the program behind {was}"), why);
+                draft.lost(&block.place, &format!("the program behind {was}"), LOCAL);
             }
             let mark =
                 if at.address.is_loopback() { "   # REPLACE: a service of the nodes" } else { "" };

@@ -9,9 +9,6 @@ use super::super::network::Vip;
 use super::super::section::Section;
 use super::network::Net;
 
-/// The VIP of a listener on all addresses, in a network for documentation (RFC 5737).
-const PLACEHOLDER: [u8; 4] = [192, 0, 2, 100];
-
 const NO_VIP: &str = "no VIP that is imported has its address: add that to the cluster's old files";
 
 /// Makes a group of the services' addresses, unless other files define the VIPs. In that case, a
@@ -27,9 +24,7 @@ pub(super) fn add_vips(draft: &mut Draft) {
             }
         }
         if let Some(proxy) = draft.proxies.first().filter(|_| vips.is_empty()) {
-            let vip = Vip::new((PLACEHOLDER.into(), Some(24)), None, &proxy.section.place);
-            let doubt = Some("a placeholder; the old listener used all of its machine's addresses");
-            vips.push(Vip { doubt, ..vip });
+            vips.push(Vip::placeholder(&proxy.section.place));
         }
         if let Some(place) = vips.first().map(|vip| vip.place.clone()) {
             let members = vips.into_iter().map(Member::Vip).collect();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::super::draft::{Note, Weight};
+use super::super::draft::Note;
 
 /// Width of a comment in columns.
 const WIDTH: usize = 96;
@@ -14,16 +14,8 @@ pub(super) fn comments(notes: &[Note]) -> String {
         return "\n# Everything was imported.\n".to_owned();
     }
     let mut out = String::new();
-    for (weight, title) in [
-        (Weight::Lost, "Not imported"),
-        (Weight::Dropped, "Constraints that no longer apply"),
-        (Weight::Guessed, "Guessed"),
-        (Weight::Different, "Not needed, or imported in another form"),
-    ] {
-        let notes: Vec<&Note> = notes.iter().filter(|note| note.weight == weight).collect();
-        if notes.is_empty() {
-            continue;
-        }
+    for notes in notes.chunk_by(|one, other| one.weight == other.weight) {
+        let title = notes[0].heading();
         let _ = writeln!(out, "\n# {title}, by reason:");
         let mut reasons: Vec<&str> = Vec::new();
         let mut places: BTreeMap<&str, Vec<&Note>> = BTreeMap::new();

@@ -67,6 +67,9 @@ pub(super) fn render(draft: &Draft, network: &Network) -> String {
     if !ping.is_empty() {
         let _ = writeln!(out, "ping = [{}]{mark}", listed(ping));
     }
+    if !draft.dns.is_empty() {
+        let _ = writeln!(out, "dns = [{}]", listed(&draft.dns));
+    }
     if policy == "witness" {
         let address = network.home.and_then(|net| net.free(&taken).next());
         let address = address.unwrap_or(IpAddr::V4(UNROUTED));
@@ -148,7 +151,9 @@ fn split_brain(draft: &Draft) -> (&'static str, &'static str) {
 fn free_port(service: &Service, taken: &[u16]) -> u16 {
     let own =
         database(service.recipe).map(|it| service.port.filter(|port| *port > 0).unwrap_or(it.port));
-    let mut ports = [own.unwrap_or(80)].into_iter().chain(8080..=u16::MAX);
+    let mut ports = [own.or(service.port.filter(|_| service.is_carried)).unwrap_or(80)]
+        .into_iter()
+        .chain(8080..=u16::MAX);
     ports.find(|port| !taken.contains(port)).unwrap_or(u16::MAX)
 }
 
@@ -225,10 +230,13 @@ fn service(out: &mut String, service: &Service, port: u16) {
     let (place, name, recipe) = (&service.place, &service.name, service.recipe);
     let _ = writeln!(out, "\n[[service]]   # {place}: {was}\nname = \"{name}\"");
     let brought = match recipe {
+        _ if service.is_carried => {
+            "Debian's package; `port` is that of the health check".to_owned()
+        }
         "lsb" | "resource-d" => {
             format!("runs the script without root; see `kodo init --recipe {recipe}`")
         }
-        "haproxy" => "Debian's package; put your haproxy.cfg into `files`".to_owned(),
+        "haproxy" => "Debian's package; pass haproxy.cfg to `kodo import` too".to_owned(),
         _ if database(recipe).is_some() => "Debian's package; restore a dump into it".to_owned(),
         _ if recipe.starts_with("ocf-") => "Debian's agent, in its own root file system".to_owned(),
         _ => format!(

@@ -93,14 +93,32 @@ fn first_volume(draft: &mut Draft, group: &mut Group) -> Option<Volume> {
 fn replication_addresses(draft: &mut Draft, resource: &Resource) {
     let mut addresses = Vec::new();
     for (host, address) in &resource.hosts {
-        match draft.find(host).map(|node| node.name.clone()) {
+        let what = format!("DRBD resource {}: on {}", tidy(&resource.name), tidy(host));
+        let mut node = draft.find(host).map(|node| node.name.clone());
+        // Pacemaker often knows a machine by the name of its cluster interface, such as `HOST-ring`.
+        let stem = tidy(&host.split('.').next().unwrap_or(host).to_lowercase());
+        let similar = draft.nodes.iter().filter(|it| {
+            it.name
+                .strip_prefix(&stem)
+                .is_some_and(|rest| !rest.starts_with(|c: char| c.is_ascii_digit()))
+        });
+        if let (None, [only]) = (&node, &Vec::from_iter(similar.map(|it| it.name.clone()))[..]) {
+            draft.guessed(
+                &resource.place,
+                &what,
+                &format!("it is taken for the node {only}, whose name begins with it"),
+            );
+            node = Some(only.clone());
+        }
+        match node {
             node @ Some(_) => {
                 addresses.extend(address.map(|address| NodeAddress { node, address }));
             }
-            None => {
-                let what = format!("DRBD resource {}: on {}", tidy(&resource.name), tidy(host));
-                draft.note(&resource.place, &what, "this host is not a node of the cluster");
-            }
+            None => draft.lost(
+                &resource.place,
+                &what,
+                "this host is not a node of the cluster, so its replication address is not used",
+            ),
         }
     }
     if !addresses.is_empty() {

@@ -19,7 +19,7 @@ fn ldirectord_beside_heartbeat() {
         [
             "balancer: name=tcp-80 vip=vip port=80 forward=direct schedule=wlc sticky=15min",
             "probe: kind=http path=/status/ping.html body=desk #1 is open \
-             host=tickets.example.net interval=3s timeout=7s",
+             host=tickets.example.net interval=3s timeout=7s fall=1",
             "server: address=172.20.4.2 weight=5",
             "server: address=172.20.4.4 weight=2",
         ]
@@ -39,7 +39,7 @@ fn a_resource_without_its_configuration_is_named() {
                primitive lb ocf:heartbeat:ldirectord\ngroup g ip lb\n";
     let text = text_of(&[("crm.txt", crm), ("lb", "virtual=10.1.0.9:80\n real=10.1.0.21 gate\n")]);
     has(&text, &["vip = \"ip\"", "crm.txt:4: ldirectord"]);
-    lacks(&text, &["# Not imported"]);
+    lacks(&text, &["# What the new cluster would no longer do"]);
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn keepalived_with_udp_and_a_script() {
         tables(&text, "balancer"),
         [
             "balancer: name=udp-123 vip=vip port=123 protocol=udp forward=direct schedule=wlc",
-            "probe: timeout=5s",
+            "probe: interval=60s timeout=5s",
             "server: address=172.26.0.31",
             "probe: kind=udp",
             "server: address=172.26.0.32",

@@ -71,7 +71,12 @@ fn a_program_without_a_recipe_is_named_and_nothing_else_runs() {
     for (note, program) in notes.iter().zip(["varnish", "tomcat", "lighttpd", "db2"]) {
         has(note, &[&format!("haresources:1: {program}: no recipe runs this program")]);
     }
-    has(&text, &["\n# Not imported, by reason:\n#\n# no recipe runs this program"]);
+    has(
+        &text,
+        &[
+            "\n# What the new cluster would no longer do, by reason:\n#\n# no recipe runs this program",
+        ],
+    );
 }
 
 #[test]

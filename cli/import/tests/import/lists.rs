@@ -27,7 +27,7 @@ fn kept(files: Files<'_>, addresses: &[IpAddr]) -> usize {
     };
     let missing = addresses.iter().copied().filter(|address| !kept.contains(address));
     let missing: BTreeSet<IpAddr> = missing.collect();
-    assert_eq!(named("# Not imported"), missing);
+    assert_eq!(named("# What the new cluster would no longer do"), missing);
     assert!(
         named("# Not needed").is_disjoint(&missing) && named("# Guessed").is_disjoint(&missing)
     );

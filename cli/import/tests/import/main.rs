@@ -1,6 +1,7 @@
 //! Imports realistic files and checks the resulting cluster file.
 
 mod balancers;
+mod defaults;
 mod fences;
 mod formats;
 mod heartbeat;
@@ -14,6 +15,7 @@ mod properties;
 mod recognition;
 mod samples;
 mod scripts;
+mod sites;
 mod storage;
 
 use kodo_config::{Cluster, Secret};
@@ -52,11 +54,7 @@ fn text_of(files: Files<'_>) -> String {
 /// The text of the cluster file without the notes.
 fn words_of(files: Files<'_>) -> String {
     let text = text_of(files);
-    let end = text.rfind("\n# Not imported, by").into_iter();
-    let end = end.chain(text.rfind("\n# Constraints that no longer apply, by"));
-    let end = end.chain(text.rfind("\n# Guessed, by"));
-    let end = end.chain(text.rfind("\n# Not needed, or imported in another form, by"));
-    let end = end.min().unwrap_or(text.len());
+    let end = text.find(", by reason:").and_then(|at| text[..at].rfind('\n')).unwrap_or(text.len());
     text[..end].to_owned()
 }
 

@@ -61,7 +61,7 @@ fn tls_in_front_of_a_local_server() {
         &proxies(file),
         &[
             "certificates=[/srv/all.pem] methods=[GET, HEAD, POST, PUT, PATCH, DELETE] \
-             rewrite_location=false remove_headers=[X-Debug]",
+             client_timeout=10s rewrite_location=false remove_headers=[X-Debug]",
             "route: timeout=75s\nserver: address=127.0.0.1:3000",
         ],
     );
@@ -95,7 +95,7 @@ fn sessions_weights_and_an_emergency_server() {
     ] {
         let service = format!("Service\n{BACKEND}{second}Session\n{session}\nTTL 720\nEnd\nEnd\n");
         let expected = format!(
-            "route: emergency=172.29.0.29:82 sticky=12min sticky_by={by}\n\
+            "route: timeout=15s emergency=172.29.0.29:82 sticky=12min sticky_by={by}\n\
              server: address=172.29.0.21:81 weight=5\nserver: address=172.29.0.22:81 tls=true weight=9"
         );
         has(&proxies(&listener(&service)), &[&expected]);
@@ -114,7 +114,7 @@ fn conditions_keep_their_meaning() {
         ("Match OR\nHost \"a.example\"\nHost \"b.example\"\nEnd", "host=[a.example, b.example]"),
     ] {
         let all = proxies(&listener(&format!("Service\n{lines}\n{BACKEND}End\n")));
-        has(&all, &[&format!("route: {keys}\n")]);
+        has(&all, &[&format!("route: {keys} timeout=15s\n")]);
     }
 }
 
@@ -150,7 +150,7 @@ fn what_the_checker_refuses_is_removed_with_its_line() {
     let file = listener(&bad);
     assert_eq!(
         proxies(&file).lines().skip(1).collect::<Vec<_>>(),
-        ["route:", "server: address=172.29.0.21:81"]
+        ["route: timeout=15s", "server: address=172.29.0.21:81"]
     );
     has(
         &notes_of(&[("pound.cfg", &file)])[0],

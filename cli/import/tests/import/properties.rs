@@ -64,7 +64,13 @@ fn line_ends_and_encodings_make_no_difference() {
 /// The cluster file and its notes, without line numbers.
 fn said(files: &[Source]) -> Vec<String> {
     let (made, _) = made(files, &Known::default()).expect("a cluster file");
-    let ends = ["# Not imported", "# Constraints", "# Guessed", "# Not needed"];
+    let ends = [
+        "# What the new cluster would no longer do",
+        "# Settings",
+        "# Works",
+        "# Guessed",
+        "# Not needed",
+    ];
     let lines = made.text.lines();
     let words: Vec<&str> =
         lines.take_while(|line| !ends.iter().any(|end| line.starts_with(end))).collect();

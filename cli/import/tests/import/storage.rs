@@ -123,7 +123,7 @@ fn resources_colocated_with_a_volume_join_its_group() {
     ] {
         let files = [("crm.txt", &*format!("{BASE}{MIRROR}{rules}"))];
         assert_eq!(groups(&files), ["fs web ip"], "{rules}");
-        lacks(&text_of(&files), &["Constraints that no longer apply"]);
+        lacks(&text_of(&files), &["rsc_colocation", "rsc_order"]);
     }
 }
 

@@ -29,6 +29,7 @@ pub(super) struct App {
     pub(super) reports: Mutex<Reports>,
     pub(super) history: Mutex<Histories>,
     pub(super) down: Mutex<proxies::Down>,
+    pub(super) used: Mutex<proxies::Used>,
     pub(super) limits: Mutex<Vec<api::Limit>>,
 }
 
@@ -63,6 +64,7 @@ impl App {
             reports: Mutex::default(),
             history: Mutex::default(),
             down: Mutex::default(),
+            used: Mutex::default(),
             limits: Mutex::default(),
             node,
         };
@@ -117,7 +119,7 @@ impl App {
         if let Some(own) = status.nodes.iter_mut().find(|node| node.name == status.node) {
             own.degraded_bonds = told.bonds;
         }
-        (status.image, status.devices) = (told.slots, told.devices);
+        (status.image, status.devices, status.acme) = (told.slots, told.devices, told.acme);
         let failure = told.balancing.failure.clone();
         told.balancing.complete(&mut status);
         for proxy in &config.proxies {

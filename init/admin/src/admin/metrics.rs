@@ -98,6 +98,19 @@ fn own(text: &mut Text, status: &Status) {
         text.family("api_certificate_expiry_seconds", "Time until the API's certificate expires.")
             .value(&[], days * 86_400);
     }
+    if !status.acme.is_empty() {
+        text.family(
+            "acme_certificate_expiry_timestamp_seconds",
+            "When a proxy's certificate expires; 0 without one.",
+        );
+        for it in &status.acme {
+            text.value(&[("proxy", &it.proxy)], it.expires.unwrap_or(0));
+        }
+        text.family("acme_failed_orders", "Orders that have failed since the last success.");
+        for it in &status.acme {
+            text.value(&[("proxy", &it.proxy)], it.failed_orders);
+        }
+    }
 }
 
 fn nodes(text: &mut Text, status: &Status) {

@@ -57,6 +57,7 @@ pub(super) struct Told {
     pub(super) balancing: relay::Balancing,
     /// The bonds that have lost members.
     pub(super) bonds: Vec<api::DegradedBond>,
+    pub(super) acme: Vec<api::AcmeCertificate>,
 }
 
 #[derive(Debug, Default)]
@@ -212,6 +213,10 @@ impl Node {
                 }
                 FromNode::Devices(devices) => {
                     self.told().devices.clone_from(devices);
+                    continue;
+                }
+                FromNode::Certificates(all) => {
+                    self.told().acme.clone_from(all);
                     continue;
                 }
                 FromNode::Bonds(bonds) => {

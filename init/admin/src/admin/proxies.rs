@@ -16,12 +16,37 @@ use super::{Proxies, limits};
 /// The servers that were logged as down, by route and address. Without an address: the route.
 pub(super) type Down = BTreeSet<(String, String)>;
 
+/// By route and server: its connections, and whether it takes new ones. For the other nodes.
+pub(super) type Used = BTreeMap<String, BTreeMap<String, (u64, bool)>>;
+
+/// Completes this node's view of a route by that of the node that has its clients.
+pub(super) fn add_use(route: &mut Balancer, used: &Used) {
+    for server in &mut route.servers {
+        let Some(&(connections, takes)) =
+            used.get(&route.name).and_then(|it| it.get(&server.address))
+        else {
+            continue;
+        };
+        server.connections += connections;
+        if takes && server.state == ServerState::Drained {
+            server.state = ServerState::Up;
+        }
+    }
+}
+
 /// Logs each server of one HAProxy that goes down or comes back, for ever.
 pub(super) async fn watch(app: Arc<App>, proxy: Proxies) {
     loop {
         sleep(limits::PROXY_LOOK).await;
         for route in routes(&proxy).await {
             let (outage, Balancer { name, servers, .. }) = (route.outage(), route);
+            let used = |it: &Server| {
+                (
+                    it.address.clone(),
+                    (it.connections, !matches!(it.state, ServerState::Drained | ServerState::Down)),
+                )
+            };
+            lock(&app.used).insert(name.clone(), servers.iter().map(used).collect());
             let is_served = servers.iter().any(|it| !it.emergency && it.state == ServerState::Up);
             for Server { address, state, reason, .. } in servers {
                 let key = (name.clone(), address.clone());
@@ -31,7 +56,7 @@ pub(super) async fn watch(app: Arc<App>, proxy: Proxies) {
                         EventKind::ServerDown,
                         format!("is down, and gets no clients: {reason}"),
                     ),
-                    ServerState::Down | ServerState::Unknown => continue,
+                    ServerState::Down | ServerState::Unknown | ServerState::Drained => continue,
                     _ if lock(&app.down).remove(&key) => {
                         (Level::Info, EventKind::ServerUp, "is up again".to_owned())
                     }
@@ -73,20 +98,17 @@ pub(super) async fn routes(proxy: &Proxies) -> Vec<Balancer> {
     }
     let mut routes = proxy.routes.clone();
     for route in &mut routes {
+        let mut is_served = false;
         for server in &mut route.servers {
             let name = server.address.parse().map(server_name).unwrap_or_default();
             if let Some((row, connections)) = rows.get(&(&route.name, &name)) {
                 server.connections = *connections;
                 complete(server, *row);
+                if is_served && server.state == ServerState::Up && row.get("bck") == "1" {
+                    server.state = ServerState::Spare;
+                }
+                is_served |= server.state == ServerState::Up;
             }
-        }
-        let is_needed = route.servers.iter().all(|it| it.emergency || it.state != ServerState::Up);
-        for spare in route
-            .servers
-            .iter_mut()
-            .filter(|it| it.emergency && it.state == ServerState::Up && !is_needed)
-        {
-            spare.state = ServerState::Spare;
         }
     }
     routes
@@ -95,8 +117,8 @@ pub(super) async fn routes(proxy: &Proxies) -> Vec<Balancer> {
 fn complete(server: &mut Server, row: Row<'_>) {
     server.state = match () {
         () if row.is_down() => ServerState::Down,
+        () if row.is_drained() => ServerState::Drained,
         () if row.is_unchecked() => ServerState::Unknown,
-        () if server.weight == 0 => ServerState::Drained,
         () => ServerState::Up,
     };
     if server.state == ServerState::Down {

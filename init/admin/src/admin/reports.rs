@@ -19,6 +19,7 @@ use super::app::{App, lock, now_ms, uptime_ms};
 use super::journal::Run;
 use super::node::NoAnswer;
 use super::observe::Parameters;
+use super::proxies::{self, Used};
 use super::reply::Failure;
 use super::routes::Shared;
 use super::{Name, limits, others};
@@ -43,11 +44,14 @@ struct Report {
     uptime_ms: u64,
     own: Run,
     past: Vec<Run>,
+    #[serde(default)]
+    used: Used,
 }
 
-/// By node: its newest report, this node's uptime then, and how far its clock is ahead.
+/// By node: its newest report, this node's uptime then, and how far its clock is ahead; and the
+/// use of its proxies.
 #[derive(Debug, Default)]
-pub(super) struct Reports(BTreeMap<String, (NodeReport, u64, i64)>);
+pub(super) struct Reports(BTreeMap<String, (NodeReport, u64, i64)>, BTreeMap<String, Used>);
 
 impl Reports {
     pub(super) fn all(&self) -> impl Iterator<Item = (String, NodeReport)> {
@@ -67,12 +71,23 @@ impl Reports {
             .collect()
     }
 
-    /// Adds the other nodes' clocks, degraded bonds and rollbacks to a status.
+    /// Adds the other nodes' clocks, degraded bonds, rollbacks and proxied connections to a status.
     pub(super) fn complete(&self, status: &mut api::Status) {
         for node in status.nodes.iter_mut().filter(|node| node.role != api::ClusterRole::Dead) {
             let Some((report, at, ahead)) = self.0.get(&node.name) else { continue };
             node.clock_ahead_ms = Some(*ahead);
             if uptime_ms() < at + limits::FRESH_MS {
+                let is_there = |group: &str| {
+                    status
+                        .groups
+                        .iter()
+                        .any(|it| it.name == group && it.holder.as_ref() == Some(&node.name))
+                };
+                for route in
+                    status.balancers.iter_mut().filter(|it| it.proxy && is_there(&it.group))
+                {
+                    proxies::add_use(route, &self.1[&node.name]);
+                }
                 node.degraded_bonds.clone_from(&report.degraded_bonds);
                 if let Some(slots) = &mut status.image {
                     slots.rollbacks.extend(report.rollback.clone());
@@ -121,6 +136,7 @@ pub(super) async fn answer(
         uptime_ms: uptime_ms(),
         own: journal.own().part(|it| it.seq >= after),
         past,
+        used: lock(&app.used).clone(),
     };
     let seal = || {
         let json = serde_json::to_string(&report).ok()?;
@@ -179,6 +195,7 @@ pub(super) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
                 lock(&app.history).add(&name, *sample, ahead);
                 sample.time_ms = sample.time_ms.saturating_add_signed(ahead.saturating_neg());
             }
+            lock(&app.reports).1.insert(name.to_string(), report.used);
             lock(&app.reports).0.insert(name.to_string(), (report.state, arrived, ahead));
         }
     }

@@ -109,7 +109,13 @@ impl App {
     /// The real server with this address. One that the file no longer has can still be enabled.
     fn real_server(&self, text: &str, must_exist: bool) -> Result<Endpoint, Failure> {
         let told = self.node.told();
-        let servers = told.balancing.balancers.iter().flat_map(|it| &it.servers);
+        let config = self.config();
+        let servers = told
+            .balancing
+            .balancers
+            .iter()
+            .chain(config.proxies.iter().flat_map(|it| &it.routes))
+            .flat_map(|it| &it.servers);
         let mut known =
             servers.filter(|it| !it.emergency).filter_map(|it| Endpoint::read(&it.address));
         let exists = |it: &Endpoint| {
@@ -120,8 +126,8 @@ impl App {
         Endpoint::read(text).filter(exists).ok_or_else(|| {
             Failure::new(
                 StatusCode::NOT_FOUND,
-                format!("no balancer has the real server {text:?}"),
-                "`kodo balancer` lists them; drain a proxy's server by applying `weight = 0`",
+                format!("no balancer or proxy has the real server {text:?}"),
+                "`kodo balancer` lists them",
             )
         })
     }

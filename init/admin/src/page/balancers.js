@@ -23,7 +23,7 @@ function row(scene, balancer, server, commands) {
 
 /** @param {Scene} scene */
 export const balancers = (scene) => (scene.status.balancers ?? []).map((balancer, index) => {
-  const commands = scene.operator && !scene.stale && !balancer.proxy;
+  const commands = scene.operator && !scene.stale;
   return panel(`balancer${index}`,
     [h('h2', {}, t(balancer.proxy ? 'proxy' : 'balancer', balancer.name)), h('span.soft', {}, `${balancer.address} · ${balancer.method}`)],
     h('table.servers', {},

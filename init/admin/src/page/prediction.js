@@ -27,7 +27,7 @@ const withoutPort = (address) => /^(?:([\d.]+)|\[(.+)\]):\d+$/.exec(address)?.sl
 function afterDrain(scene, address, on) {
   // An address without a port stands for all ports.
   const isMeant = (/** @type {Api.Server} */ server) => [server.address, withoutPort(server.address)].includes(address);
-  const affected = (scene.status.balancers ?? []).filter((balancer) => !balancer.proxy && balancer.servers.some(isMeant));
+  const affected = (scene.status.balancers ?? []).filter((balancer) => balancer.servers.some(isMeant));
   return [...affected.map(({ name, servers }) => {
     const remain = servers.filter((server) => !server.emergency && server.weight > 0 && (isMeant(server) ? !on : server.state === 'up'));
     const spare = servers.find((server) => server.emergency);

@@ -41,6 +41,7 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
         balancers: _,
         balancing: _,
         proxies: _,
+        acme: _,
         ntp: _,
         dns: _,
         monitoring: _,
@@ -105,6 +106,13 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
     let timeouts = |it: &Cluster| it.balancing.all().map(|(key, it)| (key, live, time(it))).into();
     list.rows("balancing", both.map(timeouts));
     list.named("proxy", &old.proxies, &new.proxies);
+    let [was, becomes] = both.map(|it| {
+        it.acme
+            .as_ref()
+            .map(|it| format!("{} ({:08x})", it.directory, crate::identity::spec_hash(&it.trust)))
+    });
+    // The image has the program only where it is used.
+    list.push("acme".to_owned(), was, becomes, if old.acme.is_some() { live } else { images });
     let (was, is) = (&old.monitoring, &new.monitoring);
     list.rows(
         "monitoring",

@@ -110,6 +110,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
         balancers: Vec::new(),
         balancing: balancer::timeouts::read(sink, file.balancing),
         proxies: Vec::new(),
+        acme: None,
         ntp: general.ntp,
         dns: general.dns,
         monitoring: Monitoring::default(),
@@ -120,7 +121,9 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
         notes: Vec::new(),
     };
     cluster.balancers = balancer::read(sink, file.balancers, &cluster);
+    let ordering = Vec::from_iter(file.proxies.iter().filter_map(|(it, _)| it.place("acme")));
     cluster.proxies = proxy::read(sink, file.proxies, &cluster);
+    cluster.acme = proxy::acme::read(sink, file.acme, &ordering, &cluster, load);
     cluster.monitoring = monitoring::read(sink, &file.monitoring, &cluster, load);
     if let Some(admin) = &mut cluster.admin {
         admin.tls.load(sink, &cluster.nodes, load);
@@ -134,6 +137,9 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
     }
     if let Some(range) = &general.boot_range {
         boots::validate(sink, range, &cluster);
+    }
+    if !sink.failed() {
+        remarks::bare_vips(sink, &cluster, &vips);
     }
     Some(cluster)
 }

@@ -8,7 +8,7 @@ use super::nodes::Nodes;
 use super::policy::General;
 use super::split::{Clocks, total};
 use super::timing;
-use crate::cluster::{EvenSplit, SplitBrain, guard};
+use crate::cluster::{Cluster, EvenSplit, Group, Member, SplitBrain, guard};
 use crate::diagnostic::Sink;
 use crate::time::Show;
 
@@ -183,4 +183,36 @@ fn witness(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>) {
              only the witness has no effect",
         )
         .help("run `kodo witness` on a machine that shares neither power feed nor switch with the nodes");
+}
+
+/// Warns of each group whose VIPs lead nowhere. `places` are those of all VIPs.
+pub(crate) fn bare_vips(
+    sink: &mut Sink<'_>,
+    cluster: &Cluster,
+    places: &[core::ops::Range<usize>],
+) {
+    let serves = |group: &Group| {
+        group.promotes.is_some()
+            || group.members.iter().any(|it| it.service().is_some())
+            || cluster.balancers.iter().any(|it| it.group == group.name)
+    };
+    let forwards = cluster.nodes.iter().flat_map(|it| &it.nics).any(|it| it.forward);
+    for (at, group) in cluster.groups.iter().enumerate().filter(|(_, it)| !forwards && !serves(it))
+    {
+        let tied =
+            cluster.colocations.iter().map(|it| [it.group, it.with]).filter(|it| it.contains(&at));
+        // A clone's instances listen on all addresses of their nodes.
+        let mut near = tied
+            .flatten()
+            .map(|it| &cluster.groups[it])
+            .chain(cluster.groups.iter().filter(|it| it.clones.is_some()));
+        if !near.any(serves)
+            && let Some(Member::Vip(vip)) =
+                group.members.iter().find(|it| matches!(it, Member::Vip(_)))
+        {
+            sink.warning(&places[*vip], "nothing answers clients at this VIP")
+.because(format!("the group `{}` has no service, proxy or balancer, and the nodes do not forward", group.name))
+.help("add one: a node runs only what this file names. For a gateway, set `forward = true` on its LAN ports");
+        }
+    }
 }

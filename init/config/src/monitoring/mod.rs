@@ -14,6 +14,8 @@ mod webhook;
 pub(crate) use changes::rows;
 use reader::Reader;
 
+pub(crate) use webhook::https_server;
+
 use crate::cluster::Cluster;
 use crate::diagnostic::Sink;
 use crate::entry::Entry;

@@ -74,6 +74,27 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<
     Some(Webhook { name, server, tls: has_tls.then_some(trust), path, token, format })
 }
 
+/// Checks an HTTPS URL in the cluster file. Returns who may certify its server.
+pub(crate) fn https_server(
+    sink: &mut crate::diagnostic::Sink<'_>,
+    cluster: &crate::Cluster,
+    load: crate::Loader<'_>,
+    url: &Spanned<String>,
+    ca_file: &Option<Spanned<String>>,
+) -> Option<super::Trust> {
+    let mut reader = Reader::new(sink, cluster, load);
+    match parse(url.get_ref()).and_then(|it| it.has_tls.then_some(it).ok_or("it has no TLS")) {
+        Ok(it) => reader.resolvable(url.span(), &it.host),
+        Err(why) => {
+            reader
+                .sink
+                .error(url, format!("this URL cannot be used: {why}"))
+                .help("write `https://HOST[:PORT]/PATH`");
+        }
+    }
+    reader.trust(ca_file, true)
+}
+
 fn is_printable(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_graphic())
 }

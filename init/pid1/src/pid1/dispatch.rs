@@ -8,6 +8,7 @@ use kodo_processes::Process;
 use kodo_processes::balancer::ToBalancer;
 use kodo_processes::fence::ToFence;
 use kodo_processes::probe::{FromProbe, ToProbe};
+use kodo_processes::proxy::ToProxy;
 use kodo_processes::spawn::BOOTED;
 use kodo_processes::spec::{Privileges, Reads};
 use kodo_processes::svc::ToSvc;
@@ -45,6 +46,17 @@ impl Pid1 {
                     )?;
                     send(to, &duties.balancers.balancers, Some(checker.as_fd()))
                 }),
+            Process::Acme => {
+                let settings = duties.settings.get(&process)?;
+                seqpacket::pair().and_then(|(helper, acme)| {
+                    self.processes.send_with(
+                        Process::Proxy,
+                        &ToProxy::Acme,
+                        Some(helper.as_fd()),
+                    )?;
+                    to.send(settings, Some(acme.as_fd()))
+                })
+            }
             Process::Notify => {
                 let facts = (self.ports.leased, self.observers.clock_set_back);
                 to.send(duties.settings.get(&process)?, None).and_then(|()| send(to, &facts, None))
@@ -60,6 +72,7 @@ impl Pid1 {
         }
         if process == Process::Admin {
             self.processes.tell_with(Process::Balancer, &ToBalancer::Observer, end);
+            self.processes.tell_with(Process::Proxy, &ToProxy::Observer, end);
             self.tell_active();
             self.tell_slots();
             self.tell_devices();
@@ -82,6 +95,7 @@ impl Pid1 {
             Process::Volume => self.volume_event(),
             Process::Balancer => self.balancer_event(),
             Process::Files => self.files_event(),
+            Process::Proxy => self.proxy_event(),
             Process::Admin => self.admin_event(),
             Process::Probe => self.probe_event(),
             Process::Fence => self.fence_event(),

@@ -25,6 +25,7 @@ mod panel;
 mod perform;
 mod ports;
 mod processes;
+mod proxy;
 mod reload;
 mod slots;
 mod supervise;
@@ -99,6 +100,7 @@ pub(crate) struct Pid1 {
     slots: Option<slots::Disk>,
     /// The state of the image as the admin child knows it.
     told_slots: Option<kodo_api::Slots>,
+    told_proxies: kodo_processes::proxy::Situation,
     volumes: Option<volume::Volumes>,
     balancers: Option<balancer::Balancers>,
     served: Option<String>,
@@ -150,6 +152,7 @@ impl Pid1 {
             links,
             slots: parts.image.map(slots::Disk::new),
             told_slots: None,
+            told_proxies: Default::default(),
             volumes: parts.processes.runs(Process::Volume).then(volume::Volumes::default),
             balancers: parts.processes.runs(Process::Balancer).then(balancer::Balancers::new),
             served: parts.served,
@@ -165,6 +168,7 @@ impl Pid1 {
             binding: None,
         };
         pid1.reload.partition.optional = pid1.plan.state_is_optional;
+        pid1.set_up_proxies();
         pid1.start_processes();
         if pid1.balancers.is_some() {
             pid1.tell_loading();

@@ -179,6 +179,7 @@ impl Pid1 {
                 self.judge_image(&status);
                 self.watch_partners(&status);
                 self.watch_balancers(&status);
+                self.watch_proxies(&status);
                 self.watch_journal(&status);
                 if self.panel.takes(status.uptime, (status.sees, status.maintenance)) {
                     self.processes.tell(

@@ -405,7 +405,7 @@ impl Pid1 {
         let has_new_fences = *fences != staged.duties.fences;
         let changed = |it: &Process| settings.get(it) != staged.duties.settings.get(it);
         for process in Vec::from_iter(Process::ALL.into_iter().filter(changed)) {
-            self.restart(process);
+            if process == Process::Proxy { self.set_up_proxies() } else { self.restart(process) }
         }
         // A token that was removed must not go on working.
         if !self.tell_setup() {

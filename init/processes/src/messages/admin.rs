@@ -134,6 +134,8 @@ pub enum FromNode {
     Devices(Vec<Device>),
     /// New list of the bonds that have lost members.
     Bonds(Vec<DegradedBond>),
+    /// The state of the certificates from ACME.
+    Certificates(Vec<kodo_api::AcmeCertificate>),
     /// New active configuration of this node. The sealed update for other nodes comes with it, once
     /// there is one.
     Active(Active),

@@ -17,6 +17,7 @@ pub mod loader;
 pub mod net;
 pub mod plan;
 pub mod probe;
+pub mod proxy;
 pub mod reader;
 pub mod slots;
 pub mod svc;

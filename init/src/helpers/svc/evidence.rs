@@ -19,6 +19,8 @@ use super::cgroup::figure;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// With fewer connections, a service that turns a client away is not full.
 const CROWD: u32 = 8;
+/// Datagrams a second that show a busy UDP service. The node's other processes send far fewer.
+const DATAGRAMS: u64 = 100;
 /// Processor time without a byte for any client, after which even a starved service spins.
 const SPIN: Duration = Duration::from_secs(2);
 /// The same for a crowd of threads that share the processor, so that none is done soon.
@@ -38,6 +40,18 @@ pub(super) struct Sample {
     pub(super) threads: Vec<Doing>,
     /// Its clients' connections, by their cookies.
     connections: Vec<Socket>,
+    /// The node's count of sent datagrams, if the service has a UDP port. The kernel has none for a socket.
+    datagrams: Option<u64>,
+}
+
+fn datagrams(user: u32) -> Option<u64> {
+    let read = |name| std::fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default();
+    let number = |line: &str, at| line.split_ascii_whitespace().nth(at)?.parse::<u64>().ok();
+    (read("udp") + &read("udp6")).lines().find(|it| number(it, 7) == Some(user.into()))?;
+    let sent = |name, key, at| {
+        read(name).lines().filter(|it| it.starts_with(key)).find_map(|it| number(it, at))
+    };
+    Some(sent("snmp", "Udp:", 4)? + sent("snmp6", "Udp6OutDatagrams", 1).unwrap_or(0))
 }
 
 impl Sample {
@@ -48,6 +62,7 @@ impl Sample {
         let waited = |cgroup, file| time(cgroup, file, "full");
         Ok(Sample {
             connections: clients(|listener| listener.user == Some(user))?,
+            datagrams: datagrams(user),
             at: clock::boottime(),
             used: time(cgroup, "cpu.stat", "usage_usec"),
             starved: waited(cgroup, "cpu.pressure"),
@@ -143,6 +158,10 @@ pub(super) fn judge(
     let running = after.threads.iter().filter(|it| **it == Doing::Runs).count();
     let started = after.threads.len().saturating_sub(before.threads.len());
     let works = grown(|it| it.used) * 10 >= window * 3 || fruitless >= SPIN;
+    let sent =
+        after.datagrams.zip(before.datagrams).map_or(0, |(new, old)| new.saturating_sub(old));
+    let answers = !grown(|it| it.used).is_zero()
+        && u128::from(sent) * 1000 > u128::from(DATAGRAMS) * window.as_millis();
     let connections = count.held;
     let (serving, full) = (Finding::Serving { connections }, Finding::Full { connections });
     match symptom {
@@ -152,6 +171,7 @@ pub(super) fn judge(
         Symptom::Closed | Symptom::Unavailable => full,
         Symptom::Silent if count.written + count.passed > 0 => serving,
         _ if any(Doing::Stopped) => Finding::Stopped,
+        _ if answers => serving,
         // Closing thousands of connections takes seconds.
         _ if count.closed >= CROWD => full,
         _ if running.max(started) >= CROWD as usize && fruitless < CROWD_SPIN => Finding::Starved,

@@ -1,6 +1,7 @@
 //! Situations from twenty years of bug trackers, on the shipped image. Each module has one kind of
 //! situation, each test one case. `tests/lab/src/story.rs` shows how they start.
 
+mod acme;
 mod addresses;
 mod agents;
 mod archives;
@@ -38,11 +39,13 @@ mod rotation;
 mod security;
 mod services;
 mod shared;
+mod sites;
 mod sql;
 mod state;
 mod suites;
 mod synced;
 mod tables;
+mod tcp_proxy;
 mod time;
 mod tutorial;
 mod volumes;

@@ -32,6 +32,19 @@ port = 25
 forward = "direct"
 server = [{ address = "192.168.0.21" }]
 
+[acme]
+directory = "https://192.168.0.6/directory"
+
+[[vip]]
+name = "secure"
+address = "192.168.0.34/24"
+
+[[proxy]]
+name = "shop"
+vip = "secure"
+acme = ["shop.test"]
+route = [{ redirect = "http://shop.test" }]
+
 [[sync]]
 name = "spool"
 mount = "/data"
@@ -46,7 +59,7 @@ probe = { kind = "tcp" }
 
 [[group]]
 name = "spooling"
-members = ["spool", "spooler"]
+members = ["spool", "spooler", "secure"]
 
 [[group]]"#;
 const SETTINGS: &str =
@@ -60,7 +73,9 @@ fn everything() -> Cluster {
         ("role = \"crossover\"", DHCP),
         ("name = \"node2\"", BMC),
         ("[[group]]", RESOURCES),
+        ("user = \"1000\"", "user = \"1000\"\nport = 82\narguments = [\"82\"]"),
     ])
+    .serving(&[82])
 }
 
 /// The machines, with further kernel parameters for each.

@@ -22,7 +22,7 @@ const TRIXIE: (&str, &str) = ("[cluster]\n", "[cluster]\nsuite = \"trixie\"\n");
 fn build(file: &Path, text: String, out: &Path, lock: Option<Lock>) -> String {
     let build = || {
         let plan = plan::load_text(file, text)?.0;
-        let request = Request { lock, ..Request::new(Programs::Carried([b"elf"; 3]), plan, out) };
+        let request = Request { lock, ..Request::new(Programs::Carried([b"elf"; _]), plan, out) };
         kodo_image::build(&request, &Cache::user()?, &mut Silent)
     };
     build().unwrap_or_else(|error| panic!("{}: {error}", file.display()));

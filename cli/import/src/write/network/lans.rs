@@ -8,6 +8,9 @@ use super::super::super::network::{Interface, Vip};
 use super::subnet::is_unicast;
 use super::{Net, Network, Port, note_interface};
 
+/// The shortest prefix that is guessed to join a VIP with the nodes' addresses.
+const WIDEST_GUESS: u8 = 22;
+
 /// Adds the LANs, and sets `lan` of every VIP.
 pub(super) fn add(network: &mut Network, draft: &mut Draft) {
     draft.leave_out(|vip| match &vip.interface {
@@ -116,7 +119,16 @@ fn networks(
                 continue;
             }
             let choices = [&with_servers[..], &with_own, &bare, &[*address]];
-            let net = choices.iter().find_map(|addresses| Net::around(addresses, &used));
+            // A VIP that is far from the nodes' own addresses was a host address on their link.
+            let is_far = |net: &Net| {
+                net.of.prefix < WIDEST_GUESS
+                    && servers.is_empty()
+                    && own.iter().any(|it| net.holds(*it))
+            };
+            let net = choices
+                .iter()
+                .filter_map(|addresses| Net::around(addresses, &used))
+                .find(|it| !is_far(it));
             nets.extend(net);
             used.extend(net);
         }

@@ -22,7 +22,7 @@ pub(crate) struct Table {
     kind: Option<Text<Word>>,
     port: Option<Spanned<u16>>,
     path: Option<Spanned<String>>,
-    status: Option<Spanned<u16>>,
+    status: Option<Spanned<Status>>,
     body: Option<Spanned<String>>,
     host: Option<Spanned<String>>,
     send: Option<Spanned<String>>,
@@ -30,6 +30,25 @@ pub(crate) struct Table {
     timeout: Option<Text<Duration>>,
     rise: Option<Spanned<u8>>,
     fall: Option<Spanned<u8>>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(untagged, expecting = "an HTTP status, or \"2xx\"")]
+enum Status {
+    One(u16),
+    Class(String),
+}
+
+fn status(sink: &mut Sink<'_>, written: &Spanned<Status>) -> u16 {
+    match written.get_ref() {
+        Status::One(status) => return sound_status(sink, &Spanned::new(written.span(), *status)),
+        Status::Class(class) if class == "2xx" => {}
+        Status::Class(_) => {
+            sink.error(written, "this is not an HTTP status")
+                .help("write a number without quotes, or \"2xx\"");
+        }
+    }
+    kodo_settings::balancer::ANY_SUCCESS
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,7 +138,7 @@ impl Table {
             Word::Http | Word::Https => CheckKind::Http {
                 secure: word == Word::Https,
                 path: self.path.map_or_else(|| "/".into(), |path| sound_path(sink, path)),
-                status: self.status.map(|status| sound_status(sink, &status)),
+                status: self.status.map(|it| status(sink, &it)),
                 body,
             },
         };

@@ -31,6 +31,9 @@ impl Named for Proxy {
             set_response_headers,
             rewrite_location,
             routes,
+            tcp: _,
+            accept_proxy,
+            acme,
         } = self;
         // A header's value may be a secret.
         let headers = |all: &[(String, String)]| {
@@ -40,6 +43,9 @@ impl Named for Proxy {
             ("group", group.clone()),
             ("address", each(addresses)),
             ("port", port.to_string()),
+            ("protocol", self.scheme().to_owned()),
+            ("accept_proxy", each(accept_proxy)),
+            ("acme", each(acme)),
             ("certificates", each(certificates)),
             ("methods", each(methods)),
             ("max_body", or_none(max_body)),

@@ -6,8 +6,11 @@
 use core::fmt::Write as _;
 use core::net::{IpAddr, SocketAddr};
 
+use kodo_settings::haproxy::{THUMBPRINT, certificate_variable, drain_variable};
+
 use super::Proxy;
-use super::route::{Affinity, Backend, ProxyRoute, Schedule};
+use super::acme::CHALLENGES;
+use super::route::{Affinity, Backend, ProxyRoute, ProxyVersion, Schedule};
 use crate::cluster::{Cluster, NicRole, Node, Service};
 use crate::kind::balancer::check::{Check, CheckKind};
 
@@ -53,6 +56,12 @@ pub fn certificate(proxy: &Proxy, n: usize) -> String {
     format!("{}.{n}.pem", proxy.name)
 }
 
+/// The name of a server's `ca_file` among the generated files.
+#[must_use]
+pub fn authority(path: &str) -> String {
+    format!("authority-{:08x}.crt", crate::identity::spec_hash(&path))
+}
+
 /// One word of the configuration, whatever bytes it has.
 fn word(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-:".contains(&byte);
@@ -96,15 +105,31 @@ pub fn configuration(cluster: &Cluster, service: &Service) -> String {
     if proxies.iter().flat_map(|proxy| &proxy.routes).any(|route| route.sticky.is_some()) {
         peers(&mut out, cluster, port + 1);
     }
+    let challenged = challenges(&mut out, &proxies);
     for proxy in &proxies {
-        frontend(&mut out, proxy);
-        let secure = proxies.iter().filter(|it| !it.certificates.is_empty());
+        listener(&mut out, proxy);
+        if proxy.port == CHALLENGES && proxy.addresses.iter().any(|it| challenged.contains(it)) {
+            answer_challenges(&mut out);
+        }
+        if proxy.tcp {
+            tcp_rules(&mut out, proxy);
+        } else {
+            http_rules(&mut out, proxy);
+        }
+        let secure = proxies.iter().filter(|it| it.scheme() == "https");
         let mut secure =
             secure.filter(|it| it.addresses.iter().any(|at| proxy.addresses.contains(at)));
         let https = secure.next().map_or(443, |it| it.port);
         for (n, route) in (1..).zip(&proxy.routes) {
             line!(out, "backend {}.{n}", proxy.name);
             line!(out, "  timeout server {}ms", route.timeout.as_millis());
+            if proxy.tcp {
+                line!(
+                    out,
+                    "  mode tcp\n  timeout tunnel {}ms",
+                    route.timeout.min(proxy.client_timeout).as_millis()
+                );
+            }
             match &route.redirect {
                 Some((url, status)) => redirect(&mut out, url, *status, https),
                 None => backend(&mut out, proxy, n, route),
@@ -155,24 +180,109 @@ fn socket(address: IpAddr, port: u16) -> String {
     format!("{}@{address}:{port}", if address.is_ipv4() { "ipv4" } else { "ipv6" })
 }
 
-fn scheme(proxy: &Proxy) -> &'static str {
-    if proxy.certificates.is_empty() { "http" } else { "https" }
+/// The addresses that must answer ACME's challenges. Those without a proxy on that port get a listener.
+fn challenges(out: &mut String, proxies: &[&Proxy]) -> Vec<IpAddr> {
+    let mut all = Vec::new();
+    for proxy in proxies.iter().filter(|it| !it.acme.is_empty()) {
+        let is_taken = |at: &IpAddr| {
+            all.contains(at)
+                || proxies.iter().any(|it| it.port == CHALLENGES && it.addresses.contains(at))
+        };
+        let free = proxy.addresses.iter().filter(|at| !is_taken(at));
+        let binds: String =
+            free.map(|at| format!("\n  bind {} transparent", socket(*at, CHALLENGES))).collect();
+        all.extend(&proxy.addresses);
+        if !binds.is_empty() {
+            line!(
+                out,
+                "frontend kodo:acme:{}\n  no log\n  timeout http-request 10s{binds}",
+                proxy.name
+            );
+            answer_challenges(out);
+            if !proxy.tcp {
+                line!(
+                    out,
+                    "  http-request set-var(txn.host) req.hdr(host)\n  http-request {SET_NAME}"
+                );
+                redirect(out, "https", 302, proxy.port);
+            }
+        }
+    }
+    all
 }
 
-fn frontend(out: &mut String, proxy: &Proxy) {
-    let (name, port) = (&proxy.name, proxy.port);
+/// The answer to HTTP-01 is the token and the account's thumbprint, so it needs no state of the order.
+fn answer_challenges(out: &mut String) {
+    let (answer, path) = (
+        format!("\"%[path,field(4,/)].${{{THUMBPRINT}}}\""),
+        "'^/[.]well-known/acme-challenge/[-_a-zA-Z0-9]+$'",
+    );
+    line!(
+        out,
+        "  http-request return status 200 content-type text/plain lf-string {answer} if {{ path -m reg {path} }}"
+    );
+}
+
+fn listener(out: &mut String, proxy: &Proxy) {
+    let name = &proxy.name;
     // With a log, HAProxy formats a line for each request, even if its level is then dropped.
     line!(out, "frontend {name}\n  no log");
-    let tls = match proxy.certificates.is_empty() {
-        true => String::new(),
-        false => format!(" ssl crt-list {name}.list alpn h2,http/1.1"),
-    };
-    for address in &proxy.addresses {
-        // A standby does not have the address yet.
-        line!(out, "  bind {} transparent{tls}", socket(*address, port));
+    let mut tls = String::from(match proxy.scheme() {
+        "https" => " ssl alpn h2,http/1.1",
+        "tls" => " ssl",
+        _ => "",
+    });
+    if !proxy.certificates.is_empty() {
+        let _ = write!(tls, " crt-list {name}.list");
     }
-    let timeout = proxy.client_timeout.as_millis();
-    line!(out, "  timeout client {timeout}ms\n  timeout http-request {timeout}ms");
+    // A standby does not have the address yet.
+    let binds = |more: &str| -> String {
+        proxy
+            .addresses
+            .iter()
+            .map(|at| format!("  bind {} transparent{tls}{more}\n", socket(*at, proxy.port)))
+            .collect()
+    };
+    if proxy.acme.is_empty() {
+        *out += &binds("");
+    } else {
+        let variable = certificate_variable(name);
+        // Only with `strict-sni` does HAProxy start without any certificate.
+        let (issued, pending) = (
+            binds(&format!(" crt \"${{{variable}}}\"")),
+            binds(if proxy.certificates.is_empty() { " strict-sni" } else { "" }),
+        );
+        line!(out, ".if defined({variable})\n{issued}.else\n{pending}.endif");
+    }
+    line!(out, "  timeout client {}ms", proxy.client_timeout.as_millis());
+    if !proxy.accept_proxy.is_empty() {
+        let senders = Vec::from_iter(proxy.accept_proxy.iter().map(ToString::to_string)).join(" ");
+        line!(out, "  tcp-request connection expect-proxy layer4 if {{ src {senders} }}");
+    }
+}
+
+fn tcp_rules(out: &mut String, proxy: &Proxy) {
+    line!(out, "  mode tcp");
+    let sni = if proxy.has_tls() { "ssl_fc_sni" } else { "req.ssl_sni" };
+    // The wait would stall a protocol in which the server speaks first.
+    if !proxy.has_tls() && proxy.routes.iter().any(|it| !it.hosts.is_empty()) {
+        line!(
+            out,
+            "  tcp-request inspect-delay 5s\n  tcp-request content accept if {{ req.ssl_hello_type 1 }}"
+        );
+    }
+    for (n, route) in (1..).zip(&proxy.routes) {
+        if route.hosts.is_empty() {
+            return line!(out, "  default_backend {}.{n}", proxy.name);
+        }
+        let hosts = Vec::from_iter(route.hosts.iter().map(|host| word(host))).join(" ");
+        line!(out, "  use_backend {}.{n} if {{ {sni} -m str -i -- {hosts} }}", proxy.name);
+    }
+}
+
+fn http_rules(out: &mut String, proxy: &Proxy) {
+    let (name, port, timeout) = (&proxy.name, proxy.port, proxy.client_timeout.as_millis());
+    line!(out, "  timeout http-request {timeout}ms");
     line!(out, "  http-request deny deny_status 400 if !{{ req.hdr_cnt(host) eq 1 }} !HTTP_1.0");
     if !proxy.methods.is_empty() {
         line!(
@@ -227,7 +337,7 @@ fn frontend(out: &mut String, proxy: &Proxy) {
         line!(out, "  http-request del-header {header}");
     }
     line!(out, "  http-request set-header X-Forwarded-For %[src]");
-    line!(out, "  http-request set-header X-Forwarded-Proto {}", scheme(proxy));
+    line!(out, "  http-request set-header X-Forwarded-Proto {}", proxy.scheme());
     line!(out, "  http-request set-header X-Forwarded-Host %[var(txn.host)]");
     line!(out, "  http-request set-header X-Forwarded-Port {port}");
     for (header, value) in &proxy.set_headers {
@@ -278,16 +388,33 @@ fn backend(out: &mut String, proxy: &Proxy, n: u32, route: &ProxyRoute) {
             line!(out, "  stick store-response res.cook({name}),sha2(256)");
         }
     }
-    if proxy.rewrite_location {
+    if proxy.rewrite_location && !proxy.tcp {
         location(out, proxy, &route.servers);
     }
     let check = health(out, &route.check);
-    for Backend { address, weight, tls, emergency } in &route.servers {
-        let tls = if *tls { " ssl sni var(txn.host),field(1,:),lower" } else { "" };
+    let header = match route.send_proxy {
+        None => "",
+        Some((ProxyVersion::V1, _)) => " send-proxy",
+        Some((ProxyVersion::V2, _)) => " send-proxy-v2",
+    };
+    let checked =
+        if matches!(route.send_proxy, Some((_, true))) { " check-send-proxy" } else { "" };
+    for Backend { address, weight, tls, emergency, backup, verified } in &route.servers {
+        let tls = match (tls, verified) {
+            (_, Some((file, name))) => format!(
+                "ssl sni str({name}) check-sni {name} verify required verifyhost {name} ca-file {}",
+                authority(file)
+            ),
+            (true, None) if proxy.tcp => "ssl sni ssl_fc_sni verify none".to_owned(),
+            (true, None) => "ssl sni var(txn.host),field(1,:),lower verify none".to_owned(),
+            (false, None) => "verify none".to_owned(),
+        };
         let (name, at) = (server_name(*address), socket(address.ip(), address.port()));
-        let server = format!("  server {name} {at} weight {weight}{tls} verify none");
+        let server = format!("  server {name} {at} weight {weight}{header}");
         if !emergency {
-            line!(out, "{server}{check}");
+            let (role, state) =
+                (if *backup { " backup non-stick" } else { "" }, drain_variable((*address).into()));
+            line!(out, "{server}{check}{checked}{role} {tls} \"${{{state}-enabled}}\"");
         } else if check.is_empty() {
             line!(out, "{server} backup non-stick");
         } else {
@@ -314,7 +441,7 @@ fn location(out: &mut String, proxy: &Proxy, servers: &[Backend]) {
     line!(out, "  http-response allow unless {{ res.hdr_cnt(location) gt 0 }}");
     line!(out, "  http-response {SET_NAME}");
     let mut rewrite = |from: String, condition: &str| {
-        let (from, scheme) = (word(&format!("^{from}([/?].*)?$")), scheme(proxy));
+        let (from, scheme) = (word(&format!("^{from}([/?].*)?$")), proxy.scheme());
         let rule =
             format!("http-response replace-header Location {from} {scheme}://%[var(txn.host)]\\1");
         line!(out, "  {rule} if {{ var(txn.host) -m found }}{condition}");
@@ -343,11 +470,8 @@ fn health(out: &mut String, check: &Check) -> String {
         let name = host.as_deref().map_or_else(|| "localhost".to_owned(), word);
         line!(out, "  option httpchk");
         line!(out, "  http-check send meth GET uri {} ver HTTP/1.1 hdr Host {name}", word(path));
-        line!(
-            out,
-            "  http-check expect status {}",
-            status.map_or("200-399".into(), |it| it.to_string())
-        );
+        let (low, high) = kodo_settings::balancer::healthy_statuses(*status).into_inner();
+        line!(out, "  http-check expect status {low}-{high}");
         if let Some(body) = body {
             line!(out, "  http-check expect string {}", word(body));
         }

@@ -1,8 +1,9 @@
-//! `[[proxy]]`: an HTTP or HTTPS listener of a generated HAProxy.
+//! `[[proxy]]`: an HTTP, HTTPS or TCP listener of a generated HAProxy.
 //!
 //! The proxies of a group become one service ([`service`]), whose files are generated
 //! ([`haproxy`]). So they are delivered, tested, stored and reloaded like any service's files.
 
+pub(crate) mod acme;
 mod changes;
 pub(crate) mod haproxy;
 pub(crate) mod route;
@@ -19,12 +20,12 @@ use self::route::ProxyRoute;
 use super::balancer::Protocol;
 use super::balancer::endpoint::listener;
 use super::service::size::Size;
-use crate::check::{at_least, port, take, value};
-use crate::cluster::Cluster;
+use crate::check::{at_least, plain, port, take, take_all, value};
+use crate::cluster::{Cidr, Cluster};
 use crate::diagnostic::Sink;
 use crate::entry::Entry;
 use crate::lists::{Unique, too_many};
-use crate::value::{Name, Text};
+use crate::value::{Choice, Name, Text};
 
 /// Proxies of a cluster.
 const PROXIES: usize = 64;
@@ -54,6 +55,32 @@ pub(crate) struct Table {
     set_headers: Option<Headers>,
     set_response_headers: Option<Headers>,
     rewrite_location: Option<bool>,
+    protocol: Option<Text<Mode>>,
+    accept_proxy: Option<Vec<Text<Cidr>>>,
+    acme: Option<Vec<Spanned<String>>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    Http,
+    Tcp,
+}
+
+impl Choice for Mode {
+    const WHAT: &'static str = "a protocol of the proxy";
+    const WORDS: &'static [(&'static str, Self)] = &[("http", Self::Http), ("tcp", Self::Tcp)];
+}
+
+/// How long a TCP connection may be silent by default, in milliseconds.
+const TCP_TIMEOUT: u64 = 3_600_000;
+
+/// Refuses these keys in a table of a TCP proxy.
+fn refuse_http<T>(sink: &mut Sink<'_>, table: &Entry<T>, keys: &[&str]) {
+    for (key, place) in keys.iter().filter_map(|key| Some((key, table.place(key)?))) {
+        sink.error(place, format!("`{key}` does not apply to a TCP proxy"))
+            .because("it passes bytes on, and reads no HTTP")
+            .help(format!("remove `{key}`, or `protocol`"));
+    }
 }
 
 /// A proxy's table with its routes.
@@ -93,6 +120,33 @@ pub struct Proxy {
     pub rewrite_location: bool,
     /// Its routes, in their order.
     pub routes: Vec<ProxyRoute>,
+    /// Whether it passes TCP on. Like the following keys, it enters the file's hash only where it is set.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub tcp: bool,
+    /// The networks whose connections begin with the PROXY protocol.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub accept_proxy: Vec<Cidr>,
+    /// The names of its certificate from ACME, sorted and in lower case.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub acme: Vec<String>,
+}
+
+impl Proxy {
+    /// Whether it terminates TLS.
+    pub(crate) fn has_tls(&self) -> bool {
+        !self.certificates.is_empty() || !self.acme.is_empty()
+    }
+
+    /// What its clients speak.
+    #[must_use]
+    pub fn scheme(&self) -> &'static str {
+        match (self.tcp, self.has_tls()) {
+            (false, false) => "http",
+            (false, true) => "https",
+            (true, false) => "tcp",
+            (true, true) => "tls",
+        }
+    }
 }
 
 /// Checks all proxies against the rest of the file.
@@ -116,7 +170,7 @@ pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) 
                 .see(first, "this one")
                 .help("list all routes and certificates in one proxy");
         }
-        if let Some(user) = user_of_port(cluster, &proxy) {
+        if let Some(user) = user_of_port(cluster, &proxy.addresses, proxy.port) {
             sink.error(&port, format!("port {} is already in use by {user}", proxy.port))
                 .help("write another `port` for one of the two");
         }
@@ -125,20 +179,41 @@ pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) 
     all
 }
 
-fn user_of_port(cluster: &Cluster, proxy: &Proxy) -> Option<String> {
-    let service = cluster.services.iter().find(|service| service.port == proxy.port);
+fn user_of_port(cluster: &Cluster, addresses: &[IpAddr], port: u16) -> Option<String> {
+    let service = cluster.services.iter().find(|service| service.ports().any(|it| it == port));
     let balancer = cluster.balancers.iter().find(|it| {
-        let shares = proxy.addresses.contains(&it.address) && it.ports.contains(&proxy.port);
-        shares && it.protocol != Protocol::Udp
+        addresses.contains(&it.address) && it.ports.contains(&port) && it.protocol != Protocol::Udp
     });
-    let admin = cluster.admin.as_ref().filter(|admin| admin.port == proxy.port);
+    let admin = cluster.admin.as_ref().filter(|admin| admin.port == port);
     (service.map(|it| format!("the service `{}`", it.name)))
         .or(balancer.map(|it| format!("the balancer `{}`", it.name)))
         .or(admin.map(|_| "the admin API".to_owned()))
 }
 
 fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Option<Proxy> {
+    let tcp = value(sink, own.value.protocol.clone()) == Some(Mode::Tcp);
+    if tcp {
+        refuse_http(
+            sink,
+            &own,
+            &[
+                "methods",
+                "max_body",
+                "max_url",
+                "remove_headers",
+                "set_headers",
+                "set_response_headers",
+                "rewrite_location",
+            ],
+        );
+        if own.value.port.is_none() {
+            sink.error(&own, "a TCP proxy needs a `port`").help("write the port that clients use");
+        }
+    }
     let Entry { span, value: raw, .. } = own;
+    let (acme, senders) =
+        (acme::names(sink, raw.acme.unwrap_or_default()), take_all(sink, raw.accept_proxy));
+    too_many(sink, "networks in this list", &senders, LIST);
     let name = take(sink, raw.name);
     let listener = listener(sink, cluster, raw.vip, raw.address);
     let certificates = raw.certificates.unwrap_or_default();
@@ -153,7 +228,7 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
     }
     let heads: Vec<_> = routes.iter().map(|route| route.own.span.clone()).collect();
     too_many(sink, "routes in this proxy", &heads, ROUTES);
-    let routes: Vec<_> = routes.into_iter().map(|it| route::read(sink, it, cluster)).collect();
+    let routes: Vec<_> = routes.into_iter().map(|it| route::read(sink, it, cluster, tcp)).collect();
     let catches_all =
         |route: &Option<ProxyRoute>| route.as_ref().is_some_and(ProxyRoute::matches_all);
     if let Some(at) = routes.iter().position(catches_all).filter(|at| at + 1 < routes.len()) {
@@ -161,7 +236,7 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
             .see(&heads[at], "this one has no condition")
             .help("put the route without a condition last");
     }
-    let default = if certificates.is_empty() { 80 } else { 443 };
+    let default = if certificates.is_empty() && acme.is_empty() { 80 } else { 443 };
     let mut tokens = |list: Option<Vec<Spanned<String>>>| -> Vec<String> {
         let list = list.unwrap_or_default();
         too_many(sink, "names in this list", &list, LIST);
@@ -185,7 +260,15 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
         max_body: value(sink, raw.max_body).map(|size| size.0),
         max_url: raw.max_url,
         max_connections: raw.max_connections.map(Spanned::into_inner),
-        client_timeout: duration(sink, raw.client_timeout, "client_timeout", 30_000)?,
+        client_timeout: duration(
+            sink,
+            raw.client_timeout,
+            "client_timeout",
+            if tcp { TCP_TIMEOUT } else { 30_000 },
+        )?,
+        tcp,
+        accept_proxy: plain(senders),
+        acme,
         remove_headers,
         set_headers,
         set_response_headers,

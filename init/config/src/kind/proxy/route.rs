@@ -6,7 +6,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
-use super::{Headers, LIST, duration, headers, text, token};
+use super::{Headers, LIST, TCP_TIMEOUT, duration, headers, refuse_http, text, token};
 use crate::check::{suggest, take, value};
 use crate::cluster::{Cluster, Member, NicRole};
 use crate::diagnostic::Sink;
@@ -33,6 +33,8 @@ pub(crate) struct Table {
     sticky: Option<Text<Duration>>,
     sticky_by: Option<Spanned<String>>,
     emergency: Option<Text<Endpoint>>,
+    send_proxy: Option<Text<ProxyVersion>>,
+    probe_send_proxy: Option<Spanned<bool>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -49,6 +51,9 @@ pub(crate) struct ServerTable {
     service: Option<Text<Name>>,
     weight: Option<Spanned<u16>>,
     tls: Option<bool>,
+    backup: Option<bool>,
+    ca_file: Option<Spanned<String>>,
+    tls_name: Option<Spanned<String>>,
 }
 
 /// A route's table with its sub-tables.
@@ -72,12 +77,26 @@ pub struct ProxyRoute {
     pub(crate) schedule: Schedule,
     pub(crate) sticky: Option<(Affinity, Duration)>,
     pub(crate) check: Check,
-    /// Its servers, the emergency server last.
+    /// Its servers, then the backup servers in their order, and the emergency server last.
     pub servers: Vec<Backend>,
+    /// The PROXY protocol towards them, and whether a health check on another port uses it too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) send_proxy: Option<(ProxyVersion, bool)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub(crate) enum ProxyVersion {
+    V1,
+    V2,
+}
+
+impl Choice for ProxyVersion {
+    const WHAT: &'static str = "a version of the PROXY protocol";
+    const WORDS: &'static [(&'static str, Self)] = &[("v1", Self::V1), ("v2", Self::V2)];
 }
 
 /// A server of a route.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Backend {
     /// Where it listens.
     pub address: SocketAddr,
@@ -86,6 +105,12 @@ pub struct Backend {
     pub(crate) tls: bool,
     /// Whether it is used only while all others are down.
     pub emergency: bool,
+    /// Whether it is used only while all before it are down.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub(crate) backup: bool,
+    /// The file of its certificate's authority, and the name that the certificate must have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verified: Option<(String, String)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -122,7 +147,19 @@ impl ProxyRoute {
     }
 }
 
-pub(super) fn read(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<ProxyRoute> {
+pub(super) fn read(
+    sink: &mut Sink<'_>,
+    tables: Tables,
+    cluster: &Cluster,
+    tcp: bool,
+) -> Option<ProxyRoute> {
+    if tcp {
+        refuse_http(
+            sink,
+            &tables.own,
+            &["path", "path_regex", "header_regex", "redirect", "sticky_by"],
+        );
+    }
     let Entry { span, value: raw, .. } = tables.own;
     let hosts = raw.host.map_or_else(Vec::new, |hosts| {
         let place = hosts.span();
@@ -147,8 +184,16 @@ pub(super) fn read(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Op
             all.push(Spanned::new(place.clone(), server));
         }
     }
+    all.sort_by_key(|it| it.get_ref().backup);
     if let Some(written) = raw.emergency.and_then(|it| take(sink, it)) {
-        let spare = |address| Backend { address, weight: 1, tls: false, emergency: true };
+        let spare = |address| Backend {
+            address,
+            weight: 1,
+            tls: false,
+            emergency: true,
+            backup: false,
+            verified: None,
+        };
         all.extend(socket(sink, &written).map(|it| Spanned::new(written.span(), spare(it))));
     }
     for server in &all {
@@ -169,13 +214,19 @@ pub(super) fn read(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Op
     }
     let by = raw.sticky_by.map_or(Some(Affinity::Address), |by| affinity(sink, &by));
     let sticky = raw.sticky.and_then(|it| duration(sink, Some(it), "sticky", 0));
+    if let Some(key) = raw.probe_send_proxy.as_ref().filter(|_| raw.send_proxy.is_none()) {
+        sink.error(key, "`probe_send_proxy` has no effect without `send_proxy`")
+            .help("add `send_proxy = \"v2\"`");
+    }
     Some(ProxyRoute {
+        send_proxy: value(sink, raw.send_proxy)
+            .map(|it| (it, raw.probe_send_proxy.is_some_and(Spanned::into_inner))),
         hosts: hosts.into_iter().map(|host| host_name(sink, host)).collect(),
         path: raw.path.map(|path| text(sink, &path, false)),
         path_regex: raw.path_regex.map(|regex| text(sink, &regex, true)),
         header_regex: headers(sink, raw.header_regex, true),
         redirect: redirect(sink, raw.redirect, raw.status),
-        timeout: duration(sink, raw.timeout, "timeout", 60_000)?,
+        timeout: duration(sink, raw.timeout, "timeout", if tcp { TCP_TIMEOUT } else { 60_000 })?,
         schedule: value(sink, raw.schedule).unwrap_or(Schedule::RoundRobin),
         sticky: by.zip(sticky),
         check,
@@ -255,11 +306,29 @@ fn servers(
             return None;
         }
     };
+    let verified = match (raw.ca_file, raw.tls_name) {
+        (None, None) => None,
+        (Some(file), Some(name)) if raw.tls == Some(true) => {
+            Some((file.into_inner(), host_name(sink, name)))
+        }
+        (Some(key), _) | (_, Some(key)) => {
+            sink.error(key, "verifying a server needs `tls = true`, `ca_file` and `tls_name`")
+                .help("write all three; `tls_name` is the host name in its certificate");
+            None
+        }
+    };
     let (weight, tls) = (raw.weight.map_or(1, Spanned::into_inner), raw.tls.unwrap_or(false));
     Some(
         addresses
             .into_iter()
-            .map(|address| Backend { address, weight, tls, emergency: false })
+            .map(|address| Backend {
+                address,
+                weight,
+                tls,
+                emergency: false,
+                backup: raw.backup.unwrap_or(false),
+                verified: verified.clone(),
+            })
             .collect(),
     )
 }

@@ -63,6 +63,8 @@ pub(crate) fn add(
             name: called.0.clone(),
             kind: ServiceKind::Root(Box::new(root(Spanned::new(place.clone(), origin())))),
             port,
+            other_ports: Vec::new(),
+            open_files: None,
             files: Some(Spanned::new(place.clone(), "generated".into())),
             promotable: false,
             everywhere,

@@ -20,6 +20,8 @@ impl Named for Service {
             name: _,
             kind: runs,
             port,
+            other_ports,
+            open_files,
             files,
             promotable,
             everywhere,
@@ -49,6 +51,16 @@ impl Named for Service {
         rows.extend(runs.root().into_iter().flat_map(|it| root(it, old_root)));
         rows.extend([
             ("port", port_takes, port.to_string()),
+            (
+                "other_ports",
+                if old.is_some_and(|it| it.has_low_port() != self.has_low_port()) {
+                    restart
+                } else {
+                    live
+                },
+                crate::changes::each(other_ports),
+            ),
+            ("open_files", restart, or_none(open_files)),
             ("files", files_take, or_none(&files)),
             ("promotable", restart, promotable.to_string()),
             ("mode", restart, mode.to_string()),
@@ -80,6 +92,9 @@ fn asked(probe: &Probe) -> [Row; 6] {
     let Probe { kind, interval, timeout, rise, fall, busy_timeout } = probe;
     let asks = match kind {
         ProbeKind::Tcp => "a connection".to_owned(),
+        ProbeKind::Dns(name) => {
+            format!("a DNS query for {}", name.as_deref().unwrap_or("the root"))
+        }
         ProbeKind::Http { secure, path, status, body } => {
             let over = if *secure { " over TLS" } else { "" };
             let status = status.map(|status| format!(" with status {status}"));

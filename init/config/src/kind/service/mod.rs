@@ -52,6 +52,8 @@ pub(crate) struct Table {
     name: Text<Name>,
     kind: Option<Text<Kind>>,
     port: Option<Spanned<u16>>,
+    other_ports: Option<Vec<Spanned<u16>>>,
+    open_files: Option<Spanned<u64>>,
     recipe: Option<Spanned<String>>,
     files: Option<Spanned<String>>,
     promotable: Option<Spanned<bool>>,
@@ -98,6 +100,12 @@ pub struct Service {
     pub kind: ServiceKind,
     /// The TCP port on which clients reach it.
     pub port: u16,
+    /// Further ports on which it listens. Like other newer keys, it enters the hash only where it is set.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_ports: Vec<u16>,
+    /// The limit of open files of each process, unless that follows the node's memory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub open_files: Option<u64>,
     /// A directory of files, relative to the cluster file. The image contains a copy.
     pub files: Option<Spanned<String>>,
     /// Whether its instances have two roles: one of them can be promoted.
@@ -136,6 +144,17 @@ impl Serialize for Service {
 }
 
 impl Service {
+    /// All ports on which it listens.
+    pub fn ports(&self) -> impl Iterator<Item = u16> {
+        self.other_ports.iter().copied().chain([self.port])
+    }
+
+    /// Whether it needs the right to bind ports below 1024.
+    #[must_use]
+    pub fn has_low_port(&self) -> bool {
+        self.proxies_of.is_some() || self.ports().any(|port| port < 1024)
+    }
+
     /// Whether it has a command that tests its files.
     #[must_use]
     pub fn has_check(&self) -> bool {
@@ -242,12 +261,33 @@ fn service(
     let followed = raw.recipe.and_then(|named| recipe::follow(sink, &named, edition, load));
     // The recipe could not be read, so it is not known what the service runs.
     let unread = named && followed.is_none();
-    let (recipe, base, advised) = match followed {
+    let (recipe, mut base, advised) = match followed {
         Some(it) => (Some(it.recipe), it.words, it.probe),
         None => (None, Words::default(), None),
     };
     let own_files_at = own.files_at.is_some();
+    // Without its master process, HAProxy cannot reload.
+    let is_haproxy = matches!(recipe.as_ref().map(Spanned::get_ref), Some(Recipe::Ready(name)) if name == "haproxy");
+    if is_haproxy
+        && own.arguments.as_ref().is_some_and(|all| !all.iter().any(|it| it.starts_with("-W")))
+    {
+        base.reload_signal = None;
+    }
     let words = own.over(sink, base);
+    let other_ports = raw
+        .other_ports
+        .into_iter()
+        .flatten()
+        .map(|it| port(sink, Some(it), 443, "remove it"))
+        .collect();
+    let allowed = 64..=crate::haproxy::OPEN_FILES;
+    if let Some(count) = raw.open_files.as_ref().filter(|it| !allowed.contains(it.get_ref())) {
+        sink.error(count, format!("`open_files` cannot be {}", count.get_ref())).help(format!(
+            "write {} to {}",
+            allowed.start(),
+            allowed.end()
+        ));
+    }
     let agent = words.agent().cloned();
     let port = port(sink, raw.port, 80, "write the port that clients use: 80");
     let files = raw.files;
@@ -306,6 +346,8 @@ fn service(
         name: name.get_ref().0.clone(),
         kind: kind?,
         port,
+        other_ports,
+        open_files: raw.open_files.map(Spanned::into_inner),
         files,
         promotable: promotable.is_some(),
         everywhere: everywhere.is_some(),
@@ -362,6 +404,10 @@ fn builtin_probe(
                      and this service has none",
                 )
                 .help("use an HTTP health check with `path`, `status` and `body`");
+        }
+        (ProbeKind::Dns(_), _) => {
+            sink.error(span, "the built-in web server answers no DNS query")
+                .help("use a DNS server: recipe = \"unbound\"");
         }
         (ProbeKind::Http { secure: true, .. }, Some(kind)) => {
             sink.error(kind, "the built-in web server does not support TLS")
@@ -424,6 +470,10 @@ impl Service {
             // The running service does not depend on it.
             root.check_arguments = None;
         }
-        spec_hash(&(&kind, self.port, files, self.promotable, self.everywhere))
+        let hash = spec_hash(&(&kind, self.port, files, self.promotable, self.everywhere));
+        match (self.open_files, self.port >= 1024 && self.ports().any(|port| port < 1024)) {
+            (None, false) => hash,
+            newer => spec_hash(&(hash, newer)),
+        }
     }
 }

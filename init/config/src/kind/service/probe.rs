@@ -22,6 +22,7 @@ pub(crate) struct Table {
     pub(crate) status: Option<Spanned<u16>>,
     pub(crate) body: Option<Spanned<String>>,
     pub(crate) path: Option<Spanned<String>>,
+    pub(crate) host: Option<Spanned<String>>,
     pub(crate) command: Option<Spanned<Vec<Spanned<String>>>>,
     pub(crate) interval: Option<Text<Duration>>,
     pub(crate) timeout: Option<Text<Duration>>,
@@ -41,12 +42,19 @@ pub(crate) enum ProbeWord {
     Tcp,
     /// Runs a program beside the service.
     Exec,
+    /// Sends a DNS query.
+    Dns,
 }
 
 impl Choice for ProbeWord {
     const WHAT: &'static str = "a kind of health check";
-    const WORDS: &'static [(&'static str, Self)] =
-        &[("http", Self::Http), ("https", Self::Https), ("tcp", Self::Tcp), ("exec", Self::Exec)];
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("http", Self::Http),
+        ("https", Self::Https),
+        ("tcp", Self::Tcp),
+        ("dns", Self::Dns),
+        ("exec", Self::Exec),
+    ];
 }
 
 /// How the health of a service is checked.
@@ -92,7 +100,7 @@ pub(crate) fn read(
     agent: Option<&Provider>,
 ) -> Option<Probe> {
     let place = |word: &'static str| Some((word, own.as_ref()?.place(word)?));
-    let written = ["path", "status", "body", "command"].into_iter();
+    let written = ["path", "status", "body", "command", "host"].into_iter();
     let written: Vec<_> = written.filter_map(place).collect();
     let own = own.map(|entry| entry.value).unwrap_or_default();
     let advised = advised.unwrap_or_default();
@@ -102,6 +110,7 @@ pub(crate) fn read(
         status: own.status.or(advised.status),
         body: own.body.or(advised.body),
         path: own.path.or(advised.path),
+        host: own.host.or(advised.host),
         command: own.command.or(advised.command),
         interval: own.interval.or(advised.interval),
         timeout: own.timeout.or(advised.timeout),
@@ -168,16 +177,20 @@ fn kind(
     let [named, advice] = kinds.map(|kind| value(sink, kind));
     let implied = written.first().map(|(word, _)| match *word {
         "command" => ProbeWord::Exec,
+        "host" => ProbeWord::Dns,
         _ if advice == Some(ProbeWord::Https) => ProbeWord::Https,
         _ => ProbeWord::Http,
     });
     let kind = named.or(implied).or(advice).unwrap_or(ProbeWord::Http);
     let stray = written.iter().find(|(word, _)| {
-        kind == ProbeWord::Tcp || (kind == ProbeWord::Exec) != (*word == "command")
+        kind == ProbeWord::Tcp
+            || (kind == ProbeWord::Exec) != (*word == "command")
+            || (kind == ProbeWord::Dns) != (*word == "host")
     });
     if let Some((word, place)) = stray {
         let (what, fits) = match *word {
             "command" => ("runs a program", "exec"),
+            "host" => ("looks up a name", "dns"),
             _ => ("requests a page", "http"),
         };
         sink.error(place, format!("`{word}` does not apply to this health check"))
@@ -186,6 +199,9 @@ fn kind(
     }
     match (kind, table.command) {
         (ProbeWord::Tcp, _) => ProbeKind::Tcp,
+        (ProbeWord::Dns, _) => {
+            ProbeKind::Dns(table.host.map(|it| crate::kind::balancer::check::host_name(sink, it)))
+        }
         (ProbeWord::Exec, Some(command)) => ProbeKind::Exec(words::program(sink, command)),
         (ProbeWord::Exec, None) => {
             sink.error(place, "the health check has no command").help(

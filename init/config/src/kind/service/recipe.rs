@@ -50,7 +50,8 @@ built_in!(
     "ocf-stateful",
     "postgresql",
     "postgresql-volume",
-    "resource-d"
+    "resource-d",
+    "unbound"
 );
 
 /// Which text of a built-in recipe is read.

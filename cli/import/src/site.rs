@@ -1,0 +1,220 @@
+//! A server's own configuration: `haproxy.cfg`, `nginx.conf` or `unbound.conf`.
+//!
+//! It is carried over, not translated. The service's `files` have it and all that it refers to, at
+//! their old paths. Only lines that cannot work on a node are changed, each marked `# kodo:`.
+
+pub(crate) mod haproxy;
+mod nginx;
+mod service;
+mod tree;
+mod unbound;
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use super::draft::{Draft, Place, shorten};
+use super::{File, text};
+
+pub(crate) use service::Watch;
+use tree::Tree;
+pub use tree::{Find, Found};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Program {
+    Haproxy,
+    Nginx,
+    Unbound,
+}
+
+impl Program {
+    pub(crate) const ALL: [Program; 3] = [Program::Haproxy, Program::Nginx, Program::Unbound];
+
+    /// Also that of its recipe, and of its directory in `/etc`.
+    fn name(self) -> &'static str {
+        ["haproxy", "nginx", "unbound"][self as usize]
+    }
+
+    fn file(self) -> &'static str {
+        ["haproxy.cfg", "nginx.conf", "unbound.conf"][self as usize]
+    }
+
+    /// The program whose configuration this is.
+    pub(crate) fn of(name: &str, text: &str) -> Option<Program> {
+        let lines = || text::lines("", text).map(|(_, line)| line);
+        let has = |words: &[&str]| {
+            lines().any(|it| {
+                it.split([' ', '\t', '{']).next().is_some_and(|first| words.contains(&first))
+            })
+        };
+        let has_statements = lines().any(|it| it.ends_with(';') || it.ends_with("; }"));
+        match () {
+            () if has(&["frontend", "listen"])
+                && has(&["bind", "defaults"])
+                && !has(&["events", "location"]) =>
+            {
+                Some(Program::Haproxy)
+            }
+            () if has(&["events"]) && has_statements => Some(Program::Nginx),
+            () if has(&["server:"])
+                || (name.contains("unbound") && has(&["include:", "include-toplevel:"])) =>
+            {
+                Some(Program::Unbound)
+            }
+            () => None,
+        }
+    }
+}
+
+/// What was found in one program's files.
+struct Site<'a> {
+    draft: &'a mut Draft,
+    tree: Tree<'a>,
+    /// The port of the health check.
+    port: u16,
+    /// Where it listens. `None` means all addresses.
+    listeners: BTreeSet<(Option<IpAddr>, u16)>,
+    packages: BTreeSet<String>,
+    /// Files of packages that it needs.
+    keep: BTreeSet<String>,
+    writable: BTreeSet<String>,
+    /// A line that names a server by its host name.
+    resolves: Option<Place>,
+    /// Whether it refers to a file that was not found.
+    is_incomplete: bool,
+}
+
+/// The ports of the listeners that are added for health checks begin here.
+const HEALTH_PORT: u16 = 5590;
+
+/// Splits `HOST:PORT`, `[HOST]:PORT`, `:PORT` or `PORT`.
+fn host_and_port(text: &str) -> (&str, Option<u16>) {
+    let (host, port) = text.rsplit_once(':').unwrap_or(("", text));
+    match port.split('-').next().and_then(|it| it.parse().ok()).filter(|it| *it > 0) {
+        Some(port) => (host.trim_matches(['[', ']']), Some(port)),
+        None => (text.trim_matches(['[', ']']), None),
+    }
+}
+
+/// A line as a comment with the reason, and the line that takes its place, if any.
+fn replaced(line: &str, new: &str, why: &str) -> String {
+    let (indent, old) = (&line[..line.len() - line.trim_start().len()], line.trim());
+    format!("{indent}{new}{}# kodo: {why}; was: {old}", if new.is_empty() { "" } else { "   " })
+}
+
+const CONFINED: &str = "the node starts and confines the program";
+
+impl Site<'_> {
+    /// Carries over the files that a line refers to. Returns the paths of those that are new.
+    fn refer(&mut self, place: &Place, pattern: &str) -> Vec<String> {
+        self.tree.add(pattern).unwrap_or_else(|why| {
+// An include's directory is often empty.
+self.is_incomplete |= !pattern.contains('*');
+self.draft.lost(place, pattern, &format!("{why}: if the old machine had it, copy it to the same path below the service's `files`"));
+Vec::new()
+})
+    }
+
+    fn listen(&mut self, host: &str, port: u16) {
+        self.listeners.insert((host.parse().ok().filter(|it: &IpAddr| !it.is_unspecified()), port));
+    }
+
+    /// Notes a server to which the program connects.
+    fn server(&mut self, place: &Place, written: &str) {
+        let (host, port) = host_and_port(written);
+        let address = host.parse::<IpAddr>().ok();
+        if address
+            .is_some_and(|it| it.is_loopback() || self.draft.vips().any(|vip| vip.address == it))
+            || host == "localhost"
+            || host.starts_with('/')
+            || host.starts_with("unix:")
+        {
+            if !self.listeners.iter().any(|it| Some(it.1) == port) {
+                self.draft.lost(place, &format!("the server {}", shorten(written)), "it ran on the old machine itself: unless it was imported too, add it as a `[[service]]` that listens on 127.0.0.1");
+            }
+        } else if let Some(address) = address {
+            self.draft.hosts.push(address);
+        } else if !host.is_empty() && !host.contains('$') {
+            self.resolves = Some(place.clone());
+        }
+    }
+
+    fn lose_log(&mut self, place: &Place) {
+        self.draft.lost(place, "the log of requests", "a node has no log files and no /dev/log: send it to a syslog server. Errors are in `kodo log`");
+    }
+}
+
+/// Reads the files of all nodes for each program. Returns the paths of those among `others` that they use.
+pub(crate) fn read<'a>(
+    draft: &mut Draft,
+    of: impl Fn(Program) -> Vec<File<'a>>,
+    others: &[File<'a>],
+    find: Find<'_>,
+) -> BTreeSet<String> {
+    let mut used = BTreeSet::new();
+    let count = Program::ALL.iter().filter(|it| !of(**it).is_empty()).count();
+    for program in Program::ALL {
+        let files = of(program);
+        let Some(main) = files.iter().find(|it| it.0.ends_with(program.file())).or(files.first())
+        else {
+            continue;
+        };
+        let given = [others, &files].concat();
+        let (listeners, packages, keep, writable) = Default::default();
+        let mut site = Site {
+            draft,
+            tree: Tree::new(program, *main, &given, find),
+            port: HEALTH_PORT + program as u16,
+            listeners,
+            packages,
+            keep,
+            writable,
+            resolves: None,
+            is_incomplete: false,
+        };
+        let path = format!("/etc/{}/{}", program.name(), program.file());
+        match program {
+            Program::Haproxy => haproxy::adapt(&mut site, &path),
+            Program::Nginx => nginx::adapt(&mut site, &path),
+            Program::Unbound => unbound::adapt(&mut site, &path),
+        }
+        name_servers(&mut site);
+        used.extend(others.iter().filter(|it| site.tree.uses(it)).map(|it| it.0.to_owned()));
+        for (path, _) in files.iter().filter(|it| !site.tree.uses(it)) {
+            site.draft.lost(
+                &Place::new(path, 1),
+                "this file",
+                &format!(
+                    "{} differs, and is the one imported: all nodes run the same files",
+                    main.0
+                ),
+            );
+        }
+        service::add(site, program, Place::new(main.0, 1), count == 1);
+    }
+    service::report_unwatched(draft);
+    used
+}
+
+/// Takes the old machine's `hosts` and `resolv.conf`, if the program needs them.
+fn name_servers(site: &mut Site<'_>) {
+    let Some(place) = site.resolves.clone() else { return };
+    let has_hosts = site.tree.add("/etc/hosts").is_ok();
+    let text = site.tree.peek("/etc/resolv.conf");
+    let values = |key| {
+        text::lines("", &text).filter_map(move |(_, line)| line.strip_prefix(key)).map(str::trim)
+    };
+    let servers = values("nameserver")
+        .filter_map(|it| it.parse::<IpAddr>().ok())
+        .filter(|it| !it.is_loopback());
+    site.draft.dns = servers.take(3).collect();
+    if site.draft.dns.is_empty() {
+        let why = "no name server was found: pass resolv.conf too, or write `dns` in `[cluster]`";
+        match has_hosts {
+            true => site.draft.guessed(&place, "host names that /etc/hosts lacks", why),
+            false => site.draft.lost(&place, "servers with host names", why),
+        }
+    } else if values("search").chain(values("domain")).next().is_some() {
+        // `dns` has no search domains. It was found a moment ago.
+        let _ = site.tree.add("/etc/resolv.conf");
+    }
+}

@@ -1,0 +1,183 @@
+//! Adapts `haproxy.cfg`.
+
+use super::tree::absolute;
+use super::{CONFINED, Site, host_and_port, replaced};
+use crate::agents::is_in;
+use crate::draft::Place;
+use crate::text::uncommented;
+
+const SECTIONS: &str = "global defaults frontend backend listen peers resolvers userlist mailers cache program ring http-errors fcgi-app log-forward";
+/// The word after each of these is a file.
+const BEFORE_FILES: &str = "crt crt-list ca-file ca-verify-file crl-file ssl-dh-param-file tls-ticket-keys lua-load -f file lf-file config";
+/// Directives that HAProxy 2.1 removed.
+const REMOVED: &str = "block clitimeout contimeout srvtimeout appsession reqadd reqdel reqidel reqrep reqirep reqdeny reqideny reqallow reqiallow rspadd rspdel rspidel rsprep rspirep";
+
+/// Each line with its number, its section and its words.
+fn lines(text: &str) -> impl Iterator<Item = (usize, &str, &str, Vec<&str>)> {
+    let mut section = "";
+    (1..).zip(text.lines()).map(move |(number, line)| {
+        let words = Vec::from_iter(
+            uncommented(line).split_whitespace().map(|it| it.trim_matches(['"', '\''])),
+        );
+        section = words.first().copied().filter(|it| is_in(SECTIONS, it)).unwrap_or(section);
+        (number, line, section, words)
+    })
+}
+
+fn is_path(address: &str) -> bool {
+    address.starts_with('/') || address.starts_with("unix@")
+}
+
+/// What takes the place of a line that cannot work on a node, and why.
+fn change(section: &str, words: &[&str]) -> Option<(&'static str, &'static str)> {
+    Some(match words {
+        [word, ..]
+            if section == "global"
+                && is_in(
+                    "chroot user group uid gid daemon pidfile ulimit-n nbproc cpu-map",
+                    word,
+                ) =>
+        {
+            ("", CONFINED)
+        }
+        ["stats", "socket", at, ..] if is_path(at) => {
+            ("", "no program on a node can use this socket")
+        }
+        ["log", to, ..] if is_path(to) || to.starts_with("127.") || to.starts_with("localhost") => {
+            ("log stdout format raw daemon notice", "a node has no syslog daemon")
+        }
+        _ => return None,
+    })
+}
+
+/// The lines of an `haproxy.cfg` that cannot work on a node, each with its number, reason and remedy.
+#[must_use]
+pub fn unfit_haproxy_lines(text: &str) -> Vec<(usize, String)> {
+    let advice = |(number, _, section, words): (_, _, _, Vec<&str>)| {
+        Some((
+            number,
+            match change(section, &words)? {
+                ("", why) => format!("{why}: remove `{}`", words[0]),
+                (new, why) => format!("{why}: write `{new}`"),
+            },
+        ))
+    };
+    lines(text).filter_map(advice).collect()
+}
+
+pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
+    let ((start, text), mut out, mut servers) = (site.tree.read(path), String::new(), Vec::new());
+    let global = |key: &str| {
+        lines(&text).find_map(|(_, _, section, words)| {
+            (section == "global" && *words.first()? == key).then(|| words.get(1).copied())?
+        })
+    };
+    let bases = ["crt-base", "ca-base"].map(|key| global(key).unwrap_or("/"));
+    for (number, line, section, words) in lines(&text) {
+        let (place, change) = (Place { line: number, ..start.clone() }, change(section, &words));
+        out += &change.map_or(line.to_owned(), |(new, why)| replaced(line, new, why));
+        out.push('\n');
+        match words[..] {
+            ["log", ..] if change.is_some() => site.lose_log(&place),
+            ["stats", ..] if change.is_some() => site.draft.dropped(
+                &place,
+                "stats socket",
+                "no program on a node can use it: for statistics, use `stats enable` in a frontend",
+            ),
+            ["bind", all, ..] | ["peer", _, all] => all.split(',').for_each(|at| bind(site, at)),
+            ["server" | "nameserver", _, at, ..] | ["server-template", _, _, at, ..] => {
+                servers.push((place.clone(), at));
+            }
+            ["parse-resolv-conf"] => site.resolves = Some(place.clone()),
+            ["peers", ..] => {
+                site.draft.guessed(&place, "peers", "each peer's name must be its node's `name`");
+            }
+            [word, ..] if is_in(REMOVED, word) => {
+                site.is_incomplete = true;
+                site.draft.lost(
+                    &place,
+                    word,
+                    "HAProxy 2.6 does not start with this line: rewrite it",
+                );
+            }
+            [word, ..] if is_in("external-check program", word) || words.contains(&"usesrc") => {
+                site.draft.lost(
+                    &place,
+                    word,
+                    "HAProxy runs without root and without other programs: remove this line",
+                );
+            }
+            _ => {}
+        }
+        files(site, &place, &words, bases);
+    }
+    servers.iter().for_each(|(place, at)| site.server(place, without_family(at)));
+    if global("maxconn").is_none() {
+        out += "\nglobal   # kodo: otherwise HAProxy reserves memory for a million files\n    maxconn 20000\n";
+    }
+    out += &format!(
+        "\ndefaults   # kodo: this section and the next one answer the node's health check\n    mode http\n    timeout client 10s\nfrontend kodo-health\n    bind 127.0.0.1:{}\n    http-request return status 200\n",
+        site.port
+    );
+    site.tree.write(path, out);
+}
+
+fn without_family(address: &str) -> &str {
+    address.rsplit('@').next().unwrap_or(address)
+}
+
+fn bind(site: &mut Site<'_>, at: &str) {
+    if is_path(at) {
+        site.writable.insert(absolute(without_family(at), ".."));
+    } else if let (host, Some(port)) = host_and_port(without_family(at)) {
+        site.listen(host, port);
+    }
+}
+
+/// Carries over the files that a line names.
+fn files(
+    site: &mut Site<'_>,
+    place: &Place,
+    words: &[&str],
+    [certificates, authorities]: [&str; 2],
+) {
+    let certificate = |site: &mut Site<'_>, name: &str| {
+        let path = absolute(certificates, name);
+        site.refer(place, &path);
+        // The key may be in a file of its own.
+        let _ = site.tree.add(&format!("{path}.key"));
+    };
+    for (before, word) in words.iter().zip(words.iter().skip(1)) {
+        let map = word
+            .split("(/")
+            .nth(1)
+            .filter(|_| word.contains(",map"))
+            .and_then(|it| it.split([',', ')']).next());
+        match *before {
+            "crt" => certificate(site, word),
+            "crt-list" => {
+                for list in site.refer(place, word) {
+                    lines(&site.tree.read(&list).1)
+                        .filter_map(|it| it.3.first().copied())
+                        .for_each(|it| certificate(site, it));
+                }
+            }
+            "ca-file" | "ca-verify-file" | "crl-file" => {
+                _ = site.refer(place, &absolute(authorities, word));
+            }
+            _ if glob::Pattern::new("/etc/haproxy/errors/[45]0[0-8].http")
+                .is_ok_and(|it| it.matches(word)) =>
+            {
+                site.keep
+                    .extend(site.tree.add(word).err().map(|_| "/etc/haproxy/errors".to_owned()));
+            }
+            _ if word.starts_with('/')
+                && (is_in(BEFORE_FILES, before) || words.contains(&"errorfile")) =>
+            {
+                _ = site.refer(place, word);
+            }
+            _ if let Some(map) = map => _ = site.refer(place, &format!("/{map}")),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! Makes the service that runs a site's files, with the VIPs and the health check that it had.
+
+use std::collections::BTreeSet;
+
+use super::{Program, Site};
+use crate::draft::{Draft, Group, Member, Place, Service, Table, Words, listed, quoted};
+use crate::network::Vip;
+
+/// keepalived's check of a program on its own machine.
+#[derive(Clone, Debug)]
+pub(crate) struct Watch {
+    pub(crate) place: Place,
+    /// As notes name it.
+    pub(crate) was: String,
+    /// Its name and command, which may hold a secret.
+    pub(crate) text: String,
+    /// The process whose existence it tested, if that is all it did.
+    pub(crate) process: Option<String>,
+    /// Keys of `[service.probe]`.
+    pub(crate) probe: Words,
+}
+
+/// `is_alone`: no other program is imported, so a script that names none watched this one.
+pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool) {
+    let Site { draft, tree, port, listeners, .. } = site;
+    let recipe = program.name();
+    let is_own = |it: &Watch| it.text.contains(recipe) || (is_alone && it.process.is_none());
+    let watches = Vec::from_iter(draft.watches.extract_if(.., |it| is_own(it)));
+    for Watch { place, was, process, .. } in &watches {
+        let why = format!(
+            "the health check of {recipe} has its times, and tests whether {recipe} answers. A failure moves the VIP, whatever the `weight`, and restarts {recipe}"
+        );
+        match process {
+            Some(_) => draft.note(place, was, &why),
+            None => draft.dropped(place, was, &format!("the script does not run: {why}")),
+        }
+    }
+    let directory = format!("{recipe}-files");
+    draft.files.extend(tree.below(&directory));
+    let remark = if site.is_incomplete {
+        "REPLACE: the notes name files to add there, or lines to change"
+    } else {
+        "the old files at their old paths; changes are marked `kodo:`"
+    };
+    let mut words =
+        vec![("files", format!("\"{directory}\"   # {remark}")), ("files_at", quoted("/"))];
+    let others = BTreeSet::from_iter(listeners.iter().map(|it| it.1).filter(|it| *it != port));
+    words.extend(
+        (!others.is_empty()).then(|| ("other_ports", format!("{:?}", Vec::from_iter(others)))),
+    );
+    words.push((
+        "open_files",
+        format!("{}   # its own files set the limits", kodo_config::haproxy::OPEN_FILES),
+    ));
+    let lists = [("debian", site.packages), ("keep", site.keep), ("writable", site.writable)];
+    words.extend(
+        lists
+            .iter()
+            .filter(|it| !it.1.is_empty())
+            .map(|(key, all)| (*key, format!("[{}]", listed(all)))),
+    );
+
+    // Heartbeat and Pacemaker name the service themselves.
+    for member in draft.groups.iter_mut().flat_map(|it| &mut it.members) {
+        if let Member::Service(known) = member
+            && known.recipe == recipe
+        {
+            (known.port, known.is_carried) = (Some(port), true);
+            return known.words.extend(words);
+        }
+    }
+    let public = Vec::from_iter(
+        listeners.iter().map(|it| it.0).filter(|it| !it.is_some_and(|it| it.is_loopback())),
+    );
+    if draft.vips().next().is_none() {
+        let mut vips = Vec::from_iter(
+            BTreeSet::from_iter(public.iter().flatten())
+                .into_iter()
+                .map(|it| Vip::new((*it, None), None, &place)),
+        );
+        vips.extend(vips.is_empty().then(|| Vip::placeholder(&place)));
+        let name = draft.fresh("front");
+        draft.group(Group {
+            name,
+            place: place.clone(),
+            members: vips.into_iter().map(Member::Vip).collect(),
+            ..Group::default()
+        });
+    }
+    let is_bound = |vip: &Vip| public.iter().any(|it| it.is_none_or(|it| it == vip.address));
+    let names_one = draft.vips().any(is_bound);
+    let serves = |at: &usize| {
+        draft.groups[*at]
+            .members
+            .iter()
+            .filter_map(Member::vip)
+            .any(|it| !names_one || is_bound(it))
+    };
+    let homes = Vec::from_iter((0..draft.groups.len()).filter(serves));
+    if !names_one && !public.is_empty() {
+        draft.lost(
+            &place,
+            &format!("{recipe} at the VIPs"),
+            "it listens on none of them: correct its addresses",
+        );
+    }
+    let probe = watches.into_iter().next().map(|it| it.probe).unwrap_or_default();
+    let service = Service {
+        name: draft.fresh(recipe),
+        was: program.file().to_owned(),
+        recipe,
+        port: Some(port),
+        is_carried: true,
+        words,
+        probe,
+        place,
+        ..Service::default()
+    };
+    join(draft, service, &homes);
+}
+
+/// Lets a service run on all nodes, and these groups only where it is healthy.
+fn join(draft: &mut Draft, mut service: Service, homes: &[usize]) {
+    if let [home] = *homes
+        && let group @ Group { promotes: None, .. } = &mut draft.groups[home]
+        && group.volume().is_none()
+    {
+        service.words.push(("mode", quoted("everywhere")));
+        return group.members.insert(0, Member::Service(service));
+    }
+    let (name, place) = (draft.fresh(&format!("all-{}", service.name)), service.place.clone());
+    for home in homes {
+        let group = draft.groups[*home].name.clone();
+        let keys =
+            vec![("group", quoted(&group)), ("with", quoted(&name)), ("score", quoted("must"))];
+        draft.table(Table {
+            place: place.clone(),
+            was: format!("{group} with {}", service.name),
+            header: "[[colocation]]",
+            keys,
+            groups: vec![group, name.clone()],
+        });
+    }
+    draft.group(Group {
+        name,
+        place,
+        members: vec![Member::Service(service)],
+        clones: Some(quoted("all")),
+        ..Group::default()
+    });
+}
+
+/// Reports the checks whose program was not imported.
+pub(super) fn report_unwatched(draft: &mut Draft) {
+    let bare =
+        draft.groups.iter().filter(|group| group.members.iter().all(|it| it.vip().is_some()));
+    let bare = bare
+        .filter_map(|group| group.members.first()?.vip())
+        .filter(|_| draft.balancers.is_empty() && draft.proxies.is_empty());
+    let bare = Vec::from_iter(bare.map(|it| it.address.to_string())).join(", ");
+    for Watch { place, was, text, process, .. } in std::mem::take(&mut draft.watches) {
+        let known = Program::ALL.into_iter().find(|it| text.contains(it.name()));
+        let name = process
+            .as_deref()
+            .or(known.map(Program::name))
+            .unwrap_or("the program that it watched");
+        let remedy = known
+            .map_or("add it as a `[[service]]` with a health check".to_owned(), |it| {
+                format!("pass {} too", it.file())
+            });
+        let effect =
+            if bare.is_empty() { String::new() } else { format!(", so nothing answers at {bare}") };
+        draft.lost(&place, &was, &format!("{name} is not imported{effect}: {remedy}"));
+    }
+}

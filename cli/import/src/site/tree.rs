@@ -1,0 +1,188 @@
+//! Finds the files of the old machine on this host, and collects them by their old paths.
+//!
+//! A file is looked for in a copy of the machine, if the configuration is at `…/etc/PROGRAM/`; then
+//! relative to the configuration; then by its name, beside the configuration or among the given files.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Program;
+use crate::draft::Place;
+use crate::{File, Source, text};
+
+/// Lists what matches a pattern on this host, and all below each directory. It follows no link.
+pub type Find<'a> = &'a dyn Fn(&str) -> Result<Vec<(String, Found)>, String>;
+
+/// What is at a path.
+#[derive(Clone, Debug)]
+pub enum Found {
+    /// A file, with its content.
+    File(Vec<u8>),
+    /// A symbolic link, with its target.
+    Link(String),
+}
+
+/// Limit of links that are followed for one reference.
+const LINKS: usize = 4096;
+/// Limit of links in a row.
+const DEPTH: usize = 8;
+
+pub(super) struct Tree<'a> {
+    find: Find<'a>,
+    given: &'a [File<'a>],
+    /// The program's directory on the old machine, and on this host. Each ends with a slash, or is empty.
+    home: (String, &'a str),
+    /// By their old paths.
+    files: BTreeMap<String, Source>,
+    /// The given files that are among them.
+    used: BTreeSet<&'a str>,
+}
+
+/// The directory with its slash, and the name.
+fn split(path: &str) -> (&str, &str) {
+    path.split_at(path.rfind('/').map_or(0, |at| at + 1))
+}
+
+/// An absolute path without `.` and `..`. A relative one is in `directory`.
+pub(super) fn absolute(directory: &str, path: &str) -> String {
+    let mut parts = Vec::new();
+    for part in directory.split('/').filter(|_| !path.starts_with('/')).chain(path.split('/')) {
+        match part {
+            "" | "." => {}
+            ".." => _ = parts.pop(),
+            _ => parts.push(part),
+        }
+    }
+    format!("/{}", parts.join("/"))
+}
+
+impl<'a> Tree<'a> {
+    pub(super) fn new(
+        program: Program,
+        (path, text): File<'a>,
+        given: &'a [File<'a>],
+        find: Find<'a>,
+    ) -> Self {
+        let home = format!("/etc/{}/", program.name());
+        let mut tree = Tree {
+            find,
+            given,
+            home: (home.clone(), split(path).0),
+            files: BTreeMap::new(),
+            used: BTreeSet::new(),
+        };
+        tree.mark_used(text.as_bytes());
+        tree.files
+            .insert(home + program.file(), Source { path: path.to_owned(), bytes: text.into() });
+        tree
+    }
+
+    /// Each node may have a copy.
+    fn mark_used(&mut self, bytes: &[u8]) {
+        let text = (bytes.len() <= crate::TEXT_MAX).then(|| text::decode(bytes));
+        self.used
+            .extend(self.given.iter().filter(|it| Some(it.1) == text.as_deref()).map(|it| it.0));
+    }
+
+    pub(super) fn uses(&self, file: &File<'_>) -> bool {
+        self.used.contains(file.0)
+    }
+
+    fn look(
+        &self,
+        pattern: &str,
+        depth: usize,
+        links: &mut usize,
+    ) -> Result<Vec<(String, Source)>, String> {
+        let ((directory, name), (old_home, home)) = (split(pattern), &self.home);
+        let root = home.strip_suffix(&old_home[1..]).map(|root| ("/", root));
+        let beside = (!pattern.contains(['*', '?', '['])).then_some((directory, *home));
+        for (old, here) in root.into_iter().chain([(&**old_home, *home)]).chain(beside) {
+            let Some(rest) = pattern.strip_prefix(old).filter(|it| !it.is_empty()) else {
+                continue;
+            };
+            let (here, mut all) = (here.trim_start_matches("./"), Vec::new());
+            for (path, found) in (self.find)(&(glob::Pattern::escape(here) + rest))? {
+                let at = absolute(old, path.strip_prefix(here).unwrap_or(&path));
+                match found {
+                    Found::File(bytes) => all.push((at, Source { path, bytes })),
+                    Found::Link(_) if depth == DEPTH || *links == LINKS => {
+                        return Err("it has too many symbolic links".into());
+                    }
+                    Found::Link(to) => {
+                        *links += 1;
+                        let to = absolute(split(&at).0, &to);
+                        let found = self.look(&to, depth + 1, links)?;
+                        if found.is_empty() {
+                            return Err(format!("{path} is a link to {to}, which was not found"));
+                        }
+                        all.extend(
+                            found.into_iter().map(|(path, it)| (path.replacen(&to, &at, 1), it)),
+                        );
+                    }
+                }
+            }
+            if !all.is_empty() {
+                return Ok(all);
+            }
+        }
+        let is_meant = |(path, text): &&File<'_>| match beside {
+            Some(_) => split(path).1 == name,
+            None => {
+                !self.used.contains(path)
+                    && (text.contains('{') || text.contains(":\n"))
+                    && glob::Pattern::new(name).is_ok_and(|it| it.matches(split(path).1))
+            }
+        };
+        Ok(self
+            .given
+            .iter()
+            .filter(is_meant)
+            .map(|(path, text)| {
+                (
+                    absolute(directory, split(path).1),
+                    Source { path: (*path).to_owned(), bytes: (*text).into() },
+                )
+            })
+            .collect())
+    }
+
+    /// Adds the files that match. Returns the paths of the new ones.
+    pub(super) fn add(&mut self, pattern: &str) -> Result<Vec<String>, String> {
+        let mut found = self.look(&absolute(&self.home.0, pattern), 0, &mut 0)?;
+        if found.is_empty() {
+            return Err("it was not found".into());
+        }
+        found.retain(|(path, _)| !self.files.contains_key(path));
+        found.iter().for_each(|(_, it)| self.mark_used(&it.bytes));
+        let paths = found.iter().map(|it| it.0.clone()).collect();
+        self.files.extend(found);
+        Ok(paths)
+    }
+
+    /// The text of a file that is not carried over; empty if there is none.
+    pub(super) fn peek(&mut self, path: &str) -> String {
+        let found = self.look(path, 0, &mut 0).ok().and_then(|mut all| all.pop());
+        found.map_or_else(String::new, |(_, it)| {
+            self.mark_used(&it.bytes);
+            text::decode(&it.bytes)
+        })
+    }
+
+    /// The beginning and the text of a file that was added.
+    pub(super) fn read(&self, path: &str) -> (Place, String) {
+        self.files
+            .get(path)
+            .map_or_else(Default::default, |it| (Place::new(&it.path, 1), text::decode(&it.bytes)))
+    }
+
+    pub(super) fn write(&mut self, path: &str, text: String) {
+        self.files.entry(path.to_owned()).and_modify(|it| it.bytes = text.into_bytes());
+    }
+
+    /// All files, below this directory.
+    pub(super) fn below(self, directory: &str) -> impl Iterator<Item = Source> {
+        self.files
+            .into_iter()
+            .map(move |(path, it)| Source { path: format!("{directory}{path}"), ..it })
+    }
+}

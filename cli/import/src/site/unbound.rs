@@ -1,0 +1,75 @@
+//! Adapts `unbound.conf` and its includes.
+
+use super::{CONFINED, Site, replaced};
+use crate::agents::is_in;
+use crate::draft::Place;
+use crate::text::uncommented;
+
+const FILES: &str = "root-hints trust-anchor-file trusted-keys-file tls-cert-bundle tls-service-key tls-service-pem zonefile";
+
+pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
+    let (mut files, mut interfaces) = (vec![main.to_owned()], Vec::new());
+    site.port = 53;
+    while let Some(path) = files.pop() {
+        let ((start, text), mut out) = (site.tree.read(&path), String::new());
+        for (number, line) in (1..).zip(text.lines()) {
+            let (key, value) = uncommented(line).split_once(':').unwrap_or_default();
+            let (place, value, mut change) = (
+                Place { line: number, ..start.clone() },
+                value.trim().trim_matches(['"', '\'']),
+                None,
+            );
+            match key {
+                "include" | "include-toplevel" => files.extend(site.refer(&place, value)),
+                "port" if let Ok(port @ 1..) = value.parse() => site.port = port,
+                "interface" | "ip-address" => interfaces.push(value.to_owned()),
+                "forward-addr" | "stub-addr" => {
+                    site.server(&place, value.split('@').next().unwrap_or(value));
+                }
+                "username" | "chroot" | "pidfile" => change = Some(("", CONFINED)),
+                "logfile" | "use-syslog" => change = Some(("", "the log goes to `kodo log`")),
+                "control-enable" if value == "yes" => {
+                    site.draft.dropped(
+                        &place,
+                        "unbound-control",
+                        "it does not run on a node: use `kodo apply` or `kodo reload`",
+                    );
+                    change = Some(("control-enable: no", "unbound-control does not run on a node"));
+                }
+                "auto-trust-anchor-file" => {
+                    site.draft.note(&place, key, "the root's keys are those of Debian's dns-root-data, and change with a new image");
+                    change = Some((
+                        "trust-anchor-file: \"/usr/share/dns/root.key\"",
+                        "the root file system is read-only",
+                    ));
+                }
+                _ if is_in(FILES, key)
+                    && !value.is_empty()
+                    && !value.starts_with("/usr/share/dns/") =>
+                {
+                    _ = site.refer(&place, value);
+                }
+                _ => {}
+            }
+            out += &change.map_or(line.to_owned(), |(new, why)| replaced(line, new, why));
+            out.push('\n');
+        }
+        site.tree.write(&path, out);
+    }
+    let mut text = site.tree.read(main).1
+        + &format!(
+            "\nserver:   # kodo: {CONFINED}\n    username: \"\"\n    chroot: \"\"\n    pidfile: \"\"\n    use-syslog: no\n"
+        );
+    // Without `interface`, Unbound listens on loopback.
+    let mut is_checked = interfaces.is_empty();
+    for written in &interfaces {
+        let (host, port) = written.split_once('@').unwrap_or((written, ""));
+        let port = port.parse().unwrap_or(site.port);
+        is_checked |= port == site.port && is_in("0.0.0.0 127.0.0.1 lo", host);
+        site.listen(host, port);
+    }
+    if !is_checked {
+        text += "    interface: 127.0.0.1   # kodo: for the node's health check\n";
+    }
+    site.tree.write(main, text);
+}

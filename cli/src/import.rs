@@ -1,0 +1,107 @@
+//! `kodo import`: reads the old files, and writes the new ones. It overwrites nothing.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use kodo_import::{Found, Imported, Known, Source, TEXT_MAX};
+
+use crate::cli::Import;
+use crate::terminal::say;
+
+/// Limits of the files that one line of a server's configuration brings: a node has them in memory.
+const BYTES: u64 = 256 << 20;
+const FILES: usize = 50_000;
+
+pub(crate) fn run(asked: &Import) -> Result<(), String> {
+    let given = asked.files.iter().map(|it| source(it)).collect::<Result<Vec<_>, _>>()?;
+    let known = Known { nodes: asked.nodes.clone(), gateway: asked.gateway };
+    let imported =
+        kodo_import::import_with(&given, &known, &|it| find(it).map_err(|why| why.to_string()));
+    let Imported { text, notes, files } = imported.map_err(|fault| fault.to_string())?;
+    for notes in notes.chunk_by(|one, other| one.heading() == other.heading()) {
+        eprintln!("{}:", notes[0].heading());
+        notes.iter().for_each(|note| eprintln!("{note}"));
+    }
+    carry(asked.output.as_deref().and_then(Path::parent).unwrap_or(Path::new("")), &files)?;
+    let Some(output) = &asked.output else {
+        say(&text);
+        return Ok(());
+    };
+    let (written, output) = (
+        File::create_new(output).and_then(|mut it| it.write_all(text.as_bytes())),
+        output.display(),
+    );
+    written.map_err(|error| {
+        format!("{output} was not written: {error}; name a file that does not exist yet")
+    })?;
+    say(&format!("Wrote {output}. Edit the lines marked REPLACE, then run: kodo check {output}\n"));
+    Ok(())
+}
+
+/// Reads one byte more than the limit, so that the importer refuses a larger file.
+fn source(path: &Path) -> Result<Source, String> {
+    let (name, mut bytes) = (path.display().to_string(), Vec::new());
+    let read =
+        File::open(path).and_then(|file| file.take(TEXT_MAX as u64 + 1).read_to_end(&mut bytes));
+    read.map_err(|error| format!("{name}: {error}; name a file that can be read"))?;
+    Ok(Source { path: name, bytes })
+}
+
+fn find(pattern: &str) -> io::Result<Vec<(String, Found)>> {
+    let options =
+        glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
+    let paths = glob::glob_with(pattern, options).map_err(io::Error::other)?;
+    let mut open: Vec<PathBuf> = paths.collect::<Result<_, _>>().map_err(io::Error::other)?;
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    while let Some(path) = open.pop() {
+        let (found, name) = (fs::symlink_metadata(&path)?, path.display().to_string());
+        bytes += found.len();
+        if bytes > BYTES || all.len() >= FILES {
+            return Err(io::Error::other(format!(
+                "it has more than {FILES} files or {} MB",
+                BYTES >> 20
+            )));
+        } else if found.is_dir() {
+            for entry in fs::read_dir(&path)? {
+                open.push(entry?.path());
+            }
+        } else if found.is_symlink() {
+            all.push((name, Found::Link(fs::read_link(&path)?.display().to_string())));
+        } else if found.is_file() {
+            all.push((name, Found::File(fs::read(&path)?)));
+        }
+    }
+    all.sort_by(|one, other| one.0.cmp(&other.0));
+    Ok(all)
+}
+
+/// Writes the services' files, for this user only: they may have private keys.
+fn carry(base: &Path, files: &[Source]) -> Result<(), String> {
+    let top = |file: &Source| base.join(file.path.split('/').next().unwrap_or_default());
+    if let Some(file) =
+        files.iter().find(|it| fs::read(base.join(&it.path)).is_ok_and(|old| old != it.bytes))
+    {
+        return Err(format!(
+            "{} exists with other content, so nothing was written; move {} away",
+            file.path,
+            top(file).display()
+        ));
+    }
+    for files in files.chunk_by(|one, other| top(one) == top(other)) {
+        for Source { path, bytes } in files {
+            let path = base.join(path);
+            let made =
+                DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(base));
+            made.and_then(|()| fs::write(&path, bytes))
+                .map_err(|error| format!("{}: {error}", path.display()))?;
+        }
+        eprintln!(
+            "Wrote {} file(s) to {}/. Keep it beside the cluster file.",
+            files.len(),
+            top(&files[0]).display()
+        );
+    }
+    Ok(())
+}

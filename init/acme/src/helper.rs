@@ -1,0 +1,102 @@
+//! The channel to the proxy helper, which stores, installs and reports for this process.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kodo_api::AcmeCertificate;
+use kodo_channel::{Channel, DATAGRAM, memory};
+use kodo_processes::proxy::{ToAcme, Wish};
+use kodo_settings::acme::Wanted;
+use kodo_tls::Validity;
+
+use crate::state::State;
+use crate::{Known, Node, Result, now};
+
+/// Interval at which the report follows the clock.
+const REPORT: Duration = Duration::from_secs(60);
+
+/// Exchanges messages for ever. The helper's first one has the state of the process before this one.
+pub(crate) async fn talk(node: Arc<Node>, helper: Channel) -> Result<()> {
+    let (mut buffer, mut changes, mut sent) = (vec![0; DATAGRAM], node.known.subscribe(), None);
+    loop {
+        tokio::select! {
+            received = helper.recv(&mut buffer) => {
+                take(&node, kodo_channel::decode(received?.ok_or("the proxy helper is gone")?.0).ok());
+            }
+            _ = tokio::time::timeout(REPORT, changes.changed()), if sent.is_some() => {}
+        }
+        let known = changes.borrow_and_update().clone();
+        let wish = wish(&node, &known);
+        if sent.as_ref() != Some(&wish) {
+            helper.send_with(&[0], &memory::encode(&wish)?).await?;
+            node.change(|it| it.wishes += 1);
+            sent = Some(wish);
+        }
+    }
+}
+
+fn take(node: &Node, message: Option<ToAcme>) {
+    node.change(|known| match message {
+        Some(ToAcme::State(sealed)) => {
+            known.state.merge(State::open(&node.setup.keys, &sealed).unwrap_or_default());
+        }
+        Some(ToAcme::Facts(facts)) => {
+            known.theirs.retain(|peer, _| facts.peers.contains(peer));
+            known.facts = facts;
+        }
+        None => {}
+    });
+}
+
+fn wish(node: &Node, known: &Known) -> Wish {
+    let issued = known
+        .state
+        .records
+        .iter()
+        .filter_map(|(proxy, it)| Some((proxy.clone(), it.issued.clone()?.pem)));
+    Wish {
+        // An empty state must not replace a stored one whose key comes with a later cluster file.
+        state: if known.state == State::default() {
+            Vec::new()
+        } else {
+            known.state.seal(&node.setup.keys[0])
+        },
+        thumbprint: known.thumbprint.clone(),
+        certificates: issued.collect(),
+        report: node.setup.wanted.iter().map(|it| report(node, known, it)).collect(),
+    }
+}
+
+fn report(node: &Node, known: &Known, wanted: &Wanted) -> AcmeCertificate {
+    let (record, subject) = (known.state.record(&wanted.proxy), node.subject(wanted));
+    let issued = record.issued.as_ref();
+    let expiry = issued
+        .and_then(|it| Validity { from: it.from, until: it.until }.due())
+        .map(|days| format!("it {}", kodo_api::expiry(days)));
+    let failure = record
+        .attempt
+        .error
+        .as_ref()
+        .filter(|_| record.needs_order(now(), subject))
+        .map(|why| format!("ordering has failed, and is tried again: {why}"));
+    let problems =
+        Vec::from_iter([expiry, failure, known.facts.trouble.clone()].into_iter().flatten());
+    let lacks = |peer: &&String| {
+        known.theirs.get(*peer).is_none_or(|it| it.record(&wanted.proxy).issued != record.issued)
+    };
+    AcmeCertificate {
+        proxy: wanted.proxy.clone(),
+        expires: issued.map(|it| it.until),
+        failed_orders: record.attempt.failures,
+        problem: (!problems.is_empty()).then(|| problems.join("; ")),
+        pending: match issued {
+            Some(it) if it.subject == subject => node.alive(known).find(lacks).map(|peer| {
+                format!(
+                    "{peer} lacks it; if that lasts, open TCP port {} between the nodes",
+                    kodo_settings::acme::PORT
+                )
+            }),
+            _ => Some("none has been issued for its names yet".to_owned()),
+        },
+    }
+}

@@ -1,0 +1,166 @@
+//! The program that orders and renews the proxies' certificates by ACME (RFC 8555), without privileges.
+//!
+//! It runs on every node, and only a group's active node orders. Two active nodes would only waste an
+//! order.
+
+mod authority;
+mod helper;
+mod peers;
+mod state;
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime};
+
+use kodo_channel::Channel;
+use kodo_engine::Key;
+use kodo_processes::proxy::Facts;
+use kodo_processes::{Process, spawn};
+use kodo_settings::acme::{Setup, Wanted};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::authority::Client;
+use crate::state::{FIRST_WAIT, Record, State, Subject};
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// Interval of looks at the clock.
+const LOOK: Duration = Duration::from_secs(5);
+/// How long an order waits for another node, the disk or HAProxy. None of them may prevent a renewal.
+const PATIENCE: Duration = Duration::from_secs(40);
+
+fn now() -> i64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed()
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Known {
+    state: State,
+    /// What each other node had at the last exchange.
+    theirs: BTreeMap<String, State>,
+    facts: Facts,
+    /// Of the account with which this node orders.
+    thumbprint: String,
+    /// The number of wishes sent to the helper.
+    wishes: u64,
+}
+
+/// What all tasks share.
+struct Node {
+    setup: Setup,
+    known: watch::Sender<Known>,
+}
+
+impl Node {
+    fn change(&self, change: impl FnOnce(&mut Known)) {
+        self.known.send_if_modified(|known| {
+            let before = known.clone();
+            change(known);
+            known.state.trim(|proxy| self.setup.wanted.iter().any(|it| it.proxy == proxy));
+            *known != before
+        });
+    }
+
+    fn note(&self, wanted: &Wanted, change: impl FnOnce(&mut Record, Subject)) {
+        self.change(|it| {
+            change(it.state.records.entry(wanted.proxy.clone()).or_default(), self.subject(wanted));
+        });
+    }
+
+    /// Waits until something holds, but no longer than `limit`.
+    async fn until(&self, limit: Duration, holds: impl FnMut(&Known) -> bool) {
+        let _ = tokio::time::timeout(limit, self.known.subscribe().wait_for(holds)).await;
+    }
+
+    fn subject(&self, wanted: &Wanted) -> Subject {
+        kodo_sealed::cipher::derive(
+            &Key([0; 32]),
+            format!("{} {}", self.setup.authority.directory, wanted.names.join(" ")).as_bytes(),
+        )
+    }
+
+    /// The other nodes that run this program, and are alive.
+    fn alive(&self, known: &Known) -> impl Iterator<Item = &String> {
+        self.setup.peers.iter().map(|it| &it.0).filter(|it| known.facts.peers.contains(it))
+    }
+
+    fn is_shared(&self, known: &Known) -> bool {
+        self.alive(known).all(|peer| known.theirs.get(peer) == Some(&known.state))
+    }
+
+    /// A certificate that this node must order now.
+    fn due(&self, known: &Known) -> Option<&Wanted> {
+        self.setup.wanted.iter().find(|it| {
+            known.facts.groups.contains(&it.group)
+                && known.state.record(&it.proxy).may_order(now(), self.subject(it))
+        })
+    }
+
+    async fn order(&self, client: &Client, wanted: &Wanted) -> Result<()> {
+        let mut key = self.known.borrow().state.account.clone();
+        if key.is_empty() {
+            key = authority::new_key()?;
+            self.change(|it| it.state.account.clone_from(&key));
+        }
+        // An authority that cannot be reached has counted no order, so the wait does not grow.
+        let account = client.account(&self.setup.authority.directory, key).await?;
+        let before = self.known.borrow().wishes;
+        self.change(|it| account.key_thumbprint().clone_into(&mut it.thumbprint));
+        self.note(wanted, |record, subject| record.begin(now(), subject));
+        self.until(PATIENCE, |it| {
+            it.wishes > before && it.facts.fulfilled == it.wishes && self.is_shared(it)
+        })
+        .await;
+        let identity = authority::order(&account, &wanted.names).await?;
+        let life = (identity.validity().from, identity.validity().until);
+        self.note(wanted, |record, subject| record.succeed(now(), subject, life, identity.pem()));
+        Ok(())
+    }
+}
+
+/// Orders what is due, for ever.
+async fn renew(node: Arc<Node>) -> Result<()> {
+    let client = Client::new(&node.setup.authority.trust)?;
+    loop {
+        node.until(LOOK, |it| node.due(it).is_some()).await;
+        // Another node may have the certificate, or know of a wait.
+        node.until(PATIENCE, |it| node.is_shared(it) || node.due(it).is_none()).await;
+        let Some(wanted) = node.due(&node.known.borrow()) else { continue };
+        if let Err(why) = node.order(&client, wanted).await {
+            let earliest = client.retry_at.swap(0, Ordering::Relaxed).max(now() + FIRST_WAIT);
+            node.note(wanted, |record, subject| record.fail(subject, &why.to_string(), earliest));
+        }
+    }
+}
+
+/// Runs until a task fails.
+fn run() -> Result<()> {
+    let mut pid1 = spawn::enter(Process::Acme)
+        .map_err(|error| format!("only a node's PID 1 can start this program: {error}"))?;
+    let (setup, helper) = pid1.expect::<Setup>()?;
+    let node = Arc::new(Node { setup, known: watch::Sender::default() });
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let (mut tasks, pid1) = (JoinSet::new(), Channel::new(pid1.into_fd())?);
+        // PID 1 sends only pings.
+        tasks.spawn(async move { Ok(pid1.recv(&mut [0; 8]).await.map(drop)?) });
+        tasks.spawn(helper::talk(
+            Arc::clone(&node),
+            Channel::new(helper.ok_or("the proxy helper's channel is missing")?)?,
+        ));
+        tasks.spawn(peers::serve(Arc::clone(&node)));
+        for peer in node.setup.peers.clone() {
+            tasks.spawn(peers::follow(Arc::clone(&node), peer));
+        }
+        tasks.spawn(renew(node));
+        tasks.join_next().await.transpose()?.unwrap_or(Ok(()))
+    })
+}
+
+fn main() -> ExitCode {
+    run()
+        .inspect_err(|why| spawn::report(Process::Acme.name(), why))
+        .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}

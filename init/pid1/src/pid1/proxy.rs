@@ -1,0 +1,60 @@
+//! PID 1's side of the proxy helper.
+
+use kodo_node::io::{Input, ServiceId};
+use kodo_node::status::{DiskStatus, GroupState, NodeRole, Status};
+use kodo_processes::Process;
+use kodo_processes::proxy::{FromProxy, Situation, ToProxy};
+use kodo_processes::svc::ToSvc;
+
+use super::Pid1;
+
+impl Pid1 {
+    /// Gives the helper the proxies of the active file.
+    pub(super) fn set_up_proxies(&self) {
+        let settings = self.plan.duties.settings.get(&Process::Proxy).cloned();
+        self.processes.tell(Process::Proxy, &ToProxy::Setup(settings.unwrap_or_default()));
+    }
+
+    /// Passes on changes of the cluster's state. Called regularly.
+    pub(super) fn watch_proxies(&mut self, status: &Status) {
+        if !self.processes.runs(Process::Proxy) {
+            return;
+        }
+        let (mut situation, mut is_own) =
+            (Situation { marks: status.marks.clone(), ..Situation::default() }, false);
+        for group in status.groups.iter().filter(|it| it.state == GroupState::Started) {
+            situation.groups.push(group.name.as_str().to_owned());
+        }
+        for node in &status.nodes {
+            if node.name == status.node {
+                is_own = node.disk == DiskStatus::Kept;
+            } else if node.role != NodeRole::Dead {
+                situation.peers.push(node.name.as_str().to_owned());
+            }
+        }
+        situation.partition = self.reload.partition.device.clone().map(|it| (it, is_own));
+        if situation != self.told_proxies
+            && self.processes.tell(Process::Proxy, &ToProxy::Cluster(situation.clone()))
+        {
+            self.told_proxies = situation;
+        }
+    }
+
+    pub(super) fn proxy_event(&mut self) {
+        match self.hear(Process::Proxy) {
+            Some((FromProxy::Reload(name), _)) => {
+                let mut services = (0..).map(ServiceId).zip(&self.plan.duties.services);
+                if let Some((id, _)) =
+                    services.find(|(_, it)| it.as_ref().is_some_and(|it| it.name == name))
+                {
+                    // The helper asks again if the service has not reloaded.
+                    self.processes.tell(Process::Svc, &ToSvc::Reload(id));
+                }
+            }
+            Some((FromProxy::Log(level, fact, text), _)) => {
+                self.give(Input::Event(level, &fact, &text));
+            }
+            None => {}
+        }
+    }
+}

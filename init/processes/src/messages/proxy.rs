@@ -1,0 +1,82 @@
+//! Messages of the proxy helper, with PID 1 and with the acme process.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kodo_api::AcmeCertificate;
+use kodo_engine::surface::Level;
+use kodo_node::fact::Fact;
+use kodo_settings::balancer::Endpoint;
+use serde::{Deserialize, Serialize};
+
+/// Bytes of the acme process's sealed state.
+pub const STATE: usize = 112 << 10;
+
+/// One HAProxy. The helper's settings are a list of them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Instance {
+    pub service: String,
+    pub port: u16,
+    pub servers: BTreeSet<Endpoint>,
+    /// Its proxies with `acme`.
+    pub ordering: Vec<String>,
+}
+
+/// What the helper needs of the node's status.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Situation {
+    pub marks: Vec<u32>,
+    /// The groups that run here.
+    pub groups: Vec<String>,
+    /// The other nodes that are alive.
+    pub peers: Vec<String>,
+    /// The state partition's device, and whether it is known to be kodo's own.
+    pub partition: Option<(String, bool)>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ToProxy {
+    /// Its settings, encoded.
+    Setup(Vec<u8>),
+    Cluster(Situation),
+    /// A channel to a new acme process is attached.
+    Acme,
+    /// One to a new admin process is attached.
+    Observer,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum FromProxy {
+    /// Send this service its reload signal.
+    Reload(String),
+    Log(Level, Fact, String),
+}
+
+/// All that the acme process wants of the helper. It sends this whenever it changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Wish {
+    /// Its sealed state, to be stored. Empty if it has none.
+    pub state: Vec<u8>,
+    pub thumbprint: String,
+    /// Chain and key, by proxy.
+    pub certificates: BTreeMap<String, String>,
+    pub report: Vec<AcmeCertificate>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ToAcme {
+    /// A sealed state from the partition, or from the process before this one.
+    State(Vec<u8>),
+    Facts(Facts),
+}
+
+/// What the acme process must know before it orders.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Facts {
+    /// The groups that run here, once the partition was read.
+    pub groups: Vec<String>,
+    pub peers: Vec<String>,
+    /// The number of this process's wishes that are stored and in force, as far as that is possible.
+    pub fulfilled: u64,
+    /// Why that was not possible.
+    pub trouble: Option<String>,
+}

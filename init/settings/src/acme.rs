@@ -1,0 +1,46 @@
+//! Certificates that the cluster orders itself.
+
+use core::net::IpAddr;
+
+use kodo_engine::Key;
+use serde::{Deserialize, Serialize};
+
+use crate::monitoring::Trust;
+
+/// The TCP port on which nodes exchange their certificates.
+pub const PORT: u16 = 5583;
+/// The most certificates of a cluster.
+pub const CERTIFICATES: usize = 12;
+
+/// A certificate authority.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Authority {
+    /// The URL of its ACME directory.
+    pub directory: String,
+    /// Who certifies that server.
+    pub trust: Trust,
+}
+
+/// The certificate of one proxy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Wanted {
+    /// The proxy's name.
+    pub proxy: String,
+    /// The group whose active node orders it.
+    pub group: String,
+    /// Its host names, sorted and in lower case.
+    pub names: Vec<String>,
+}
+
+/// The settings of the acme process.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Setup {
+    /// Where it orders.
+    pub authority: Authority,
+    /// What it orders.
+    pub wanted: Vec<Wanted>,
+    /// The other nodes, with their addresses.
+    pub peers: Vec<(String, Vec<IpAddr>)>,
+    /// Derived from the cluster keys. The first one seals.
+    pub keys: Vec<Key>,
+}

@@ -1,0 +1,233 @@
+//! The proxy helper: gives each HAProxy what is not in the cluster file, the operators' drains and the
+//! certificates from ACME.
+//!
+//! Both are files, and take effect by a reload. So they outlast other reloads and restarts, and
+//! HAProxy needs no socket for changes, which every service could reach.
+
+mod local;
+mod store;
+
+use std::collections::BTreeMap;
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use kodo_api::AcmeCertificate;
+use kodo_channel::{Incoming, Link, memory};
+use kodo_engine::surface::Level;
+use kodo_node::fact::{EventKind, Fact};
+use kodo_processes::admin::FromNode;
+use kodo_processes::proxy::{Facts, FromProxy, Instance, STATE, Situation, ToAcme, ToProxy, Wish};
+use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::seqpacket::Channel;
+use kodo_sys::{Result, clock};
+
+use self::local::{Local, Progress};
+use self::store::Store;
+
+/// Interval of looks at a reload or a disk that is awaited.
+const LOOK: Duration = Duration::from_millis(500);
+const KEY_PID1: u64 = 0;
+const KEY_ACME: u64 = 1;
+
+/// One acme process.
+struct Acme {
+    channel: Channel,
+    wishes: u64,
+    told: Facts,
+}
+
+impl Acme {
+    fn tell(&self, message: &ToAcme) -> bool {
+        postcard::to_allocvec(message).is_ok_and(|it| self.channel.send(&it, None).is_ok())
+    }
+
+    /// Each of its datagrams has a wish attached.
+    fn hear(&mut self) -> Option<Wish> {
+        let attached = self.channel.receive(&mut [0; 8]).ok()?.descriptor?;
+        self.wishes += 1;
+        kodo_channel::decode(&memory::content(attached, 3 * STATE).ok()?)
+            .ok()
+            .filter(|it: &Wish| it.state.len() <= STATE)
+    }
+}
+
+#[derive(Default)]
+struct Helper {
+    instances: Vec<Instance>,
+    locals: BTreeMap<String, Local>,
+    situation: Situation,
+    wish: Wish,
+    store: Store,
+    trouble: Option<String>,
+    acme: Option<Acme>,
+    /// The admin process, and the report that it has.
+    admin: Option<(Link, Vec<AcmeCertificate>)>,
+}
+
+pub(crate) fn run(mut pid1: Link) -> Result<()> {
+    let (poller, mut ready, mut helper) = (Poller::new()?, Ready::new(), Helper::default());
+    poller.add(&pid1, KEY_PID1, Interest::Read)?;
+    loop {
+        let is_done = helper.advance(&mut pid1)? & helper.report();
+        poller.wait(&mut ready, (!is_done).then_some(LOOK))?;
+        if ready.iter().any(|it| it.key == KEY_ACME) {
+            match helper.acme.as_mut().and_then(Acme::hear) {
+                Some(wish) => helper.take(wish, &mut pid1)?,
+                None => helper.acme = None,
+            }
+        } else if ready.iter().next().is_some() {
+            match pid1.receive_one()? {
+                Incoming::Message(request, attached) => {
+                    helper.request(request, attached, &poller)?;
+                }
+                Incoming::Ping => {}
+                Incoming::Closed => return Ok(()),
+            }
+        }
+    }
+}
+
+impl Helper {
+    fn request(
+        &mut self,
+        request: ToProxy,
+        attached: Option<OwnedFd>,
+        poller: &Poller,
+    ) -> Result<()> {
+        match request {
+            ToProxy::Setup(bytes) => {
+                self.instances = kodo_channel::decode(&bytes).unwrap_or_default();
+            }
+            ToProxy::Cluster(situation) => self.situation = situation,
+            ToProxy::Observer => self.admin = attached.map(|it| (it.into(), Vec::new())),
+            ToProxy::Acme => {
+                self.acme = attached.map(|it| Acme {
+                    channel: Channel::from_fd(it),
+                    wishes: 0,
+                    told: Facts::default(),
+                });
+                if let Some(acme) = &self.acme {
+                    poller.add(&acme.channel, KEY_ACME, Interest::Read)?;
+                    acme.tell(&ToAcme::State(self.wish.state.clone()));
+                    // The process before it may have lacked the key.
+                    self.store.content = None;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes a wish, and logs what is new in its report.
+    fn take(&mut self, wish: Wish, pid1: &mut Link) -> Result<()> {
+        for new in wish.report.iter().take(kodo_settings::acme::CERTIFICATES) {
+            let old = self.wish.report.iter().find(|it| it.proxy == new.proxy);
+            if new.expires != old.and_then(|it| it.expires) {
+                pid1.send(&FromProxy::Log(
+                    Level::Info,
+                    Fact::default(),
+                    format!("certificate of {:.32}: received", new.proxy),
+                ))?;
+            }
+            if let Some(text) = new.concern().filter(|_| {
+                new.problem.is_some()
+                    && new.problem.as_ref() != old.and_then(|it| it.problem.as_ref())
+            }) {
+                pid1.send(&FromProxy::Log(
+                    Level::Warn,
+                    Fact::of(EventKind::CertificateExpiry, &new.proxy),
+                    format!("{text:.200}"),
+                ))?;
+            }
+        }
+        self.wish = wish;
+        Ok(())
+    }
+
+    /// Brings the partition and each HAProxy up to date. Returns whether they are.
+    fn advance(&mut self, pid1: &mut Link) -> Result<bool> {
+        let (now, mut is_stored, mut is_read) = (clock::boottime(), true, true);
+        match (&self.situation.partition, &self.acme) {
+            (Some((device, is_own)), Some(acme)) => {
+                let (was_read, state) = (
+                    self.store.content.is_some(),
+                    Some(&self.wish.state).filter(|it| *is_own && !it.is_empty()),
+                );
+                is_stored = self.store.advance(now, device, state);
+                self.store
+                    .content
+                    .take_if(|it| !was_read && !acme.tell(&ToAcme::State(it.clone())));
+                is_read = self.store.content.is_some() || self.store.trouble.is_some();
+            }
+            (None, _) => self.store = Store::default(),
+            (Some(_), None) => {}
+        }
+        let mut trouble =
+            self.store.trouble.as_ref().map(|why| format!("certificates cannot be stored: {why}"));
+        let (mut is_loaded, mut waits) = (true, !is_stored && trouble.is_none());
+        for instance @ Instance { service, port, .. } in &self.instances {
+            let local = self.locals.entry(service.clone()).or_default();
+            let progress = local
+                .write(instance, &self.situation.marks, &self.wish)
+                .map(|()| local.progress(now, *port));
+            is_loaded &= matches!(progress, Ok(Progress::Loaded));
+            waits |= matches!(progress, Ok(Progress::NeedsReload | Progress::Reloading));
+            match progress {
+                Ok(Progress::NeedsReload) => pid1.send(&FromProxy::Reload(service.clone()))?,
+                Ok(Progress::Refused) => {
+                    trouble = Some(format!(
+                        "{service} does not load its drains and certificates: see its output"
+                    ));
+                }
+                Err(error) => {
+                    trouble = Some(format!(
+                        "the drains and certificates of {service} cannot be written: {error}"
+                    ));
+                }
+                Ok(_) => {}
+            }
+        }
+        if let Some(text) = trouble.clone().filter(|_| trouble != self.trouble) {
+            pid1.send(&FromProxy::Log(Level::Alert, Fact::default(), text))?;
+        }
+        self.trouble.clone_from(&trouble);
+        let Some(acme) = &mut self.acme else { return Ok(is_loaded) };
+        let facts = Facts {
+            groups: if is_read { self.situation.groups.clone() } else { Vec::new() },
+            peers: self.situation.peers.clone(),
+            fulfilled: if waits { acme.told.fulfilled } else { acme.wishes },
+            trouble,
+        };
+        if facts != acme.told && acme.tell(&ToAcme::Facts(facts.clone())) {
+            acme.told = facts.clone();
+        }
+        Ok(is_loaded && is_read && is_stored && facts == acme.told)
+    }
+
+    /// Sends the state of each certificate to the admin process. Returns whether it has it.
+    fn report(&mut self) -> bool {
+        let Some((admin, known)) = &mut self.admin else { return true };
+        let pending = match &self.acme {
+            Some(acme) if acme.wishes > 0 => {
+                (acme.told.fulfilled < acme.wishes).then_some("it is being installed")
+            }
+            _ => Some("the acme process does not run"),
+        };
+        let entry = |proxy: &String| {
+            let unknown = AcmeCertificate {
+                proxy: proxy.clone(),
+                expires: None,
+                failed_orders: 0,
+                problem: None,
+                pending: Some("none yet".into()),
+            };
+            let it =
+                self.wish.report.iter().find(|it| it.proxy == *proxy).map_or(unknown, Clone::clone);
+            AcmeCertificate { pending: it.pending.or(pending.map(str::to_owned)), ..it }
+        };
+        let report = Vec::from_iter(self.instances.iter().flat_map(|it| &it.ordering).map(entry));
+        if report != *known && admin.offer(&FromNode::Certificates(report.clone()), None) {
+            known.clone_from(&report);
+        }
+        report == *known
+    }
+}

@@ -1,0 +1,63 @@
+//! Translates the cluster file into the setup of HAProxy, the proxy helper and the acme process.
+
+use kodo_config::cluster::{Cluster, NicRole, Node, Service};
+use kodo_config::haproxy;
+use kodo_engine::Key;
+use kodo_processes::proxy::Instance;
+use kodo_processes::sizes::Sizes;
+use kodo_processes::svc::ServiceSetup;
+use kodo_sealed::cipher::derive;
+use kodo_settings::acme::{Setup, Wanted};
+use kodo_settings::haproxy::{LOCAL, LOCAL_CONFIGURATION};
+
+/// Adds what HAProxy needs to the setup of a group's proxies. None of it enters the file's hash.
+pub(super) fn service(service: &Service, mut setup: ServiceSetup) -> ServiceSetup {
+    (setup.open_files, setup.bounds.pids) = (haproxy::OPEN_FILES, haproxy::THREADS);
+    setup.arguments.splice(1..1, ["-f".to_owned(), format!("{LOCAL}/{LOCAL_CONFIGURATION}")]);
+    setup.arguments.extend(haproxy::master_arguments(service.port));
+    let limit = format!("{}={}", haproxy::NODE_LIMIT, Sizes::of_this_machine().proxy_connections());
+    setup.root.iter_mut().for_each(|root| root.environment.push(limit.clone()));
+    setup
+}
+
+pub(crate) fn helper(cluster: &Cluster, node: &Node) -> Option<Vec<Instance>> {
+    let instance = |service: &Service| Instance {
+        service: service.name.clone(),
+        port: service.port,
+        servers: cluster
+            .proxies_of(service)
+            .flat_map(|it| &it.routes)
+            .flat_map(|it| &it.servers)
+            .map(|it| it.address.into())
+            .collect(),
+        ordering: cluster
+            .proxies_of(service)
+            .filter(|it| !it.acme.is_empty())
+            .map(|it| it.name.clone())
+            .collect(),
+    };
+    let all =
+        Vec::from_iter(cluster.services.iter().filter(|it| it.proxies_of.is_some()).map(instance));
+    (!node.voter && !all.is_empty()).then_some(all)
+}
+
+pub(crate) fn acme(cluster: &Cluster, node: &Node) -> Option<Setup> {
+    let proxies = cluster.proxies.iter().filter(|it| !it.acme.is_empty());
+    let peers = cluster.runners().filter(|it| it.name != node.name);
+    Some(Setup {
+        authority: cluster.acme.clone().filter(|_| !node.voter)?,
+        wanted: proxies
+            .map(|it| Wanted {
+                proxy: it.name.clone(),
+                group: it.group.clone(),
+                names: it.acme.clone(),
+            })
+            .collect(),
+        peers: peers
+            .map(|it| {
+                (it.name.clone(), super::admin::addresses(it, &[NicRole::Lan, NicRole::Crossover]))
+            })
+            .collect(),
+        keys: cluster.keys.iter().map(|it| Key(derive(it, b"kodo acme"))).collect(),
+    })
+}

@@ -1,0 +1,95 @@
+//! keepalived in front of a server with its own configuration: the import does the old job.
+
+use std::net::{SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::sabotage::{self, STOPS};
+use kodo_tests_lab::site::curl;
+use kodo_tests_lab::traffic::{Echo, echo_server, web_server};
+use kodo_tests_lab::{Story, sites};
+
+const SOON: Duration = Duration::from_secs(60);
+const VIP: [u8; 4] = [192, 168, 0, 33];
+
+#[test]
+fn haproxy_for_tcp_and_http() {
+    does_its_old_job("haproxy", "haproxy.cfg", &[80]);
+}
+
+#[test]
+#[ignore = "long"]
+fn nginx_with_tls() {
+    does_its_old_job("nginx", "nginx.conf", &[443]);
+}
+
+#[test]
+#[ignore = "long"]
+fn unbound() {
+    does_its_old_job("unbound", "unbound.conf", &[53]);
+}
+
+/// The answer to a request in the protocol of this port.
+fn answer(client: &Host, port: u16) -> String {
+    let lookup = || {
+        let (socket, mut answer) = (UdpSocket::bind("0.0.0.0:0")?, vec![0; 512]);
+        socket.set_read_timeout(Some(Duration::from_secs(2)))?;
+        socket.connect(SocketAddr::from((VIP, port)))?;
+        socket.send(b"id\x01\0\0\x01\0\0\0\0\0\0\x05store\x06office\x04test\0\0\x10\0\x01")?;
+        socket.recv(&mut answer).map(|_| answer)
+    };
+    let bytes = match port {
+        53 => client.enter(lookup).unwrap_or_default(),
+        80 => client.run(&mut curl("-im5 http://192.168.0.33/")).stdout,
+        _ => client.run(&mut curl("-im5 https://192.168.0.33/")).stdout,
+    };
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+fn does_its_old_job(program: &str, configuration: &str, ports @ &[port]: &'static [u16; 1]) {
+    if let Some(reason) = hosts::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    let (cluster, configuration) = sites::import(program, configuration);
+    let cluster = cluster.serving(ports);
+    let story = Story::dark_from(cluster, sabotage::boot(cluster, program), |options| {
+        options.memory_mb = 320;
+        options.probe.connect_only();
+    });
+    let client =
+        Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24", &format!("{STOPS}/24")]);
+    let store = Host::join(&story.lab, "lan", "store", &["192.168.0.41/24"]);
+    let _servers = [web_server(&store, 80, "store"), echo_server(&store, 143, "store")];
+    let story = story.up();
+    let serves = |edition: &str| {
+        story.waits(edition, SOON, |_| {
+            Some(answer(&client, port)).filter(|it| it.contains(edition) && it.contains("store"))
+        });
+        Echo::open(&client, (VIP, 143).into(), if port == 53 { 0 } else { 10 })
+    };
+    let (mut open, (active, standby)) = (serves("first"), story.roles(SOON));
+
+    let (text, before) = (std::fs::read_to_string(&configuration).expect("the file"), story.now());
+    let apply = |text: String| {
+        std::fs::write(&configuration, text).expect("written");
+        story.kodo(&["apply", "--yes", story.cluster_file()])
+    };
+    let refused = apply(format!("{text}\nmistyped: yes;\n"));
+    assert!(refused.code != 0 && refused.text.contains("mistyped"));
+    assert_eq!(apply(text.replace("first", "second")).code, 0);
+    serves("second");
+    assert_eq!(Echo::working(&mut open), open.len());
+    story.undisturbed(&active, before);
+
+    client.run(&mut curl(&format!("-m1 --interface {STOPS} 192.168.0.33:{port}")));
+    story.served_by(&standby, SOON);
+    serves("second");
+
+    assert_eq!(story.kodo(&["cleanup", "www"]).code, 0);
+    story.settled();
+    story.lab.power_off(&standby).expect("power");
+    story.served_by(&active, SOON);
+    serves("second");
+    assert_eq!(story.two_owners(), Duration::ZERO);
+    story.measured();
+}
