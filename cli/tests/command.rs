@@ -418,10 +418,17 @@ fn balanced(state: &str) -> String {
 
 #[test]
 fn a_drain_is_no_success_while_a_proxy_uses_the_server() {
-    let node = Node::new(&[(200, DONE), (200, &balanced("drained"))]);
+    let half = balanced("drained");
+    let node =
+        Node::new(&[(200, DONE), (200, &half), (200, &half.replace("\"up\"", "\"drained\""))]);
     let output = kodo(&node.address, &["balancer", "drain", "10.1.0.21"]);
-    assert_eq!(code(&output), 1);
-    assert!(err(&output).contains("NOT drained in the proxy site.1"), "{}", err(&output));
+    assert!(
+        err(&output).contains("waiting for the change of 10.1.0.21:80 in site.1"),
+        "{}",
+        err(&output)
+    );
+    assert_eq!(code(&output), 0);
+    assert!(out(&output).contains("warning: site.1 has no server that takes clients"));
     assert!(out(&output).contains("warning: shop has no server that takes clients"));
 }
 
