@@ -81,7 +81,7 @@ pub(crate) fn confirm(client: &Client, server: &str, drained: bool) -> Result<()
     })?;
     let hint =
         "try: kodo balancer; a server that was drained without a port is enabled without one";
-    let status = status.map_err(|why| Error::Refused(format!("gave up {why}\n  {hint}")))?;
+    let status = status.map_err(|why| Error::Refused(format!("gave up: {why}\n  {hint}")))?;
     let all = || meant(&status, server);
     if drained && all().next().is_none() {
         return Err(Error::Refused("the drain is ordered, but no proxy runs on the node that answered\n  try: kodo balancer, on the active node".into()));
@@ -98,6 +98,11 @@ pub(crate) fn confirm(client: &Client, server: &str, drained: bool) -> Result<()
 pub(crate) fn before_move(client: &Client, group: &str, node: &str) -> Result<(), Error> {
     let waited = client.watch(LOOK, TABLE, |status| {
         let Some(status) = status else { return Ok(()) };
+        if status.forwarded.as_ref().is_some_and(|it| it.group == group)
+            && let Some(gap) = status.forwarded_gap(node)
+        {
+            return Err(gap);
+        }
         let is_balanced = status.balancers.iter().any(|it| !it.proxy && it.group == group);
         let target = status.nodes.iter().find(|it| it.name == node && it.role != ClusterRole::Dead);
         target.filter(|_| is_balanced).and_then(|it| status.table_gap(it)).map_or(Ok(()), Err)

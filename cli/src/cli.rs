@@ -366,6 +366,13 @@ pub(crate) enum Command {
     Enrol,
     /// List the supported NICs and disk controllers, and those in the nodes named by --node.
     Hw,
+    /// Show the packet filter and NAT of the nodes named by --node: each rule, the line of the cluster
+    /// file that caused it, and its counter.
+    Filter {
+        /// Print the API's JSON instead, one object for each node.
+        #[arg(long)]
+        json: bool,
+    },
     /// Show the network of the nodes named by --node: links, bond members, addresses, routes,
     /// neighbours and error counters.
     Net {

@@ -129,7 +129,10 @@ fn recipe(name: &str, directory: &Path) -> Result<String, String> {
 }
 
 fn example(name: &str, path: &Path) -> Result<String, String> {
-    let text = with_secret_files(find(&examples(), "example", name)?);
+    let mut text = with_secret_files(find(&examples(), "example", name)?);
+    if !text.contains("\n[filter]") {
+        text += "\n[filter]                        # drops what this file does not imply\n";
+    }
     let files = example_files(&text, path).map_err(|why| format!("nothing was written: {why}"))?;
     create_all(&files)?;
     // The certificates name the nodes' addresses, which the user has yet to enter.

@@ -17,6 +17,7 @@ mod drain;
 mod exit;
 mod fence;
 mod file;
+mod filter;
 mod hardware;
 mod import;
 mod init;

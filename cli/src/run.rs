@@ -135,6 +135,10 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             true => print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::NET)?)),
             false => print(&net::show(&named.to_string(), &node.get(kodo_api::NET)?)),
         }),
+        Command::Filter { json } => access.each()?.try_for_each(|(node, named)| match json {
+            true => print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::FILTER)?)),
+            false => print(&crate::filter::show(&named.to_string(), &node.get(kodo_api::FILTER)?)),
+        }),
         Command::BootServer(asked) => boot_server::run(&asked).map_err(Error::Usage),
         Command::Witness(options) => return Ok(witness::run(&options)),
         Command::Cable(asked) => return cable::run(&asked),

@@ -28,7 +28,7 @@ use crate::private::{remove, write_private};
 use crate::program::Programs;
 use crate::progress::Progress;
 use crate::report::Line;
-use crate::{firmware, microcode, root, sbom, volumes};
+use crate::{firmware, microcode, root, sbom};
 
 /// Compression level. Modules are packed once per kernel version, so they get the highest,
 /// except in a quick build. The node's part is packed at every build.
@@ -154,7 +154,7 @@ fn assemble(
     for wanted in &request.plan.roots {
         roots.push(root::build(wanted, repository, progress)?);
     }
-    let tools = volumes::tools(&request.plan.volumes, repository, progress)?;
+    let tools = crate::tools::tree(&request.plan, repository, progress)?;
     let mut node = node_tree(&request.plan, &roots);
     let mut program_sizes = Vec::new();
     for ((path, program), bytes) in paths.into_iter().zip(&programs).zip(compiled(progress)?) {
@@ -245,7 +245,10 @@ fn assemble(
         report.push(Line::new(UNPACKED, tree.size()));
     }
     if let Some((tree, _)) = &tools {
-        report.push(Line::new("programs for volumes, packed", bytes(&packed[2 + services.len()])));
+        report.push(Line::new(
+            "programs for volumes and filter, packed",
+            bytes(&packed[2 + services.len()]),
+        ));
         report.push(Line::new(UNPACKED, tree.size()));
     }
     report.extend(microcode.as_ref().map(|tree| Line::new("CPU microcode", tree.size())));

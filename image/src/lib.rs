@@ -36,6 +36,7 @@ pub mod root;
 mod sbom;
 pub mod served;
 pub mod source;
+mod tools;
 mod volumes;
 mod watched;
 

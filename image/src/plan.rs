@@ -16,7 +16,7 @@
 //! /etc/kodo/seccomp/SERVICE  the filter compiled from the service's `seccomp` profile
 //! /etc/kodo/seccomp.common   the filter compiled from `image/seccomp.json`, for all others
 //! /srv/SERVICE/...         a service's root; for a built-in service, its `files`
-//! /lib/volume/...          the programs for volumes, if there are any
+//! /lib/tools/...          the programs for volumes, if there are any
 //! ```
 
 use std::cell::RefCell;
@@ -66,6 +66,8 @@ pub struct Plan {
     pub notifies: bool,
     /// Whether the image needs the program for ACME.
     pub orders_certificates: bool,
+    /// Whether it needs nftables.
+    pub filters: bool,
     /// Suite, console, additional modules and microcode.
     pub image: Image,
 }
@@ -207,9 +209,16 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
         roots: root::wanted(&cluster, base)?,
         notifies: !cluster.monitoring.is_empty(),
         orders_certificates: cluster.acme.is_some(),
+        filters: cluster.filter.is_some(),
         modules: ports::modules(&cluster)
             .chain(crate::volumes::modules(&cluster.volumes))
             .chain(kodo_config::ipvs::modules(&cluster.balancers))
+            .chain(
+                cluster
+                    .filter
+                    .iter()
+                    .flat_map(|_| kodo_settings::filter::MODULES.map(str::to_owned)),
+            )
             .collect(),
         volumes: cluster.volumes.clone(),
         signer: cluster.keys.first().map(signer).unwrap_or_default(),

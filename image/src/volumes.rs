@@ -1,16 +1,7 @@
-//! Adds what volumes need: the modules of their file systems, and the programs that set
-//! them up. The programs come from Debian's packages, with their libraries, into a directory that
-//! the node's program knows.
+//! What volumes need: the modules of their file systems, and the programs that set them up.
 
-use crate::apt::Repository;
-use crate::archive::Tree;
-use crate::error::Result;
-use crate::progress::Progress;
-use crate::root::{Patterns, debian};
-use crate::source::Source;
 use kodo_config::cluster::{FileSystem, Volume};
 
-const DIRECTORY: &str = "lib/volume";
 /// The program that enlarges partitions.
 const SFDISK: &str = "/usr/sbin/sfdisk";
 
@@ -70,26 +61,7 @@ pub(crate) fn modules(volumes: &[Volume]) -> Vec<String> {
     needed(volumes, |part| part.modules)
 }
 
-/// The programs that these volumes need, and the packages that they are from.
-pub(crate) fn tools(
-    volumes: &[Volume],
-    repository: &Repository,
-    progress: &mut dyn Progress,
-) -> Result<Option<(Tree, Vec<Source>)>> {
-    let packages = needed(volumes, |part| part.packages);
-    if packages.is_empty() {
-        return Ok(None);
-    }
-    let keep = needed(volumes, |part| part.programs);
-    let wanted = debian::Wanted {
-        packages: &packages,
-        keep: &Patterns::new(&keep)?,
-        command: SFDISK,
-        overlay: &Tree::default(),
-    };
-    let (programs, sources) =
-        debian::root(&wanted, repository, progress).map_err(|error| error.within("volumes"))?;
-    let mut tree = Tree::default();
-    tree.graft(DIRECTORY, programs);
-    Ok(Some((tree, sources)))
+/// The packages that these volumes need, and the programs from them.
+pub(crate) fn tools(volumes: &[Volume]) -> [Vec<String>; 2] {
+    [needed(volumes, |part| part.packages), needed(volumes, |part| part.programs)]
 }

@@ -5,6 +5,7 @@
 
 mod agent;
 mod boot_server;
+mod conntrack;
 mod console;
 mod dhcp;
 mod enrolled;

@@ -53,6 +53,8 @@ impl fmt::Display for Place {
 /// Importance of a note; the most important come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Weight {
+    /// Packets pass that the old firewall may have dropped.
+    Opened,
     /// An address or service is missing now, or will not work as before.
     Lost,
     /// A rule that had an effect in the old cluster cannot be carried over.
@@ -79,6 +81,7 @@ impl Note {
     #[must_use]
     pub fn heading(&self) -> &'static str {
         match self.weight {
+            Weight::Opened => "What the new cluster would allow beyond the old firewall",
             Weight::Lost => "What the new cluster would no longer do",
             Weight::Dropped => "Settings and constraints that no longer apply",
             Weight::Guessed => "Guessed",
@@ -178,6 +181,7 @@ pub(crate) struct Draft {
     pub(crate) tables: Vec<Table>,
     pub(crate) balancers: Vec<Balancer>,
     pub(crate) proxies: Vec<Proxy>,
+    pub(crate) chains: Vec<crate::firewall::Chain>,
     /// keepalived's checks that no service has taken over yet.
     pub(crate) watches: Vec<crate::site::Watch>,
     /// The files of services, relative to the cluster file.

@@ -27,6 +27,8 @@ pub(crate) enum Format {
     /// Piranha's `lvs.cf`.
     Piranha,
     Pound,
+    /// The rules of iptables or nftables.
+    Firewall,
     /// The configuration of a server that a recipe runs.
     Site(crate::site::Program),
     /// An init script, or one of Heartbeat's resource scripts.
@@ -136,6 +138,7 @@ impl Format {
                 || nodes.iter().any(|node| is_same_host(node, words[0]))
         };
         Ok(match named {
+            _ if crate::firewall::is_ruleset(text) => Self::Firewall,
             _ if let Some(program) = crate::site::Program::of(name, text) => Self::Site(program),
             _ if pound::is_pound(name, text) => Self::Pound,
             _ if piranha::is_piranha(text) => Self::Piranha,
@@ -161,7 +164,7 @@ impl Format {
                     "pass ha.cf and haresources under these names, cib.xml, the output of `crm \
                      configure show`, DRBD's *.res, every node's keepalived.conf, ldirectord.cf, \
                      lvs.cf, pound.cfg, haproxy.cfg, nginx.conf, unbound.conf with the files that they name, \
-                     or the output of `ipvsadm --save -n`",
+                     or the output of `ipvsadm --save -n`, `iptables-save` or `nft list ruleset`",
                 );
             }
         })

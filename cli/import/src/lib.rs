@@ -18,6 +18,7 @@ mod corosync;
 mod draft;
 mod drbd;
 mod fence;
+mod firewall;
 mod format;
 mod hacf;
 mod haresources;
@@ -184,6 +185,7 @@ pub fn import_with(files: &[Source], known: &Known, find: Find<'_>) -> Result<Im
     included.extend(keepalived::read(&mut draft, &keepalived, &parts)?);
     included.extend(site::read(&mut draft, |it| of(Some(Format::Site(it))), &of(None), find));
     piranha::read(&mut draft, &of(Some(Format::Piranha)))?;
+    firewall::read(&mut draft, &of(Some(Format::Firewall)))?;
     drbd::read(&mut draft, &of(Some(Format::Drbd)))?;
     let authkeys = of(Some(Format::AuthKeys));
     for ((path, _), format) in files {

@@ -6,6 +6,7 @@
 //! and [`sections`] add balancers and proxies.
 
 mod balancing;
+mod filter;
 mod lists;
 mod network;
 mod notes;
@@ -22,10 +23,10 @@ use std::str::FromStr;
 
 use kodo_engine::limits;
 use kodo_node::limits as node;
-
-use super::draft::{Draft, Fault, Group, Member, Note, Place, Weight};
 use network::Network;
 use refused::{refusal, validate};
+
+use super::draft::{Draft, Fault, Group, Member, Note, Place, Weight};
 
 /// Limit of addresses in `ping`.
 const PINGS: usize = kodo_netstack::limits::TARGETS;
@@ -114,6 +115,7 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
     network::forward(&mut network, &mut draft);
     let network = &network;
     pingable(&mut draft, network);
+    filter::add(&mut draft, network);
     let tables = std::mem::take(&mut draft.tables);
     refused::udp_port(&mut draft, network);
     refused::pings(&mut draft, network);

@@ -6,13 +6,14 @@
 //! - let each node compare the file with the one that it runs
 //! - show the differences and the resulting moves, and ask
 //! - send every node the services' files that it lacks, and have one node try them
-//! - stage the cluster file on every node
+//! - stage the cluster file on every node, and see that its packet filter admits this host
 //! - have all nodes switch together, and wait until they have, and have stored it
 //!
 //! Decides nothing: each node checks the file itself, and the nodes agree on the instant. If any
 //! node refuses, nothing changes anywhere.
 
 mod delivery;
+mod lockout;
 pub(crate) mod nodes;
 mod served;
 mod storage;
@@ -119,6 +120,8 @@ fn change(
     let is_done = |status: &Status| {
         status.file == hash
             && is_served(status)
+            && (cluster.filter.is_none()
+                || status.filter.as_ref().is_some_and(|it| it.file == hash))
             && install(status) == Install::Done
             && served.is_loaded_on(status)
     };
@@ -158,6 +161,11 @@ fn change(
         true => delivery.prepare(&sealed, cluster, served, &read).map_err(unchanged),
         false => Ok(()),
     };
+    let mut filtering =
+        nodes.found.iter().filter(|it| cluster.filter.is_some() && it.status.file != hash);
+    let prepared = prepared.and_then(|()| {
+        filtering.try_for_each(|it| lockout::prevent(it, login, &sealed, &hash).map_err(unchanged))
+    });
     if let Err(error) = prepared.and_then(|()| verdicts(&nodes.found, &sealed, step)) {
         if nodes.take_manifests() {
             delivery.cancel();

@@ -10,6 +10,7 @@ use std::io::{self, Read, Seek as _, SeekFrom};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use kodo_config::filter::Network;
 use kodo_config::secrets::parse_keys;
 use kodo_engine::Key;
 use kodo_sealed::slot::{Incoming, Label, PAGE, PLACE, signer};
@@ -33,6 +34,8 @@ pub(super) struct Image {
     pub(super) key: Key,
     /// The number of groups in its file; `None` if its release works only with few.
     pub(super) groups: Option<usize>,
+    /// The networks from which it can be reached; empty for all.
+    admin_from: Vec<Network>,
     /// The addresses of each node's API.
     addresses: BTreeMap<String, Vec<SocketAddr>>,
 }
@@ -43,6 +46,7 @@ struct ClusterFile {
     #[serde(default)]
     admin: AdminTable,
     node: Vec<NodeTable>,
+    filter: Option<toml::Table>,
     #[serde(default)]
     group: Vec<IgnoredAny>,
     #[serde(default)]
@@ -98,7 +102,27 @@ impl Image {
         let port = file.admin.port.unwrap_or(crate::client::PORT);
         let fixed = file.node.iter().filter(|node| !node.uses_dhcp());
         let addresses = fixed.map(|node| (node.name.clone(), node.addresses(port)));
-        Ok(Image { name, bytes, key, groups, addresses: addresses.collect() })
+        let written = file
+            .filter
+            .iter()
+            .filter_map(|it| it.get("admin_from"))
+            .flat_map(|it| it.as_array().map_or(std::slice::from_ref(it), Vec::as_slice));
+        let admin_from = written.filter_map(|it| Network::read(it.as_str()?)).collect();
+        Ok(Image { name, bytes, key, groups, admin_from, addresses: addresses.collect() })
+    }
+
+    /// This host's address towards a node, if the image's filter would drop it. A tunnel's end is unknown.
+    pub(super) fn locks_out(&self, node: &str) -> Option<IpAddr> {
+        let own = |any| {
+            let socket = std::net::UdpSocket::bind(any).ok()?;
+            socket.connect(node).and_then(|()| socket.local_addr()).ok()
+        };
+        let own = ["0.0.0.0:0", "[::]:0"]
+            .into_iter()
+            .filter(|_| !self.admin_from.is_empty())
+            .find_map(own)?
+            .ip();
+        (!own.is_loopback() && !self.admin_from.iter().any(|it| it.0.contains(own))).then_some(own)
     }
 
     /// The address at which a node answers with this image, if that is not the present one. A
@@ -201,6 +225,7 @@ mod tests {
         let node: NodeTable = toml::from_str(text).unwrap();
         let addresses = BTreeMap::from([(node.name.clone(), node.addresses(5580))]);
         let image = Image {
+            admin_from: Vec::new(),
             groups: None,
             name: String::new(),
             bytes: Vec::new(),

@@ -46,6 +46,12 @@ pub(crate) fn run(asked: &Update, nodes: Vec<Authority>, login: &Login) -> Resul
         login,
         allow_clear_text: asked.allow_clear_text,
     };
+    if let Some(own) = peers.iter().find_map(|it| upgrade.image.locks_out(&it.address.to_string()))
+    {
+        return Err(Error::Refused(format!(
+            "the image's packet filter would lock this host out, so nothing was changed\n  try: add {own} to `admin_from`, and build the image again"
+        )));
+    }
     let mut machine = Machine::new(Goal {
         image: upgrade.image.name.clone(),
         nodes: peers.iter().map(|peer| peer.address.to_string()).collect(),

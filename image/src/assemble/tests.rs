@@ -71,6 +71,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
         out: dir.join(out),
         plan: Plan {
             orders_certificates: false,
+            filters: false,
             warnings: Vec::new(),
             notifies: false,
             cluster: "web".into(),

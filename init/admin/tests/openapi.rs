@@ -97,6 +97,7 @@ fn document() -> Value {
     it.get::<api::Output>(api::KERNEL_LOG, "The kernel's log.")["parameters"] =
         query(&[("after", number)]);
     it.get::<api::Net>(api::NET, "Links, routes and neighbours.");
+    it.get::<api::Filter>(api::FILTER, "The packet filter's rules and counters.");
     it.get::<api::Machine>(api::MACHINE, "Counters of processors, memory and interfaces.");
     it.get::<api::History>(api::HISTORY, "The load of the last hour.");
     let events = json!({"enum": ["move", "standby", "online", "maintenance"]});

@@ -67,6 +67,8 @@ impl From<&status::Status> for Status {
             certificate_days: None,
             certificate_due: false,
             acme: Vec::new(),
+            filter: None,
+            forwarded: None,
             last_alert: node
                 .last_alert
                 .as_ref()

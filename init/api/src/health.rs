@@ -37,6 +37,9 @@ pub fn judge(status: &mut Status) {
     concerns.extend(status.volumes.iter().filter_map(|volume| volume.concern(own)));
     concerns.extend(status.balancers.iter().flat_map(Balancer::concerns));
     concerns.extend(load_concerns(status));
+    concerns.extend(status.nodes.iter().filter_map(|it| status.forwarded_gap(&it.name)));
+    concerns
+        .extend(status.filter.iter().flat_map(|it| &it.problem).map(|why| format!("{own}: {why}")));
     concerns.extend(status.acme.iter().filter_map(crate::AcmeCertificate::concern));
     if let Some(days) = status.certificate_days.filter(|_| status.certificate_due) {
         concerns.push(crate::certificate_concern(crate::API_CERTIFICATE, own, days));

@@ -8,6 +8,7 @@ mod acme;
 mod balancer;
 mod events;
 mod files;
+mod filter;
 mod from_node;
 mod health;
 mod image;
@@ -30,6 +31,7 @@ pub use events::{
 pub use files::{
     API_CERTIFICATE, Applied, FILES, FILES_OFFER, Install, Storage, certificate_concern, expiry,
 };
+pub use filter::{FILTER, FILTER_TRIAL, Filter, FilterRule, FilterSummary, ForwardedTable};
 pub use health::{judge, load_concerns};
 pub use image::{
     ACTIVE_ROLLBACK, Defect, IMAGE, IMAGE_CLEAR, IMAGE_REBOOT, IMAGE_START, NETWORK, Rollback,
@@ -174,6 +176,12 @@ pub struct Status {
     /// The certificates of proxies with `acme`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub acme: Vec<AcmeCertificate>,
+    /// The packet filter; absent without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filter: Option<FilterSummary>,
+    /// The replication of forwarded connections; absent without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forwarded: Option<ForwardedTable>,
 }
 
 /// The version of all nodes that do not report one.

@@ -101,6 +101,9 @@ pub struct Cluster {
     /// The authority of their certificates, if any has `acme`.
     #[serde(skip)]
     pub acme: Option<kodo_settings::acme::Authority>,
+    /// The packet filter and NAT.
+    #[serde(skip)]
+    pub filter: Option<crate::filter::Filter>,
     /// Names or addresses of NTP servers.
     #[serde(skip)]
     pub ntp: Vec<String>,

@@ -161,6 +161,7 @@ impl Cluster {
             ("dns", (!self.dns.is_empty()).then(|| encoded(&self.dns))),
             ("monitoring", (!self.monitoring.is_empty()).then(|| encoded(&self.monitoring))),
             ("tls", tls),
+            ("filter", self.filter.as_ref().map(encoded)),
             ("acme", self.acme.as_ref().map(encoded)),
             (
                 "balancing",

@@ -15,6 +15,7 @@ pub mod cluster;
 pub mod diagnostic;
 #[cfg(feature = "report")]
 pub mod explain;
+pub mod filter;
 pub mod image;
 pub mod lab;
 pub mod monitoring;

@@ -12,9 +12,8 @@ use core::fmt;
 use core::time::Duration;
 
 use heapless::Vec;
-use kodo_engine::config as engine;
 use kodo_engine::timing::wait_bound;
-use kodo_engine::{GroupId, NodeId, NodeSet, ResourceId, limits};
+use kodo_engine::{GroupId, NodeId, NodeSet, ResourceId, config as engine, limits};
 use kodo_netstack::VipIndex;
 use kodo_node::ServiceSlots;
 use kodo_node::config::{Target, Wire};
@@ -84,8 +83,9 @@ impl Cluster {
             bind_timeout: self.bind_timeout(),
             act_timeout: self.act_timeout(),
             drills: self.drills,
-            balanced: self.groups_with(|_| true),
-            port_shared: self.groups_with(|it| self.listener_on_port_of(it).is_some()),
+            balanced: self.groups_with(|_| true) | self.gateway().map_or(0, |at| 1 << at),
+            port_shared: self.groups_with(|it| self.listener_on_port_of(it).is_some())
+                | self.translator().map_or(0, |at| 1 << at),
         })
     }
 

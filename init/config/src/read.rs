@@ -16,7 +16,7 @@ use crate::diagnostic::{Located, Severity, Sink};
 use crate::entry::Entry;
 use crate::kind::service::{self, probe, words};
 use crate::kind::{balancer, proxy, vip, volume};
-use crate::{hints, monitoring, raw, syntax};
+use crate::{filter, hints, monitoring, raw, syntax};
 
 /// A `[[node]]` with its sub-tables.
 #[derive(Debug)]
@@ -58,6 +58,8 @@ pub(crate) struct File {
     pub(crate) balancing: Option<Entry<balancer::timeouts::Table>>,
     pub(crate) proxies: Vec<proxy::Tables>,
     pub(crate) acme: Option<Entry<proxy::acme::Table>>,
+    pub(crate) filter: Option<filter::Tables>,
+    pub(crate) nat: Vec<Entry<filter::nat::Table>>,
     pub(crate) monitoring: monitoring::Tables,
     pub(crate) groups: Vec<Entry<raw::Group>>,
     pub(crate) locations: Vec<Entry<raw::Location>>,
@@ -97,6 +99,9 @@ pub(crate) fn vocabulary() -> Vec<(&'static str, Vec<&'static str>)> {
         ("[[balancer.server]]", fields::<balancer::ServerTable>()),
         ("[balancer.probe]", fields::<balancer::check::Table>()),
         ("[balancing]", fields::<balancer::timeouts::Table>()),
+        ("[filter]", fields::<filter::Table>()),
+        ("[[filter.allow]]", fields::<filter::AllowTable>()),
+        ("[[nat]]", fields::<filter::nat::Table>()),
         ("[acme]", fields::<proxy::acme::Table>()),
         ("[[proxy]]", fields::<proxy::Table>()),
         ("[[proxy.route]]", fields::<proxy::route::Table>()),
@@ -184,6 +189,11 @@ pub(crate) fn file(sink: &mut Sink<'_>) -> Option<File> {
             });
             Some((table.read(sink, &["route"])?, routes))
         }),
+        filter: root.table(sink, "filter", "[filter]").and_then(|mut table| {
+            let allowed = table.all(sink, "allow", "[[filter.allow]]");
+            Some((table.read(sink, &["allow"])?, allowed))
+        }),
+        nat: root.all(sink, "nat", "[[nat]]"),
         monitoring: monitoring::tables(sink, &mut root),
         groups: root.all(sink, "group", "[[group]]"),
         locations: root.all(sink, "location", "[[location]]"),
@@ -454,8 +464,11 @@ mod tests {
     const MANUAL: &str = include_str!("../../../docs/cluster-file.md");
 
     /// Pages whose tables of keys have the table's name in their first cell.
-    const TOPICS: &str =
-        concat!(include_str!("../../../docs/balancer.md"), include_str!("../../../docs/proxy.md"));
+    const TOPICS: &str = concat!(
+        include_str!("../../../docs/filter.md"),
+        include_str!("../../../docs/balancer.md"),
+        include_str!("../../../docs/proxy.md")
+    );
 
     #[test]
     fn the_manual_has_every_word_and_no_other() {

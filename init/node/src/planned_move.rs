@@ -9,11 +9,11 @@
 //!   [`limits::LAST_REQUESTS`] after that, but at most for [`limits::LINGER`].
 //! - The VIP stays bound on the old node for as long, or for [`limits::HAND_OVER`] if the service
 //!   runs on every node. It carries only the connections that exist already.
-//! - With balancers, the VIP counts as stopped only when the other nodes have its newest connections.
+//! - With balancers or tracked forwarding, the VIP counts as stopped only when the other nodes have its newest connections.
 //! - If the group returns meanwhile, its services are not stopped at all.
 //!
 //! None of this applies to guarded groups, or to services that learn of their promotion: two of
-//! them must never run at once. Nor does it apply if a service listens on a balancer's port: the
+//! them must never run at once. Nor does it apply with NAT, or if a service has a balancer's port: the
 //! gate tells a balancer's connections by the absence of any socket. The engine decides who holds a
 //! group. The hardware addresses of other nodes come from their heartbeats.
 

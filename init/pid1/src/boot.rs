@@ -2,7 +2,7 @@
 //!
 //! Owns the order. First the kernel is set to fail fast. Drivers load in a process of their own
 //! while the loader reads the cluster file. Memory is locked and the priority is real-time before the first
-//! decision. The boot waits only for the NICs that identify this machine, and only if the kernel's
+//! decision. The boot waits only for the packet filter, and for the NICs that identify this machine if the kernel's
 //! command line does not name the node.
 
 use std::fs;
@@ -75,6 +75,9 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Outcome<(Pid1, Earl
         notes.push((Level::Warn, format!("host name: {error}")));
     }
     let (image, served) = (cmdline::parameter(PARAMETER), cmdline::parameter(SERVED));
+    if let Some(rules) = plan.duties.settings.get(&Process::Filter) {
+        processes.began(Process::Filter, filter(rules.clone(), plan.state_partition.is_none())?);
+    }
     let balancers = &plan.duties.balancers;
     for (process, is_needed) in [
         (Process::Disk, plan.state_partition.is_some()),
@@ -132,6 +135,15 @@ fn launch(process: Process) -> Result<Channel, String> {
         |(ours, theirs)| spawn::start(process, &theirs, spawn::Place::default()).map(|_| ours);
     let started = seqpacket::pair().and_then(start);
     started.map_err(|error| format!("the {} process does not start: {error}", process.name()))
+}
+
+/// Puts the packet filter in force before any link is up. A node that cannot does not boot.
+fn filter(rules: Vec<u8>, is_open: bool) -> Outcome<Channel> {
+    let mut link = Link::new(launch(Process::Filter)?);
+    link.send(&kodo_processes::filter::ToFilter::Load { rules, is_open })?;
+    let failure: Option<String> = spawn::answer(Process::Filter, &mut link)
+        .map_err(|why| format!("the filter helper fails: {why}"))?;
+    failure.map_or(Ok(Channel::from_fd(link.into_fd())), |why| Err(why.into()))
 }
 
 /// Waits for the settings, and for what the reader of the next cluster file needs of this one.

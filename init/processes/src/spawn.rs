@@ -49,6 +49,7 @@ pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<
         (Privileges::User(network, reads), Some(limits), _) => Some(Confinement {
             identity: Identity::alone(FIRST_ID + process as u32),
             low_ports: network == Network::LowPorts,
+            network_admin: network == Network::Admin,
             reach: open(reads, &mut opened)?,
             network: network != Network::None,
             files: limits.files,
@@ -60,6 +61,7 @@ pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<
             Some(Confinement {
                 identity,
                 low_ports: false,
+                network_admin: false,
                 reach: Files::All,
                 network: true,
                 files: 4096,

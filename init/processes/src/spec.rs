@@ -58,6 +58,8 @@ pub enum Network {
     Ports,
     /// It may bind all ports.
     LowPorts,
+    /// Like `Ports`, with `CAP_NET_ADMIN`.
+    Admin,
 }
 
 /// The files and devices of a user.

@@ -135,6 +135,14 @@ macro_rules! table {
                 share: Share::Restrained(USUAL),
                 ..child("acme", "order or renew certificates")
             };
+            Filter (helpers::filter::run) [Cluster::ruleset] =
+                helper("filter", "change its packet filter, or read its counters");
+            // Two threads for each other node.
+            Conntrack (conntrack::run) [conntrack::settings] = Spec {
+                privileges: Privileges::User(Network::Admin, Reads::Nothing),
+                share: Share::Favoured(Limits { threads: 128, files: 1024, ..USUAL }),
+                ..child("conntrack", "replicate forwarded connections")
+            };
         }
     };
 }

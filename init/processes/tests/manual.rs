@@ -20,6 +20,7 @@ fn privileges(spec: &Spec) -> String {
     let network = match network {
         Network::None => ", no network",
         Network::Ports => "",
+        Network::Admin => ", `CAP_NET_ADMIN`",
         Network::LowPorts => ", ports below 1024",
     };
     let reads = match reads {

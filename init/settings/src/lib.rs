@@ -5,6 +5,7 @@ pub mod acme;
 pub mod admin;
 pub mod balancer;
 pub mod fence;
+pub mod filter;
 pub mod haproxy;
 pub mod image;
 pub mod monitoring;

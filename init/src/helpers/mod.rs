@@ -5,12 +5,14 @@ pub(crate) mod dev;
 pub(crate) mod disk;
 pub(crate) mod feeder;
 pub(crate) mod files;
+pub(crate) mod filter;
 mod index;
 pub(crate) mod net;
 pub(crate) mod proxy;
 pub(crate) mod slots;
 mod storage;
 pub(crate) mod svc;
+mod tools;
 mod uevent;
 pub(crate) mod volume;
 

@@ -10,7 +10,7 @@ use kodo_config::cluster::{Cluster, NicRole, Node, Proxy, Service};
 use kodo_config::{monitoring, secrets};
 use kodo_sealed::{local_token, member_token, report_key};
 
-pub(super) fn addresses(node: &Node, roles: &[NicRole]) -> Vec<IpAddr> {
+pub(crate) fn addresses(node: &Node, roles: &[NicRole]) -> Vec<IpAddr> {
     let ports = node.nics.iter().filter(|nic| roles.contains(&nic.role));
     ports.flat_map(|nic| &nic.addresses).map(|cidr| cidr.address).collect()
 }

@@ -59,6 +59,17 @@ fn port(cluster: &Cluster, node: &Node, at: usize) -> PortSetup {
     }
 }
 
+/// One bit for each VIP of the group whose forwarded connections are replicated.
+pub(super) fn gateway(cluster: &Cluster, config: &kodo_node::Config) -> u128 {
+    let members = cluster.gateway().into_iter().flat_map(|at| &config.engine.groups[at].members);
+    members
+        .map(|it| match config.resources[it.index()] {
+            kodo_node::config::Target::Vip(vip) => 1 << vip.0,
+            _ => 0,
+        })
+        .sum()
+}
+
 /// The addresses of each VIP, as the node numbers them, with the prefix lengths to bind them with.
 /// Only an address outside the networks of its port needs a route to its own network.
 pub(super) fn vips(

@@ -22,13 +22,17 @@ const HELLO: &[u8; 12] = b"kodo sync 1\n";
 // side chooses. It can never be made to compute a key of this protocol, whose input is shorter.
 const _: () = assert!(2 * (HELLO.len() + 16) < 64);
 
+/// An end of a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Side {
+pub enum Side {
+    /// It has connected.
     Caller,
+    /// It has accepted.
     Server,
 }
 
-pub(crate) struct Channel {
+/// One connection. Each use needs secrets of its own.
+pub struct Channel {
     stream: TcpStream,
     side: Side,
     /// One for each secret, until a message has shown which one the other side uses.
@@ -50,7 +54,7 @@ fn nonce(from_caller: bool, number: u64) -> [u8; 12] {
 
 impl Channel {
     /// The caller sends the first message, by its first secret.
-    pub(crate) fn open(mut stream: TcpStream, side: Side, secrets: &[String]) -> Result<Channel> {
+    pub fn open(mut stream: TcpStream, side: Side, secrets: &[String]) -> Result<Channel> {
         stream.set_read_timeout(Some(limits::SILENCE))?;
         stream.set_write_timeout(Some(limits::SILENCE))?;
         stream.set_nodelay(true)?;
@@ -68,7 +72,8 @@ impl Channel {
         Ok(Channel { stream, side, keys, sent: 0, received: 0 })
     }
 
-    pub(crate) fn send(&mut self, message: &impl Serialize) -> Result<()> {
+    /// Sends up to 64 kB.
+    pub fn send(&mut self, message: &impl Serialize) -> Result<()> {
         let mut bytes = postcard::to_allocvec(message).map_err(Error::other)?;
         let key = self.keys.first().ok_or_else(|| invalid("there is no key"))?;
         self.sent += 1;
@@ -78,7 +83,8 @@ impl Channel {
         self.stream.write_all(&[&length.to_le_bytes(), &bytes[..]].concat())
     }
 
-    pub(crate) fn receive<T: DeserializeOwned>(&mut self) -> Result<T> {
+    /// Waits for the next message.
+    pub fn receive<T: DeserializeOwned>(&mut self) -> Result<T> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;
         let length = u32::from_le_bytes(length) as usize;

@@ -5,18 +5,17 @@
 //! owner it copies the newest version that any node has: a node that has just started, with an empty
 //! directory, erases nothing.
 
-mod channel;
+pub mod channel;
 mod fetch;
 mod limits;
 mod scan;
 mod serve;
 
-use std::fs;
 use std::io::{Error, Result};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread;
+use std::{fs, thread};
 
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};

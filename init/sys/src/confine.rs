@@ -64,8 +64,10 @@ impl Identity {
 pub struct Confinement {
     /// User and groups.
     pub identity: Identity,
-    /// May bind ports below 1024 (`CAP_NET_BIND_SERVICE` and nothing else).
+    /// May bind ports below 1024 (`CAP_NET_BIND_SERVICE`).
     pub low_ports: bool,
+    /// May configure the network (`CAP_NET_ADMIN`).
+    pub network_admin: bool,
     /// The part of the file system that it may open.
     pub reach: Files,
     /// Whether it shares the node's network. Otherwise it gets an empty network namespace, if the
@@ -162,10 +164,9 @@ impl Confinement {
         if !self.network {
             leave_network()?;
         }
-        let kept = match self.low_ports {
-            true => CapabilitySet::NET_BIND_SERVICE,
-            false => CapabilitySet::empty(),
-        };
+        let mut kept = CapabilitySet::empty();
+        kept.set(CapabilitySet::NET_BIND_SERVICE, self.low_ports);
+        kept.set(CapabilitySet::NET_ADMIN, self.network_admin);
         drop_privileges(who, kept)?;
         match &self.reach {
             Files::All => Ok(()),

@@ -13,6 +13,7 @@ mod bpf;
 pub mod clock;
 pub mod cmdline;
 pub mod confine;
+pub mod conntrack;
 pub mod counting;
 pub mod disk;
 pub mod efi;

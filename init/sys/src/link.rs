@@ -70,6 +70,13 @@ pub fn alias(index: u32, alias: &str) -> Vec<u8> {
     [&of(index)[..], &attribute(IFLA_IFALIAS, alias.as_bytes())].concat()
 }
 
+/// The payload of a [`SET`] request that puts a link into a group, which rules can name before it exists.
+#[must_use]
+pub fn group(index: u32, group: u32) -> Vec<u8> {
+    const IFLA_GROUP: u16 = 27;
+    [&of(index)[..], &attribute(IFLA_GROUP, &group.to_ne_bytes())].concat()
+}
+
 /// The payload of a [`SET`] request that adds a link, which is down, to a bond.
 #[must_use]
 pub fn join(index: u32, bond: u32) -> Vec<u8> {

@@ -313,8 +313,15 @@ impl Events {
     /// coldplug causes hundreds of events at once.
     pub fn devices(buffer: usize) -> Result<Events> {
         const KERNEL_EVENTS: u32 = 1;
-        let protocol = Some(netlink::KOBJECT_UEVENT);
-        let fd = open(protocol, KERNEL_EVENTS, SocketFlags::NONBLOCK)?;
+        Events::queued(netlink::KOBJECT_UEVENT, KERNEL_EVENTS, buffer)
+    }
+
+    pub(crate) fn queued(
+        protocol: rustix::net::Protocol,
+        groups: u32,
+        buffer: usize,
+    ) -> Result<Events> {
+        let fd = open(Some(protocol), groups, SocketFlags::NONBLOCK)?;
         set_socket_recv_buffer_size_force(&fd, buffer)?;
         Ok(Events { fd })
     }

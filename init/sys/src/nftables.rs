@@ -1,4 +1,4 @@
-//! Firewall marks for incoming packets, in a table of nftables (`linux/netfilter/nf_tables.h`).
+//! nftables (`linux/netfilter/nf_tables.h`): firewall marks for incoming packets, and counters.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustix::net::netlink::NETFILTER;
 
 use crate::Result;
-use crate::netlink::{CREATE, Request, Route, attribute};
+use crate::netlink::{CREATE, Request, Route, attribute, find};
 
 const SUBSYSTEM: u16 = 10;
 const NEW_TABLE: u16 = 0;
@@ -32,11 +32,11 @@ pub struct Rule {
     pub mark: u32,
 }
 
-fn number(kind: u16, value: u32) -> Vec<u8> {
+pub(crate) fn number(kind: u16, value: u32) -> Vec<u8> {
     attribute(kind, &value.to_be_bytes())
 }
 
-fn nested(kind: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
+pub(crate) fn nested(kind: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
     attribute(kind | NESTED, &attributes.concat())
 }
 
@@ -104,4 +104,17 @@ pub fn mark(rules: &[Rule], patience: Duration) -> Result<()> {
     requests
         .chunks(BATCH)
         .try_for_each(|batch| socket.transaction(&[&bracket(16), batch, &bracket(17)].concat()))
+}
+
+/// Calls `each` with the name of each named counter, and its packets and bytes.
+pub fn counters(patience: Duration, mut each: impl FnMut(&str, [u64; 2])) -> Result<()> {
+    const GET_OBJECT: u16 = 19;
+    let mut read = |payload: &[u8]| {
+        let all = payload.get(4..)?;
+        let value = |kind| Some(u64::from_be_bytes(*find(find(all, 4)?, kind)?.first_chunk()?));
+        each(str::from_utf8(find(all, 2)?).ok()?.trim_end_matches('\0'), [value(2)?, value(1)?]);
+        Some(())
+    };
+    Route::of(Some(NETFILTER), patience)?
+        .dump(SUBSYSTEM << 8 | GET_OBJECT, &[0; 4], |it| _ = read(it))
 }

@@ -19,15 +19,16 @@ pub use gate::run as gate;
 pub use kernels::run as kernels;
 pub use modes::run as modes;
 pub use peers::balancer::run as balancer;
-pub use peers::cost::run as cost;
+pub use peers::cost::{PAIRS, run as cost};
 pub use peers::{Comparison, run as peers};
 pub use placement::run as placement;
 pub use quiet::{Watch, run as quiet};
 pub use takeover::{Plan, run as takeover};
 pub use volumes::run as volumes;
 
-use serde::Serialize;
 use std::fmt::Display;
+
+use serde::Serialize;
 
 /// Figures as a table for people and as JSON for programs.
 pub trait Report: Display + Serialize {}

@@ -22,8 +22,8 @@ const IN_MEMORY: Variant = &[
     ("user =", "writable = [\"/data\"]\nuser ="),
 ];
 /// Mounts the volume's partition itself, where the service expects its data.
-const BARE: &str = "libraries=/lib/volume/usr/lib/x86_64-linux-gnu
-$libraries/ld-linux-x86-64.so.2 --library-path $libraries /lib/volume/usr/sbin/mke2fs -q -t ext4 -b 4096 /dev/vda1
+const BARE: &str = "libraries=/lib/tools/usr/lib/x86_64-linux-gnu
+$libraries/ld-linux-x86-64.so.2 --library-path $libraries /lib/tools/usr/sbin/mke2fs -q -t ext4 -b 4096 /dev/vda1
 mount -t ext4 -o noatime /dev/vda1 /srv/web/data
 cd /srv/web";
 /// The service's `/fill` writes one of so many parts of a gibibyte.

@@ -172,6 +172,9 @@ pub(crate) fn text(cluster: Cluster) -> String {
         assert!(text.contains(old), "the cluster file does not say `{old}`");
         text = text.replace(old, new);
     }
+    if std::env::var_os("KODO_LAB_FILTER").is_some() && !text.contains("\n[filter]") {
+        text += "\n[filter]\n";
+    }
     text
 }
 

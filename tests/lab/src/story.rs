@@ -40,6 +40,9 @@ const SMALL_MB: u32 = 112;
 /// More memory for a quick build of the node's program, which is larger.
 const QUICK_MB: u32 = 48;
 
+/// More memory for nftables.
+const FILTER_MB: u32 = 32;
+
 /// A running cluster, by default the example pair.
 pub struct Story {
     /// The lab in which the cluster runs.
@@ -165,6 +168,9 @@ impl Story {
         let _ = rustix::process::setpriority_process(None, PRIORITY);
         if Effort::from_environment() == Effort::Quick {
             options.memory_mb += QUICK_MB;
+        }
+        if crate::image::text(cluster).contains("\n[filter]") {
+            options.memory_mb += FILTER_MB;
         }
         options.token = Some(TOKEN.to_owned());
         let lab = Lab::with(boot, options).expect("a lab");

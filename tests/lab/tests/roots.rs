@@ -100,6 +100,7 @@ fn start(dir: &Path, wanted: &root::Wanted, built: &root::Built) -> Running {
         confinement: Some(Confinement {
             identity,
             low_ports: true,
+            network_admin: false,
             reach: Files::All,
             network: true,
             files: 4096,

@@ -1,14 +1,16 @@
 //! `cargo xtask bench`: runs the benchmarks, and prints each as a table and saves it as JSON.
 
-use crate::{Result, prepare, target, workspace};
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::time::Duration;
+
 use clap::builder::PossibleValuesParser;
 use kodo_host_tools::{Need, Steps, Tools};
 use kodo_image::progress::Progress;
 use kodo_program::cargo;
 use kodo_tests_bench::{self as bench, Comparison, Plan, Report, Watch};
-use std::num::NonZeroUsize;
-use std::path::PathBuf;
-use std::time::Duration;
+
+use crate::{Result, prepare, target, workspace};
 
 /// Measure the booted image or parts of it. Figures are not tests
 #[derive(clap::Args)]
@@ -81,6 +83,9 @@ enum What {
         /// Leave out the pair with a proxy
         #[arg(long)]
         no_proxy: bool,
+        /// The pairs to measure
+        #[arg(long, value_delimiter = ',', value_parser = bench::PAIRS, default_values = bench::PAIRS)]
+        pairs: Vec<String>,
     },
     /// Cost of a mirrored volume: writes, takeover, resync, and the stall when the standby dies
     Volumes {
@@ -158,8 +163,10 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
             let beat = std::time::Duration::from_millis(heartbeat);
             show("balancer", &bench::balancer(times.get(), seconds.get(), beat, tell)?)
         }
-        What::Cost { no_proxy } => {
-            show("cost", &bench::cost(!no_proxy, &target().join("node"), tell)?)
+        What::Cost { no_proxy, ref pairs } => {
+            let mut pairs = pairs.clone();
+            pairs.retain(|it| !no_proxy || it != "proxy");
+            show("cost", &bench::cost(&pairs, &target().join("node"), tell)?)
         }
         What::Volumes { times } => show("volumes", &bench::volumes(times, tell)),
         What::Gate { rounds } => show("gate", &bench::gate(rounds, tell)?),

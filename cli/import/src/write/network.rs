@@ -21,6 +21,7 @@ use kodo_node::limits::PORTS;
 use super::super::draft::{Draft, Place};
 use super::super::network::{Interface, NodeAddress, Route};
 use super::{Known, NodeOption};
+
 pub(super) use routes::{add_routes, forward};
 pub(super) use subnet::{Net, number};
 
@@ -99,6 +100,12 @@ impl Network {
         lans::settle(&network, draft);
         routes::add_gateways(&mut network, draft, known.gateway);
         network
+    }
+
+    /// The LAN of an old interface, from 0.
+    pub(super) fn lan_of(&self, name: &str) -> Option<usize> {
+        let interface = Interface::parse(name)?;
+        self.ports.iter().filter(|it| !it.crossover).position(|it| it.is(&interface))
     }
 
     /// Whether the nodes have a LAN address of the same family.

@@ -3,6 +3,7 @@
 mod balancers;
 mod defaults;
 mod fences;
+mod firewalls;
 mod formats;
 mod heartbeat;
 mod keepalived;

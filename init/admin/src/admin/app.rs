@@ -120,6 +120,7 @@ impl App {
             own.degraded_bonds = told.bonds;
         }
         (status.image, status.devices, status.acme) = (told.slots, told.devices, told.acme);
+        (status.filter, status.forwarded) = (told.filter.summary.clone(), told.forwarded);
         let failure = told.balancing.failure.clone();
         told.balancing.complete(&mut status);
         for proxy in &config.proxies {

@@ -98,6 +98,11 @@ fn own(text: &mut Text, status: &Status) {
         text.family("api_certificate_expiry_seconds", "Time until the API's certificate expires.")
             .value(&[], days * 86_400);
     }
+    if let Some(filter) = &status.filter {
+        text.family("filter_dropped_packets_total", "Packets that the packet filter has dropped.");
+        text.value(&[("chain", "input")], filter.dropped_input);
+        text.value(&[("chain", "forward")], filter.dropped_forward);
+    }
     if !status.acme.is_empty() {
         text.family(
             "acme_certificate_expiry_timestamp_seconds",

@@ -21,6 +21,13 @@ pub(super) async fn show(_: Operator) -> Result<Json<Net>, Failure> {
     blocking(read).await.map(Json)
 }
 
+pub(super) async fn filter(
+    _: Operator,
+    axum::extract::State(app): axum::extract::State<std::sync::Arc<super::app::App>>,
+) -> Json<kodo_api::Filter> {
+    Json((*app.node.told().filter).clone())
+}
+
 /// Runs a function that asks the kernel about links.
 pub(super) async fn blocking<T: Send + 'static>(read: fn() -> io::Result<T>) -> Result<T, Failure> {
     let read = async {

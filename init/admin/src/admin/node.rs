@@ -58,6 +58,8 @@ pub(super) struct Told {
     /// The bonds that have lost members.
     pub(super) bonds: Vec<api::DegradedBond>,
     pub(super) acme: Vec<api::AcmeCertificate>,
+    pub(super) filter: std::sync::Arc<api::Filter>,
+    pub(super) forwarded: Option<api::ForwardedTable>,
 }
 
 #[derive(Debug, Default)]
@@ -231,6 +233,16 @@ impl Node {
                 }
                 FromNode::Limits(limits) => {
                     self.told().limits.clone_from(limits);
+                    continue;
+                }
+                FromNode::Filter => {
+                    let report =
+                        memory.and_then(|it| kodo_channel::memory::decode::<api::Filter>(it).ok());
+                    self.told().filter = report.unwrap_or_default().into();
+                    continue;
+                }
+                FromNode::Forwarded(table) => {
+                    self.told().forwarded.clone_from(table);
                     continue;
                 }
                 FromNode::Balancing => {

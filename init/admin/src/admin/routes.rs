@@ -190,6 +190,7 @@ pub(super) fn router(app: Arc<App>) -> Router {
         .merge(image::routes())
         .merge(super::observe::routes())
         .route(api::NET, get(super::net::show))
+        .route(api::FILTER, get(super::net::filter))
         .merge(super::files::routes())
         .merge(super::archive::routes())
         .fallback(not_found)

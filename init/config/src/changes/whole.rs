@@ -42,6 +42,7 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
         balancing: _,
         proxies: _,
         acme: _,
+        filter: _,
         ntp: _,
         dns: _,
         monitoring: _,
@@ -113,6 +114,7 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
     });
     // The image has the program only where it is used.
     list.push("acme".to_owned(), was, becomes, if old.acme.is_some() { live } else { images });
+    filter(list, both);
     let (was, is) = (&old.monitoring, &new.monitoring);
     list.rows(
         "monitoring",
@@ -317,4 +319,17 @@ fn controller(fence: &Fence) -> String {
     let system = system.as_ref().map_or(String::new(), |system| format!(", system {system}"));
     let (kind, timeout) = (kind.word(), time(*timeout));
     format!("{kind} {address} port {port}, user {user}{system}, level {level}, timeout {timeout}")
+}
+
+/// The image has nftables only where it is used, and its helper starts with the node.
+fn filter(list: &mut List, both: [&Cluster; 2]) {
+    let [was, is] =
+        both.map(|it| it.filter.as_ref().map(crate::filter::Filter::summaries).unwrap_or_default());
+    let takes = if was.is_empty() || is.is_empty() { Takes::Images } else { Takes::Nothing };
+    for gone in was.iter().filter(|it| !is.contains(it)) {
+        list.push("filter".into(), Some(gone.clone()), None, takes);
+    }
+    for new in is.iter().filter(|it| !was.contains(it)) {
+        list.push("filter".into(), None, Some(new.clone()), takes);
+    }
 }

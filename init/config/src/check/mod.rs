@@ -42,6 +42,7 @@ use crate::value::{Parsed, Text, nearest};
 /// Checks every table; `None` if the file is refused.
 pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Option<Cluster> {
     let readable = !sink.failed();
+    let lines = crate::filter::Lines::of(sink, &file);
     let head = file.general.as_ref().map_or(0..0, |table| table.span.clone());
     let general = file.general.map(|table| policy::general(sink, table, load));
     let keys = general.as_ref().map_or(&[][..], |general| &general.keys);
@@ -111,6 +112,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
         balancing: balancer::timeouts::read(sink, file.balancing),
         proxies: Vec::new(),
         acme: None,
+        filter: None,
         ntp: general.ntp,
         dns: general.dns,
         monitoring: Monitoring::default(),
@@ -140,6 +142,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
     }
     if !sink.failed() {
         remarks::bare_vips(sink, &cluster, &vips);
+        crate::filter::read(sink, file.filter, file.nat, lines, &mut cluster);
     }
     Some(cluster)
 }

@@ -17,7 +17,7 @@ use kodo_sys::clock;
 use super::{Level, Pid1};
 
 /// The longest wait of a node that boots, while no part of the table arrives.
-const JOIN: Duration = Duration::from_secs(15);
+pub(super) const JOIN: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 pub(super) struct Balancers {

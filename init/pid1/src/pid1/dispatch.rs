@@ -57,6 +57,9 @@ impl Pid1 {
                     to.send(settings, Some(acme.as_fd()))
                 })
             }
+            Process::Conntrack => to
+                .send(duties.settings.get(&process)?, None)
+                .and_then(|()| send(to, &self.is_gateway(), None)),
             Process::Notify => {
                 let facts = (self.ports.leased, self.observers.clock_set_back);
                 to.send(duties.settings.get(&process)?, None).and_then(|()| send(to, &facts, None))
@@ -73,6 +76,13 @@ impl Pid1 {
         if process == Process::Admin {
             self.processes.tell_with(Process::Balancer, &ToBalancer::Observer, end);
             self.processes.tell_with(Process::Proxy, &ToProxy::Observer, end);
+            if self.processes.tell_with(
+                Process::Filter,
+                &kodo_processes::filter::ToFilter::Observer,
+                end,
+            ) {
+                self.tell_forwarded();
+            }
             self.tell_active();
             self.tell_slots();
             self.tell_devices();
@@ -96,6 +106,8 @@ impl Pid1 {
             Process::Balancer => self.balancer_event(),
             Process::Files => self.files_event(),
             Process::Proxy => self.proxy_event(),
+            Process::Filter => self.filter_event(),
+            Process::Conntrack => self.conntrack_event(),
             Process::Admin => self.admin_event(),
             Process::Probe => self.probe_event(),
             Process::Fence => self.fence_event(),

@@ -15,6 +15,7 @@ mod dispatch;
 mod events;
 mod fence;
 mod files;
+mod filter;
 mod gate;
 mod key;
 mod lease;
@@ -97,6 +98,7 @@ pub(crate) struct Pid1 {
     ports: Ports,
     lines: Lines,
     gate: Gate,
+    filter: filter::Filter,
     slots: Option<slots::Disk>,
     /// The state of the image as the admin child knows it.
     told_slots: Option<kodo_api::Slots>,
@@ -144,6 +146,7 @@ impl Pid1 {
             ports: Ports::new(&parts.plan),
             lines: Lines::new(&parts.plan),
             gate: Gate::new(),
+            filter: filter::Filter::new(&parts.plan),
             plan: parts.plan,
             node: parts.node,
             poller,
@@ -170,7 +173,7 @@ impl Pid1 {
         pid1.reload.partition.optional = pid1.plan.state_is_optional;
         pid1.set_up_proxies();
         pid1.start_processes();
-        if pid1.balancers.is_some() {
+        if pid1.balancers.is_some() || pid1.filter.joins_at.is_some() {
             pid1.tell_loading();
         }
         for (level, text) in &parts.notes {
@@ -229,6 +232,7 @@ impl Pid1 {
             self.watch_bonds(now);
             self.watch_partition(now);
             self.watch_files(now);
+            self.watch_filter(now);
             self.give(Input::Operator(OWN_TOKEN, Request::Status));
         }
         Ok(())
@@ -252,7 +256,8 @@ impl Pid1 {
 
     /// Tells the node whether it must wait for files or for the connection table before it joins.
     fn tell_loading(&mut self) {
-        let table = self.balancers.as_ref().is_some_and(balancer::Balancers::delays_join);
+        let table = self.balancers.as_ref().is_some_and(balancer::Balancers::delays_join)
+            || self.filter.joins_at.is_some();
         self.node.files_loading(clock::boottime(), table || self.loads_files());
         self.drain();
     }

@@ -152,14 +152,16 @@ impl Pid1 {
                 let addresses = selection.of(addresses.ok_or(ActError::Absent)?).collect();
                 self.binding = Some(token);
                 self.balancer_binds(vip);
+                self.gateway_binds(vip, true);
                 self.processes.send(Process::Net, &ToNet::Bind(token, vip, link, addresses))
             }
             Action::Flush(vip) => {
-                self.flush_table(token, vip);
+                self.flush(token, vip);
                 Ok(())
             }
             // The helper knows where the addresses are.
             Action::Unbind(vip) => {
+                self.gateway_binds(vip, false);
                 self.processes.send(Process::Net, &ToNet::Bind(token, vip, 0, Vec::new()))
             }
             action @ (Action::Mount(..) | Action::Unmount(_)) => {

@@ -290,6 +290,16 @@ impl Pid1 {
     fn stage(&mut self, question: Question, config: &kodo_node::Config, staged: Staged) {
         let hash = staged.active.file;
         let (token, kept, operator) = (question.token, question.kept, question.by.clone());
+        if let Some(rules) = staged
+            .duties
+            .settings
+            .get(&Process::Filter)
+            .filter(|_| !kept && hash != self.reload.active.file)
+        {
+            // Without this trial, `kodo apply` does not order the switch.
+            self.processes
+                .tell(Process::Filter, &kodo_processes::filter::ToFilter::Try(rules.clone()));
+        }
         self.reload.offered = Some((question, Some(staged)));
         // `file_staged` answers within this call.
         self.give(Input::Stage(token, config));
@@ -395,6 +405,7 @@ impl Pid1 {
             probe,
             fences,
             vips: _,
+            gateway: _,
             uploads: _,
             secrets: _,
             balancers: _,
@@ -405,8 +416,13 @@ impl Pid1 {
         let has_new_fences = *fences != staged.duties.fences;
         let changed = |it: &Process| settings.get(it) != staged.duties.settings.get(it);
         for process in Vec::from_iter(Process::ALL.into_iter().filter(changed)) {
-            if process == Process::Proxy { self.set_up_proxies() } else { self.restart(process) }
+            match process {
+                Process::Proxy => self.set_up_proxies(),
+                Process::Filter => self.filter.is_behind = true,
+                _ => self.restart(process),
+            }
         }
+        self.renew_filter();
         // A token that was removed must not go on working.
         if !self.tell_setup() {
             self.restart(Process::Admin);

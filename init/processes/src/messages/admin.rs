@@ -134,6 +134,10 @@ pub enum FromNode {
     Devices(Vec<Device>),
     /// New list of the bonds that have lost members.
     Bonds(Vec<DegradedBond>),
+    /// A [`kodo_api::Filter`] is attached, as memory.
+    Filter,
+    /// Which nodes have the forwarded connections.
+    Forwarded(Option<kodo_api::ForwardedTable>),
     /// The state of the certificates from ACME.
     Certificates(Vec<kodo_api::AcmeCertificate>),
     /// New active configuration of this node. The sealed update for other nodes comes with it, once

@@ -13,6 +13,7 @@ pub mod disk;
 pub mod feeder;
 pub mod fence;
 pub mod files;
+pub mod filter;
 pub mod loader;
 pub mod net;
 pub mod plan;

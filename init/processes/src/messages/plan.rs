@@ -52,6 +52,8 @@ impl Plan {
 pub struct Duties {
     /// The addresses of each VIP, by `VipIndex`.
     pub vips: Vec<Vec<Prefixed>>,
+    /// One bit for each VIP of the group whose forwarded connections are replicated.
+    pub gateway: u128,
     /// Services by `ServiceId`. `None` for one that the file no longer has.
     pub services: Vec<Option<ServiceSetup>>,
     /// Setup of the admin child. `None` if the file has no API.

@@ -86,6 +86,7 @@ pub(super) fn set_up(
     let sockets = setup.sockets.iter().map(|kind| PacketSocket::open(index, traffic(setup, *kind)));
     let sockets = sockets.collect::<Result<_>>()?;
     route.request(link::SET, 0, &link::alias(index, &setup.name))?;
+    route.request(link::SET, 0, &link::group(index, u32::from(setup.port.0) + 1))?;
     route.request(link::SET, 0, &link::up(index))?;
     for own @ (address, prefix) in &setup.addresses {
         let result = route.request_all(&[ip::add_address(index, *own, false)], &[]);

@@ -233,6 +233,7 @@ impl Service {
                     groups: self.setup.identity.groups.clone(),
                 },
                 low_ports: self.setup.low_port,
+                network_admin: false,
                 reach: match (&self.setup.reads, root) {
                     // It sees only its own root.
                     (_, Some(_)) => Files::All,

@@ -15,7 +15,8 @@ mod partition;
 mod shared;
 mod superblock;
 mod synced;
-mod tools;
+use super::tools;
+
 mod usage;
 
 use std::os::fd::{AsFd as _, BorrowedFd};

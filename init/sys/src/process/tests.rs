@@ -1,9 +1,10 @@
 //! Tests of the state in which children start.
 
+use std::io::Read;
+
 use super::*;
 use crate::confine::{Files, Identity};
 use crate::seccomp::Filter;
-use std::io::Read;
 
 fn shell<'a>(arguments: &'a [String], give: &'a [Give<'a>]) -> Spawn<'a> {
     Spawn {
@@ -59,6 +60,7 @@ fn a_confined_child_has_one_capability_at_most() {
         let confinement = Confinement {
             identity: Identity::alone(4711),
             low_ports,
+            network_admin: false,
             reach: Files::All,
             network: true,
             files: 64,
@@ -88,6 +90,7 @@ fn a_child_has_all_groups_of_its_user() {
     let confined = |identity| Confinement {
         identity,
         low_ports: false,
+        network_admin: false,
         reach: Files::All,
         network: true,
         files: 64,
@@ -120,6 +123,7 @@ fn a_child_and_what_it_runs_make_the_calls_that_it_may() {
     let confinement = Confinement {
         identity: Identity::alone(4711),
         low_ports: false,
+        network_admin: false,
         reach: Files::All,
         network: true,
         files: 64,
@@ -145,6 +149,7 @@ fn a_child_without_a_network_sees_none() {
     let confinement = Confinement {
         identity: Identity::alone(4711),
         low_ports: false,
+        network_admin: false,
         reach: Files::All,
         network: false,
         files: 64,
@@ -165,6 +170,7 @@ fn a_sandboxed_child_sees_one_directory_at_most() {
     let confined = |reach| Confinement {
         identity: Identity::alone(4711),
         low_ports: false,
+        network_admin: false,
         reach,
         network: true,
         files: 64,

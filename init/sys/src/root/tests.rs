@@ -74,6 +74,7 @@ fn start(script: &str, home: Home<'_>, input: Option<&OwnedFd>) -> crate::Result
         confinement: Some(Confinement {
             identity: Identity::alone(USER),
             low_ports: false,
+            network_admin: false,
             reach: Files::All,
             network: true,
             files: 64,

@@ -37,6 +37,19 @@ probe = { kind = "tcp", interval = "2s" }
 
 [[group]]"#;
 
+const NAT: kodo_tests_lab::Variant = &[
+    ("profile = \"lab\"", "profile = \"prompt\""),
+    ("gateway =", "forward = true\ngateway ="),
+    ("port = 21\nprotocol = \"ftp\"", "port = 7000"),
+    (
+        "[[group]]",
+        "[filter]\n[[nat]]\nvip = \"outside\"\ntcp = [8080]\nto = \"10.1.0.21:8000\"\n[[group]]",
+    ),
+];
+
+/// The names of the pairs.
+pub const PAIRS: [&str; 3] = ["web", "proxy", "nat"];
+
 /// Instructions by process and function.
 type Profile = BTreeMap<String, BTreeMap<String, f64>>;
 
@@ -50,19 +63,26 @@ struct Row {
 #[derive(Debug, Serialize)]
 struct CostReport(Vec<Row>);
 
-/// Measures a pair with nginx and a balancer, and then one with a proxy if `proxy` is set. `target`
-/// has the node's compiled programs.
-pub fn run(proxy: bool, target: &Path, mut tell: impl FnMut(&str)) -> Result<impl Report> {
+/// Measures some of [`PAIRS`]. `target` has the node's compiled programs.
+pub fn run(pairs: &[String], target: &Path, mut tell: impl FnMut(&str)) -> Result<impl Report> {
     hosts::obstacle().map_or(Ok(()), Err)?;
     let (counter, mut all) = (Counter::new()?, Vec::new());
-    for is_proxy in [false, true].into_iter().filter(|it| proxy || !it) {
+    for pair in pairs {
         tell("images");
-        let (cluster, names) = match is_proxy {
-            false => (
+        let is_proxy = pair != "web";
+        let (peer, cluster, names): (fn(_, _) -> _, _, _) = match &**pair {
+            "nat" => (
+                image::gateway,
+                DIRECTORS.with(NAT),
+                &["an idle gateway", "a connection through NAT"][..],
+            ),
+            "web" => (
+                image::like,
                 PAIR.with([rows::KODO, &[("[[group]]", BALANCER)]].concat().leak()),
                 &["idle, a second", "a connection to nginx", "a connection through IPVS"][..],
             ),
-            true => (
+            _ => (
+                image::directors,
                 DIRECTORS.with(balancer::CLUSTER),
                 &["idle directors with a proxy", "a connection through the proxy"][..],
             ),
@@ -79,7 +99,7 @@ pub fn run(proxy: bool, target: &Path, mut tell: impl FnMut(&str)) -> Result<imp
         story.measured();
         tell("keepalived");
         counter.attach(&mut options);
-        let peer = if is_proxy { image::directors } else { image::like }(cluster, BEAT)?;
+        let peer = peer(cluster, BEAT)?;
         let lab =
             Lab::with(profile::with_layout(peer, image::INIT), Options { token: None, ..options })?;
         let sides = kodo?.into_iter().zip(measure(&lab, &counter, is_proxy, target)?);

@@ -65,6 +65,17 @@ pub(super) fn like(cluster: Cluster, beat: Duration) -> Result<Boot> {
     build(Boot::read(&boot_json(cluster))?, &role, beat)
 }
 
+/// Builds the image with nftables and conntrackd, from a variant of `directors.toml` with NAT.
+pub(super) fn gateway(cluster: Cluster, beat: Duration) -> Result<Boot> {
+    let role = Role {
+        package: "conntrackd",
+        script: include_str!("../../peer/gateway"),
+        file: ("etc/conntrackd.conf", include_str!("../../peer/conntrackd.conf")),
+        keepalived: include_str!("../../peer/director.conf"),
+    };
+    build(Boot::read(&boot_json(cluster))?, &role, beat)
+}
+
 fn build(mut boot: Boot, role: &Role<'_>, beat: Duration) -> Result<Boot> {
     let advert = beat.as_secs_f64();
     let packages = ["keepalived", role.package, "busybox-static"].map(str::to_owned);

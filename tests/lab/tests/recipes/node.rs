@@ -81,6 +81,7 @@ impl Node {
             confinement: Some(Confinement {
                 identity: Identity::alone(built.launch.identity.as_ref().expect("a user").user),
                 low_ports: true,
+                network_admin: false,
                 reach: Files::All,
                 network: true,
                 files: 4096,

@@ -32,6 +32,9 @@ port = 25
 forward = "direct"
 server = [{ address = "192.168.0.21" }]
 
+[filter]
+allow = [{ forward = true }]
+
 [acme]
 directory = "https://192.168.0.6/directory"
 
@@ -69,6 +72,7 @@ const SETTINGS: &str =
 fn everything() -> Cluster {
     cluster(&[
         WEBHOOK,
+        ("gateway =", "forward = true\ngateway ="),
         ("[cluster]\n", SETTINGS),
         ("role = \"crossover\"", DHCP),
         ("name = \"node2\"", BMC),

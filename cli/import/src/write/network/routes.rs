@@ -152,11 +152,13 @@ pub(crate) fn forward(network: &mut Network, draft: &mut Draft) {
         let what = format!("forwarding between the LANs of {}", group.name);
         if let Some(place) = &draft.forwards {
             lans.iter().for_each(|lan| network.ports[*lan].forward = Some(place.clone()));
-            let why = "it is turned on, without the old packet filter and NAT rules: kodo has none";
-            draft.guessed(&group.place, &what, why);
+            let why = "it is turned on, without a packet filter or NAT: pass the output of `iptables-save` too";
+            if draft.chains.is_empty() {
+                draft.guessed(&group.place, &what, why);
+            }
         } else if lans.iter().any(|lan| network.ports[*lan].forward.is_some()) {
             let why = "it is on only for packets from the servers' LAN, as a balancer's NAT \
-                       requires: kodo has no packet filter";
+                       requires";
             draft.guessed(&group.place, &what, why);
         } else {
             let why = "it is off, because the files do not show it: if the old nodes were \

@@ -17,7 +17,7 @@ use crate::secrets::Loader;
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// The port of HTTP-01 challenges (RFC 8555, 8.3).
-pub(super) const CHALLENGES: u16 = 80;
+pub(crate) const CHALLENGES: u16 = 80;
 
 #[derive(Debug, Default, Deserialize)]
 pub(crate) struct Table {

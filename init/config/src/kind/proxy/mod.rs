@@ -179,7 +179,7 @@ pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) 
     all
 }
 
-fn user_of_port(cluster: &Cluster, addresses: &[IpAddr], port: u16) -> Option<String> {
+pub(crate) fn user_of_port(cluster: &Cluster, addresses: &[IpAddr], port: u16) -> Option<String> {
     let service = cluster.services.iter().find(|service| service.ports().any(|it| it == port));
     let balancer = cluster.balancers.iter().find(|it| {
         addresses.contains(&it.address) && it.ports.contains(&port) && it.protocol != Protocol::Udp

@@ -1,4 +1,4 @@
-//! Runs the programs that the image has for volumes.
+//! Runs the programs that the image has for volumes and the packet filter.
 //!
 //! They come from Debian's packages with the libraries that they need, in a directory of their own.
 //! So the loader there is started, and told where the libraries are.
@@ -8,7 +8,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 /// Where the image has them. Tests run those of the host.
-const TOOLS: &str = if cfg!(test) { "" } else { "/lib/volume" };
+const TOOLS: &str = if cfg!(test) { "" } else { "/lib/tools" };
 /// Where `drbdmeta` locks a disk.
 pub(super) const LOCKS: &str = "/var/lock";
 const LIBRARIES: &str = "usr/lib/x86_64-linux-gnu";

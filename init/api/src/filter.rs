@@ -1,0 +1,87 @@
+//! The packet filter, and the connections that a gateway forwards.
+
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{ClusterRole, Status};
+
+/// `GET`: [`Filter`].
+pub const FILTER: &str = "/v1/filter";
+/// How long the rules of a staged cluster file decide who reaches the API.
+pub const FILTER_TRIAL: Duration = Duration::from_secs(12);
+
+/// The rules in force on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Filter {
+    /// As in the status; null without a filter.
+    pub summary: Option<FilterSummary>,
+    /// By chain, in their order.
+    pub rules: Vec<FilterRule>,
+}
+
+/// The state of a node's packet filter. Counters restart with each cluster file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct FilterSummary {
+    /// The hash of the file whose rules are in force.
+    pub file: String,
+    /// Why that is not the active file.
+    pub problem: Option<String>,
+    /// The hash of a staged file whose rules are being tried.
+    pub trial: Option<String>,
+    /// Why nftables refuses those.
+    pub refusal: Option<String>,
+    /// Packets for the node that were dropped.
+    pub dropped_input: u64,
+    /// Packets for other hosts that were dropped.
+    pub dropped_forward: u64,
+}
+
+/// One rule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct FilterRule {
+    /// The name of its chain.
+    pub chain: String,
+    /// The line of the cluster file that caused it.
+    pub line: u32,
+    /// Its purpose.
+    pub reason: String,
+    /// The rule in the language of nftables.
+    pub rule: String,
+    /// The packets that it has matched.
+    pub packets: u64,
+    /// Their bytes.
+    pub bytes: u64,
+}
+
+/// The replication of a gateway's connections. The active node knows of all others, a standby of itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ForwardedTable {
+    /// The gateway's group.
+    pub group: String,
+    /// The nodes that have not confirmed the whole table.
+    pub lacking: Vec<String>,
+}
+
+impl Status {
+    /// The warning if a node could take over a gateway, but lacks its connections.
+    #[must_use]
+    pub fn forwarded_gap(&self, node: &str) -> Option<String> {
+        let group =
+            &self.forwarded.as_ref().filter(|it| it.lacking.iter().any(|it| it == node))?.group;
+        self.groups
+            .iter()
+            .find(|it| it.name == *group)?
+            .holder
+            .as_ref()
+            .filter(|it| *it != node)?;
+        self.nodes.iter().find(|it| it.name == node && it.role != ClusterRole::Dead)?;
+        Some(format!(
+            "{node} lacks connections that {group} forwards (if that lasts, compare the nodes' memory, and open TCP port 5584 between them): a failover breaks them"
+        ))
+    }
+}

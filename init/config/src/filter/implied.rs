@@ -1,0 +1,185 @@
+//! The traffic that the rest of the cluster file implies.
+
+use core::net::SocketAddr;
+
+use super::traffic::Traffic;
+use super::values::{Network, Ports};
+use super::{Filter, line};
+use crate::cluster::{
+    Balancer, CheckKind, Cluster, Endpoint, FenceKind, Forward, Node, ProbeKind, Protocol,
+};
+use crate::diagnostic::Sink;
+use crate::read::File;
+
+/// The lines of the tables that cause rules.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lines {
+    pub(super) own: u32,
+    pub(super) nodes: u32,
+    admin: u32,
+    snmp: u32,
+    boot: u32,
+    services: Vec<u32>,
+    pub(super) balancers: Vec<u32>,
+    proxies: Vec<u32>,
+}
+
+impl Lines {
+    pub(crate) fn of(sink: &Sink<'_>, file: &File) -> Lines {
+        let filter = file.filter.as_ref().map(|it| &it.0);
+        let Some(own) = filter.map(|it| &it.span).or(file.nat.first().map(|it| &it.span)) else {
+            return Lines::default();
+        };
+        let or_own =
+            |span: Option<core::ops::Range<usize>>| line(sink, span.as_ref().unwrap_or(own));
+        Lines {
+            own: or_own(None),
+            nodes: or_own(file.nodes.first().map(|it| it.span.clone())),
+            admin: or_own(
+                filter
+                    .and_then(|it| it.place("admin_from"))
+                    .or(file.admin.as_ref().map(|it| it.0.span.clone())),
+            ),
+            snmp: or_own(filter.and_then(|it| it.place("snmp_from"))),
+            boot: or_own(file.general.as_ref().and_then(|it| it.place("boot_range"))),
+            services: file.services.iter().map(|it| line(sink, &it.0.span)).collect(),
+            balancers: file.balancers.iter().map(|it| line(sink, &it.own.span)).collect(),
+            proxies: file.proxies.iter().map(|it| line(sink, &it.0.span)).collect(),
+        }
+    }
+}
+
+/// Something on the nodes that other hosts connect to.
+pub(super) struct Listener {
+    pub(super) line: u32,
+    pub(super) name: String,
+    pub(super) traffic: Traffic,
+}
+
+pub(super) fn addresses(nodes: &[Node]) -> Vec<Network> {
+    nodes
+        .iter()
+        .flat_map(|it| &it.nics)
+        .flat_map(|it| &it.addresses)
+        .map(|it| it.address.into())
+        .collect()
+}
+
+pub(super) fn listeners(
+    cluster: &Cluster,
+    Filter { lines, admin_from, snmp_from, .. }: &Filter,
+) -> Vec<Listener> {
+    let (mut all, nodes, none) = (Vec::new(), addresses(&cluster.nodes), Traffic::default);
+    let mut add =
+        |line: &u32, name: String, traffic| all.push(Listener { line: *line, name, traffic });
+    for (it, line) in cluster.balancers.iter().zip(&lines.balancers) {
+        let mut traffic = Traffic { to: vec![it.address.into()], ..none() };
+        *(if it.protocol == Protocol::Udp { &mut traffic.udp } else { &mut traffic.tcp }) =
+            if has_all_ports(it) { vec![Ports::ALL] } else { Ports::each(it.ports.clone()) };
+        add(line, format!("balancer {}", it.name), traffic);
+    }
+    for (it, line) in cluster.proxies.iter().zip(&lines.proxies) {
+        let tcp = Ports::each(
+            it.acme
+                .first()
+                .map(|_| crate::kind::proxy::acme::CHALLENGES)
+                .into_iter()
+                .chain([it.port]),
+        );
+        add(
+            line,
+            format!("proxy {}", it.name),
+            Traffic { to: it.addresses.iter().map(|it| (*it).into()).collect(), tcp, ..none() },
+        );
+    }
+    // Clients must not get around a proxy.
+    let servers = || {
+        cluster
+            .proxies
+            .iter()
+            .flat_map(|it| &it.routes)
+            .flat_map(|it| &it.servers)
+            .map(|it| it.address)
+    };
+    let is_proxied = |port| {
+        servers().any(|it| {
+            it.port() == port && (it.ip().is_loopback() || nodes.contains(&it.ip().into()))
+        })
+    };
+    for (it, line) in cluster.services.iter().zip(&lines.services) {
+        let tcp = Ports::each(it.ports().filter(|port| !is_proxied(*port)));
+        let udp = if matches!(it.probe.kind, ProbeKind::Dns(_)) { tcp.clone() } else { Vec::new() };
+        if !tcp.is_empty() {
+            add(line, format!("service {}", it.name), Traffic { tcp, udp, ..none() });
+        }
+    }
+    if let Some(admin) = &cluster.admin {
+        add(
+            &lines.admin,
+            "the API".into(),
+            Traffic { from: admin_from.clone(), tcp: Ports::each([admin.port]), ..none() },
+        );
+    }
+    if let Some(snmp) =
+        cluster.monitoring.snmp.as_ref().filter(|it| it.community.is_some() || !it.users.is_empty())
+    {
+        add(
+            &lines.snmp,
+            "SNMP".into(),
+            Traffic { from: snmp_from.clone(), udp: Ports::each([snmp.port]), ..none() },
+        );
+    }
+    if cluster.boot_range.is_some() {
+        add(
+            &lines.boot,
+            "network boot".into(),
+            Traffic { udp: Ports::each([67, 69, 4011]), ..none() },
+        );
+    }
+    all
+}
+
+pub(super) fn has_all_ports(balancer: &Balancer) -> bool {
+    balancer.ports.iter().all(|it| *it == 0)
+}
+
+/// Where a balancer's answers come from, if they pass this node.
+pub(super) fn answerers(balancer: &Balancer) -> Vec<SocketAddr> {
+    let servers = match balancer.forward {
+        Forward::Nat => {
+            balancer.servers.iter().map(|it| it.endpoint).chain(balancer.emergency).collect()
+        }
+        Forward::Direct | Forward::Tunnel => {
+            vec![Endpoint { address: balancer.address, port: None }]
+        }
+    };
+    let ports = if has_all_ports(balancer) { &[0][..] } else { &balancer.ports };
+    servers
+        .iter()
+        .flat_map(|it| ports.iter().map(|port| (it.address, it.port.unwrap_or(*port)).into()))
+        .collect()
+}
+
+/// The servers that a node must reach by UDP even if connection tracking is full.
+pub(super) fn vital_servers(cluster: &Cluster) -> Vec<SocketAddr> {
+    let bmcs = cluster
+        .nodes
+        .iter()
+        .flat_map(|it| &it.fences)
+        .filter(|it| it.kind == FenceKind::Ipmi)
+        .map(|it| (it.address, it.port));
+    let checked = cluster.balancers.iter().flat_map(|it| {
+        it.servers.iter().filter_map(|server| {
+            let check = Some(&it.checks[server.check])
+                .filter(|it| matches!(it.kind, CheckKind::Udp { .. } | CheckKind::Dns))?;
+            Some((
+                server.endpoint.address,
+                check.port.or(server.endpoint.port).or(it.ports.first().copied())?,
+            ))
+        })
+    });
+    bmcs.chain(checked)
+        .chain(cluster.dns.iter().map(|it| (*it, 53)))
+        .map(SocketAddr::from)
+        .collect()
+}

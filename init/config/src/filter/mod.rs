@@ -1,0 +1,260 @@
+//! `[filter]` and `[[nat]]`: their keys and checks here, and the rules that they give in `rules`.
+
+mod implied;
+pub(crate) mod nat;
+mod rules;
+mod tracking;
+mod traffic;
+mod values;
+
+use core::ops::Range;
+
+use serde::{Deserialize, Serialize};
+use toml::Spanned;
+
+pub(crate) use self::implied::Lines;
+use self::nat::Nat;
+use self::traffic::Traffic;
+use self::values::{IpProtocol, Ports};
+pub use self::values::{Network, PROTOCOLS};
+use crate::changes::each;
+use crate::check::{plain, take_all};
+use crate::cluster::{Cluster, Group, Member, NicRole};
+use crate::diagnostic::Sink;
+use crate::entry::Entry;
+use crate::network::spelling::{OneOrList, items};
+use crate::value::{Parsed, Text};
+
+/// Bytes of one node's rules, which share a message with its other settings.
+const RULES: usize = 64 << 10;
+
+type Networks = Option<Spanned<OneOrList<Parsed<Network>, Network>>>;
+type List<T> = Option<Spanned<Vec<Text<T>>>>;
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    admin_from: Networks,
+    snmp_from: Networks,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct AllowTable {
+    forward: Option<bool>,
+    from: Networks,
+    to: Networks,
+    from_lan: Option<Spanned<usize>>,
+    to_lan: Option<Spanned<usize>>,
+    tcp: List<Ports>,
+    udp: List<Ports>,
+    protocols: List<IpProtocol>,
+}
+
+pub(crate) type Tables = (Entry<Table>, Vec<Entry<AllowTable>>);
+
+/// The packet filter and the address translation.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Filter {
+    /// Without `[filter]`, there is only NAT.
+    drops: bool,
+    admin_from: Vec<Network>,
+    snmp_from: Vec<Network>,
+    allowed: Vec<Allow>,
+    nat: Vec<Nat>,
+    /// The group whose active node has the forwarded connections.
+    gateway: Option<usize>,
+    #[serde(skip)]
+    lines: Lines,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct Allow {
+    #[serde(skip)]
+    line: u32,
+    forward: bool,
+    traffic: Traffic,
+}
+
+fn line(sink: &Sink<'_>, span: &Range<usize>) -> u32 {
+    u32::try_from(sink.text(0..span.start).matches('\n').count() + 1).unwrap_or(0)
+}
+
+fn list<T>(sink: &mut Sink<'_>, written: List<T>) -> Vec<T> {
+    if let Some(empty) = written.as_ref().filter(|it| it.get_ref().is_empty()) {
+        sink.error(empty, "this list is empty")
+            .help("add a value; without the key, the rule applies to all");
+    }
+    plain(take_all(sink, written.map(Spanned::into_inner)))
+}
+
+fn networks(sink: &mut Sink<'_>, written: Networks) -> Vec<Network> {
+    list(sink, written.map(|it| Spanned::new(it.span(), items(it))))
+}
+
+/// Whether all nodes route what arrives on this LAN.
+fn forwards(cluster: &Cluster, lan: usize) -> bool {
+    cluster
+        .runners()
+        .all(|node| Cluster::ports(node, NicRole::Lan).nth(lan).is_some_and(|it| it.1.forward))
+}
+
+fn allow(
+    sink: &mut Sink<'_>,
+    Entry { span, keys, value: raw }: Entry<AllowTable>,
+    cluster: &Cluster,
+) -> Allow {
+    let (forward, count) = (
+        raw.forward == Some(true),
+        cluster.runners().map(|it| Cluster::ports(it, NicRole::Lan).count()).min().unwrap_or(0),
+    );
+    let lans = [raw.from_lan, raw.to_lan].map(|lan| {
+        if let Some(lan) = lan.as_ref().filter(|it| !(1..=count).contains(it.get_ref())) {
+            sink.error(lan, "there is no such LAN").help(format!(
+                "write 1 to {count}: LANs are numbered by the order of each node's `lan` ports"
+            ));
+        }
+        lan?.into_inner().checked_sub(1)
+    });
+    let traffic = Traffic {
+        from: networks(sink, raw.from),
+        to: networks(sink, raw.to),
+        lans,
+        tcp: list(sink, raw.tcp),
+        udp: list(sink, raw.udp),
+        protocols: list(sink, raw.protocols),
+    };
+    if keys.is_empty() {
+        sink.error(&span, "this rule would allow all input").help("write `from`, `tcp` or `udp`");
+    } else if !forward && lans[1].is_some() {
+        sink.error(&span, "`to_lan` is only for forwarded packets").help("add `forward = true`");
+    } else if forward && !(0..count).any(|lan| forwards(cluster, lan)) {
+        sink.error(&span, "the nodes forward nothing")
+            .help("write `forward = true` in each node's ports on both sides");
+    } else if !sink.failed() && cluster.nodes.iter().all(|node| traffic.matches(node).is_empty()) {
+        sink.error(&span, "`from` and `to` have no IP version in common")
+            .help("write IPv4 or IPv6 networks in both");
+    }
+    Allow { line: line(sink, &span), forward, traffic }
+}
+
+/// Reads the tables, once the rest of the file is known.
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    tables: Option<Tables>,
+    nat: Vec<Entry<nat::Table>>,
+    lines: Lines,
+    cluster: &mut Cluster,
+) {
+    let Some(head) =
+        tables.as_ref().map(|it| &it.0.span).or(nat.first().map(|it| &it.span)).cloned()
+    else {
+        return;
+    };
+    let mut filter = Filter { lines, ..Filter::default() };
+    match tables {
+        Some((own, allowed)) => {
+            (filter.admin_from, filter.snmp_from) =
+                (networks(sink, own.value.admin_from), networks(sink, own.value.snmp_from));
+            (filter.drops, filter.allowed) =
+                (true, allowed.into_iter().map(|it| allow(sink, it, cluster)).collect());
+        }
+        None => {
+            _ = sink
+                .warning(&head, "the nodes forward everything, also from the outside")
+                .help("add `[filter]`, and allow what they should forward");
+        }
+    }
+    for table in nat {
+        nat::add(sink, table, cluster, &mut filter);
+    }
+    let routes = |group: &Group| {
+        group
+            .members
+            .iter()
+            .any(|it| matches!(it, Member::Vip(at) if forwards(cluster, cluster.vips[*at].lan)))
+    };
+    let routers =
+        Vec::from_iter((0..cluster.groups.len()).filter(|at| routes(&cluster.groups[*at])));
+    if filter.allowed.iter().any(|it| it.forward) {
+        filter.gateway = filter.gateway.or(routers.first().copied());
+    }
+    match filter.gateway {
+        Some(at) if routers.len() > 1 => _ = sink
+            .warning(
+                &head,
+                format!(
+                    "forwarded connections survive a failover only on the node with the group `{}`",
+                    cluster.groups[at].name
+                ),
+            )
+            .help("put all VIPs that hosts use as routers into that group"),
+        None if !routers.is_empty() && cluster.balancers.is_empty() => {
+            _ = sink
+                .warning(&head, "the filter drops all that the nodes would forward")
+                .help("add a `[[filter.allow]]` with `forward = true`");
+        }
+        _ => {}
+    }
+    if filter.gateway.is_some()
+        && let Some(user) =
+            crate::kind::proxy::user_of_port(cluster, &[], kodo_settings::filter::PORT)
+    {
+        sink.error(
+            &head,
+            format!(
+                "nodes replicate connections on port {}, which {user} has",
+                kodo_settings::filter::PORT
+            ),
+        )
+        .help("give it another port");
+    }
+    cluster.filter = Some(filter);
+    let bytes = cluster
+        .runners()
+        .next()
+        .map_or(0, |node| kodo_sealed::bundle::encoded(&cluster.ruleset(node)).len());
+    if bytes > RULES {
+        sink.error(
+            &head,
+            format!("the rules take {} kB, and a node has room for {}", bytes >> 10, RULES >> 10),
+        )
+        .help("combine rules: each takes lists of networks and ranges of ports");
+    }
+}
+
+impl Filter {
+    /// Its settings in words, to compare two files.
+    pub(crate) fn summaries(&self) -> Vec<String> {
+        let from = |what, all: &[Network]| {
+            format!(
+                "{what} from {}",
+                if all.is_empty() { "anywhere".to_owned() } else { each(all) }
+            )
+        };
+        let own = [
+            "drop all else".to_owned(),
+            from("the API", &self.admin_from),
+            from("SNMP", &self.snmp_from),
+        ];
+        let allowed = self.allowed.iter().map(|it| {
+            format!("allow {}{}", if it.forward { "forwarding" } else { "input" }, it.traffic)
+        });
+        own.into_iter()
+            .filter(|_| self.drops)
+            .chain(allowed)
+            .chain(self.nat.iter().map(ToString::to_string))
+            .collect()
+    }
+}
+
+impl Cluster {
+    /// The position of the group whose forwarded connections are replicated.
+    #[must_use]
+    pub fn gateway(&self) -> Option<usize> {
+        self.filter.as_ref()?.gateway
+    }
+
+    /// The same, if it translates them.
+    pub(crate) fn translator(&self) -> Option<usize> {
+        self.filter.as_ref().filter(|it| !it.nat.is_empty())?.gateway
+    }
+}

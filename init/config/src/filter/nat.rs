@@ -1,0 +1,171 @@
+//! `[[nat]]`. Only a VIP is a translated address, so its gate stops all translated packets.
+
+use core::fmt;
+use core::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use super::traffic::Traffic;
+use super::values::{Network, Ports};
+use super::{Filter, List, Networks, forwards, implied, line, list, networks};
+use crate::changes::each;
+use crate::check::value;
+use crate::cluster::{Cluster, Endpoint, NicRole};
+use crate::diagnostic::Sink;
+use crate::entry::Entry;
+use crate::kind::balancer::endpoint::listener;
+use crate::value::{Name, Text};
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    vip: Text<Name>,
+    address: Option<Text<IpAddr>>,
+    from: Networks,
+    except: Networks,
+    tcp: List<Ports>,
+    udp: List<Ports>,
+    to: Option<Text<Endpoint>>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Nat {
+    #[serde(skip)]
+    pub(super) line: u32,
+    pub(super) address: IpAddr,
+    pub(super) traffic: Traffic,
+    /// Destinations for which the source stays.
+    pub(super) except: Vec<Network>,
+    /// The host that gets the forwarded ports. Without one, this is source NAT.
+    pub(super) to: Option<Endpoint>,
+}
+
+impl fmt::Display for Nat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.to {
+            Some(host) => write!(f, "{host} gets connections{}", self.traffic),
+            None => write!(
+                f,
+                "source NAT as {}{}, except to {}",
+                self.address,
+                self.traffic,
+                each(&self.except)
+            ),
+        }
+    }
+}
+
+/// Checks one table, and adds it.
+pub(super) fn add(
+    sink: &mut Sink<'_>,
+    Entry { span, value: raw, .. }: Entry<Table>,
+    cluster: &Cluster,
+    filter: &mut Filter,
+) -> Option<()> {
+    let mut traffic = Traffic {
+        from: networks(sink, raw.from),
+        tcp: list(sink, raw.tcp),
+        udp: list(sink, raw.udp),
+        ..Traffic::default()
+    };
+    let (except, to) = (networks(sink, raw.except), value(sink, raw.to));
+    let (group, addresses) =
+        listener(sink, cluster, raw.vip, raw.address).filter(|_| !sink.failed())?;
+    let others = Vec::from_iter(
+        traffic.from.iter().chain(&except).map(|it| it.0.address).chain(to.map(|it| it.address)),
+    );
+    let Some(address) =
+        addresses.into_iter().find(|it| others.iter().all(|other| other.is_ipv4() == it.is_ipv4()))
+    else {
+        sink.error(&span, "the VIP and the other addresses differ in their IP version")
+            .help("write one `[[nat]]` for each version, with a VIP that has it");
+        return None;
+    };
+    let lan =
+        cluster.vips.iter().find(|vip| vip.addresses.iter().any(|it| it.address == address))?.lan;
+    match to {
+        Some(_) => traffic.to.push(address.into()),
+        None => traffic.lans[1] = Some(lan),
+    }
+    let nat = Nat { line: line(sink, &span), address, traffic, except, to };
+    let first = *filter.gateway.get_or_insert(group);
+    let covers = |it: &Network| nat.traffic.from.iter().any(|from| from.0.overlaps(&it.0));
+    if first != group {
+        sink.error(&span, "all NAT must use the VIPs of one group")
+            .because("one node has the table of connections, and the others have copies")
+            .help(format!("move this VIP to the group `{}`", cluster.groups[first].name));
+    } else if let Some((what, help)) = mistake(&nat, lan, cluster, filter) {
+        sink.error(&span, what).help(help);
+    } else if filter.drops
+        && to.is_none()
+        && !filter.allowed.iter().any(|it| {
+            it.forward && (it.traffic.from.is_empty() || it.traffic.from.iter().any(covers))
+        })
+    {
+        sink.warning(&span, "the filter forwards nothing for these hosts")
+            .help("add a `[[filter.allow]]` with `forward = true` and the same `from`");
+    }
+    filter.nat.push(nat);
+    Some(())
+}
+
+/// What is wrong with a table whose VIP is on this LAN, and the remedy.
+fn mistake(
+    Nat { address, traffic, except, to, .. }: &Nat,
+    lan: usize,
+    cluster: &Cluster,
+    filter: &Filter,
+) -> Option<(String, &'static str)> {
+    let has_ports = !traffic.tcp.is_empty() || !traffic.udp.is_empty();
+    let inside = to.map_or(traffic.from.clone(), |it| vec![it.address.into()]);
+    let lans = Cluster::ports(cluster.runners().next()?, NicRole::Lan).enumerate();
+    let mut lans = lans.filter(|(at, (_, nic))| {
+        *at == lan || inside.iter().any(|it| nic.is_on_link(it.0.address))
+    });
+    let clashes = |it: &Traffic| {
+        it.to.contains(&(*address).into())
+            && (it.tcp.iter().any(|it| it.meet(&traffic.tcp))
+                || it.udp.iter().any(|it| it.meet(&traffic.udp)))
+    };
+    let earlier = filter
+        .nat
+        .iter()
+        .filter(|it| it.traffic.from.is_empty() && clashes(&it.traffic))
+        .map(|it| it.line);
+    let user = implied::listeners(cluster, filter)
+        .into_iter()
+        .filter(|it| clashes(&it.traffic))
+        .map(|it| it.line)
+        .chain(earlier)
+        .next();
+    Some(match to {
+        Some(_) if !has_ports || !except.is_empty() => (
+            "port forwarding needs `tcp` or `udp`, and has no `except`".into(),
+            "write the VIP's ports, such as `tcp = [25]`",
+        ),
+        None if has_ports || inside.is_empty() => (
+            "this is neither source NAT nor port forwarding".into(),
+            "write `from` alone for the one, or `to` with `tcp` or `udp` for the other",
+        ),
+        Some(to)
+            if to.address.is_loopback()
+                || cluster.vip_addresses().any(|it| it.address == to.address)
+                || implied::addresses(&cluster.nodes).contains(&inside[0]) =>
+        {
+            (
+                "`to` is an address of the cluster itself".into(),
+                "use a `[[proxy]]` with `protocol = \"tcp\"`",
+            )
+        }
+        _ if let Some(line) = user => (
+            format!("the table at line {line} has one of these ports already"),
+            "use another port or another address",
+        ),
+        _ => (
+            format!(
+                "the nodes do not forward from LAN {}",
+                lans.find(|it| !forwards(cluster, it.0))?.0 + 1
+            ),
+            "write `forward = true` in that port of each node",
+        ),
+    })
+}

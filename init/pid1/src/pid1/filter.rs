@@ -1,0 +1,120 @@
+//! PID 1's side of the filter helper and the conntrack process.
+
+use std::time::Duration;
+
+use kodo_api::ForwardedTable;
+use kodo_node::io::{Token, VipIndex};
+use kodo_processes::Process;
+use kodo_processes::admin::FromNode;
+use kodo_processes::filter::{FromConntrack, ToConntrack, ToFilter};
+use kodo_processes::plan::Plan;
+use kodo_sys::clock;
+
+use super::balancer::JOIN;
+use super::{Level, Pid1};
+
+#[derive(Debug)]
+pub(super) struct Filter {
+    /// The helper has not got all rules of the active file.
+    pub(super) is_behind: bool,
+    /// Until when a node that boots waits for the forwarded connections.
+    pub(super) joins_at: Option<Duration>,
+    /// One bit for each VIP that is bound.
+    bound: u128,
+    table: Option<ForwardedTable>,
+}
+
+impl Filter {
+    pub(super) fn new(plan: &Plan) -> Filter {
+        let has = |process| plan.duties.settings.contains_key(&process);
+        Filter {
+            is_behind: has(Process::Filter) && plan.state_partition.is_some(),
+            joins_at: has(Process::Conntrack).then(|| clock::boottime() + JOIN),
+            bound: 0,
+            table: None,
+        }
+    }
+}
+
+impl Pid1 {
+    /// Gives the helper its rules, unless a stored file may have stricter ones.
+    pub(super) fn renew_filter(&mut self) {
+        if self.filter.is_behind
+            && !self.awaits_stored_update()
+            && let Some(rules) = self.plan.duties.settings.get(&Process::Filter)
+        {
+            self.filter.is_behind = !self
+                .processes
+                .tell(Process::Filter, &ToFilter::Load { rules: rules.clone(), is_open: true });
+        }
+    }
+
+    /// Called regularly.
+    pub(super) fn watch_filter(&mut self, now: Duration) {
+        self.renew_filter();
+        if self.filter.joins_at.take_if(|at| now >= *at).is_some() {
+            self.note(Level::Warn, "joining without the forwarded connections of another node");
+            self.tell_loading();
+        }
+        if !self.plan.duties.settings.contains_key(&Process::Conntrack)
+            && self.filter.table.take().is_some()
+        {
+            self.tell_forwarded();
+        }
+    }
+
+    pub(super) fn filter_event(&mut self) {
+        if let Some((Some(why), _)) = self.hear::<Option<String>>(Process::Filter) {
+            self.note(Level::Alert, &why);
+        }
+    }
+
+    pub(super) fn is_gateway(&self) -> bool {
+        self.filter.bound & self.plan.duties.gateway != 0
+    }
+
+    /// A VIP is about to be bound or removed.
+    pub(super) fn gateway_binds(&mut self, vip: VipIndex, is_bound: bool) {
+        let was = self.is_gateway();
+        self.filter.bound = self.filter.bound & !(1 << vip.0) | u128::from(is_bound) << vip.0;
+        if was != self.is_gateway()
+            && !self.processes.tell(Process::Conntrack, &ToConntrack::Active(!was))
+        {
+            self.restart(Process::Conntrack);
+        }
+    }
+
+    /// Has the newest connections of a VIP sent to the other nodes: the forwarded ones, then the balancers'.
+    pub(super) fn flush(&mut self, token: Token, vip: VipIndex) {
+        if !self.is_gateway()
+            || !self.processes.tell(Process::Conntrack, &ToConntrack::Flush(token, vip))
+        {
+            self.flush_table(token, vip);
+        }
+    }
+
+    pub(super) fn tell_forwarded(&self) {
+        self.processes.tell(Process::Admin, &FromNode::Forwarded(self.filter.table.clone()));
+    }
+
+    pub(super) fn conntrack_event(&mut self) {
+        match self.hear(Process::Conntrack).map(|it| it.0) {
+            Some(FromConntrack::Loading) => {
+                self.filter.joins_at = self.filter.joins_at.map(|_| clock::boottime() + JOIN);
+            }
+            Some(FromConntrack::Ready) => {
+                self.filter.joins_at = None;
+                self.tell_loading();
+            }
+            Some(FromConntrack::Flushed(token, vip)) => {
+                self.flush_table(token, vip);
+                self.drain();
+            }
+            Some(FromConntrack::Table(table)) => {
+                self.filter.table = Some(table);
+                self.tell_forwarded();
+            }
+            None => {}
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! Messages of the filter helper and the conntrack process. The helper answers each `Load` with why it
+//! failed, if it did.
+
+use kodo_api::ForwardedTable;
+use kodo_node::io::{Token, VipIndex};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ToFilter {
+    /// Put an encoded ruleset in force, with its public rules if `is_open`.
+    Load { rules: Vec<u8>, is_open: bool },
+    /// Check one, and apply it to the API's port for a few seconds.
+    Try(Vec<u8>),
+    /// A channel to a new admin process is attached.
+    Observer,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum ToConntrack {
+    /// Whether this node has a VIP of the gateway's group.
+    Active(bool),
+    /// Answered by `Flushed` when the other nodes have all connections so far.
+    Flush(Token, VipIndex),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum FromConntrack {
+    /// A part of the table has arrived.
+    Loading,
+    /// All of it has, or no other node is active.
+    Ready,
+    Flushed(Token, VipIndex),
+    Table(ForwardedTable),
+}

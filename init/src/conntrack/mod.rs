@@ -1,0 +1,169 @@
+//! The conntrack process: keeps the forwarded connections of a gateway's active node in the kernels of
+//! the other nodes, so that a takeover needs no step.
+//!
+//! Each node follows each other one over an encrypted connection. An active node sends its whole table
+//! and then all changes, and a node that is not active applies and confirms each batch.
+
+mod follow;
+mod serve;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::TcpStream;
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use kodo_api::ForwardedTable;
+use kodo_channel::Link;
+use kodo_config::cluster::{Cluster, NicRole, Node};
+use kodo_node::io::{Token, VipIndex};
+use kodo_processes::filter::{FromConntrack, ToConntrack};
+use kodo_settings::filter::Replication;
+use kodo_sync::channel::{Channel, Side};
+use kodo_sys::Result;
+use kodo_sys::conntrack::Change;
+use serde::{Deserialize, Serialize};
+
+/// The longest silence of another node, or of the kernel. Walking a large table takes seconds.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Interval of messages when nothing changes.
+const QUIET: Duration = Duration::from_secs(2);
+
+/// To a follower. It answers each with whether it has the whole table.
+#[derive(Serialize, Deserialize)]
+enum Message {
+    /// The sender is not active.
+    Idle,
+    /// The whole table follows. `lost`: what the follower has may be incomplete.
+    Begin {
+        lost: bool,
+    },
+    Changes(Vec<Change>),
+    End,
+}
+
+pub(crate) fn settings(cluster: &Cluster, node: &Node) -> Option<Replication> {
+    let group = &cluster.groups[cluster.gateway()?];
+    let (own, others): (Vec<_>, Vec<_>) =
+        group.prefer.iter().map(|at| &cluster.nodes[*at]).partition(|it| it.name == node.name);
+    let addresses = |node| {
+        [NicRole::Crossover, NicRole::Lan]
+            .map(|role| crate::setup::admin::addresses(node, &[role]))
+            .concat()
+    };
+    (!own.is_empty() && !others.is_empty()).then(|| Replication {
+        node: node.name.clone(),
+        group: group.name.clone(),
+        peers: others.into_iter().map(|it| (it.name.clone(), addresses(it))).collect(),
+        secrets: cluster
+            .keys
+            .iter()
+            .map(|it| {
+                kodo_config::secrets::hex(&kodo_sealed::cipher::derive(it, b"kodo conntrack 1"))
+            })
+            .collect(),
+    })
+}
+
+/// A connection of another node to this one.
+#[derive(Default)]
+struct Follower {
+    name: String,
+    is_complete: bool,
+    /// The newest flush that it has confirmed.
+    flushed: u64,
+}
+
+#[derive(Default)]
+struct State {
+    is_active: bool,
+    /// By the numbers of their connections.
+    followers: BTreeMap<u64, Follower>,
+    /// The nodes whose whole table this one has, and those that are not active.
+    copied: BTreeSet<String>,
+    idle: BTreeSet<String>,
+    /// The number of flushes so far, and those that are not answered.
+    flushes: u64,
+    waiting: Vec<(Token, VipIndex)>,
+    is_ready: bool,
+    reported: Option<Vec<String>>,
+}
+
+/// What all threads share.
+struct Shared {
+    setup: Replication,
+    state: Mutex<State>,
+    woken: Condvar,
+    pid1: Mutex<Link>,
+}
+
+impl Shared {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn tell(&self, message: &FromConntrack) {
+        // The main thread notices a closed channel.
+        let _ = self.pid1.lock().unwrap_or_else(PoisonError::into_inner).send(message);
+    }
+
+    /// Changes the state, and tells PID 1 what follows from that.
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        let (state, Replication { node, group, peers, .. }) = (&mut *self.state(), &self.setup);
+        change(state);
+        if state.followers.values().all(|it| it.flushed == state.flushes) {
+            state
+                .waiting
+                .drain(..)
+                .for_each(|(token, vip)| self.tell(&FromConntrack::Flushed(token, vip)));
+        }
+        if !state.is_ready && (!state.copied.is_empty() || state.idle.len() == peers.len()) {
+            state.is_ready = true;
+            self.tell(&FromConntrack::Ready);
+        }
+        let lacks = |peer: &&String| {
+            !state.followers.values().any(|it| it.name == **peer && it.is_complete)
+        };
+        let lacking = match state.is_active {
+            true => peers.iter().map(|it| &it.0).filter(lacks).cloned().collect(),
+            false => Vec::from_iter(state.copied.is_empty().then(|| node.clone())),
+        };
+        if state.reported.as_ref() != Some(&lacking) {
+            state.reported = Some(lacking.clone());
+            self.tell(&FromConntrack::Table(ForwardedTable { group: group.clone(), lacking }));
+        }
+    }
+
+    fn secure(&self, stream: &TcpStream, side: Side) -> Result<Channel> {
+        let channel = Channel::open(stream.try_clone()?, side, &self.setup.secrets)?;
+        stream.set_read_timeout(Some(PATIENCE)).map(|()| channel)
+    }
+}
+
+pub(crate) fn run(mut pid1: Link) -> Result<()> {
+    let ((setup, _), (is_active, _)) = (pid1.expect()?, pid1.expect()?);
+    let state = Mutex::new(State { is_active, ..State::default() });
+    let shared = &*Box::leak(Box::new(Shared {
+        setup,
+        state,
+        woken: Condvar::new(),
+        pid1: Mutex::new(pid1.try_clone()?),
+    }));
+    serve::start(shared)?;
+    for (peer, addresses) in &shared.setup.peers {
+        std::thread::spawn(|| follow::run(shared, peer, addresses));
+    }
+    while let Some((request, _)) = pid1.receive()? {
+        shared.change(|state| match request {
+            ToConntrack::Active(is_active) => {
+                state.is_active = is_active;
+                state.copied.clear();
+            }
+            ToConntrack::Flush(token, vip) => {
+                state.flushes += 1;
+                state.waiting.push((token, vip));
+            }
+        });
+        shared.woken.notify_all();
+    }
+    Ok(())
+}

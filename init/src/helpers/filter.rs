@@ -1,0 +1,241 @@
+//! The filter helper: gives the rules to `nft`, and reports their counters.
+//!
+//! Each ruleset replaces the last one in one transaction, so a node is never open in between.
+
+use std::fmt::Write as _;
+use std::os::fd::AsFd as _;
+use std::time::Duration;
+
+use kodo_api::{FILTER_TRIAL, Filter, FilterRule, FilterSummary};
+use kodo_channel::{Incoming, Link, memory};
+use kodo_processes::admin::FromNode;
+use kodo_processes::filter::ToFilter;
+use kodo_processes::sizes::Sizes;
+use kodo_settings::filter::{Chain, MODULES, Rule, Ruleset};
+use kodo_sys::{Result, clock, nftables};
+
+use super::{Index, tools};
+
+/// Interval at which the counters are read.
+const TICK: Duration = Duration::from_secs(2);
+const SCRIPT: &str = "/run/filter.nft";
+const TRIAL: &str = "kodo-trial";
+
+/// A chain's name, and its place in the kernel.
+fn hook(chain: Chain) -> (&'static str, &'static str) {
+    match chain {
+        Chain::Input => ("input", "filter hook input priority filter"),
+        Chain::Forward => ("forward", "filter hook forward priority filter"),
+        Chain::DestinationNat => ("destination-nat", "nat hook prerouting priority dstnat"),
+        Chain::SourceNat => ("source-nat", "nat hook postrouting priority srcnat"),
+        Chain::RawInput => ("raw-input", "filter hook prerouting priority raw"),
+        Chain::RawOutput => ("raw-output", "filter hook output priority raw"),
+    }
+}
+
+/// The commands that replace a table. Only one that exists can be deleted.
+fn table(name: &str, content: &str) -> String {
+    format!("table inet {name}\ndelete table inet {name}\ntable inet {name} {{\n{content}}}\n")
+}
+
+fn script(rules: &[Rule]) -> String {
+    let (mut text, mut numbers) =
+        (String::from_iter((0..rules.len()).map(|n| format!("counter r{n} {{ }}\n"))), 0..);
+    for rules in rules.chunk_by(|one, other| one.chain == other.chain) {
+        let (name, hook) = hook(rules[0].chain);
+        let lines = rules
+            .iter()
+            .zip(&mut numbers)
+            .map(|(it, n)| format!("{} counter name r{n} {}\n", it.matches, it.action));
+        let _ = writeln!(text, "chain {name} {{\ntype {hook}\n{}}}", String::from_iter(lines));
+    }
+    table("kodo-filter", &text) + &table(TRIAL, "")
+}
+
+/// Applies these rules to the API's port too. The kernel ends that, whatever happens to this process.
+fn trial(rules: &[Rule], port: u16) -> String {
+    let lines = String::from_iter(
+        rules
+            .iter()
+            .filter(|it| it.chain == Chain::Input)
+            .map(|it| format!("{} {}\n", it.matches, it.action)),
+    );
+    let set = format!(
+        "set tried {{ type inet_service; flags timeout; elements = {{ {port} timeout {}s }}; }}",
+        FILTER_TRIAL.as_secs()
+    );
+    table(
+        TRIAL,
+        &format!(
+            "{set}\nchain staged {{\n{lines}}}\nchain input {{\ntype {}\ntcp dport @tried jump staged\n}}\n",
+            hook(Chain::Input).1
+        ),
+    )
+}
+
+/// Runs a script with these options. Returns why that failed.
+fn nft(options: &str, script: &str) -> Option<String> {
+    let written = std::fs::write(SCRIPT, script).map_err(|error| error.to_string());
+    match written
+        .and_then(|()| tools::end("usr/sbin/nft", &[options, SCRIPT], "", Duration::from_secs(30)))
+    {
+        Ok(ended) if ended.status == Some(0) => None,
+        Ok(ended) => Some(format!("nft fails: {:.300}", ended.lines.join(" "))),
+        Err(why) => Some(why),
+    }
+}
+
+fn prepare_kernel() -> Result<()> {
+    let (mut index, entries) =
+        (Index::of_this_kernel(), Sizes::of_this_machine().conntrack_entries());
+    index.set_parameters("nf_conntrack", format!("hashsize={}", entries / 4));
+    for module in MODULES {
+        index.load_with_dependencies(module)?;
+    }
+    // By default, an entry has events only if somebody listened when it was made. After a move there and
+    // back, its sequence numbers are old.
+    [("max", entries), ("events", 1), ("tcp_be_liberal", 1)].iter().try_for_each(|(name, value)| {
+        std::fs::write(format!("/proc/sys/net/netfilter/nf_conntrack_{name}"), value.to_string())
+    })
+}
+
+fn shown(rule: Rule) -> FilterRule {
+    FilterRule {
+        chain: hook(rule.chain).0.to_owned(),
+        line: rule.line,
+        rule: format!("{} {}", rule.matches, rule.action).trim().to_owned(),
+        reason: rule.reason,
+        packets: 0,
+        bytes: 0,
+    }
+}
+
+#[derive(Default)]
+struct Helper {
+    summary: FilterSummary,
+    rules: Vec<FilterRule>,
+    /// Until when a trial is reported. The kernel ends it later.
+    tries_until: Duration,
+    /// The admin process, and the report that it has.
+    admin: Option<(Link, Filter)>,
+}
+
+pub(crate) fn run(mut pid1: Link) -> Result<()> {
+    prepare_kernel()?;
+    let mut helper = Helper::default();
+    loop {
+        if pid1.is_readable_within(Some(TICK))? {
+            match pid1.receive_one()? {
+                Incoming::Message(ToFilter::Load { rules, is_open }, _) => {
+                    helper.load(kodo_channel::decode(&rules)?, is_open);
+                    pid1.send(&helper.summary.problem)?;
+                }
+                Incoming::Message(ToFilter::Try(rules), _) => {
+                    helper.try_out(&kodo_channel::decode(&rules)?);
+                }
+                Incoming::Message(ToFilter::Observer, end) => {
+                    helper.admin = end.map(|it| (it.into(), Filter::default()));
+                }
+                Incoming::Ping => {}
+                Incoming::Closed => return Ok(()),
+            }
+        }
+        // It fails while memory is short, and is repeated.
+        let _ = helper.report();
+    }
+}
+
+impl Helper {
+    fn load(&mut self, Ruleset { file, mut rules, .. }: Ruleset, is_open: bool) {
+        rules.retain(|it| is_open || !it.is_public);
+        match nft("-f", &script(&rules)) {
+            Some(why) => {
+                self.summary.problem =
+                    Some(format!("the packet filter lacks the rules of the cluster file: {why}"));
+            }
+            None => {
+                (self.summary, self.rules) = (
+                    FilterSummary { file: kodo_api::hash(file), ..FilterSummary::default() },
+                    rules.into_iter().map(shown).collect(),
+                );
+            }
+        }
+    }
+
+    fn try_out(&mut self, Ruleset { file, admin_port, rules }: &Ruleset) {
+        self.summary.refusal =
+            nft("-cf", &script(rules)).or_else(|| nft("-f", &trial(rules, (*admin_port)?)));
+        (self.summary.trial, self.tries_until) =
+            (Some(kodo_api::hash(*file)), clock::boottime() + FILTER_TRIAL / 2);
+    }
+
+    fn report(&mut self) -> Result<()> {
+        self.summary.trial.take_if(|_| clock::boottime() >= self.tries_until);
+        nftables::counters(TICK, |name, counts| {
+            if let Some(rule) =
+                name.strip_prefix('r').and_then(|it| self.rules.get_mut(it.parse::<usize>().ok()?))
+            {
+                [rule.packets, rule.bytes] = counts;
+            }
+        })?;
+        let dropped = |chain| {
+            self.rules
+                .iter()
+                .filter(|it| it.chain == hook(chain).0 && it.rule.ends_with("drop"))
+                .map(|it| it.packets)
+                .sum()
+        };
+        [self.summary.dropped_input, self.summary.dropped_forward] =
+            [Chain::Input, Chain::Forward].map(dropped);
+        let report = Filter { summary: Some(self.summary.clone()), rules: self.rules.clone() };
+        if let Some((admin, known)) = &mut self.admin
+            && report != *known
+            && admin.offer(&FromNode::Filter, Some(memory::encode(&report)?.as_fd()))
+        {
+            *known = report;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    /// The manual's tables, and overlapping lists of both families, behind the directors' example.
+    #[test]
+    fn nftables_accepts_the_rules() {
+        if !std::path::Path::new("/usr/sbin/nft").exists()
+            || kodo_sys::process::new_network().is_err()
+        {
+            return kodo_tests_skip::skip("needs root and nftables");
+        }
+        let tables = include_str!("../../../docs/filter.md")
+            .split("```toml\n")
+            .skip(1)
+            .filter_map(|it| it.split("```").next());
+        let more = "[[filter.allow]]\nfrom = [\"::/0\", \"10.0.0.0/8\", \"10.1.1.1\"]\nudp = [53, \"50-60\"]\nprotocols = [\"esp\"]\n";
+        let text = include_str!("../../../image/examples/directors.toml")
+            .replace("gateway =", "forward = true\ngateway =")
+            .replace("[cluster]\n", "[cluster]\ndns = [\"10.1.0.9\"]\n")
+            + &String::from_iter(tables)
+            + more;
+        let cluster = kodo_config::Cluster::parse("", &text, &|_, _| Err(String::new())).unwrap();
+        let rules = cluster.ruleset(&cluster.nodes[0]).unwrap().rules;
+        for text in [script(&rules), trial(&rules, 5580), script(&rules)] {
+            let mut nft = Command::new("/usr/sbin/nft")
+                .args(["-f", "-"])
+                .stdin(Stdio::piped())
+                .spawn()
+                .unwrap();
+            nft.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
+            assert!(nft.wait().unwrap().success(), "{text}");
+        }
+        let mut counters = 0;
+        nftables::counters(TICK, |_, _| counters += 1).unwrap();
+        assert_eq!(counters, rules.len());
+    }
+}

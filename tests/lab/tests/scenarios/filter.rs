@@ -1,0 +1,85 @@
+//! The packet filter, as nmap and an operator on the LAN see it.
+
+use std::process::Command;
+use std::time::Duration;
+
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::site::Monitor;
+use kodo_tests_lab::{Cluster, PROXY, Story, TOKEN, command};
+
+const FILTERED: Cluster = PROXY.with(&[
+("\"192.168.0.18/24\"", "\"192.168.0.18/24\", \"fd00::18/64\""),
+("\"192.168.0.19/24\"", "\"192.168.0.19/24\", \"fd00::19/64\""),
+("\"192.168.0.33/24\"", "[\"192.168.0.33/24\", \"fd00::33/64\"]"),
+("[watchdog]", "[filter]\nadmin_from = [\"192.168.0.0/27\", \"192.168.0.64/26\", \"192.168.0.50\"]\nallow = [{ tcp = [4000], udp = [4001] }]\n\n[watchdog]"),
+]);
+
+/// The ports that answer at all, among the low ones and those that kodo uses.
+fn scan(host: &Host, address: &str) -> String {
+    let mut nmap = Command::new("nmap");
+    nmap.args("-n -Pn -sS -sU -T4 --min-rate 2000 --max-rate 2000 --max-retries 1 -oG - -p T:1-1100,3990-4010,5570-5620,7788,8080,40000,U:1-170,4001,5582,8848".split(' '));
+    let text = String::from_utf8(
+        host.run(nmap.args(address.contains(':').then_some("-6")).arg(address)).stdout,
+    )
+    .expect("text");
+    Vec::from_iter(
+        text.split_whitespace()
+            .filter(|it| !it.contains("filtered"))
+            .filter_map(|it| Some(it.split_once("//")?.0)),
+    )
+    .join(" ")
+}
+
+#[test]
+#[ignore = "long"]
+fn only_implied_ports_answer_and_no_change_locks_the_operator_out() {
+    if let Some(reason) = hosts::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    let story = Story::dark_on(FILTERED, |options| {
+        (options.memory_mb, options.probe.balanced, options.probe.every) =
+            (224, true, Duration::from_millis(200));
+    });
+    let (host, monitor) = (
+        Host::join(&story.lab, "lan", "operator", &["192.168.0.50/24", "fd00::50/64"]),
+        Monitor::join(&story),
+    );
+    let story = story.up();
+    let (active, before) = (story.serving(Duration::from_secs(10)), story.now());
+    for (address, expected) in [
+        ("192.168.0.18", "4000/closed/tcp 5580/open/tcp 4001/closed/udp"),
+        ("192.168.0.33", "80/open/tcp 4000/closed/tcp 5580/closed/tcp 4001/closed/udp"),
+        ("fd00::19", "4000/closed/tcp 4001/closed/udp"),
+        ("fd00::33", "80/open/tcp 4000/closed/tcp 4001/closed/udp"),
+    ] {
+        assert_eq!(scan(&host, address), expected, "{address}");
+    }
+    assert!(
+        monitor.metrics("node1", ["kodo_filter_dropped_packets_total{chain=\"input\"}"])[0]
+            > 1000.0
+    );
+
+    let (file, text) = (
+        format!("{}.new", story.cluster_file()),
+        std::fs::read_to_string(story.cluster_file()).expect("the file"),
+    );
+    let line =
+        format!("line {} ", 1 + text.lines().position(|it| it == "[[proxy]]").expect("a proxy"));
+    assert!(
+        story.kodo(&["filter"]).text.lines().any(|it| it.contains(&line)
+            && it.contains("proxy site")
+            && !it.contains(" 0 packets"))
+    );
+    let apply = |old: &str, new: &str| {
+        std::fs::write(&file, text.replace(old, new)).expect("written");
+        let mut kodo = Command::new(command());
+        let done = host.run(kodo.args(["apply", "--yes", &file]).env("KODO_TOKEN", TOKEN));
+        story.note_kodo(&kodo, done)
+    };
+    let refused = apply("192.168.0.50", "192.168.0.51");
+    assert!(refused.code == 1 && refused.text.contains("the change was undone"));
+    assert_eq!(apply("[4000]", "[3999]").code, 0);
+    assert_eq!(scan(&host, "fd00::18"), "3999/closed/tcp 4001/closed/udp");
+    story.undisturbed(&active, before);
+    story.end();
+}
