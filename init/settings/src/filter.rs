@@ -25,6 +25,8 @@ pub const MODULES: [&str; 6] = [
 pub enum Chain {
     /// Those for the node.
     Input,
+    /// Input that no balancer has taken.
+    AfterBalancers,
     /// Those that it routes.
     Forward,
     /// The first of a connection, before it is routed.

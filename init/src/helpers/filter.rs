@@ -25,6 +25,7 @@ const TRIAL: &str = "kodo-trial";
 fn hook(chain: Chain) -> (&'static str, &'static str) {
     match chain {
         Chain::Input => ("input", "filter hook input priority filter"),
+        Chain::AfterBalancers => ("after-balancers", "filter hook input priority 200"),
         Chain::Forward => ("forward", "filter hook forward priority filter"),
         Chain::DestinationNat => ("destination-nat", "nat hook prerouting priority dstnat"),
         Chain::SourceNat => ("source-nat", "nat hook postrouting priority srcnat"),
@@ -187,6 +188,7 @@ impl Helper {
         };
         [self.summary.dropped_input, self.summary.dropped_forward] =
             [Chain::Input, Chain::Forward].map(dropped);
+        self.summary.dropped_input += dropped(Chain::AfterBalancers);
         let report = Filter { summary: Some(self.summary.clone()), rules: self.rules.clone() };
         if let Some((admin, known)) = &mut self.admin
             && report != *known

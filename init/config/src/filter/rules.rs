@@ -104,7 +104,32 @@ impl Rules<'_> {
             self.add(it.line, "allowed", it.traffic.matches(self.node), "accept");
         }
         self.all[first..].iter_mut().for_each(|it| it.is_public = true);
+        if !is_forward {
+            self.passive_ftp();
+        }
         self.add(self.filter.lines.own, "all else", self.filter.drops.then_some(""), "drop");
+    }
+
+    /// Only IPVS knows the ports of data connections. It is offered all, and what it leaves is dropped.
+    fn passive_ftp(&mut self) {
+        const OFFERED: u32 = 21;
+        for (it, line) in self
+            .cluster
+            .balancers
+            .iter()
+            .zip(&self.filter.lines.balancers)
+            .filter(|it| it.0.protocol == Protocol::Ftp)
+        {
+            self.chain = Chain::AfterBalancers;
+            self.add(*line, "not passive FTP", [format!("meta mark {OFFERED}")], "drop");
+            self.chain = Chain::Input;
+            self.add(
+                *line,
+                "passive FTP",
+                [format!("{} daddr {} tcp dport >= 1024", family(it.address), it.address)],
+                &format!("meta mark set {OFFERED} accept"),
+            );
+        }
     }
 
     fn input(&mut self) {

@@ -256,7 +256,11 @@ fn example_serves_curl_from_vsftpd_before_and_after_a_failover() {
     if Command::new("vsftpd").arg("-v").output().is_err() {
         return kodo_tests_skip::skip("vsftpd is not installed");
     }
-    let Some((story, client)) = dark(DIRECTORS, |_| {}) else { return };
+    let Some((story, client)) =
+        dark(DIRECTORS.with(&[("[watchdog]", "[filter]\n[watchdog]")]), |_| {})
+    else {
+        return;
+    };
     let _servers = [("one", 21), ("two", 22)].map(|(name, number)| {
         let (host, home) = (inner_host(&story, name, number), tempfile::tempdir().expect("a home"));
         std::fs::set_permissions(&home, PermissionsExt::from_mode(0o755)).expect("a mode");
