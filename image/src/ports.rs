@@ -95,7 +95,8 @@ mod tests {
     #[test]
     fn modules_only_where_they_are_used() {
         assert_eq!(example("web.toml").modules, [""; 0]);
-        assert_eq!(example("gateway.toml").modules, ["8021q"]);
+        let filter = kodo_settings::filter::MODULES;
+        assert_eq!(example("gateway.toml").modules, [&["8021q"], &filter[..]].concat());
         assert_eq!(example("bonded.toml").modules, ["bonding", "8021q"]);
     }
 

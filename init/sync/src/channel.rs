@@ -1,6 +1,6 @@
 //! An encrypted connection between two nodes that know the same secret.
 //!
-//! Each side sends [`HELLO`] and 16 random bytes. The key is HMAC-SHA-256 of the secret over both,
+//! Each side sends `HELLO` and 16 random bytes. The key is HMAC-SHA-256 of the secret over both,
 //! the caller's first, so a recorded connection cannot be replayed. Every message is its length
 //! (4 bytes, little-endian) and ChaCha20-Poly1305 over postcard. Its nonce is the direction and its
 //! number.

@@ -25,7 +25,7 @@ const FOREIGN: &[&str] = &[
     "/dev/sda1 / ext4 defaults 0 1\n/srv 10.1.0.0/24(rw)\n",
     "root:x:0:0::/root:/bin/sh\ndaemon:*:19000:0:99999:7:::\n",
     "<configuration><appender name=\"a\"/></configuration>\n",
-    "*filter\n-A INPUT -p tcp -j ACCEPT\n-A OUTPUT -t nat -j DROP\nCOMMIT\n",
+    "-A INPUT -p tcp -j ACCEPT\n-A OUTPUT -t nat -j DROP\nCOMMIT\n",
     "virtual = hash:/etc/postfix/virtual\nrelayhost = 10.1.0.1\n",
     "primary = 10.1.0.11\nbackup = 10.1.0.12\nservice = ldap\n",
     "Listen 80\nInclude ports.conf\n<VirtualHost *:80>\n</VirtualHost>\n",

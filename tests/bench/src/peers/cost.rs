@@ -43,7 +43,7 @@ const NAT: kodo_tests_lab::Variant = &[
     ("port = 21\nprotocol = \"ftp\"", "port = 7000"),
     (
         "[[group]]",
-        "[filter]\n[[nat]]\nvip = \"outside\"\ntcp = [8080]\nto = \"10.1.0.21:8000\"\n[[group]]",
+        "[filter]\nallow = [{ from = \"192.168.0.50\" }]\n[[nat]]\nvip = \"outside\"\ntcp = [8080]\nto = \"10.1.0.21:8000\"\n[[group]]",
     ),
 ];
 
