@@ -358,6 +358,11 @@ pub(crate) enum Command {
     /// files and certificates beside FILE, applies them, then builds an image and installs it on
     /// one node after the other. To finish an interrupted rotation, run the same command again.
     Rotate(Installing<crate::rotate::Rotate>),
+    /// Add a node to a running cluster, or remove its last one, without an outage.
+    ///
+    /// Builds an image, and installs it on one node after the other. To finish an interrupted resize, run
+    /// the same command again. To go back, swap the two files.
+    Resize(Installing<crate::resize::Resize>),
     /// Store the cluster's keys in the firmware of machines.
     ///
     /// For clusters whose file says `enrolled = true`. Boot each machine once from a kodo.img, by

@@ -39,6 +39,15 @@ impl From<Failure> for Error {
 }
 
 impl Error {
+    /// The error of one step, with a line about the whole command.
+    pub(crate) fn followed_by(&self, line: &str) -> Error {
+        let text = format!("{}\n{line}", self.text().trim_end());
+        match self {
+            Error::Unknown(_) => Error::Unknown(text),
+            _ => Error::Refused(text),
+        }
+    }
+
     pub(crate) fn text(&self) -> &str {
         match self {
             Error::Usage(text)

@@ -28,6 +28,7 @@ mod many_groups;
 mod net;
 mod observe;
 mod offline;
+mod resize;
 mod restart;
 mod rotate;
 mod run;

@@ -26,11 +26,25 @@ pub(crate) fn show(node: &str, net: &Net) -> String {
         row(&[&it.address.to_string(), it.mac.as_deref().unwrap_or(""), &it.link, &it.state])
     });
     format!(
-        "{node}\n\nLINKS\n{links}\nADDRESSES\n{}\nROUTES\n{}\nNEIGHBOURS\n{}",
+        "{node}\n\nLINKS\n{links}\nADDRESSES\n{}\nROUTES\n{}\nNEIGHBOURS\n{}{}",
         table(addresses),
         table(routes),
-        table(shortened(neighbours.collect(), NEIGHBOURS).into_iter())
+        table(shortened(neighbours.collect(), NEIGHBOURS).into_iter()),
+        peerings(&net.bgp)
     )
+}
+
+/// The table of a node's BGP sessions, if it has any.
+pub(crate) fn peerings(all: &[kodo_api::Peering]) -> String {
+    let rows = all.iter().map(|it| {
+        vec![
+            it.peer.to_string(),
+            format!("AS {}", it.asn),
+            if it.bfd { "BFD up" } else { "BFD DOWN" }.to_owned(),
+            it.state.clone(),
+        ]
+    });
+    if all.is_empty() { String::new() } else { format!("\nBGP\n{}\n", table(rows)) }
 }
 
 fn link(link: &NetLink) -> Vec<String> {

@@ -122,6 +122,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         Command::Lab(asked) => lab::run(&asked.args, &tools(asked.no_install))
             .map_err(|why| Error::Refused(why.to_string())),
         Command::Update(asked) => update::run(&asked, access.named()?, &access.login()?),
+        Command::Resize(asked) => crate::resize::run(&asked.args, access, &tools(asked.no_install)),
         Command::Rotate(asked) => crate::rotate::run(&asked.args, access, &tools(asked.no_install)),
         Command::Enrol => access.each()?.try_for_each(|(node, named)| {
             node.post::<()>(ENROL, b"")?;

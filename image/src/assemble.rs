@@ -246,7 +246,7 @@ fn assemble(
     }
     if let Some((tree, _)) = &tools {
         report.push(Line::new(
-            "programs for volumes and filter, packed",
+            "programs for volumes, filter, BGP, packed",
             bytes(&packed[2 + services.len()]),
         ));
         report.push(Line::new(UNPACKED, tree.size()));

@@ -16,7 +16,7 @@
 //! /etc/kodo/seccomp/SERVICE  the filter compiled from the service's `seccomp` profile
 //! /etc/kodo/seccomp.common   the filter compiled from `image/seccomp.json`, for all others
 //! /srv/SERVICE/...         a service's root; for a built-in service, its `files`
-//! /lib/tools/...          the programs for volumes, if there are any
+//! /lib/tools/...           the programs for volumes, the packet filter and BGP
 //! ```
 
 use std::cell::RefCell;
@@ -68,6 +68,8 @@ pub struct Plan {
     pub orders_certificates: bool,
     /// Whether it needs nftables.
     pub filters: bool,
+    /// Whether it needs BIRD.
+    pub announces: bool,
     /// Suite, console, additional modules and microcode.
     pub image: Image,
 }
@@ -210,6 +212,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
         notifies: !cluster.monitoring.is_empty(),
         orders_certificates: cluster.acme.is_some(),
         filters: cluster.filter.is_some(),
+        announces: !cluster.bgp.is_empty(),
         modules: ports::modules(&cluster)
             .chain(crate::volumes::modules(&cluster.volumes))
             .chain(kodo_config::ipvs::modules(&cluster.balancers))

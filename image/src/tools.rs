@@ -1,14 +1,27 @@
 //! Debian's programs that helpers run, with their libraries, in a directory of their own.
 
+use kodo_config::seccomp;
+
 use crate::apt::Repository;
 use crate::archive::Tree;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::plan::Plan;
 use crate::progress::Progress;
 use crate::root::{Patterns, debian};
 use crate::source::Source;
 
 const DIRECTORY: &str = "lib/tools";
+
+/// The services' filter, and `SO_PRIORITY` succeeds without an effect. BFD would else need `CAP_NET_RAW`.
+fn bird_filter() -> Result<Vec<u8>> {
+    const LIST: &str = r#""syscalls": ["#;
+    const RULE: &str = r#"{"names": ["setsockopt"], "action": "SCMP_ACT_ERRNO", "errnoRet": 0, "args": [
+        {"index": 1, "value": 1, "op": "SCMP_CMP_EQ"}, {"index": 2, "value": 12, "op": "SCMP_CMP_EQ"}]},"#;
+    let compiled = seccomp::compile(&seccomp::COMMON.replace(LIST, &[LIST, RULE].concat()));
+    Ok(compiled
+        .map_err(|why| Error::new("cannot compile BIRD's seccomp filter").because(why))?
+        .program)
+}
 
 /// Those that the cluster needs, and the packages that they are from.
 pub(crate) fn tree(
@@ -23,6 +36,10 @@ pub(crate) fn tree(
         keep.push("/usr/sbin/nft".into());
         tree.file("etc/protocols", 0o644, b"tcp 6 TCP\nudp 17 UDP\n".into(), "kodo");
     }
+    if plan.announces {
+        packages.push("bird2".into());
+        keep.push("/usr/sbin/bird".into());
+    }
     let Some(command) = keep.first() else { return Ok(None) };
     let wanted = debian::Wanted {
         packages: &packages,
@@ -33,5 +50,11 @@ pub(crate) fn tree(
     let (programs, sources) = debian::root(&wanted, repository, progress)
         .map_err(|error| error.within("the helpers' programs"))?;
     tree.graft(DIRECTORY, programs);
+    if plan.announces {
+        for path in ["dev", "proc", "run/bird"] {
+            tree.directory(&format!("{DIRECTORY}/{path}"), 0o755);
+        }
+        tree.file(&kodo_settings::image::BIRD_FILTER[1..], 0o600, bird_filter()?, "kodo");
+    }
     Ok(Some((tree, sources)))
 }

@@ -125,6 +125,8 @@ pub struct VipConfig {
     pub port: Port,
     /// Whether the VIP may come to this node. The stack then searches for conflicts in advance.
     pub standing: bool,
+    /// Routers learn it by BGP, so the stack sends nothing about it.
+    pub routed: bool,
 }
 
 /// One ping target.

@@ -41,10 +41,12 @@ impl VipTable {
         for (index, vip) in config.vips.iter() {
             let (old, new) = (self.config.addresses(index), config.vips.addresses(index));
             let slot = self.vips.get_mut(usize::from(index.0));
-            let remains = !old.is_empty() && !new.is_empty();
+            let remains = !old.is_empty()
+                && !new.is_empty()
+                && self.config.get(index).is_some_and(|it| it.routed == vip.routed);
             let mut fresh = || {
                 let mut fresh = Vip::new(new.len(), vip.standing);
-                fresh.link(now, usable(vip.port), true, jitter);
+                fresh.link(now, usable(vip.port) && !vip.routed, true, jitter);
                 (vip.port, fresh)
             };
             match slot {
@@ -81,7 +83,12 @@ impl VipTable {
 
     /// A port became usable or unusable. `anew` if it has another device now.
     pub(crate) fn link(&mut self, now: Now, port: Port, up: bool, anew: bool, jitter: &mut Jitter) {
-        for (_, vip) in self.vips.iter_mut().filter(|(at, _)| *at == port) {
+        for ((_, vip), _) in self
+            .vips
+            .iter_mut()
+            .zip(self.config.iter())
+            .filter(|(_, (_, it))| it.port == port && !it.routed)
+        {
             vip.link(now, up, anew, jitter);
         }
     }
@@ -95,6 +102,7 @@ impl VipTable {
     ) {
         let mut vips = (0..).map(VipIndex).zip(&mut self.vips).filter(|(_, (at, _))| *at == port);
         let found = vips.find_map(|(index, (_, vip))| {
+            self.config.get(index).filter(|it| !it.routed)?;
             Some((vip, self.config.addresses(index).binary_search(&address).ok()?))
         });
         if let Some((vip, at)) = found {

@@ -33,6 +33,7 @@ declare namespace Api {
     view: { epoch: number; members: string[] } | null;
     reachable: boolean;
     witness: { address: string; reachable: boolean } | null;
+    bgp?: { peer: string; established: boolean; bfd: boolean }[];
     watchdog: { timeout_ms: number } | null;
     maintenance: boolean;
     nodes: Node[];

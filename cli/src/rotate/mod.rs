@@ -127,7 +127,11 @@ pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), 
             continue;
         }
         say(&format!("\nStep {n} of {}: {what}.\n", steps.len()));
-        rotation.take(*step, &secrets, &named, is_confirmed).map_err(|why| unfinished(&why))?;
+        rotation.take(*step, &secrets, &named, is_confirmed).map_err(|why| {
+            why.followed_by(
+                "The rotation is NOT finished. Correct this, and run the same command again.",
+            )
+        })?;
         is_confirmed = true;
         secrets.record(*step).map_err(Error::Refused)?;
     }
@@ -142,15 +146,6 @@ pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), 
     }
     say(&remaining::describe(&cluster, &named, rotation.own_authority().is_some()));
     Ok(())
-}
-
-fn unfinished(error: &Error) -> Error {
-    let text = error.text().trim_end().to_owned()
-        + "\nThe rotation is NOT finished. Correct this, and run the same command again.";
-    match error {
-        Error::Unknown(_) => Error::Unknown(text),
-        _ => Error::Refused(text),
-    }
 }
 
 impl Rotation<'_> {

@@ -72,6 +72,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
         plan: Plan {
             orders_certificates: false,
             filters: false,
+            announces: false,
             warnings: Vec::new(),
             notifies: false,
             cluster: "web".into(),

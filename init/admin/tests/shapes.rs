@@ -475,6 +475,7 @@ fn an_order_is_a_path_and_a_body() {
         Order::Halt { kind: HaltKind::PowerOff },
         Order::Drain { server: "10.1.0.21".to_owned(), on: true },
         Order::Adopt { hash },
+        Order::Shrink {},
     ];
     let bodies = [
         r#"{"node":"node1","on":true}"#,
@@ -488,6 +489,7 @@ fn an_order_is_a_path_and_a_body() {
         r#"{"kind":"power-off"}"#,
         r#"{"on":true,"server":"10.1.0.21"}"#,
         r#"{"hash":"0123456789abcdef"}"#,
+        "{}",
     ];
     for ((order, name), body) in orders.iter().zip(Order::NAMES).zip(bodies) {
         assert_eq!(order.request(), (name.to_owned(), body.to_owned()));

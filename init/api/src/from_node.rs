@@ -68,6 +68,7 @@ impl From<&status::Status> for Status {
             certificate_due: false,
             acme: Vec::new(),
             filter: None,
+            bgp: Vec::new(),
             forwarded: None,
             last_alert: node
                 .last_alert

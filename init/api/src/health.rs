@@ -31,6 +31,17 @@ pub fn judge(status: &mut Status) {
     if !status.reachable {
         concerns.push(format!("{own} does not reach the public network"));
     }
+    concerns.extend(status.bgp.iter().filter_map(|it| Some(format!("{own}: {}", it.problem()?))));
+    let is_cut_off = |it: &&Node| {
+        it.name != *own
+            && matches!(it.role, ClusterRole::Active | ClusterRole::Standby)
+            && it.placement.is_some_and(|it| !it.reachable)
+    };
+    concerns.extend(
+        status.nodes.iter().filter(|_| !status.bgp.is_empty()).filter(is_cut_off).map(|it| {
+            format!("{} has no BGP session, or does not reach the public network", it.name)
+        }),
+    );
     if status.watchdog.is_none() {
         concerns.push(format!("{own} has no watchdog: if it hangs, nothing resets it"));
     }

@@ -6,6 +6,7 @@
 
 mod acme;
 mod balancer;
+mod bgp;
 mod events;
 mod files;
 mod filter;
@@ -25,6 +26,7 @@ mod volume;
 
 pub use acme::AcmeCertificate;
 pub use balancer::{Balancer, ConnectionTable, Server, ServerState};
+pub use bgp::Peering;
 pub use events::{
     ALERT_TEST, EVENTS, Event, EventKind, Events, Failover, KERNEL_LOG, OUTPUT, Output, OutputLine,
 };
@@ -182,6 +184,9 @@ pub struct Status {
     /// The replication of forwarded connections; absent without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forwarded: Option<ForwardedTable>,
+    /// This node's BGP sessions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bgp: Vec<Peering>,
 }
 
 /// The version of all nodes that do not report one.

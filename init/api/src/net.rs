@@ -17,6 +17,9 @@ pub struct Net {
     pub routes: Vec<NetRoute>,
     /// Its ARP and NDP entries.
     pub neighbours: Vec<NetNeighbour>,
+    /// Its BGP sessions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bgp: Vec<crate::Peering>,
 }
 
 /// A NIC, a bond or a VLAN.

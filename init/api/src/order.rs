@@ -35,6 +35,8 @@ pub enum Order {
     },
     /// Take over the groups of silent nodes. The operator confirms that these nodes are dead.
     TakeoverAnyway,
+    /// A step of `kodo resize`: count votes without the last node. All others have stored the transitional file.
+    Shrink {},
     /// Break the node that answers, on purpose.
     Drill { kind: DrillKind },
     /// The node that answers shuts down gracefully, and then powers off or reboots.
@@ -48,7 +50,7 @@ pub enum Order {
 
 impl Order {
     /// Names of all orders that have a body.
-    pub const NAMES: [&str; 11] = [
+    pub const NAMES: [&str; 12] = [
         "standby",
         "move",
         "maintenance",
@@ -60,6 +62,7 @@ impl Order {
         "halt",
         "drain",
         "file/adopt",
+        "shrink",
     ];
 }
 

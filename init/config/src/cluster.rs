@@ -49,6 +49,9 @@ pub struct Cluster {
     pub split_brain: SplitBrain,
     /// Which of two equal halves decides, with [`SplitBrain::Quorum`].
     pub even_split: EvenSplit,
+    /// In the transitional file of `kodo resize`: the policy without the last node.
+    #[serde(skip)]
+    pub resizing: Option<kodo_engine::config::SplitBrain>,
     /// The witness that breaks ties; present exactly with [`SplitBrain::Witness`].
     pub witness: Option<Witness>,
     /// When a node that dies again and again gets nothing to run any more.
@@ -104,6 +107,9 @@ pub struct Cluster {
     /// The packet filter and NAT.
     #[serde(skip)]
     pub filter: Option<crate::filter::Filter>,
+    /// The BGP settings of each node; empty without `[bgp]`.
+    #[serde(skip)]
+    pub bgp: Vec<crate::bgp::Speaker>,
     /// Names or addresses of NTP servers.
     #[serde(skip)]
     pub ntp: Vec<String>,

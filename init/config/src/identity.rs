@@ -161,6 +161,13 @@ impl Cluster {
             ("dns", (!self.dns.is_empty()).then(|| encoded(&self.dns))),
             ("monitoring", (!self.monitoring.is_empty()).then(|| encoded(&self.monitoring))),
             ("tls", tls),
+            (
+                "bgp",
+                (!self.bgp.is_empty()).then(|| {
+                    encoded(&(&self.bgp, Vec::from_iter(self.vips.iter().map(|it| it.routed))))
+                }),
+            ),
+            ("resizing", self.resizing.as_ref().map(encoded)),
             ("filter", self.filter.as_ref().map(encoded)),
             ("acme", self.acme.as_ref().map(encoded)),
             (

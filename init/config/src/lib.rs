@@ -29,6 +29,7 @@ pub mod text;
 pub mod time;
 pub mod words;
 
+pub mod bgp;
 mod boot_range;
 mod bundle;
 mod check;
@@ -44,6 +45,7 @@ mod partition;
 mod password;
 mod raw;
 mod read;
+mod resize;
 mod serial_number;
 mod syntax;
 mod value;

@@ -169,7 +169,7 @@ impl Cluster {
         let timing = &self.timing;
         let act = self.act_timeout();
         let services = self.services.iter().map(|service| service.resource(act));
-        let vips = self.vips.iter().map(|vip| vip.resource(self));
+        let vips = self.vips.iter().enumerate().map(|(at, vip)| vip.resource(at, self));
         let volumes = self.volumes.iter().enumerate().map(|(at, volume)| volume.resource(at));
         let roles = self.roles().map(|(_, of)| role::resource(&self.services[of], of, act));
         kodo_engine::Config {
@@ -199,6 +199,7 @@ impl Cluster {
                     EvenSplit::First => engine::Tie::First,
                 }),
             },
+            smaller: self.resizing,
             witness_key: self.witness.as_ref().map(|witness| witness.key.clone()),
             witness_id: self.witness.as_ref().and_then(|witness| witness.id.clone()),
             pings: !self.ping.is_empty(),

@@ -36,6 +36,7 @@ pub(crate) struct General {
     pub(crate) dns: Option<Vec<Text<IpAddr>>>,
     pub(crate) udp_port: Option<Spanned<u16>>,
     pub(crate) announce_rate: Option<Spanned<u32>>,
+    pub(crate) resizing: Option<Spanned<String>>,
     pub(crate) even_split: Option<Text<EvenSplit>>,
     pub(crate) last_man_standing: Option<Spanned<bool>>,
     pub(crate) quarantine_exits: Option<Spanned<u8>>,

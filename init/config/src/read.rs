@@ -16,7 +16,7 @@ use crate::diagnostic::{Located, Severity, Sink};
 use crate::entry::Entry;
 use crate::kind::service::{self, probe, words};
 use crate::kind::{balancer, proxy, vip, volume};
-use crate::{filter, hints, monitoring, raw, syntax};
+use crate::{bgp, filter, hints, monitoring, raw, syntax};
 
 /// A `[[node]]` with its sub-tables.
 #[derive(Debug)]
@@ -26,6 +26,7 @@ pub(crate) struct NodeEntry {
     pub(crate) nics: Vec<Entry<raw::Nic>>,
     pub(crate) serial: Vec<Entry<raw::Serial>>,
     pub(crate) fences: Vec<Entry<raw::Fence>>,
+    pub(crate) bgp: Vec<Entry<bgp::PeerTable>>,
 }
 
 impl Located for NodeEntry {
@@ -59,6 +60,7 @@ pub(crate) struct File {
     pub(crate) proxies: Vec<proxy::Tables>,
     pub(crate) acme: Option<Entry<proxy::acme::Table>>,
     pub(crate) filter: Option<filter::Tables>,
+    pub(crate) bgp: Option<Entry<bgp::Table>>,
     pub(crate) nat: Vec<Entry<filter::nat::Table>>,
     pub(crate) monitoring: monitoring::Tables,
     pub(crate) groups: Vec<Entry<raw::Group>>,
@@ -99,6 +101,8 @@ pub(crate) fn vocabulary() -> Vec<(&'static str, Vec<&'static str>)> {
         ("[[balancer.server]]", fields::<balancer::ServerTable>()),
         ("[balancer.probe]", fields::<balancer::check::Table>()),
         ("[balancing]", fields::<balancer::timeouts::Table>()),
+        ("[bgp]", fields::<bgp::Table>()),
+        ("[[node.bgp]]", fields::<bgp::PeerTable>()),
         ("[filter]", fields::<filter::Table>()),
         ("[[filter.allow]]", fields::<filter::AllowTable>()),
         ("[[nat]]", fields::<filter::nat::Table>()),
@@ -159,8 +163,11 @@ pub(crate) fn file(sink: &mut Sink<'_>) -> Option<File> {
                 nics: table.all(sink, "nic", "[[node.nic]]"),
                 serial: table.all(sink, "serial", "[[node.serial]]"),
                 fences: table.all(sink, "fence", "[[node.fence]]"),
+                bgp: table.all(sink, "bgp", "[[node.bgp]]"),
                 span: table.span.clone(),
-                table: table.read(sink, &["nic", "serial", "fence"]).map(|entry| entry.value),
+                table: table
+                    .read(sink, &["nic", "serial", "fence", "bgp"])
+                    .map(|entry| entry.value),
             })
         }),
         services: root.each(sink, "service", "[[service]]", |sink, mut table| {
@@ -193,6 +200,7 @@ pub(crate) fn file(sink: &mut Sink<'_>) -> Option<File> {
             let allowed = table.all(sink, "allow", "[[filter.allow]]");
             Some((table.read(sink, &["allow"])?, allowed))
         }),
+        bgp: root.one(sink, "bgp", "[bgp]"),
         nat: root.all(sink, "nat", "[[nat]]"),
         monitoring: monitoring::tables(sink, &mut root),
         groups: root.all(sink, "group", "[[group]]"),
@@ -466,6 +474,7 @@ mod tests {
     /// Pages whose tables of keys have the table's name in their first cell.
     const TOPICS: &str = concat!(
         include_str!("../../../docs/filter.md"),
+        include_str!("../../../docs/bgp.md"),
         include_str!("../../../docs/balancer.md"),
         include_str!("../../../docs/proxy.md")
     );

@@ -341,10 +341,10 @@ impl Codec {
             .any(|key| key.clone().chain_update(bytes).verify_truncated_left(mac).is_ok())
     }
 
-    /// Whether a node of this cluster can have made a register's stamp.
-    pub(crate) fn plausible(&self, register: &Register) -> bool {
+    /// Whether a node can have made a register's stamp. It may have been removed since.
+    pub(crate) fn plausible(register: &Register) -> bool {
         let stamp = &register.stamp;
-        stamp.node.index() < self.nodes && stamp.epoch < COUNT_LIMIT
+        stamp.node.index() < limits::NODES && stamp.epoch < COUNT_LIMIT
     }
 
     /// Checks that every value is in range, so that later code may index and count with it.
@@ -363,9 +363,9 @@ impl Codec {
         let group = |line: &GroupLine| {
             let claim = &line.claim;
             count(claim.tenure)
-                && claim
-                    .over
-                    .is_none_or(|(epoch, over)| count(epoch) && epoch < claim.tenure && node(over))
+                && claim.over.is_none_or(|(epoch, over)| {
+                    count(epoch) && epoch < claim.tenure && over.index() < limits::NODES
+                })
                 && line.fit.is_none_or(|fit| fit >= 0)
                 && line.assigned.is_none_or(|assigned| assigned.nodes.is_subset(all))
         };
@@ -391,7 +391,7 @@ impl Codec {
             && core.ballot.as_ref().is_none_or(view)
             && core.groups.iter().all(group)
             && beat.hears.iter().all(hears)
-            && beat.registers.iter().all(|register| self.plausible(register))
+            && beat.registers.iter().all(Codec::plausible)
     }
 }
 

@@ -5,14 +5,12 @@
 use core::fmt;
 use core::hash::{Hash, Hasher};
 
-use crate::codec;
-use crate::limits;
-use crate::operator;
-use crate::surface::Health;
-use crate::timing;
-use crate::types::{GroupId, Key, NodeId, NodeSet, Now, ResourceId};
 use heapless::{String, Vec};
 use serde::{Deserialize, Serialize};
+
+use crate::surface::Health;
+use crate::types::{GroupId, Key, NodeId, NodeSet, Now, ResourceId};
+use crate::{codec, limits, operator, timing};
 
 /// A name from the cluster file, for log lines.
 pub type Name = String<{ limits::NAME }>;
@@ -36,6 +34,8 @@ pub struct Config {
     pub timing: Timing,
     /// Which part of the cluster decides when the nodes do not hear each other.
     pub split_brain: SplitBrain,
+    /// While the last node is added or removed: the policy of the cluster without it.
+    pub smaller: Option<SplitBrain>,
     /// Key of the witness, if one is configured; not a cluster key.
     pub witness_key: Option<Key>,
     /// Identifies the witness once its key was replaced: its first key, which no longer signs.
@@ -418,10 +418,10 @@ impl Config {
         group.retry_when_down && (is_down(id) || is_missed)
     }
 
-    /// Hash of what nodes must have in common to agree on views: the nodes in their order, the
+    /// Hash of what nodes must have in common to agree on views: the first nodes in their order, the
     /// votes, and the policy.
-    pub(crate) fn terms(&self) -> u32 {
-        let policy = match self.split_brain {
+    pub(crate) fn terms(&self, nodes: usize, rule: SplitBrain) -> u32 {
+        let policy = match rule {
             SplitBrain::Accept => 0,
             SplitBrain::Votes(Tie::Nobody) => 1,
             SplitBrain::Votes(Tie::First) => 2,
@@ -430,7 +430,7 @@ impl Config {
             SplitBrain::Fence => 5,
         };
         let mix = |terms: u32, word: u32| (terms.rotate_left(7) ^ word).wrapping_mul(0x0100_0193);
-        let nodes = self.nodes.iter().zip(&self.votes);
+        let nodes = self.nodes.iter().zip(&self.votes).take(nodes);
         let node = |(name, votes): (&Name, &u8)| operator::tag(name) ^ u32::from(*votes) << 8;
         let witness = self.witness_id.as_ref().or(self.witness_key.as_ref());
         let witness = witness.into_iter().flat_map(|key| key.0).map(u32::from);

@@ -3,13 +3,14 @@
 //! Owns these types, and decides nothing. The result of an effect comes back as an input: that of
 //! `Start` and `Stop` as a [`Report`].
 
+use heapless::Vec;
+use serde::{Deserialize, Serialize};
+
 use crate::limits;
 use crate::placement::Reasons;
 use crate::table::Block;
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId, ResourceId};
 use crate::witness::{Holder, WitnessFrame, Word};
-use heapless::Vec;
-use serde::{Deserialize, Serialize};
 
 /// One heartbeat, encoded and authenticated.
 pub type Frame = Vec<u8, { limits::HEARTBEAT }>;
@@ -144,6 +145,8 @@ pub enum Command {
     /// The operator declares the silent nodes dead: do not wait for evidence, and do not count
     /// their votes until they are heard again.
     TakeoverAnyway,
+    /// Under a transitional file: count votes without the last node, which has left.
+    Shrink,
     /// Forget a group's fail counts on every node.
     Cleanup(GroupId),
     /// Stop everything and leave the view in order. The node powers off afterwards.

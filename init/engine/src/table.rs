@@ -105,13 +105,12 @@ impl Codec {
             // A torn write and a key that is not accepted look the same.
             return Err(Unreadable::Torn);
         }
-        decode(&signed[HEADER..]).filter(|table| self.is_in_range(table)).ok_or(Unreadable::NotOurs)
+        decode(&signed[HEADER..]).filter(Codec::is_in_range).ok_or(Unreadable::NotOurs)
     }
 
     /// Checks that every value is in range, so that later code may index and count with it.
-    fn is_in_range(&self, table: &Table) -> bool {
-        table.serial < COUNT_LIMIT
-            && table.registers.iter().all(|register| self.plausible(register))
+    fn is_in_range(table: &Table) -> bool {
+        table.serial < COUNT_LIMIT && table.registers.iter().all(Codec::plausible)
     }
 }
 

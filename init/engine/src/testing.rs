@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 
+use heapless::Vec;
+
 use crate::codec::{Acceptance, Standing};
 use crate::config::{
     Config, Exclusivity, Failback, Group, Path, Resource, SplitBrain, Timing, ranked,
@@ -11,7 +13,6 @@ use crate::peer::Reported;
 use crate::surface::Health;
 use crate::table::Disk;
 use crate::types::{Key, NodeId, NodeSet, ResourceId};
-use heapless::Vec;
 
 fn name(name: &str) -> crate::config::Name {
     name.try_into().expect("short")
@@ -75,6 +76,7 @@ pub(crate) fn config(me: u8) -> Config {
         orders: Default::default(),
         quarantine: None,
         keeps_state: false,
+        smaller: None,
     }
 }
 

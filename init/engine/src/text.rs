@@ -517,6 +517,7 @@ impl<W: Write> Text<'_, W> {
                 self.node(node)?;
                 self.put(if once { " once" } else { "" })
             }
+            Command::Shrink => self.put("shrink"),
             Command::TakeoverAnyway => self.put("takeover-anyway"),
             Command::Cleanup(group) => {
                 self.put("cleanup ")?;

@@ -121,6 +121,12 @@ impl Node {
         self.engine.role() == MemberState::Observer && self.engine.hears_other_terms()
     }
 
+    /// Whether it runs a transitional file, by which a node is added or removed.
+    #[must_use]
+    pub fn is_resizing(&self) -> bool {
+        self.config.engine.smaller.is_some()
+    }
+
     /// Why the latest guarded reboot was cancelled, if it was.
     #[must_use]
     pub fn cancelled_reboot(&self) -> Option<Hindrance> {

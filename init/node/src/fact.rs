@@ -87,6 +87,10 @@ pub enum EventKind {
     AlertSent,
     /// An alert could not be delivered to the channel `subject`.
     AlertFailed,
+    /// BGP or BFD with the router `subject` went down.
+    PeeringDown,
+    /// Both are up.
+    PeeringUp,
     /// Any other line, and kinds that only a newer node knows.
     #[default]
     #[serde(other)]

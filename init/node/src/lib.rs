@@ -20,6 +20,7 @@ mod planned_move;
 mod report;
 mod requests;
 mod resources;
+mod routes;
 mod services;
 pub mod status;
 mod update;

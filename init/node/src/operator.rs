@@ -189,6 +189,7 @@ fn describe(out: &mut impl fmt::Write, config: &Config, command: Command) -> fmt
         Command::Maintenance(false) => out.write_str("maintenance off"),
         Command::Manage(g, true) => write!(out, "manage {}", group(g)),
         Command::Manage(g, false) => write!(out, "unmanage {}", group(g)),
+        Command::Shrink => out.write_str("shrink"),
         Command::TakeoverAnyway => out.write_str("takeover-anyway"),
         Command::Cleanup(g) => write!(out, "cleanup {}", group(g)),
         Command::Mark(_, true) => out.write_str("drain a real server"),

@@ -12,7 +12,7 @@
 //! - With balancers or tracked forwarding, the VIP counts as stopped only when the other nodes have its newest connections.
 //! - If the group returns meanwhile, its services are not stopped at all.
 //!
-//! None of this applies to guarded groups, or to services that learn of their promotion: two of
+//! None of this applies to routed VIPs, to guarded groups, or to services that learn of their promotion: two of
 //! them must never run at once. Nor does it apply with NAT, or if a service has a balancer's port: the
 //! gate tells a balancer's connections by the absence of any socket. The engine decides who holds a
 //! group. The hardware addresses of other nodes come from their heartbeats.
@@ -103,6 +103,11 @@ impl Node {
     /// Stops a VIP: at once, or after the time for its connections.
     pub(crate) fn leave_vip(&mut self, index: VipIndex, reason: Reason) {
         let n = usize::from(index.0);
+        if self.is_anycast(index) {
+            // It serves until the routers have heard of the withdrawal.
+            let stays = is_planned(reason) && self.vips[n] == Vip::Up;
+            self.gates[n].shared = stays.then(|| ([0; 6], self.now + limits::HAND_OVER));
+        }
         let waits = self.gates[n].balanced && is_planned(reason) && self.vips[n] == Vip::Up;
         if !waits {
             self.release_vip(index);
@@ -161,7 +166,14 @@ impl Node {
             };
             if self.engine.is_returning(self.service_resource(ServiceId(service))) {
                 stop.moved_at = None;
-            } else if self.engine.holder(stop.group).is_some_and(|(_, up)| up) {
+            } else if self.engine.holder(stop.group).is_some_and(|(_, up)| up)
+                || self
+                    .config
+                    .engine
+                    .groups
+                    .get(stop.group.index())
+                    .is_some_and(|it| it.clones.is_some())
+            {
                 stop.moved_at.get_or_insert(self.now);
             }
             if stop.due_at() <= self.now {
@@ -227,12 +239,17 @@ impl Node {
     pub(crate) fn poll_gate(&mut self) -> Option<Output> {
         for (vip, _) in self.config.netstack.vips.iter() {
             let n = usize::from(vip.0);
+            let is_anycast = self.is_anycast(vip);
             let gate = &mut self.gates[n];
             let open = self.vips[n] == Vip::Up;
             // Until the VIP is bound, frames from the other node would be lost here.
             let shared = gate.shared.filter(|_| open || self.vips[n] == Vip::Aside);
             let passage = Passage {
-                until: if open { gate.until } else { Now::ZERO },
+                until: match self.vips[n] {
+                    Vip::Up | Vip::Aside if is_anycast => Now::MAX,
+                    Vip::Up => gate.until,
+                    _ => Now::ZERO,
+                },
                 neighbour: match shared {
                     Some((mac, _)) => Some(mac),
                     None => gate.holder.filter(|_| !open),
@@ -256,7 +273,7 @@ impl Node {
     /// The hardware address of a node on the port of a VIP.
     fn address_of(&self, node: NodeId, vip: VipIndex) -> Option<[u8; 6]> {
         let port = self.config.heard_on[usize::from(self.config.netstack.vips.get(vip)?.port.0)];
-        self.neighbours[node.index()][usize::from(port.0)]
+        self.neighbours[node.index()][usize::from(port.0)].filter(|_| !self.is_routed(vip))
     }
 
     /// Whether two nodes may run the group for a moment.
@@ -266,12 +283,13 @@ impl Node {
         let single = |member: &ResourceId| match self.target(*member) {
             Target::Role(service) => self.supervisor.is_told(ServiceIndex(service.0)),
             Target::Volume(_) => true,
-            Target::Vip(_) | Target::Service(_) => false,
+            Target::Vip(index) => self.is_routed(index),
+            Target::Service(_) => false,
         };
         !shares_port && !group.guarded && !group.members.iter().any(single)
     }
 
-    fn group_of(&self, resource: ResourceId) -> Option<GroupId> {
+    pub(crate) fn group_of(&self, resource: ResourceId) -> Option<GroupId> {
         let mut groups = self.config.engine.groups.iter();
         let at = groups.position(|group| group.members.contains(&resource))?;
         Some(GroupId::from_index(at))

@@ -8,10 +8,8 @@ use core::fmt;
 
 use heapless::Vec;
 use kodo_engine::config::{Exclusivity, Resource};
-use kodo_engine::limits as engine;
-use kodo_engine::reload;
 use kodo_engine::surface::Level;
-use kodo_engine::{Now, ResourceId};
+use kodo_engine::{Now, ResourceId, limits as engine, reload};
 use kodo_netstack::config::{VipConfig, Vips};
 use kodo_resource::vip::Cue;
 use serde::{Deserialize, Serialize};
@@ -121,6 +119,7 @@ impl Config {
             if let Some(was) = old.get(index) {
                 let mut others = new.iter().map(|(other, _)| other).filter(|it| Some(*it) != from);
                 let redefined = was.port != vips.get(index)?.port
+                    || was.routed != vips.get(index)?.routed
                     || others.any(|other| overlap(old.addresses(index), new.addresses(other)));
                 let hash = running.engine.resources[slot].spec_hash;
                 arranged.engine.resources[slot].spec_hash = hash.wrapping_add(redefined.into());
@@ -198,7 +197,11 @@ impl Config {
             let name = &self.engine.resources[*n].name;
             file.engine.resources.iter().any(|it| it.name == *name)
         };
-        let unnamed = || all().filter(|n| !is_named(n));
+        let unnamed = || {
+            all().filter(|n| {
+                !is_named(n) && self.engine.resources[*n].exclusivity == wanted.exclusivity
+            })
+        };
         let renamed = |n: &usize| {
             addresses(n).is_some_and(|it| overlap(it, file.netstack.vips.addresses(vip)))
         };
@@ -214,7 +217,9 @@ impl Config {
                 let vip = self.netstack.vips.get(index);
                 let port =
                     vip.is_some_and(|vip| usize::from(vip.port.0) < self.netstack.ports.len());
-                resource.exclusivity == Exclusivity::Gated && port
+                let is_shared =
+                    resource.exclusivity == Exclusivity::Shared && vip.is_some_and(|it| it.routed);
+                (resource.exclusivity == Exclusivity::Gated || is_shared) && port
             }
             Target::Service(id) => {
                 let known = usize::from(id.0) < self.supervisor.services.len();

@@ -153,7 +153,7 @@ impl Node {
         })
     }
 
-    fn vip_resource(&self, vip: VipIndex) -> ResourceId {
+    pub(crate) fn vip_resource(&self, vip: VipIndex) -> ResourceId {
         self.resource_of(Target::Vip(vip)).expect("every VIP is in the resource table")
     }
 }

@@ -24,7 +24,7 @@ impl Severity {
 
 /// The kinds of alerts, the most important first, each with the number of its notification in the
 /// MIB.
-pub(crate) const KINDS: [(EventKind, Severity, u32); 20] = [
+pub(crate) const KINDS: [(EventKind, Severity, u32); 22] = [
     (EventKind::SplitBrain, Severity::Critical, 1),
     (EventKind::GroupDown, Severity::Critical, 2),
     (EventKind::Failover, Severity::Critical, 3),
@@ -36,6 +36,7 @@ pub(crate) const KINDS: [(EventKind, Severity, u32); 20] = [
     (EventKind::VolumeDegraded, Severity::Warning, 8),
     (EventKind::ServerDown, Severity::Warning, 9),
     (EventKind::Overloaded, Severity::Warning, 18),
+    (EventKind::PeeringDown, Severity::Warning, 21),
     (EventKind::PathDown, Severity::Warning, 10),
     (EventKind::CertificateExpiry, Severity::Warning, 20),
     (EventKind::NodeLeft, Severity::Info, 11),
@@ -43,6 +44,7 @@ pub(crate) const KINDS: [(EventKind, Severity, u32); 20] = [
     (EventKind::ServiceRecovered, Severity::Info, 13),
     (EventKind::ServerUp, Severity::Info, 14),
     (EventKind::LoadNormal, Severity::Info, 19),
+    (EventKind::PeeringUp, Severity::Info, 22),
     (EventKind::PathUp, Severity::Info, 15),
     (EventKind::AlertTest, Severity::Info, 16),
 ];

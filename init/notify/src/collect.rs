@@ -201,6 +201,7 @@ fn ended_by(event: &Event) -> Option<Problem> {
     let kind = match event.kind {
         EventKind::NodeUp => EventKind::NodeDead,
         EventKind::PathUp => EventKind::PathDown,
+        EventKind::PeeringUp => EventKind::PeeringDown,
         EventKind::ServiceRecovered => EventKind::ServiceFailed,
         EventKind::ServerUp => EventKind::ServerDown,
         EventKind::LoadNormal => EventKind::Overloaded,

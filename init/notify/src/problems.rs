@@ -78,6 +78,7 @@ fn lasts(Event { kind, subject, peer, .. }: &Event, status: &Status) -> bool {
     };
     match kind {
         EventKind::NoQuorum => status.view.is_none(),
+        EventKind::PeeringDown => status.bgp.iter().any(|it| it.problem().is_some()),
         EventKind::NoServer => balancer.any(|it| it.outage().is_some()),
         EventKind::ServerDown => {
             balancer.flat_map(|it| &it.servers).any(|it| it.state == ServerState::Down)

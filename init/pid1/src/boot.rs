@@ -82,6 +82,7 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Outcome<(Pid1, Earl
     for (process, is_needed) in [
         (Process::Disk, plan.state_partition.is_some()),
         (Process::Slots, image.is_some()),
+        (Process::Bgp, plan.duties.settings.contains_key(&Process::Bgp)),
         (Process::Proxy, plan.duties.settings.contains_key(&Process::Proxy)),
         (Process::Volume, plan.volumes.iter().any(Option::is_some) || plan.heartbeat.is_some()),
         (Process::Balancer, !balancers.balancers.is_empty()),
@@ -94,6 +95,9 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Outcome<(Pid1, Earl
         processes
             .send(Process::Dev, &ToDev::Setup { lines: plan.lines.clone(), watchdog, softdog })?;
         processes.send(Process::Net, &ToNet::Gate(plan.duties.vips.clone()))?;
+        if processes.runs(Process::Bgp) {
+            processes.send(Process::Net, &ToNet::GatePeerings)?;
+        }
         if processes.runs(Process::Balancer) {
             processes.send(Process::Balancer, &ToBalancer::Setup(balancers.clone()))?;
         }

@@ -143,6 +143,11 @@ macro_rules! table {
                 share: Share::Favoured(Limits { threads: 128, files: 1024, ..USUAL }),
                 ..child("conntrack", "replicate forwarded connections")
             };
+            // BIRD inherits the priority, so that BFD is on time under load.
+            Bgp (helpers::bgp::run) [Cluster::speaker] = Spec {
+                share: Share::High,
+                ..helper("bgp", "announce routed VIPs")
+            };
         }
     };
 }

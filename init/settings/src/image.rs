@@ -41,3 +41,6 @@ pub struct Uploads {
 
 /// The digest of each service's files, by the service's name.
 pub type Digests = BTreeMap<String, u64>;
+
+/// BIRD's seccomp filter.
+pub const BIRD_FILTER: &str = "/etc/kodo/seccomp.bird";

@@ -1,6 +1,7 @@
 //! The privileged helper processes. They do everything that may block, so that PID 1 never does.
 
 pub(crate) mod balancer;
+pub(crate) mod bgp;
 pub(crate) mod dev;
 pub(crate) mod disk;
 pub(crate) mod feeder;

@@ -64,6 +64,7 @@ impl Helper {
                 bound.list(&vips);
                 gates.load(bound.gated(), pid1)?;
             }
+            ToNet::GatePeerings => gates.guard_peerings(pid1)?,
             ToNet::Ungate => gates.take_off(),
             ToNet::Nic(index, wire) => {
                 self.nic(index, &wire)?;

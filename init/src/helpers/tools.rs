@@ -8,7 +8,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 /// Where the image has them. Tests run those of the host.
-const TOOLS: &str = if cfg!(test) { "" } else { "/lib/tools" };
+pub(super) const TOOLS: &str = if cfg!(test) { "" } else { "/lib/tools" };
 /// Where `drbdmeta` locks a disk.
 pub(super) const LOCKS: &str = "/var/lock";
 const LIBRARIES: &str = "usr/lib/x86_64-linux-gnu";

@@ -26,6 +26,8 @@ use crate::{Error, Result};
 
 /// Slots of a gate: one for each VIP.
 pub const VIPS: usize = 256;
+/// The slot for BGP and BFD: see [`Gate::guard_peerings`].
+pub const PEERINGS: u8 = u8::MAX;
 /// Most addresses of one gate: those of two cluster files, while one replaces the other.
 pub const ADDRESSES: usize = 2048;
 
@@ -118,7 +120,7 @@ impl Gate {
             flags: bpf::MAPPABLE,
         })?;
         let tables = program::Tables { addresses: addresses.as_fd(), slots: slots.as_fd() };
-        let load = |hook| bpf::load(&program::program(hook, tables));
+        let load = |hook| bpf::load(&program::program(hook, tables, false));
         let mut gate = Gate {
             ingress: load(Hook::Ingress)?,
             egress: load(Hook::Egress)?,
@@ -140,6 +142,14 @@ impl Gate {
             bpf::update(self.addresses.as_fd(), &key(*vip), &u32::from(*slot).to_ne_bytes())?;
         }
         self.vips = vips;
+        Ok(())
+    }
+
+    /// Lets BGP and BFD leave only until the deadline in the slot [`PEERINGS`], on NICs that get the gate later.
+    pub fn guard_peerings(&mut self) -> Result<()> {
+        let tables =
+            program::Tables { addresses: self.addresses.as_fd(), slots: self.slots.as_fd() };
+        self.egress = bpf::load(&program::program(Hook::Egress, tables, true))?;
         Ok(())
     }
 

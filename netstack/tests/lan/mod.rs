@@ -38,7 +38,10 @@ pub fn config(addresses: &[&str], gateways: &[&str], vips: &[&str], targets: &[&
     config.ports = Bounded::from_iter([port]);
     for list in vips {
         let addresses = list.split(' ').map(|text| text.parse().unwrap());
-        config.vips.push(VipConfig { port: LAN, standing: false }, addresses).unwrap();
+        config
+            .vips
+            .push(VipConfig { port: LAN, standing: false, routed: false }, addresses)
+            .unwrap();
     }
     let target =
         |text: &&str| TargetConfig { address: text.parse().unwrap(), port: LAN, interval: ms(100) };

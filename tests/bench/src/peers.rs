@@ -80,8 +80,14 @@ pub fn run(plan: Comparison<'_>, mut tell: impl FnMut(&str)) -> Result<impl Repo
     };
     let mut theirs = Side::new(plan.beside.map_or("keepalived", |_| "other kodo"));
     let (mut ours, mut predicted) = (Side::new("kodo"), vec![String::new(); ROWS.len()]);
-    for setup in [Setup::Plain, Setup::List, Setup::Fast] {
+    for setup in [Setup::Plain, Setup::List, Setup::Fast, Setup::Routed] {
         if plan.chosen(setup).next().is_none() {
+            continue;
+        }
+        if setup == Setup::Routed
+            && let Some(why) = kodo_tests_lab::router::obstacle()
+        {
+            tell(&format!("routed VIP: skipped, {why}"));
             continue;
         }
         tell("kodo: image");
@@ -91,18 +97,20 @@ pub fn run(plan: Comparison<'_>, mut tell: impl FnMut(&str)) -> Result<impl Repo
             predicted[n] = prediction(&file, row.fault)?;
         }
         // A story raises this thread's priority. It comes first, so that both pairs run with that.
-        let story = Story::dark_on(cluster, hardware);
+        let story =
+            Story::dark_from(cluster, setup.wired(Boot::read(&boot_json(cluster))?), hardware);
         measure(&mut ours, &story, setup, plan, &mut tell);
         story.measured();
         if let Some(command) = plan.beside {
-            let story = Story::dark_from(cluster, other_image(command, &file)?, hardware);
+            let story =
+                Story::dark_from(cluster, setup.wired(other_image(command, &file)?), hardware);
             measure(&mut theirs, &story, setup, plan, &mut tell);
             story.measured();
         } else if !plan.alone {
             tell("keepalived: image");
             let mut options = Options::default();
             hardware(&mut options);
-            let peer = Peer { lab: Lab::with(image::boot(setup)?, options)? };
+            let peer = Peer { lab: Lab::with(setup.wired(image::boot(setup)?), options)? };
             measure(&mut theirs, &peer, setup, plan, &mut tell);
         }
     }
@@ -153,7 +161,7 @@ fn measure(
 ) {
     let (lab, name, times) = (pair.lab(), side.name, plan.times);
     tell(&format!("{name}: boot"));
-    let start = lab.mark();
+    let (_router, start) = (setup.router(lab), lab.mark());
     lab.power_on_all().expect("power");
     answered_by(lab, |_| true);
     let boot = millis(lab.now() - start.at);
@@ -167,7 +175,7 @@ fn measure(
     };
     match setup {
         Setup::Plain => (side.boot, side.false_alarms) = (Some(boot), false_alarms()),
-        Setup::List => {}
+        Setup::List | Setup::Routed => {}
         Setup::Fast => side.false_alarms_at_10ms = false_alarms(),
     }
     for (at, row) in plan.chosen(setup).filter(|_| times > 0) {

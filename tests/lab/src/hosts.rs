@@ -20,11 +20,11 @@ pub const NIC: &str = "eth0";
 /// Room for the largest frame of a jumbo MTU.
 const FRAME: usize = 9216;
 
-/// A host with one NIC.
+/// A host.
 #[derive(Debug)]
 pub struct Host {
     namespace: File,
-    cable: UnixStream,
+    cables: Vec<UnixStream>,
 }
 
 /// A program on a host. Dropping it kills the program.
@@ -50,20 +50,36 @@ impl Host {
     pub fn join(lab: &Lab, switch: &str, name: &str, addresses: &[&str]) -> Host {
         let made = thread::spawn(namespace).join().expect("no panic");
         let (namespace, nic) = made.expect("a network namespace with a TAP device");
+        let mut host = Host { namespace, cables: Vec::new() };
+        host.wire(lab, (switch, name), &nic, addresses);
+        host
+    }
+
+    /// Connects one more NIC, `eth1` and so on.
+    pub fn plug(&mut self, lab: &Lab, switch: &str, name: &str, addresses: &[&str]) {
+        let nic = self.enter(|| kodo_sys::tap::create(&self.next_nic())).expect("a TAP device");
+        self.wire(lab, (switch, name), &nic, addresses);
+    }
+
+    fn next_nic(&self) -> String {
+        format!("eth{}", self.cables.len())
+    }
+
+    fn wire(&mut self, lab: &Lab, (switch, name): (&str, &str), nic: &File, addresses: &[&str]) {
         let cable = lab.attach(switch, name).unwrap_or_else(|error| panic!("{error}"));
         let end = || (nic.try_clone().expect("a copy"), cable.try_clone().expect("a copy"));
         for (copy, (nic, cable)) in [(inward as fn(&_, &_) -> _, end()), (outward, end())] {
             thread::spawn(move || copy(&nic, &cable));
         }
-        let host = Host { namespace, cable };
-        host.sysctl(&format!("ipv6/conf/{NIC}/accept_dad"), "0");
-        for link in ["lo", NIC] {
-            host.ip(&format!("link set {link} up"));
+        let nic = self.next_nic();
+        self.cables.push(cable);
+        self.sysctl(&format!("ipv6/conf/{nic}/accept_dad"), "0");
+        for link in ["lo", &nic] {
+            self.ip(&format!("link set {link} up"));
         }
         for address in addresses {
-            host.ip(&format!("address add {address} dev {NIC}"));
+            self.ip(&format!("address add {address} dev {nic}"));
         }
-        host
     }
 
     /// Runs a closure on this host. Its sockets, threads and child processes stay there.
@@ -104,7 +120,7 @@ impl Host {
 impl Drop for Host {
     fn drop(&mut self) {
         // Ends both threads. If this fails, the lab has ended them already.
-        let _ = self.cable.shutdown(Shutdown::Both);
+        self.cables.iter().for_each(|it| drop(it.shutdown(Shutdown::Both)));
     }
 }
 

@@ -126,6 +126,12 @@ impl Cluster {
         Self { written: Some(text.leak()), words: &[OPERATOR], ..Self::of("", None) }
     }
 
+    /// A cluster with this file.
+    #[must_use]
+    pub fn from_text(text: String) -> Self {
+        Self { words: &[], ..Self::written(text) }
+    }
+
     /// Sets the services' ports, one for each VIP.
     #[must_use]
     pub const fn serving(self, ports: &'static [u16]) -> Self {

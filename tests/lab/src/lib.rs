@@ -18,6 +18,8 @@ pub mod load;
 mod operator;
 pub mod records;
 mod released;
+pub mod resizing;
+pub mod router;
 pub mod sabotage;
 pub mod scripted;
 mod simulated;
@@ -33,7 +35,7 @@ pub use image::{
     broken_disk, certificate, command, disk,
 };
 pub use operator::{Desk, Told};
-pub use released::released;
+pub use released::{has_commit, released};
 pub use simulated::Way;
 pub use story::{GROUP, Story, TOKEN, TWIN, named};
 

@@ -307,7 +307,8 @@ impl Judge {
 
     /// Updates the history at the end of a tick.
     pub(crate) fn sum_up(state: &mut State, mended: bool, policy: Policy) {
-        let State { now, nodes, judge, .. } = state;
+        let State { now, nodes, judge, resizing, .. } = state;
+        let members = resizing.map_or(nodes.len(), crate::resize::Resizing::members);
         for (n, node) in nodes.iter().enumerate() {
             let Some(brain) = &node.brain else { continue };
             let view = brain.engine.view().map_or(0, |view| view.epoch);
@@ -323,7 +324,7 @@ impl Judge {
         let picture = digest(&nodes.iter().map(picture).collect::<Vec<_>>());
         let same = picture == judge.picture;
         judge.picture = picture;
-        let calm = same && is_calm(nodes, mended, policy);
+        let calm = same && is_calm(&nodes[..members], mended, policy);
         judge.calm = if calm { (judge.calm + 1).min(CALM) } else { 0 };
         judge.mended_since = match judge.mended_since {
             _ if !mended => None,

@@ -11,6 +11,7 @@
 //! | `moves` | what the environment may do |
 //! | `world` | one tick: frames, timers, answers, stops |
 //! | `copies` | a mirrored disk |
+//! | `resize` | an operator who adds or removes a node |
 //! | `judge` | the promises |
 //! | `search` | the bridge to the checker |
 //! | `story` | a counterexample, shrunk and told |
@@ -19,6 +20,7 @@
 mod copies;
 mod judge;
 mod moves;
+mod resize;
 mod search;
 mod setting;
 mod state;
@@ -28,7 +30,8 @@ mod world;
 
 pub use judge::{Broken, Mark};
 pub use moves::Move;
-pub use search::{Outcome, Violation, search};
+pub use resize::Resize;
+pub use search::{Outcome, Violation, search, walk};
 pub use setting::{Budget, Cast, Pace, Policy, Setting, Shape, Start, shapes};
 pub use state::State;
 pub use story::{shrink, tell};

@@ -110,7 +110,9 @@ impl Setting {
             }
             Move::Cut(shape) => {
                 // The assumption about a ping group: at most one part reaches it.
-                let one = self.policy != Policy::Ping || environment.reach.count_ones() <= 1;
+                let one = self.policy != Policy::Ping
+                    || self.resize.is_some()
+                    || environment.reach.count_ones() <= 1;
                 let news = self.shapes[shape].links & !self.cut(environment.cut) != 0;
                 fault && left.cuts > 0 && one && news
             }

@@ -12,6 +12,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 use crate::copies::Copies;
 use crate::judge::{Broken, CALM, Judge, Mark};
 use crate::moves::Move;
+use crate::resize::Resizing;
 use crate::setting::{Cast, NODES, Policy, Setting, TICK};
 use crate::state::{Environment, Node, State, Witness};
 use crate::world;
@@ -34,8 +35,15 @@ struct Counts {
 
 impl Searched {
     pub(crate) fn new(setting: &Setting) -> Searched {
+        let variants = setting.resize.map_or(vec![None], |it| {
+            [0, 1].map(|favoured| Some(Resizing::new(it, favoured))).into()
+        });
         Searched {
-            begins: setting.casts.iter().map(|cast| begin(setting, cast)).collect(),
+            begins: setting
+                .casts
+                .iter()
+                .flat_map(|cast| variants.iter().map(|it| begin(setting, cast, *it)))
+                .collect(),
             setting: Arc::new(setting.clone()),
             counts: Arc::default(),
         }
@@ -46,13 +54,14 @@ impl Searched {
     }
 }
 
-fn begin(setting: &Setting, cast: &Cast) -> State {
+fn begin(setting: &Setting, cast: &Cast, resizing: Option<Resizing>) -> State {
     let nodes = (0..setting.nodes).map(|n| Node::off(cast.drift[n], cast.phase[n]));
     let mut state = State {
         now: 0,
         nodes: nodes.collect(),
         witness: (setting.policy == Policy::Witness).then(|| Witness::start(1, cast.witness, 0)),
         copies: setting.mirrored.then(Copies::new),
+        resizing,
         flights: Vec::new(),
         environment: Environment {
             cut: 0,
@@ -72,6 +81,9 @@ fn begin(setting: &Setting, cast: &Cast) -> State {
             assert!(state.judge.broken.is_none(), "a boot in peace: {:?}", state.judge.broken);
             state = world::tick(setting, &state, None);
         }
+    }
+    if let Some(resizing) = &mut state.resizing {
+        (resizing.has_begun, state.judge.calm, state.judge.mended_since) = (true, 0, None);
     }
     state
 }
@@ -178,6 +190,34 @@ impl Outcome {
         let marks = Mark::ALL.iter().filter(|(mark, _)| missing(mark));
         marks.map(|(_, name)| *name).collect()
     }
+}
+
+/// Follows one random history for each seed, for budgets that are too large to search.
+#[must_use]
+pub fn walk(setting: &Setting, mut seeds: std::ops::Range<u64>) -> Option<Violation> {
+    /// One step in so many is a fault or a repair.
+    const ODDS: usize = 8;
+    let model = Searched::new(setting);
+    seeds.find_map(|seed| {
+        let dice = |turn: usize, sides: usize| {
+            usize::try_from(crate::state::digest(&(seed, turn, sides))).unwrap_or(0) % sides
+        };
+        let begin = dice(usize::MAX, model.begins.len());
+        let (mut state, mut history) = (model.begins[begin].clone(), Vec::new());
+        loop {
+            let mut moves = Vec::new();
+            setting.moves(&state, &mut moves);
+            let step = match moves.last() {
+                None => break,
+                Some(Move::Tick) if dice(history.len(), ODDS) != 0 => Move::Tick,
+                Some(_) => moves[dice(history.len(), moves.len())],
+            };
+            history.push(step);
+            state = model.next_state(&state, step)?;
+        }
+        let (_, promise) = Broken::ALL.iter().find(|it| Some(it.0) == state.judge.broken)?;
+        Some(Violation { promise, begin, history })
+    })
 }
 
 /// Searches everything that a setting allows, or stops after `limit`. Calls `tell` now and then

@@ -144,6 +144,8 @@ pub struct Setting {
     pub policy: Policy,
     /// The group has data that the first two nodes mirror.
     pub mirrored: bool,
+    /// An operator adds or removes the third node. `policy` is that of the pair.
+    pub resize: Option<crate::Resize>,
     /// The length of its leases.
     pub pace: Pace,
     /// The state in which the search begins.
@@ -239,6 +241,7 @@ impl Setting {
             orders: Default::default(),
             quarantine: None,
             keeps_state: false,
+            smaller: None,
         }
     }
 

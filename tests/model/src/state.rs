@@ -239,6 +239,7 @@ pub struct State {
     pub(crate) nodes: Vec<Node>,
     pub(crate) witness: Option<Witness>,
     pub(crate) copies: Option<Copies>,
+    pub(crate) resizing: Option<crate::resize::Resizing>,
     pub(crate) flights: Vec<Flight>,
     pub(crate) environment: Environment,
     pub(crate) judge: Judge,

@@ -4,6 +4,7 @@
 //! each search went.
 
 use crate::judge::Mark;
+use crate::resize::Resize;
 use crate::setting::{Budget, Cast, Pace, Policy, Setting, Start, replicated, shapes, torn};
 
 /// The models of `cargo xtask test`: a minute and a half on two busy processors.
@@ -25,6 +26,8 @@ pub fn quick() -> Vec<Setting> {
             shapes: replicated(),
             ..settled("pair-volume", Policy::Witness, budget(1, [1, 1, 0, 0, 1]))
         },
+        resizing("grow", Resize::Grow, false),
+        resizing("shrink", Resize::Shrink, false),
         settled("three-quorum", Policy::Quorum, budget(1, [1, 1, 1, 1, 0])),
         Setting {
             shapes: torn(3),
@@ -63,6 +66,8 @@ pub fn deep() -> Vec<Setting> {
             shapes: replicated(),
             ..settled("pair-volume", Policy::Witness, budget(2, [2, 2, 0, 0, 2]))
         },
+        resizing("grow", Resize::Grow, true),
+        resizing("shrink", Resize::Shrink, true),
         cold("pair-accept-boot", Policy::Accept),
         cold("pair-witness-boot", Policy::Witness),
         // A third node multiplies the states, so there are two smaller models: one with all kinds
@@ -77,6 +82,14 @@ pub fn deep() -> Vec<Setting> {
             ..model("three-quorum-cuts", Policy::Quorum)
         },
     ]
+}
+
+/// A change of size with one fault: any if `is_deep`, else a node that crashes or is cut off.
+fn resizing(name: &'static str, direction: Resize, is_deep: bool) -> Setting {
+    let shapes =
+        shapes(3).into_iter().filter(|it| is_deep || it.name.ends_with("-- all")).collect();
+    let budget = budget(1, [1, 1, is_deep.into(), is_deep.into(), 0]);
+    Setting { nodes: 3, resize: Some(direction), shapes, budget, ..model(name, Policy::Ping) }
 }
 
 /// A budget without faults: the environment only switches machines on.
@@ -97,6 +110,7 @@ fn model(name: &'static str, policy: Policy) -> Setting {
         nodes,
         policy,
         mirrored: false,
+        resize: None,
         pace: Pace::Roomy,
         start: Start::Settled,
         casts: vec![Cast::EQUAL],

@@ -30,7 +30,7 @@ pub(crate) struct World<'a> {
     pub(crate) setting: &'a Setting,
     pub(crate) state: State,
     /// Engines that this tick has changed.
-    engines: [Option<Box<Engine>>; NODES],
+    pub(crate) engines: [Option<Box<Engine>>; NODES],
     tape: Tape<'a>,
 }
 
@@ -43,6 +43,7 @@ pub(crate) fn tick(setting: &Setting, state: &State, tape: Tape<'_>) -> State {
     let end = world.state.now + TICK;
     world.wake();
     world.replicate();
+    world.resize();
     let mut events = 0;
     while world.state.judge.broken.is_none() && world.step(end) {
         events += 1;
@@ -87,7 +88,7 @@ impl World<'_> {
         })
     }
 
-    fn engine(&self, n: usize) -> &Engine {
+    pub(crate) fn engine(&self, n: usize) -> &Engine {
         let resting = || self.state.nodes[n].brain.as_ref().map(|brain| &*brain.engine);
         self.engines[n].as_deref().or_else(resting).expect("switched on")
     }
@@ -107,7 +108,9 @@ impl World<'_> {
         }
         if self.setting.policy == Policy::Ping && now >= self.state.nodes[n].next_ping {
             self.state.nodes[n].next_ping = now + TICK;
-            if self.state.environment.reach & (1 << n) != 0 {
+            let is_cut_off = self.state.environment.cut != 0
+                && self.state.resizing.is_some_and(|it| it.favoured != n);
+            if self.state.environment.reach & (1 << n) != 0 && !is_cut_off {
                 let node = &self.state.nodes[n];
                 let (asked, life) = (node.local(now), node.lives);
                 self.fly(n, HOP, Cargo::Pong { asked, life });
@@ -130,7 +133,10 @@ impl World<'_> {
         (node.booted, node.stood, node.next_ping) = (now, 0, now);
         let life = node.lives;
         self.say(n, || format!("boots, life {life}"));
-        let config = self.setting.config(n);
+        let config = self
+            .state
+            .resizing
+            .map_or_else(|| self.setting.config(n), |it| it.stored[n].config(self.setting, n));
         let boot = boot_id(n, life);
         self.state.judge.life_begins(n);
         let engine = Box::new(Engine::new(config, boot, boot.0, Duration::ZERO));
@@ -262,7 +268,7 @@ impl World<'_> {
     }
 
     /// Gives an input to an engine, and performs its effects.
-    fn input(&mut self, n: usize, give: impl FnOnce(&mut Engine, Duration)) {
+    pub(crate) fn input(&mut self, n: usize, give: impl FnOnce(&mut Engine, Duration)) {
         let (_, effects) = self.give(n, give);
         self.perform(n, effects);
     }
@@ -316,7 +322,6 @@ impl World<'_> {
                     return;
                 }
                 Effect::Log(event) => self.note(n, &event),
-                Effect::Adopted(_) => unreachable!("no model stages a file"),
                 Effect::Ask(question) => {
                     if self.state.environment.reach & (1 << n) != 0 {
                         let bytes = question[..].into();
@@ -328,7 +333,8 @@ impl World<'_> {
                     self.state.nodes[n].gate = nanos(until);
                 }
                 Effect::Fence(_) => unreachable!("no model fences"),
-                Effect::Prepare(_)
+                Effect::Adopted(_)
+                | Effect::Prepare(_)
                 | Effect::Announce(_)
                 | Effect::Persist(..)
                 | Effect::FeedWatchdog => {}
@@ -375,11 +381,11 @@ impl World<'_> {
         let life = self.state.nodes[from].lives;
         let cut = self.setting.cut(self.state.environment.cut);
         for to in (0..self.state.nodes.len()).filter(|to| *to != from) {
-            if cut & (1 << (from * self.state.nodes.len() + to)) != 0 {
+            if cut & (1 << (from * NODES + to)) != 0 {
                 continue;
             }
             let what = Cargo::Frame { from, life, tenure, holds, bytes: Arc::clone(&bytes) };
-            self.fly(to, HOP, what);
+            self.fly(to, self.engine(from).staged().map_or(HOP, |_| crate::resize::SLOW_HOP), what);
         }
     }
 

@@ -16,3 +16,17 @@ fn every_model_holds() {
         assert!(missing.is_empty(), "{} never reached {missing:?}", setting.name);
     }
 }
+
+#[test]
+fn resizing_holds_for_200_seeds_with_three_faults() {
+    for mut setting in kodo_tests_model::deep().into_iter().filter(|it| it.resize.is_some()) {
+        (setting.budget.faults, setting.budget.cuts, setting.budget.crashes) = (3, 2, 3);
+        if let Some(violation) = kodo_tests_model::walk(&setting, 0..200) {
+            panic!(
+                "{}:\n{}",
+                setting.name,
+                tell(&setting, &shrink(&setting, &violation)).join("\n")
+            );
+        }
+    }
+}

@@ -18,10 +18,8 @@ struct Canary {
     patch: PathBuf,
     /// The removed rule, in one line.
     rule: String,
-    /// The scenario that must fail.
-    killer: String,
-    /// The number of seeds within which it must fail.
-    seeds: u64,
+    /// The scenario that must fail, and within how many seeds.
+    killer: Option<(String, String)>,
     /// The model that must fail.
     model: Option<String>,
 }
@@ -38,7 +36,10 @@ pub(crate) enum Hunter {
 /// Tests the canaries with these names, or all that concern the hunter.
 pub(crate) fn run(hunter: Hunter, names: &[String], jobs: usize) -> Result {
     let mut canaries = read(&workspace().join("tests/sim/canaries"))?;
-    canaries.retain(|canary| hunter == Hunter::Simulator || canary.model.is_some());
+    canaries.retain(|canary| match hunter {
+        Hunter::Simulator => canary.killer.is_some(),
+        Hunter::Checker => canary.model.is_some(),
+    });
     let known = |name: &&String| canaries.iter().any(|canary| canary.name == **name);
     if let Some(name) = names.iter().find(|name| !known(name)) {
         return Err(format!("no canary is called `{name}`").into());
@@ -70,7 +71,7 @@ pub(crate) fn run(hunter: Hunter, names: &[String], jobs: usize) -> Result {
     }
 }
 
-/// Reads the patches. Each has `Rule:`, `Killed by:` and `Within:` above its first hunk.
+/// Reads the patches. Above its first hunk, each has `Rule:`, and `Model:` or `Killed by:` with `Within:`.
 fn read(directory: &Path) -> Result<Vec<Canary>> {
     let mut canaries = Vec::new();
     for entry in std::fs::read_dir(directory)? {
@@ -93,12 +94,11 @@ fn read(directory: &Path) -> Result<Vec<Canary>> {
                 .map(|stem| stem.to_string_lossy().into_owned())
                 .unwrap_or_default(),
             rule: field("Rule:")?,
-            killer: field("Killed by:")?,
+            killer: match (line("Killed by:"), line("Model:")) {
+                (None, Some(_)) => None,
+                _ => Some((field("Killed by:")?, field("Within:")?.replace(" seeds", ""))),
+            },
             model: line("Model:"),
-            seeds: field("Within:")?
-                .trim_end_matches(" seeds")
-                .parse()
-                .map_err(|error| format!("{}: {error}", patch.display()))?,
             patch,
         });
     }
@@ -146,7 +146,8 @@ fn hunt(home: &Path, tree: &Path, canary: &Canary, hunter: Hunter, jobs: usize) 
     let jobs = jobs.to_string();
     let (package, example, profile, args) = match hunter {
         Hunter::Simulator => {
-            let args = vec![canary.killer.clone(), "1".into(), canary.seeds.to_string(), jobs];
+            let (scenario, seeds) = canary.killer.clone().unwrap_or_default();
+            let args = vec![scenario, "1".into(), seeds, jobs];
             ("kodo-tests-sim", "sweep", "test", args)
         }
         Hunter::Checker => {

@@ -121,6 +121,7 @@ impl App {
         }
         (status.image, status.devices, status.acme) = (told.slots, told.devices, told.acme);
         (status.filter, status.forwarded) = (told.filter.summary.clone(), told.forwarded);
+        status.bgp = told.bgp;
         let failure = told.balancing.failure.clone();
         told.balancing.complete(&mut status);
         for proxy in &config.proxies {

@@ -98,6 +98,17 @@ fn own(text: &mut Text, status: &Status) {
         text.family("api_certificate_expiry_seconds", "Time until the API's certificate expires.")
             .value(&[], days * 86_400);
     }
+    if !status.bgp.is_empty() {
+        text.family("peering_up", "Whether BGP or BFD with a router is up.");
+        for it in &status.bgp {
+            for (protocol, is_up) in [("bgp", it.established), ("bfd", it.bfd)] {
+                text.value(
+                    &[("peer", &it.peer.to_string()), ("protocol", protocol)],
+                    u8::from(is_up),
+                );
+            }
+        }
+    }
     if let Some(filter) = &status.filter {
         text.family("filter_dropped_packets_total", "Packets that the packet filter has dropped.");
         text.value(&[("chain", "input")], filter.dropped_input);

@@ -1,7 +1,9 @@
 //! `GET /v1/net`: reads the kernel's view of the network. PID 1 has no part in it.
 
 use std::io;
+use std::sync::Arc;
 
+use axum::extract::State;
 use axum::http::StatusCode;
 use kodo_api::{BondMember, LinkCounters, Net, NetLink, NetNeighbour, NetRoute, Vlan};
 use kodo_config::cluster::Mac;
@@ -12,19 +14,16 @@ use tokio::time::timeout;
 
 use super::limits;
 use super::reply::{Failure, Json};
-use super::routes::Operator;
+use super::routes::{App, Operator};
 
 /// One thread at most waits for the kernel, whose lock a driver may hold for seconds.
 static READER: Semaphore = Semaphore::const_new(1);
 
-pub(super) async fn show(_: Operator) -> Result<Json<Net>, Failure> {
-    blocking(read).await.map(Json)
+pub(super) async fn show(_: Operator, State(app): State<Arc<App>>) -> Result<Json<Net>, Failure> {
+    blocking(read).await.map(|net| Json(Net { bgp: app.node.told().bgp.clone(), ..net }))
 }
 
-pub(super) async fn filter(
-    _: Operator,
-    axum::extract::State(app): axum::extract::State<std::sync::Arc<super::app::App>>,
-) -> Json<kodo_api::Filter> {
+pub(super) async fn filter(_: Operator, State(app): State<Arc<App>>) -> Json<kodo_api::Filter> {
     Json((*app.node.told().filter).clone())
 }
 
@@ -89,6 +88,7 @@ fn read() -> io::Result<Net> {
         })
     });
     Ok(Net {
+        bgp: Vec::new(),
         links: links.iter().map(link).collect(),
         routes: routes.collect(),
         neighbours: neighbours.collect(),

@@ -59,6 +59,7 @@ pub(super) struct Told {
     pub(super) bonds: Vec<api::DegradedBond>,
     pub(super) acme: Vec<api::AcmeCertificate>,
     pub(super) filter: std::sync::Arc<api::Filter>,
+    pub(super) bgp: Vec<api::Peering>,
     pub(super) forwarded: Option<api::ForwardedTable>,
 }
 
@@ -239,6 +240,10 @@ impl Node {
                     let report =
                         memory.and_then(|it| kodo_channel::memory::decode::<api::Filter>(it).ok());
                     self.told().filter = report.unwrap_or_default().into();
+                    continue;
+                }
+                FromNode::Peerings(all) => {
+                    self.told().bgp.clone_from(all);
                     continue;
                 }
                 FromNode::Forwarded(table) => {

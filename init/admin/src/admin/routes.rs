@@ -47,6 +47,7 @@ impl App {
                 command
             }
             Order::TakeoverAnyway => Command::TakeoverAnyway,
+            Order::Shrink {} => Command::Shrink,
             Order::Adopt { hash } => Command::Adopt(file_hash(&hash)?),
             Order::Reload { group } => {
                 let group = self.group_id(&group)?;
@@ -69,7 +70,9 @@ impl App {
             Command::Standby(_, on) | Command::Maintenance(on) | Command::Mark(_, on) => on,
             Command::Manage(_, on) => !on,
             Command::Move(..) | Command::Adopt(_) => true,
-            Command::TakeoverAnyway | Command::Cleanup(_) | Command::Leave => false,
+            Command::TakeoverAnyway | Command::Shrink | Command::Cleanup(_) | Command::Leave => {
+                false
+            }
         };
         let forgotten_by = match is_setting {
             true => "a power loss of all nodes at once",

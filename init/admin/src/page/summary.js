@@ -85,10 +85,11 @@ export function banner(scene) {
 }
 
 /** @param {Api.Status} status */
-export function facts({ watchdog, witness, clock, certificate_days: days, certificate_due: due, file, release }) {
+export function facts({ watchdog, witness, bgp = [], clock, certificate_days: days, certificate_due: due, file, release }) {
   return h('footer', {},
     mark(watchdog ? ['ok', t('watchdog', duration(watchdog.timeout_ms))] : ['warn', t('noWatchdog')]),
     witness && mark(witness.reachable ? ['ok', t('witness', witness.address)] : ['warn', t('noWitness', witness.address)]),
+    ...bgp.map(({ peer, established, bfd }) => mark(!established ? ['bad', t('noBgp', peer)] : bfd ? ['ok', t('bgp', peer)] : ['warn', t('noBfd', peer)])),
     typeof clock?.synchronized === 'boolean' && mark(clock.synchronized ? ['ok', t('ntp')] : ['warn', t('noNtp')]),
     days !== undefined && mark(days < 0 ? ['bad', t('expired')] : [due ? 'warn' : 'ok', t('certificate', days)]),
     h('span', {}, t('file', file.slice(0, 8))),

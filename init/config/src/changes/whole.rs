@@ -22,6 +22,7 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
         timing: _,
         split_brain: _,
         even_split: _,
+        resizing: _,
         witness: _,
         quarantine: _,
         ping: _,
@@ -43,6 +44,7 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
         proxies: _,
         acme: _,
         filter: _,
+        bgp: _,
         ntp: _,
         dns: _,
         monitoring: _,
@@ -64,6 +66,7 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
         vec![
             ("split_brain", images, word(it.split_brain)),
             ("even_split", images, word(it.even_split)),
+            ("resizing", live, it.resizing.is_some().to_string()),
         ]
     };
     list.rows("cluster", both.map(policy));
@@ -115,6 +118,17 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
     // The image has the program only where it is used.
     list.push("acme".to_owned(), was, becomes, if old.acme.is_some() { live } else { images });
     filter(list, both);
+    for node in &new.nodes {
+        let [was, is] = both.map(|it| it.speaker(node));
+        // BIRD starts with the node.
+        let takes = if was.is_some() && is.is_some() { live } else { images };
+        list.push(
+            format!("node {}: bgp", node.name),
+            was.map(|it| it.summary(None)),
+            is.map(|it| it.summary(was)),
+            takes,
+        );
+    }
     let (was, is) = (&old.monitoring, &new.monitoring);
     list.rows(
         "monitoring",

@@ -18,6 +18,7 @@ pub(crate) fn members(
     clones: &Spanned<Clones>,
     members: &[Spanned<Member>],
     guarded: Option<&Spanned<bool>>,
+    vips: &[crate::cluster::Vip],
 ) {
     if let Some(volume) = members.iter().find(|member| member.get_ref().volume().is_some()) {
         sink.error(clones, "a group with a volume cannot be a clone")
@@ -28,10 +29,10 @@ pub(crate) fn members(
             )
             .help("remove `clones`");
     }
-    let vip = |member: &&Spanned<Member>| matches!(member.get_ref(), Member::Vip(_));
+    let vip = |member: &&Spanned<Member>| matches!(member.get_ref(), Member::Vip(at) if !vips[*at].routed);
     if let Some(vip) = members.iter().find(vip) {
         sink.error(clones, "a group with a VIP cannot be a clone")
-            .see(vip, "a VIP is on one node at a time")
+            .see(vip, "a VIP is on one node at a time, unless it is `routed`")
             .because("a clone runs on several nodes at once, so it cannot have exclusive members")
             .help(
                 "move the VIP to its own group, and add a `[[colocation]]` with this group and \

@@ -77,7 +77,7 @@ pub(crate) fn read(
         }
         let clones = raw.clones.clone().and_then(|text| take(sink, text));
         if let Some(clones) = &clones {
-            clones::members(sink, clones, &members, guarded);
+            clones::members(sink, clones, &members, guarded, &resources.vips);
         }
         let mut group = Group {
             name: name.as_ref().map_or(String::new(), |name| name.get_ref().0.clone()),

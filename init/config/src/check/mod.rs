@@ -40,10 +40,11 @@ use crate::time::Show;
 use crate::value::{Parsed, Text, nearest};
 
 /// Checks every table; `None` if the file is refused.
-pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Option<Cluster> {
+pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> Option<Cluster> {
     let readable = !sink.failed();
     let lines = crate::filter::Lines::of(sink, &file);
     let head = file.general.as_ref().map_or(0..0, |table| table.span.clone());
+    let resizing = file.general.as_ref().and_then(|it| it.value.resizing.clone());
     let general = file.general.map(|table| policy::general(sink, table, load));
     let keys = general.as_ref().map_or(&[][..], |general| &general.keys);
     let witness = file.witness.map(|table| policy::witness(sink, table, keys, load));
@@ -52,6 +53,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
     let watchdog = policy::watchdog(sink, file.watchdog, timing.as_ref());
     let admin = file.admin.map(|(table, tokens)| policy::admin(sink, table, tokens, load));
 
+    let peers = file.nodes.iter_mut().map(|it| core::mem::take(&mut it.bgp)).collect();
     let nodes = nodes::read(sink, file.nodes, load, readable);
     let written = (file.services, file.vips, file.volumes, file.synced);
     let mut resources = kind::read(sink, written, &nodes, admin.as_ref(), load, readable);
@@ -113,6 +115,8 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
         proxies: Vec::new(),
         acme: None,
         filter: None,
+        bgp: Vec::new(),
+        resizing: None,
         ntp: general.ntp,
         dns: general.dns,
         monitoring: Monitoring::default(),
@@ -122,6 +126,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
         paths: paths?,
         notes: Vec::new(),
     };
+    cluster.resizing = resizing.and_then(|word| crate::resize::read(sink, &word, &cluster));
     cluster.balancers = balancer::read(sink, file.balancers, &cluster);
     let ordering = Vec::from_iter(file.proxies.iter().filter_map(|(it, _)| it.place("acme")));
     cluster.proxies = proxy::read(sink, file.proxies, &cluster);
@@ -130,6 +135,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
     if let Some(admin) = &mut cluster.admin {
         admin.tls.load(sink, &cluster.nodes, load);
     }
+    crate::bgp::read(sink, file.bgp, peers, &vips, &mut cluster, load);
     paths::publish(sink, &mut cluster, &vips);
     clash::validate(sink, &cluster, rules, &names);
     if let Some(word) = general.enrolled.filter(|word| *word.get_ref()) {
@@ -143,6 +149,10 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, file: File, load: Loader<'_>) -> Opti
     if !sink.failed() {
         remarks::bare_vips(sink, &cluster, &vips);
         crate::filter::read(sink, file.filter, file.nat, lines, &mut cluster);
+        if let Some(at) = cluster.gateway().filter(|at| cluster.groups[*at].clones.is_some()) {
+            sink.error(&names[at], "NAT and filtered forwarding need one active node")
+                .help("remove `clones`");
+        }
     }
     Some(cluster)
 }

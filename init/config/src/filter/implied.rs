@@ -19,6 +19,7 @@ pub(crate) struct Lines {
     admin: u32,
     snmp: u32,
     boot: u32,
+    bgp: u32,
     services: Vec<u32>,
     pub(super) balancers: Vec<u32>,
     proxies: Vec<u32>,
@@ -42,6 +43,7 @@ impl Lines {
             ),
             snmp: or_own(filter.and_then(|it| it.place("snmp_from"))),
             boot: or_own(file.general.as_ref().and_then(|it| it.place("boot_range"))),
+            bgp: or_own(file.bgp.as_ref().map(|it| it.span.clone())),
             services: file.services.iter().map(|it| line(sink, &it.0.span)).collect(),
             balancers: file.balancers.iter().map(|it| line(sink, &it.own.span)).collect(),
             proxies: file.proxies.iter().map(|it| line(sink, &it.0.span)).collect(),
@@ -127,6 +129,15 @@ pub(super) fn listeners(
             &lines.snmp,
             "SNMP".into(),
             Traffic { from: snmp_from.clone(), udp: Ports::each([snmp.port]), ..none() },
+        );
+    }
+    let from =
+        Vec::from_iter(cluster.bgp.iter().flat_map(|it| &it.peers).map(|it| it.address.into()));
+    if !from.is_empty() {
+        add(
+            &lines.bgp,
+            "BGP and BFD".into(),
+            Traffic { from, tcp: Ports::each([179]), udp: Ports::each([3784]), ..none() },
         );
     }
     if cluster.boot_range.is_some() {

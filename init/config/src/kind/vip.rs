@@ -39,6 +39,8 @@ pub(crate) struct Table {
     name: Text<Name>,
     address: Spanned<OneOrList<Parsed<AddressRange>, AddressRange>>,
     lan: Option<Spanned<u8>>,
+    #[serde(default)]
+    routed: bool,
 }
 
 /// A virtual IP: one address, or several that move together.
@@ -51,6 +53,9 @@ pub struct Vip {
     pub addresses: Vec<Cidr>,
     /// The LAN of the addresses: the n-th `lan` port of every node, from 0.
     pub lan: usize,
+    /// It is announced by BGP, not by ARP.
+    #[serde(skip)]
+    pub routed: bool,
 }
 
 /// The other addresses enter the file's hash only where there are any.
@@ -80,11 +85,15 @@ pub(crate) fn read(
         };
         let addresses: Vec<_> = list.iter().flat_map(each).collect();
         let usable = addresses.iter().all(|address| usable(sink, address));
-        let lan = usable.then(|| lan::find(sink, &name, &list, table.lan.as_ref(), nodes));
+        let lan = usable.then(|| match table.routed {
+            true => lan::numbered(sink, table.lan.as_ref()?, nodes),
+            false => lan::find(sink, &name, &list, table.lan.as_ref(), nodes),
+        });
         all.vips.push(Vip {
             name,
             addresses: addresses.iter().map(|address| *address.get_ref()).collect(),
             lan: lan.flatten().unwrap_or(0),
+            routed: table.routed,
         });
         all.vip_addresses.extend(addresses);
     }
@@ -172,11 +181,15 @@ impl Named for InFile<'_> {
     }
 
     fn rows(&self, old: Option<&Self>) -> Vec<Row> {
-        let Vip { name, addresses: _, lan } = self.vip;
+        let Vip { name, addresses: _, lan, routed } = self.vip;
         let mut others = self.file.vips.iter().filter(|other| other.name != *name);
         let moves = old.is_some_and(|old| others.any(|other| other.overlaps(old.vip)));
         let takes = if moves { Takes::Restart } else { Takes::Nothing };
-        vec![("address", takes, self.summary()), ("lan", Takes::Restart, (lan + 1).to_string())]
+        vec![
+            ("address", takes, self.summary()),
+            ("lan", Takes::Restart, (lan + 1).to_string()),
+            ("routed", Takes::Restart, routed.to_string()),
+        ]
     }
 }
 
@@ -194,14 +207,22 @@ impl Vip {
 
     /// The resource for the engine. `kodo_node::Config::assign_slots` decides whether other
     /// addresses are another definition.
-    pub(crate) fn resource(&self, cluster: &Cluster) -> engine::Resource {
+    pub(crate) fn resource(&self, at: usize, cluster: &Cluster) -> engine::Resource {
+        let is_shared = cluster
+            .groups
+            .iter()
+            .any(|it| it.clones.is_some() && it.members.contains(&Member::Vip(at)));
         let bind = cluster.bind_timeout();
         // The search may wait for the frames of all other VIPs, and for a conflict to end.
         let conflict = if self.addresses.len() > 1 { GONE_TIME } else { Duration::ZERO };
         let search = cluster.sending_time(2 * usize::from(PROBES)) + conflict;
         engine::Resource {
             name: word(&self.name),
-            exclusivity: engine::Exclusivity::Gated,
+            exclusivity: if is_shared {
+                engine::Exclusivity::Shared
+            } else {
+                engine::Exclusivity::Gated
+            },
             spec_hash: spec_hash(&(&self.addresses, self.lan)),
             // Time to search for another machine with an address, to bind the addresses, and to
             // undo an overdue binding.

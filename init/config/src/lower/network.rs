@@ -30,7 +30,11 @@ impl Cluster {
         for (at, vip) in self.vips.iter().enumerate() {
             let group = self.groups.iter().find(|group| group.members.contains(&Member::Vip(at)));
             let comes_here = group.is_some_and(|group| self.location(group)[me].is_some());
-            let config = VipConfig { port: port(node, vip.lan), standing: known && comes_here };
+            let config = VipConfig {
+                port: port(node, vip.lan),
+                standing: known && comes_here,
+                routed: vip.routed,
+            };
             let addresses = vip.addresses.iter().map(|cidr| cidr.address);
             assert!(vips.push(config, addresses).is_some(), "checked: the table has room");
         }

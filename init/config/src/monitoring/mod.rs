@@ -12,7 +12,7 @@ mod tests;
 mod webhook;
 
 pub(crate) use changes::rows;
-use reader::Reader;
+pub(crate) use reader::Reader;
 
 pub(crate) use webhook::https_server;
 

@@ -21,7 +21,7 @@ const AUTHORITIES: usize = 32 * 1024;
 /// Bytes of a password.
 pub(super) const PASSWORD: usize = 255;
 
-pub(super) struct Reader<'r, 's> {
+pub(crate) struct Reader<'r, 's> {
     pub(super) sink: &'r mut Sink<'s>,
     cluster: &'r Cluster,
     load: Loader<'r>,
@@ -32,7 +32,7 @@ pub(super) struct Reader<'r, 's> {
 }
 
 impl<'r, 's> Reader<'r, 's> {
-    pub(super) fn new(sink: &'r mut Sink<'s>, cluster: &'r Cluster, load: Loader<'r>) -> Self {
+    pub(crate) fn new(sink: &'r mut Sink<'s>, cluster: &'r Cluster, load: Loader<'r>) -> Self {
         Self { sink, cluster, load, default_name: String::new(), names: Vec::new(), authorities: 0 }
     }
 
@@ -114,7 +114,7 @@ impl<'r, 's> Reader<'r, 's> {
     }
 
     /// The one line of a file. `what` is its content in words.
-    pub(super) fn secret(
+    pub(crate) fn secret(
         &mut self,
         file: &Spanned<String>,
         what: &str,

@@ -1,11 +1,12 @@
 //! The frozen layout: known answers, sizes, round trips, and bodies that are authentic and wrong.
 
+use proptest::prelude::*;
+
 use super::*;
 use crate::claims::Hold;
 use crate::operator::{Key as Order, Stamp, tag};
 use crate::testing;
 use crate::types::GroupId;
-use proptest::prelude::*;
 
 fn codec() -> Codec {
     Codec::new(&testing::config(0))
@@ -259,7 +260,7 @@ fn authentic_bodies_out_of_range_are_malformed() {
         },
         line(&|line| line.claim.tenure = COUNT_LIMIT),
         line(&|line| line.fit = Some(-1)),
-        line(&|line| line.claim.over = Some((1, NodeId(2)))),
+        line(&|line| line.claim.over = Some((1, NodeId(32)))),
         line(&|line| line.claim.over = Some((300, NodeId(1)))),
         line(&|line| {
             line.assigned = Some(Assigned { nodes: NodeSet::only(NodeId(9)), cause: Cause::Move });
@@ -278,7 +279,7 @@ fn authentic_bodies_out_of_range_are_malformed() {
         let frame = codec().seal(&core(), [echo].into_iter(), [].into_iter(), limits::FRAME);
         assert_eq!(codec().open(&frame), Err(Reject::Malformed), "{echo:?}");
     }
-    let stamp = Stamp { node: NodeId(2), ..register().stamp };
+    let stamp = Stamp { node: NodeId(32), ..register().stamp };
     let frame = codec().seal(
         &core(),
         [].into_iter(),

@@ -242,7 +242,7 @@ impl Engine {
 
     /// Whether the evidence allows this node to form the view `next`.
     fn may_form(&mut self, now: Now, next: &View) -> bool {
-        let all = NodeSet::first(self.config.nodes.len());
+        let all = self.counted();
         let desired = next.members;
         let known = desired.union(next.written_off);
         if self.view().is_none() && known != all && !self.views.has_waited() {

@@ -216,7 +216,8 @@ impl Engine {
     /// Queues one heartbeat on some paths.
     fn send_on(&mut self, now: Now, paths: u8, answer: bool) {
         self.beats.urgent &= !paths;
-        if paths == 0 {
+        if paths == 0 || (self.role() == MemberState::Observer && self.is_kept_out(self.config.me))
+        {
             return;
         }
         if self.wants_answers() {
@@ -254,7 +255,7 @@ impl Engine {
             reachable: self.reaches_clients(at),
             health: self.detection.wellness.reported,
             mesh: self.mesh(),
-            declared_dead: self.views.declared_dead(),
+            declared_dead: self.views.declared_dead().both(self.counted()),
             outstanding: self
                 .grants
                 .outstanding(at, outside, self.grants.light)
@@ -267,7 +268,7 @@ impl Engine {
             leased: self.holds_lease(at),
             alone: self.views.has_waited(),
             bound: u32::try_from(self.grants.longest.as_millis() + 1).unwrap_or(u32::MAX),
-            terms: self.views.terms(),
+            terms: self.size.terms(),
             view: self.view(),
             ballot: self.views.ballot(),
             epoch: self.views.epoch(),

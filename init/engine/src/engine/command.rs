@@ -25,8 +25,8 @@ impl Engine {
         let ack = Ack {
             nodes: u8::try_from(agreed.len()).unwrap_or(u8::MAX),
             disks: match command {
-                // These two end with this incarnation, so no disk keeps them.
-                Command::TakeoverAnyway | Command::Leave => NodeSet::EMPTY,
+                // These end with this incarnation, so no disk keeps them.
+                Command::TakeoverAnyway | Command::Shrink | Command::Leave => NodeSet::EMPTY,
                 _ => agreed.iter().filter(|node| self.will_keep(*node)).collect(),
             },
         };
@@ -73,7 +73,7 @@ impl Engine {
                 self.order(Key::Cleanup(self.registers.tag(group)), 0);
             }
             Command::TakeoverAnyway => {
-                let all = NodeSet::first(self.config.nodes.len());
+                let all = self.counted();
                 let heard = self.mesh().iter().filter_map(|node| {
                     let incarnation = self.alive(node)?;
                     Some(incarnation.reported.mesh.with(node))
@@ -96,6 +96,7 @@ impl Engine {
                 }
             }
             Command::Mark(tag, on) => self.mark(tag, on)?,
+            Command::Shrink => self.shrink(now)?,
             Command::Adopt(hash) => self.want_file(hash)?,
             Command::Leave => self.views.begin_leaving(now),
         }

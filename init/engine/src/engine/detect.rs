@@ -222,14 +222,14 @@ impl Engine {
         self.lease.ping.map(|sent| now - sent)
     }
 
-    /// Whether clients reach this node: every public path has carrier, and the ping group answered
+    /// Whether clients reach this node: every public path has carrier, BGP is up, and the ping group answered
     /// not long ago.
     pub(super) fn reaches_clients(&self, now: Now) -> bool {
         let carrier = self.public().all(|path| self.detection.carriers[path.index()].up);
         let answered = self
             .ping_age(now)
             .is_some_and(|age| age < limits::PING_SILENCE * self.config.timing.deadtime);
-        carrier && (answered || !self.config.pings)
+        carrier && self.peered && (answered || !self.config.pings)
     }
 
     /// Whether a public path of a node has failed. That is certain at once; lost pings need not be.

@@ -4,6 +4,8 @@
 //! other. A silent member is left out, and so is one that others do not hear. A node that has just
 //! booted is held back first. [`super::agree`] proposes and installs views.
 
+use heapless::Vec;
+
 use super::Engine;
 use crate::codec::{Acceptance, Standing};
 use crate::limits;
@@ -12,7 +14,6 @@ use crate::peer::Incarnation;
 use crate::schedule::Timer;
 use crate::surface::{Event, Gone, MemberState};
 use crate::types::{NodeId, NodeSet, Now, PathId};
-use heapless::Vec;
 
 impl Engine {
     /// Whether this observer may become a member. It is held back for W after boot, until the
@@ -25,6 +26,7 @@ impl Engine {
         let hold_back = self.held_back();
         self.role() == MemberState::Observer
             && !self.loading
+            && !self.is_kept_out(self.config.me)
             && !self.detection.twin.unresolved()
             && (self.others_declared_dead()
                 || now >= self.linkwait_ends().max(hold_back)
@@ -58,7 +60,7 @@ impl Engine {
 
     /// An operator declared all other nodes dead.
     pub(super) fn others_declared_dead(&self) -> bool {
-        let all = NodeSet::first(self.config.nodes.len());
+        let all = self.counted();
         all.minus(self.views.declared_dead()) == NodeSet::only(self.config.me)
     }
 
@@ -137,15 +139,13 @@ impl Engine {
             let incarnation = self.alive(node)?;
             let takes_part =
                 matches!(incarnation.reported.standing, Standing::Ready | Standing::Member);
-            (takes_part
-                && confirmed(incarnation)
-                && incarnation.reported.terms == self.views.terms())
-            .then_some(Voice {
-                node,
-                view: incarnation.reported.view,
-                leased: incarnation.reported.leased,
-                alone: incarnation.reported.alone,
-            })
+            (takes_part && confirmed(incarnation) && self.size.accepts(incarnation.reported.terms))
+                .then_some(Voice {
+                    node,
+                    view: incarnation.reported.view,
+                    leased: incarnation.reported.leased,
+                    alone: incarnation.reported.alone,
+                })
         });
         let mut voices: Vec<Voice, { limits::NODES }> = me.into_iter().chain(others).collect();
         let mesh = self.neighbours();
@@ -172,7 +172,7 @@ impl Engine {
 
     /// By node: the nodes that hear it and that it hears, as far as reported.
     fn neighbours(&self) -> Mesh {
-        let all = NodeSet::first(self.config.nodes.len());
+        let all = self.counted();
         let mut mesh = [all; limits::NODES];
         for node in all.iter() {
             let hears = match node == self.config.me {
@@ -250,7 +250,7 @@ impl Engine {
             };
             let well = matches!(incarnation.reported.standing, Standing::Ready | Standing::Member)
                 && confirmed(incarnation)
-                && incarnation.reported.terms == self.views.terms();
+                && self.size.accepts(incarnation.reported.terms);
             let until = self.views.backoff_until(node);
             if !member && well && now < until {
                 self.schedule.set(Timer::Agree, until);
@@ -277,7 +277,7 @@ impl Engine {
 
     /// Nodes whose votes should not count in a view without them.
     pub(super) fn to_write_off(&self) -> NodeSet {
-        self.views.not_counted().union(self.all_declared_dead())
+        self.views.not_counted().union(self.all_declared_dead()).both(self.counted())
     }
 }
 

@@ -8,13 +8,11 @@ use super::outbox::Queued;
 use crate::claims::Hold;
 use crate::codec::{Beat, Standing};
 use crate::group::Member;
-use crate::limits;
 use crate::membership::Authority;
-use crate::operator;
 use crate::peer::{Arrival, Audition, Reported, Standpoint};
-use crate::sends;
 use crate::surface::{Event, Gone, Reject};
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId};
+use crate::{limits, operator, sends};
 
 impl Engine {
     /// Takes a heartbeat's bytes that arrived on `path`. Returns the sender once it has proved
@@ -48,6 +46,9 @@ impl Engine {
         }
         if beat.core.sender == self.config.me {
             return Err(self.hear_own_name(now, path, beat));
+        }
+        if self.is_kept_out(beat.core.sender) {
+            return Err(Reject::Stale);
         }
         self.hear_peer(now, path, beat)
     }
@@ -207,6 +208,7 @@ impl Engine {
             }
         }
         self.note_file(now, sender, beat.core.file_hash);
+        self.hear_terms(beat.core.terms);
         self.learn(beat);
         self.grant(now, sender, beat);
         self.hear_of_copies(sender, beat);

@@ -90,7 +90,7 @@ impl Engine {
     /// This node cannot be in one view with it.
     pub fn hears_other_terms(&self) -> bool {
         let mut heard = self.others().filter_map(|node| self.alive(node));
-        heard.any(|it| it.reported.terms != self.views.terms())
+        heard.any(|it| !self.size.accepts(it.reported.terms))
     }
 
     /// What keeps this node from leaving unnoticed, the worst first. `served` selects the groups

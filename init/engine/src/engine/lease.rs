@@ -170,7 +170,7 @@ impl Engine {
             // Covers the time in which nodes whose votes count again join the view.
             self.lease.extend(now + self.config.timing.lease);
         }
-        match self.config.split_brain {
+        match self.rule() {
             SplitBrain::Accept | SplitBrain::Fence => return,
             SplitBrain::Votes(Tie::Arbiter { exclusive: false }) => self.renew_by_pings(now),
             SplitBrain::Votes(Tie::Arbiter { exclusive: true }) => self.renew_by_witness(),
@@ -301,7 +301,7 @@ impl Engine {
     }
 
     fn is_spoken_for(&self, now: Now) -> bool {
-        match self.config.split_brain {
+        match self.rule() {
             SplitBrain::Votes(Tie::Arbiter { exclusive: true }) => {
                 let word = self.lease.word;
                 word.is_some_and(|(sent, _)| now < sent + self.config.timing.lease)

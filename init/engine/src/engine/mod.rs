@@ -30,6 +30,7 @@ mod promote;
 mod quarantine;
 mod recover;
 mod report;
+mod resize;
 mod run;
 mod status;
 mod succession;
@@ -37,6 +38,11 @@ mod update;
 mod views;
 mod watchdog;
 
+use arbiter::Witness;
+use beat::Beats;
+use detect::{Carrier, Detection};
+use gate::Gates;
+use grants::Grants;
 use heapless::Vec;
 
 use crate::claims::Hold;
@@ -54,11 +60,6 @@ use crate::surface::{Effect, Event, MemberState};
 use crate::types::{BootId, NodeId, NodeSet, Now, PathId};
 use crate::unhashed::Unhashed;
 
-use arbiter::Witness;
-use beat::Beats;
-use detect::{Carrier, Detection};
-use gate::Gates;
-use grants::Grants;
 pub use handover::Obstacle;
 use lease::Lease;
 pub use move_blocker::MoveBlocker;
@@ -100,6 +101,7 @@ pub struct Engine {
     detection: Detection,
     /// Who decides together.
     views: Views,
+    size: resize::Size,
     /// Grants that this node gave to others.
     grants: Grants,
     /// The lease that this node received from others.
@@ -117,6 +119,8 @@ pub struct Engine {
     handing_over: bool,
     /// The files of this node's resources are being loaded.
     loading: bool,
+    /// It needs no BGP peering, or has one.
+    peered: bool,
 }
 
 impl Engine {
@@ -134,7 +138,8 @@ impl Engine {
             rejects: Unhashed::default(),
             beats: Beats::new(now),
             detection: Detection::new(),
-            views: Views::new(&config, seed ^ boot.0, now),
+            size: resize::Size::new(&config),
+            views: Views::new(seed ^ boot.0, now),
             witness: Witness::new(&config, boot, grants.longest),
             grants,
             lease: Lease::default(),
@@ -148,6 +153,7 @@ impl Engine {
             partition: StatePartition::new(config.keeps_state),
             handing_over: false,
             loading: false,
+            peered: true,
             config,
         }
     }
@@ -167,6 +173,13 @@ impl Engine {
                 self.views.restart_wait();
             }
         }
+        self.decide(now);
+    }
+
+    /// Takes the news whether routers accept this node's routes.
+    pub fn handle_peering(&mut self, now: Now, yes: bool) {
+        self.enter(now);
+        self.peered = yes;
         self.decide(now);
     }
 
@@ -298,7 +311,7 @@ impl Engine {
     /// The other nodes of the file.
     fn others(&self) -> impl Iterator<Item = NodeId> + Clone + use<> {
         let me = self.config.me;
-        self.config.node_ids().filter(move |node| *node != me)
+        self.config.node_ids().take(self.node_count()).filter(move |node| *node != me)
     }
 
     fn members(&self) -> NodeSet {
@@ -349,7 +362,11 @@ impl Engine {
 
     /// The votes that count if these nodes are written off.
     fn electorate_without(&self, written_off: NodeSet) -> Electorate<'_> {
-        Electorate { rule: self.config.split_brain, votes: &self.config.votes, written_off }
+        Electorate {
+            rule: self.rule(),
+            votes: &self.config.votes[..self.node_count()],
+            written_off,
+        }
     }
 
     /// Whether a resource of any group may still act here.

@@ -197,20 +197,20 @@ impl Engine {
     /// Whether a part of the cluster can be outvoted. Not in a pair with an arbiter, where both
     /// halves have equal votes.
     pub(super) fn counts_votes(&self) -> bool {
-        let arbiter = matches!(self.config.split_brain, SplitBrain::Votes(Tie::Arbiter { .. }));
-        let pair = arbiter && self.config.nodes.len() == 2;
+        let arbiter = matches!(self.rule(), SplitBrain::Votes(Tie::Arbiter { .. }));
+        let pair = arbiter && self.node_count() == 2;
         !self.decides_alone() && !pair
     }
 
     /// Whether every node may decide without asking anybody.
     pub(super) fn decides_alone(&self) -> bool {
-        matches!(self.config.split_brain, SplitBrain::Accept | SplitBrain::Fence)
+        matches!(self.rule(), SplitBrain::Accept | SplitBrain::Fence)
     }
 
     /// Whether at most one part of the cluster may decide, whichever links are cut.
     pub(super) fn is_exclusive(&self) -> bool {
         !matches!(
-            self.config.split_brain,
+            self.rule(),
             SplitBrain::Accept | SplitBrain::Votes(Tie::Arbiter { exclusive: false })
         )
     }

@@ -238,14 +238,16 @@ impl Engine {
     /// Whether the groups that the staged file changes must stop now. Either the view already runs
     /// the file, or operators ordered it and every member has it. If a member lacked it, the stops
     /// would be in vain.
-    fn is_called_for(&self) -> bool {
+    pub(super) fn is_called_for(&self) -> bool {
         let (Some(staged), Some(view)) = (&self.update.staged, self.view()) else {
             return false;
         };
         let file = staged.mark();
         let mut fellows = view.members.without(self.config.me).iter();
         view.file == file
-            || (self.wanted_file() == Some(file) && fellows.all(|node| self.has(node, file)))
+            || (self.wanted_file() == Some(file)
+                && self.has_all_that_stay()
+                && fellows.all(|node| self.has(node, file)))
     }
 
     /// Whether a group must be down for the staged file now.
@@ -298,6 +300,9 @@ impl Engine {
     /// order that takes too long.
     pub(super) fn switch(&mut self, now: Now) {
         self.watch_files(now);
+        if self.is_called_for() {
+            self.pledge_full_count();
+        }
         if self.may_adopt() {
             let lines = self.plan.lines.clone();
             self.adopt(now, &lines);
@@ -366,6 +371,7 @@ impl Engine {
         let from = reload::matched(&self.config, &config);
         self.gates.adopt(&self.config, &config);
         let old = core::mem::replace(&mut self.config, config);
+        self.size = super::resize::Size::new(&self.config);
         self.codec.adopt(&self.config);
         self.registers.adopt(&self.config);
         self.resources.resize(self.config.resources.len(), Member::Idle).expect("same capacity");

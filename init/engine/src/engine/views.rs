@@ -4,7 +4,6 @@
 //! one that it agreed to before. [`super::eligibility`] decides who may be in a view, and
 //! [`super::agree`] who proposes one. The fields are private: each transition has one method.
 
-use crate::config::Config;
 use crate::limits;
 use crate::rng::Rng;
 use crate::surface::{MemberState, View};
@@ -25,8 +24,6 @@ pub(super) struct Views {
     agreed: u64,
     /// The newest epoch of views and tenures known.
     epoch: u64,
-    /// [`Config::terms`], for every heartbeat.
-    terms: u32,
     lonely: Lonely,
     /// Since when other nodes that are heard have a view without this one.
     left_out: Option<Now>,
@@ -67,7 +64,7 @@ struct Backoff {
 }
 
 impl Views {
-    pub(super) fn new(config: &Config, seed: u64, now: Now) -> Views {
+    pub(super) fn new(seed: u64, now: Now) -> Views {
         Views {
             role: MemberState::Observer,
             view: None,
@@ -76,7 +73,6 @@ impl Views {
             ballot_since: now,
             agreed: 0,
             epoch: 0,
-            terms: config.terms(),
             lonely: Lonely::default(),
             left_out: None,
             torn_since: None,
@@ -117,10 +113,6 @@ impl Views {
 
     pub(super) fn epoch(&self) -> u64 {
         self.epoch
-    }
-
-    pub(super) fn terms(&self) -> u32 {
-        self.terms
     }
 
     /// When the wait for the other nodes ends, if it has begun.

@@ -1,10 +1,11 @@
 //! The frozen layout on disk: a known answer, sizes, and wrong bytes.
 
+use proptest::prelude::*;
+
 use super::*;
 use crate::operator::{Key as Order, Stamp, tag};
 use crate::testing;
 use crate::types::{Key, NodeId};
-use proptest::prelude::*;
 
 fn codec() -> Codec {
     Codec::new(&testing::config(0))
@@ -85,7 +86,7 @@ fn a_table_is_no_heartbeat_and_a_heartbeat_no_table() {
 
 #[test]
 fn authentic_values_out_of_range_are_refused() {
-    let strange = Register { stamp: Stamp { node: NodeId(2), ..register().stamp }, ..register() };
+    let strange = Register { stamp: Stamp { node: NodeId(32), ..register().stamp }, ..register() };
     let late = Register { stamp: Stamp { epoch: COUNT_LIMIT, ..register().stamp }, ..register() };
     for wrong in [strange, late] {
         let block = codec().seal_table(7, [wrong].into_iter());

@@ -74,7 +74,10 @@ impl Pid1 {
     /// Passes on changes of the cluster's state. Called regularly.
     pub(super) fn watch_balancers(&mut self, status: &Status) {
         let Some(balancers) = &mut self.balancers else { return };
-        let held = status.groups.iter().filter(|group| group.holder.as_ref() == Some(&status.node));
+        let held = status.groups.iter().filter(|group| {
+            group.holder.as_ref() == Some(&status.node)
+                || group.state == kodo_node::status::GroupState::Started
+        });
         let all = &self.plan.duties.balancers.balancers;
         let balanced =
             status.groups.iter().filter(|it| all.iter().any(|one| *one.group == *it.name));

@@ -87,6 +87,7 @@ impl Pid1 {
             self.tell_slots();
             self.tell_devices();
             self.tell_bonds();
+            self.tell_peerings();
             self.tell_dead_balancer();
             self.tell_setup();
             self.tell_journal();
@@ -107,6 +108,7 @@ impl Pid1 {
             Process::Files => self.files_event(),
             Process::Proxy => self.proxy_event(),
             Process::Filter => self.filter_event(),
+            Process::Bgp => self.bgp_event(),
             Process::Conntrack => self.conntrack_event(),
             Process::Admin => self.admin_event(),
             Process::Probe => self.probe_event(),
@@ -144,6 +146,7 @@ impl Pid1 {
             Process::Slots => self.slots = None,
             Process::Balancer => self.tell_dead_balancer(),
             Process::Files => self.files_lost(),
+            Process::Bgp => self.bgp_ended(),
             Process::Reader => {
                 if let Some(channel) = channel {
                     while let Heard::Message(answer, memory) = receive(&channel) {

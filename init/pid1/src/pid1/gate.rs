@@ -10,7 +10,7 @@ use kodo_node::io::{Input, Passage, VipIndex};
 use kodo_node::limits::VIPS;
 use kodo_processes::Process;
 use kodo_processes::net::ToNet;
-use kodo_sys::gate::Slots;
+use kodo_sys::gate::{PEERINGS, Slots};
 
 use super::{Level, Pid1};
 
@@ -32,6 +32,12 @@ impl Gate {
         if let Some(slots) = &self.slots {
             tell(slots, vip.0.into(), passage);
         }
+    }
+
+    /// Lets BGP and BFD pass until then.
+    pub(super) fn pass_peerings(&self, until: std::time::Duration) {
+        const _: () = assert!(VIPS <= PEERINGS as usize, "the slot is no VIP's");
+        self.slots.iter().for_each(|it| it.set(PEERINGS.into(), until));
     }
 
     /// Closes all VIPs, because this machine is about to stop.

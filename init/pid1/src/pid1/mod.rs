@@ -10,6 +10,7 @@
 
 mod admin;
 mod balancer;
+mod bgp;
 mod disk;
 mod dispatch;
 mod events;
@@ -99,6 +100,7 @@ pub(crate) struct Pid1 {
     lines: Lines,
     gate: Gate,
     filter: filter::Filter,
+    bgp: bgp::Bgp,
     slots: Option<slots::Disk>,
     /// The state of the image as the admin child knows it.
     told_slots: Option<kodo_api::Slots>,
@@ -146,6 +148,7 @@ impl Pid1 {
             ports: Ports::new(&parts.plan),
             lines: Lines::new(&parts.plan),
             gate: Gate::new(),
+            bgp: bgp::Bgp::default(),
             filter: filter::Filter::new(&parts.plan),
             plan: parts.plan,
             node: parts.node,
@@ -172,6 +175,7 @@ impl Pid1 {
         };
         pid1.reload.partition.optional = pid1.plan.state_is_optional;
         pid1.set_up_proxies();
+        pid1.keep_peerings();
         pid1.start_processes();
         if pid1.balancers.is_some() || pid1.filter.joins_at.is_some() {
             pid1.tell_loading();

@@ -102,7 +102,10 @@ impl Pid1 {
             Output::Reply(token, answer) => self.reply(token, self.node.reply(answer)),
             Output::Staged(token, verdict) => self.file_staged(token, verdict),
             Output::Adopted(hash) => self.adopted(hash),
-            Output::Gate(vip, passage) => self.gate.set(vip, passage),
+            Output::Gate(vip, passage) => {
+                self.gate.set(vip, passage);
+                self.tell_routes();
+            }
             Output::GoAlone(volume) => self.go_alone(volume),
             Output::Fence(node) => self.fence(node),
             Output::Persist(serial, table) => self.persist(serial, &table),
@@ -110,6 +113,7 @@ impl Pid1 {
                 if let Some(watchdog) = &self.watchdog {
                     watchdog.feed();
                 }
+                self.keep_peerings();
             }
             Output::Reset(fatal) => {
                 self.gate.close();

@@ -419,10 +419,12 @@ impl Pid1 {
             match process {
                 Process::Proxy => self.set_up_proxies(),
                 Process::Filter => self.filter.is_behind = true,
+                Process::Bgp => {}
                 _ => self.restart(process),
             }
         }
         self.renew_filter();
+        self.renew_routes();
         // A token that was removed must not go on working.
         if !self.tell_setup() {
             self.restart(Process::Admin);

@@ -194,7 +194,11 @@ impl Pid1 {
         // If the helper takes no requests, the image stays on trial, and the status shows that.
         match judge.observe(clock::boottime(), sample) {
             None => {}
-            Some(Verdict::Confirm) => drop(self.processes.send(Process::Slots, &ToSlots::Confirm)),
+            Some(Verdict::Confirm) => {
+                // The old image counts votes without the new node, so there is no later rollback.
+                disk.judge.take_if(|_| self.node.is_resizing());
+                let _ = self.processes.send(Process::Slots, &ToSlots::Confirm);
+            }
             Some(Verdict::Keep) => disk.judge = None,
             Some(Verdict::RollBack(defect)) => {
                 let mut reason = defect.to_string();

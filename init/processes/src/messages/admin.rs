@@ -136,6 +136,8 @@ pub enum FromNode {
     Bonds(Vec<DegradedBond>),
     /// A [`kodo_api::Filter`] is attached, as memory.
     Filter,
+    /// New states of the BGP sessions.
+    Peerings(Vec<kodo_api::Peering>),
     /// Which nodes have the forwarded connections.
     Forwarded(Option<kodo_api::ForwardedTable>),
     /// The state of the certificates from ACME.

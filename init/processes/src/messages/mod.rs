@@ -5,6 +5,7 @@
 pub mod admin;
 pub mod admin_setup;
 pub mod balancer;
+pub mod bgp;
 pub mod checker;
 pub mod console;
 pub mod dev;

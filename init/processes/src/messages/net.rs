@@ -15,6 +15,8 @@ pub enum ToNet {
     /// message, answered by `Gate` or `NoGate`. A later one changes the VIPs, and is answered only
     /// if that fails.
     Gate(Vec<Vec<Prefixed>>),
+    /// Gate BGP and BFD too. Sent before the first `Nic`.
+    GatePeerings,
     /// Remove the gates: PID 1 cannot open them.
     Ungate,
     /// A NIC of this wire has appeared. Add it to its bond, and set up the ports that do not exist

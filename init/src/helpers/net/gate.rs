@@ -42,6 +42,11 @@ impl Gates {
         self.report(result, pid1)
     }
 
+    pub(super) fn guard_peerings(&mut self, pid1: &mut Link) -> Result<()> {
+        let result = self.gate.as_mut().map_or(Ok(()), Gate::guard_peerings);
+        self.report(result, pid1)
+    }
+
     /// Attaches the gate to a port, if there is a gate and the port is public.
     pub(super) fn guard(&mut self, setup: &PortSetup, index: u32, pid1: &mut Link) -> Result<()> {
         let Some(gate) = self.gate.as_ref().filter(|_| setup.public) else {

@@ -49,7 +49,10 @@ const ETHERTYPE: i32 = 12;
 /// Number of VLAN tags that are skipped: more than the kernel strips.
 const TAGS: usize = 2;
 const TCP: i32 = 6;
+const UDP: i32 = 17;
 const ICMP6: i32 = 58;
+const BGP: u16 = 179;
+const BFD: u16 = 3784;
 /// Flags of a TCP header: SYN, and SYN with ACK.
 const SYN: i32 = 0x02;
 const SYN_ACK: i32 = 0x12;
@@ -120,7 +123,7 @@ struct Ends {
     drop: Label,
 }
 
-pub(super) fn program(hook: Hook, tables: Tables<'_>) -> Vec<Instruction> {
+pub(super) fn program(hook: Hook, tables: Tables<'_>, peerings: bool) -> Vec<Instruction> {
     // The offsets of the destination or the source address.
     let (in_ipv4, in_ipv6): (i16, _) = match hook {
         Hook::Ingress => (16, 24),
@@ -176,6 +179,9 @@ pub(super) fn program(hook: Hook, tables: Tables<'_>) -> Vec<Instruction> {
     code.place(ipv4);
     read(&mut code, in_ipv4.into(), 4, ADDRESS_IPV4, pass);
     code.place(addressed);
+    if peerings {
+        drop_peerings(&mut code, tables, &TCP_IPV4, drop);
+    }
     map_ipv4(&mut code);
     find(&mut code, tables, pass);
     let plain = code.label();
@@ -190,6 +196,9 @@ pub(super) fn program(hook: Hook, tables: Tables<'_>) -> Vec<Instruction> {
     code.go(pass);
 
     code.place(ipv6);
+    if peerings {
+        drop_peerings(&mut code, tables, &TCP_IPV6, drop);
+    }
     read(&mut code, in_ipv6, 16, ADDRESS, pass);
     let (plain, discovery) = (code.label(), code.label());
     find(&mut code, tables, discovery);
@@ -263,6 +272,31 @@ fn find(code: &mut Code, tables: Tables<'_>, stranger: Label) {
     code.go_if(R0, When::Equal, 0, stranger);
     code.load(R1, Size::Word, R0, 0);
     code.store(Size::Word, R10, SLOT, R1);
+    find_slot(code, tables, stranger);
+}
+
+/// Drops BGP and BFD after their deadline. Without BFD alone, BGP would announce the routes again.
+fn drop_peerings(code: &mut Code, tables: Tables<'_>, header: &Tcp, drop: Label) {
+    let (other, ports) = (code.label(), header.tuple + header.len - 4);
+    code.store_value(Size::Word, R10, SLOT, super::PEERINGS.into());
+    find_slot(code, tables, other);
+    code.load(R1, Size::Double, R9, UNTIL);
+    code.go_if_register(R1, When::AtLeast, R0, other);
+    field(code, header.protocol, Size::Byte, other);
+    code.load(R8, Size::Byte, R10, FIELD);
+    field(code, ports, Size::Word, other);
+    for (protocol, at, port) in [(TCP, 0, BGP), (TCP, 2, BGP), (UDP, 2, BFD)] {
+        let next = code.label();
+        code.go_if(R8, When::NotEqual, protocol, next);
+        code.load(R1, Size::Half, R10, FIELD + at);
+        code.go_if(R1, When::Equal, in_order(port), drop);
+        code.place(next);
+    }
+    code.place(other);
+}
+
+/// R9 = the slot whose number is on the stack. The time is in R0, and on the stack.
+fn find_slot(code: &mut Code, tables: Tables<'_>, stranger: Label) {
     code.map(R1, tables.slots.as_raw_fd());
     code.copy(R2, R10);
     code.add(R2, i32::from(SLOT));

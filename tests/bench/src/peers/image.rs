@@ -17,7 +17,7 @@ pub(super) const INIT: &str = "peer-init";
 
 /// What a node runs beside keepalived.
 struct Role<'a> {
-    /// The Debian package, which has a program of that name in `/usr/sbin`.
+    /// The Debian packages. Each has a program in `/usr/sbin`, with its name but for a version.
     package: &'a str,
     script: &'a str,
     /// The path and text of that program's configuration.
@@ -34,9 +34,14 @@ pub(super) fn boot(setup: Setup) -> Result<Boot> {
     let keepalived = include_str!("../../peer/keepalived.conf")
         .replace("@VIP@", &vips[0])
         .replace("@MORE@", &vips[1..].join("\n"));
+    let (package, first) = if setup == Setup::Routed {
+        ("nginx bird2", include_str!("../../peer/bird"))
+    } else {
+        ("nginx", "")
+    };
     let role = Role {
-        package: "nginx",
-        script: include_str!("../../peer/web"),
+        package,
+        script: &[first, include_str!("../../peer/web")].concat(),
         file: ("etc/nginx/nginx.conf", include_str!("../../peer/nginx.conf")),
         keepalived: &keepalived,
     };
@@ -78,8 +83,14 @@ pub(super) fn gateway(cluster: Cluster, beat: Duration) -> Result<Boot> {
 
 fn build(mut boot: Boot, role: &Role<'_>, beat: Duration) -> Result<Boot> {
     let advert = beat.as_secs_f64();
-    let packages = ["keepalived", role.package, "busybox-static"].map(str::to_owned);
-    let keep = Patterns::new(&[format!("/usr/sbin/{}", role.package), "/usr/bin/busybox".into()])?;
+    let packages = Vec::from_iter(
+        role.package.split(' ').chain(["keepalived", "busybox-static"]).map(str::to_owned),
+    );
+    let programs = role
+        .package
+        .split(' ')
+        .map(|it| format!("/usr/sbin/{}", it.trim_end_matches(char::is_numeric)));
+    let keep = Patterns::new(&Vec::from_iter(programs.chain(["/usr/bin/busybox".into()])))?;
     let mut own = Tree::default();
     let init = [include_str!("../../peer/init"), role.script].concat();
     own.file(INIT, 0o755, init.as_bytes().into(), INIT);

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use kodo_qemu::{Boot, Lab};
+use kodo_tests_lab::router::{self, ROUTED, Router};
 use kodo_tests_lab::{Cluster, PAIR, Variant};
 
 use super::NO_SERIAL;
@@ -40,6 +42,8 @@ pub(super) enum Setup {
     List,
     /// A heartbeat every 10 ms.
     Fast,
+    /// The VIP is announced to FRR by BIRD, with BFD at 100 ms.
+    Routed,
 }
 
 impl Setup {
@@ -54,13 +58,29 @@ impl Setup {
             Self::Plain => &[],
             Self::List => LIST,
             Self::Fast => FAST,
+            Self::Routed => ROUTED,
         };
         PAIR.with([KODO, more].concat().leak())
     }
 
     /// A pair with the same addresses, and without a service in its image.
     pub(super) fn bare(self) -> Cluster {
-        PAIR.with(if self == Self::List { LIST } else { &[] })
+        PAIR.with(match self {
+            Self::List => LIST,
+            Self::Routed => ROUTED,
+            Self::Plain | Self::Fast => &[],
+        })
+    }
+
+    pub(super) fn wired(self, boot: Boot) -> Boot {
+        if self == Self::Routed { router::behind(boot) } else { boot }
+    }
+
+    pub(super) fn router(self, lab: &Lab) -> Option<Router> {
+        let mut router = (self == Self::Routed).then(|| Router::join(lab))?;
+        router.serve_client(lab);
+        router.start(lab, "");
+        Some(router)
     }
 }
 
@@ -79,11 +99,12 @@ const fn row(key: &'static str, what: &'static str, setup: Setup, fault: Fault, 
     Row { key, what, setup, fault, aim }
 }
 
-pub(super) const ROWS: [Row; 6] = [
+pub(super) const ROWS: [Row; 7] = [
     row("power", "power of the active node", Setup::Plain, Fault::PowerLoss, 0.55),
     row("cable", "its LAN cable", Setup::Plain, Fault::LanCut, 0.3),
     row("server", "its web server", Setup::Plain, Fault::ServerKilled, 0.6),
     row("move", "nothing: planned move", Setup::Plain, Fault::PlannedMove, 0.3),
     row("256", "power, 256 addresses", Setup::List, Fault::PowerLoss, 0.7),
     row("10ms", "power, 10 ms heartbeats", Setup::Fast, Fault::PowerLoss, 1.2),
+    row("routed", "power, routed VIP", Setup::Routed, Fault::PowerLoss, 0.7),
 ];

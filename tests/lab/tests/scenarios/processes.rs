@@ -24,6 +24,7 @@ address = "dhcp"
 [[node.nic]]
 role = "crossover""#;
 const BMC: &str = r#"name = "node2"
+bgp = [{ peer = "192.168.0.1", asn = 65000 }]
 fence = [{ kind = "ipmi", address = "192.168.0.8", user = "kodo", password = "secret" }]"#;
 const RESOURCES: &str = r#"[[balancer]]
 name = "mail"
@@ -34,6 +35,9 @@ server = [{ address = "192.168.0.21" }]
 
 [filter]
 allow = [{ forward = true }]
+
+[bgp]
+asn = 65001
 
 [acme]
 directory = "https://192.168.0.6/directory"

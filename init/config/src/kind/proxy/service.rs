@@ -47,7 +47,8 @@ pub(crate) fn add(
         let kinds: Vec<_> = members.iter().map(|it| all.named(name(it)?)).collect();
         let has_volume = kinds.iter().flatten().any(|member| member.volume().is_some());
         let guarded = group.guarded.as_ref().is_some_and(|it| *it.get_ref());
-        let everywhere = !guarded && !has_volume && group.promotes.is_none();
+        let everywhere =
+            !guarded && !has_volume && group.promotes.is_none() && group.clones.is_none();
         let port = ports.next().unwrap_or(FIRST_PORT);
         let place = first.span.clone();
         if let Some(other) = all.services.iter().find(|it| [port, port + 1].contains(&it.port)) {

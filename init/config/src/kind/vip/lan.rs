@@ -26,7 +26,11 @@ pub(super) fn find(
     }
     let runners: Vec<&Node> = nodes.list.iter().filter(|node| node.runs()).collect();
     let mut lan = match written {
-        Some(written) => Some((numbered(sink, name, written, &runners)?, written.span())),
+        Some(written) => Some((
+            numbered(sink, written, nodes)
+                .and_then(|at| flat(sink, name, written, at, &runners))?,
+            written.span(),
+        )),
         None => None,
     };
     for range in list {
@@ -55,14 +59,30 @@ fn ports<'n>(nodes: &[&'n Node], lan: usize) -> impl Iterator<Item = (&'n Node, 
     nodes.iter().filter_map(move |node| Some((*node, node.ports(NicRole::Lan).nth(lan)?)))
 }
 
-/// The LAN that `lan` names. Its ports must be in one network.
-fn numbered(sink: &mut Sink<'_>, name: &str, lan: &Spanned<u8>, nodes: &[&Node]) -> Option<usize> {
-    let count = nodes.iter().map(|node| node.ports(NicRole::Lan).count()).min()?;
+/// The LAN that `lan` names.
+pub(super) fn numbered(sink: &mut Sink<'_>, lan: &Spanned<u8>, nodes: &Nodes) -> Option<usize> {
+    let count = nodes
+        .list
+        .iter()
+        .filter(|node| node.runs())
+        .map(|node| node.ports(NicRole::Lan).count())
+        .min()?;
     let Some(at) = usize::from(*lan.get_ref()).checked_sub(1).filter(|at| *at < count) else {
         sink.error(lan, format!("there is no LAN {}", lan.get_ref()))
             .help(format!("write 1 to {count}: the position among a node's `lan` ports"));
         return None;
     };
+    Some(at)
+}
+
+/// That LAN, if its ports are in one network.
+fn flat(
+    sink: &mut Sink<'_>,
+    name: &str,
+    lan: &Spanned<u8>,
+    at: usize,
+    nodes: &[&Node],
+) -> Option<usize> {
     let (one, first) = ports(nodes, at).next()?;
     if let Some((other, nic)) = ports(nodes, at).find(|(_, nic)| !shares_network(first, nic)) {
         let (one, other) = (one.title(), other.title());
@@ -108,7 +128,7 @@ fn containing(
                 ),
             false => item
                 .because(format!("ARP cannot move it between these nodes: {WHY_ONE_NETWORK}"))
-                .help("connect the nodes to one network, for example by a VLAN"),
+                .help("connect the nodes to one network, for example by a VLAN; or announce it by BGP, with `routed = true`"),
         };
         return None;
     };

@@ -111,6 +111,7 @@ pub(crate) fn pair(me: u8) -> Config {
         orders: Default::default(),
         quarantine: None,
         keeps_state: false,
+        smaller: None,
     }
 }
 

@@ -72,7 +72,7 @@ impl World {
         let mut vips = Vips::default();
         for address in VIPS {
             let port = Port(u8::from(address.starts_with("10.")));
-            let vip = VipConfig { port, standing: address.contains(':') };
+            let vip = VipConfig { port, standing: address.contains(':'), routed: false };
             vips.push(vip, [ip(address)]).expect("a few VIPs");
         }
         let config = Config {

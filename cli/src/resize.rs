@@ -1,0 +1,310 @@
+//! `kodo resize`: adds or removes the last node of a running cluster.
+//!
+//! Owns the order of the steps. The files that the nodes run show which are done, so the same command
+//! finishes an interrupted one.
+
+use std::io::IsTerminal as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use kodo_api::{self as api, Defect, Disk, HaltKind, NETWORK, Order};
+use kodo_config::Cluster;
+use kodo_config::admin::TlsMode;
+use kodo_config::words::and;
+use kodo_host_tools::{Tools, image};
+
+use crate::access::Access;
+use crate::apply::nodes::{self, Node, Nodes};
+use crate::apply::{self, Served};
+use crate::certificates::Certificates;
+use crate::cli::Update;
+use crate::client::Login;
+use crate::exit::Error;
+use crate::offline::loaded;
+use crate::terminal::{Progress, agrees, say};
+
+/// Time for a node to join or leave.
+const SETTLE: Duration = Duration::from_secs(5 * 60);
+/// Time for the operator to install the new node.
+const INSTALL: Duration = Duration::from_secs(60 * 60);
+const UNFINISHED: &str = "The resize is NOT finished. Correct this, and run the same command again. \
+    To go back, swap the two files.";
+
+/// Arguments of `kodo resize`.
+#[derive(Debug, Args)]
+pub(crate) struct Resize {
+    /// The cluster file that the nodes run.
+    old: PathBuf,
+    /// The same with one more node at the end, or without the last one.
+    new: PathBuf,
+    /// Directory for the new image.
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    content: image::Content,
+}
+
+struct File {
+    path: PathBuf,
+    cluster: Cluster,
+}
+
+impl File {
+    fn read(path: &Path) -> Result<File, Error> {
+        Ok(File { path: path.into(), cluster: loaded(path).map_err(Error::Drawn)? })
+    }
+
+    /// Writes the transitional file beside this one, so that relative paths stay valid.
+    fn transitional(&self, rule: &str) -> Result<File, Error> {
+        let path = self.path.with_extension("resizing.toml");
+        let write = || {
+            let text = std::fs::read_to_string(&self.path)?;
+            let mut lines: Vec<_> = text.lines().map(|it| format!("{it}\n")).collect();
+            let header =
+                lines.iter_mut().find(|it| it.replace([' ', '\t'], "").starts_with("[cluster]"));
+            header.ok_or(std::io::Error::other("the file has no line `[cluster]`"))?.extend([
+                "resizing = \"",
+                rule,
+                "\"\n",
+            ]);
+            // The copy has the same permissions, because it may hold the key.
+            std::fs::copy(&self.path, &path)?;
+            std::fs::write(&path, lines.concat())
+        };
+        write().map_err(|why| {
+            Error::Refused(format!("{}: {why}; nothing was changed", path.display()))
+        })?;
+        File::read(&path)
+    }
+
+    fn is_on(&self, node: &Node) -> bool {
+        node.status.file == api::hash(self.cluster.file_hash())
+    }
+}
+
+struct Change<'a> {
+    asked: &'a Resize,
+    access: &'a Access,
+    tools: &'a Tools,
+    login: Login,
+    small: File,
+    between: File,
+    large: File,
+    /// The node that comes or goes.
+    last: String,
+}
+
+fn refusal(why: &str, remedy: &str) -> Error {
+    Error::Refused(format!("{why}; nothing was changed\n  try: {remedy}"))
+}
+
+pub(crate) fn run(asked: &Resize, access: &Access, tools: &Tools) -> Result<(), Error> {
+    let (old, new) = (File::read(&asked.old)?, File::read(&asked.new)?);
+    let grows = new.cluster.nodes.len() > old.cluster.nodes.len();
+    let (small, large) = if grows { (old, new) } else { (new, old) };
+    let rule = large.cluster.resizing_with(&small.cluster).map_err(|why| {
+        refusal(why, "docs/resizing.md has the conditions, and a way with an outage")
+    })?;
+    let lock = std::fs::File::open(&large.path).map_err(|why| Error::Refused(why.to_string()))?;
+    if let Err(std::fs::TryLockError::WouldBlock) = lock.try_lock() {
+        return Err(refusal("another command is changing this cluster", "wait for it"));
+    }
+    let tls = Certificates::of(&large.cluster, &large.path).filter(|it| it.mode() != TlsMode::Off);
+    let login = access.login_or(tls.as_ref().map(Certificates::authority).as_deref())?;
+    let (between, last) =
+        (large.transitional(rule)?, large.cluster.nodes[small.cluster.nodes.len()].name.clone());
+    let change = Change { asked, access, tools, login, small, between, large, last };
+    let done = change.check(grows).and_then(|nodes| {
+        let done = if grows { change.add(&nodes) } else { change.remove(&nodes) };
+        done.map_err(|why| why.followed_by(UNFINISHED))
+    });
+    // It is written anew each time.
+    let _ = std::fs::remove_file(&change.between.path);
+    done
+}
+
+/// Repeats `look` until it has no reason to wait.
+fn wait(within: Duration, mut look: impl FnMut() -> Option<String>) -> Result<(), Error> {
+    let (begun, mut progress) = (Instant::now(), Progress::new());
+    while let Some(what) = look() {
+        if begun.elapsed() >= within {
+            return Err(Error::Unknown(format!(
+                "gave up: {what}\n  try: kodo status and kodo log"
+            )));
+        }
+        progress.say(&what, begun.elapsed());
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    Ok(())
+}
+
+impl Change<'_> {
+    /// The nodes that stay, which must all answer, and the last one if it does.
+    fn find(&self) -> Result<(Nodes, Option<Node>), Error> {
+        let places = nodes::places(&self.large.cluster, &self.access.addresses()?)
+            .map_err(Error::Refused)?;
+        let mut nodes = nodes::find(&self.large.cluster, places, &self.login)?;
+        let last = nodes.found.pop_if(|it| it.name == self.last);
+        nodes.missing.retain(|it| *it != self.last);
+        if !nodes.missing.is_empty() {
+            return Err(Error::Unknown(format!(
+                "{} did not answer\n  {}\n  try: wait for a node that boots; --node or KODO_NODE must name all nodes",
+                and(&nodes.missing),
+                nodes.silent.join("\n  ")
+            )));
+        }
+        Ok((nodes, last))
+    }
+
+    /// Refuses a cluster on which the change could not finish, and asks the operator.
+    fn check(&self, grows: bool) -> Result<Nodes, Error> {
+        let ((nodes, _), last) = (self.find()?, &self.last);
+        if (1..self.large.cluster.nodes.len()).contains(&self.access.node.len()) && grows {
+            return Err(refusal(
+                &format!("--node or KODO_NODE does not name {last}"),
+                "add its address, or unset both",
+            ));
+        }
+        for node @ Node { name, status, .. } in &nodes.found {
+            let file =
+                [&self.small, &self.between, &self.large].into_iter().find(|it| it.is_on(node));
+            let served = file
+                .map(|it| Served::read(&it.path, &it.cluster))
+                .transpose()
+                .map_err(Error::Refused)?;
+            if !served.is_some_and(|it| it.is_on(status)) {
+                return Err(refusal(
+                    &format!("{name} runs another cluster file, or other `files`"),
+                    &format!("kodo diff {}", self.asked.old.display()),
+                ));
+            }
+            let is_diskless = status
+                .nodes
+                .iter()
+                .any(|it| it.name == *name && matches!(it.disk, Disk::None | Disk::Failing));
+            if is_diskless || status.image.as_ref().is_none_or(|it| it.slot == NETWORK) {
+                return Err(refusal(
+                    &format!("{name} did not boot from a kodo.img with a working state partition"),
+                    "docs/resizing.md has a way with an outage",
+                ));
+            }
+        }
+        let others = and(&Vec::from_iter(nodes.found.iter().map(|it| &it.name)));
+        say(&match grows {
+            true => format!(
+                "This adds {last}: {others} reboot into a new image in turn, you boot {last} from it, and it joins.\n"
+            ),
+            false => format!(
+                "This removes {last}: it hands over its groups and powers off, and {others} reboot into a new image in turn.\n"
+            ),
+        });
+        match self.asked.yes {
+            false if !std::io::stdin().is_terminal() => {
+                Err(Error::Usage("resize needs --yes when there is no terminal".to_owned()))
+            }
+            false if !agrees("Begin?") => Err(Error::Refused("nothing was changed".to_owned())),
+            _ => Ok(nodes),
+        }
+    }
+
+    fn build(&self, file: &File) -> Result<PathBuf, Error> {
+        image::for_update(&file.path, &self.asked.out, &self.asked.content, self.tools)
+            .map_err(|why| Error::Refused(why.to_string()))
+    }
+
+    /// Has the nodes with the transitional file count without the last one, and reboots all into an image.
+    fn install(&self, image: &Path) -> Result<(), Error> {
+        let (nodes, _) = self.find()?;
+        for node in nodes.found.iter().filter(|it| self.between.is_on(it)) {
+            let refusal = || node.client.order(&Order::Shrink {}).err();
+            wait(SETTLE, || {
+                refusal().map(|_| {
+                    format!("{} waits for a view of all nodes but {}", node.name, self.last)
+                })
+            })?;
+        }
+        let update = Update {
+            image: Some(image.into()),
+            served: None,
+            accept_outage: false,
+            allow_clear_text: false,
+            clear: false,
+        };
+        crate::update::run(
+            &update,
+            nodes.found.into_iter().map(|it| it.address).collect(),
+            &self.login,
+        )
+    }
+
+    /// Waits until the last node answers, and `lacks` finds nothing.
+    fn await_last(
+        &self,
+        within: Duration,
+        lacks: impl Fn(&Node) -> Option<String>,
+    ) -> Result<(), Error> {
+        wait(within, || match self.find() {
+            Ok((_, Some(last))) => lacks(&last).map(|what| format!("{}: {what}", self.last)),
+            Ok(_) => Some(format!("{} does not answer yet", self.last)),
+            Err(why) => Some(why.text().to_owned()),
+        })
+    }
+
+    fn add(&self, nodes: &Nodes) -> Result<(), Error> {
+        if !nodes.found.iter().any(|it| self.large.is_on(it)) {
+            let image = self.build(&self.between)?;
+            say(&format!(
+                "\nWrite {} to the disk of {} and boot it, now or when the others are done.\n",
+                image.display(),
+                self.last
+            ));
+            self.install(&image)?;
+            self.await_last(INSTALL, |last| match self.between.is_on(last) {
+                true => (!last.status.reachable).then(|| Defect::NoNetwork.to_string()),
+                false => Some(format!("it did not boot from {}", image.display())),
+            })?;
+        }
+        // The new node fetches it from the others.
+        apply::store(&self.large.path, true, &self.find()?.0, &self.login)?;
+        self.await_last(SETTLE, |last| Defect::of(&last.status).map(|it| it.to_string()))?;
+        say(&format!(
+            "\n{} is a member. The cluster file is now {}.\n",
+            self.last,
+            self.large.path.display()
+        ));
+        Ok(())
+    }
+
+    fn remove(&self, nodes: &Nodes) -> Result<(), Error> {
+        let image = self.build(&self.small)?;
+        if !nodes.found.iter().any(|it| self.small.is_on(it)) {
+            let (mut members, last) = self.find()?;
+            if let Some(last) = last.filter(|it| it.status.view.is_some()) {
+                last.client.post::<()>(&format!("{}?check=true", api::IMAGE_REBOOT), b"")?;
+                members.found.push(last);
+            }
+            // An image with that file needs no stored copy of it.
+            let has_image = |it: &Node| {
+                self.between.is_on(it) && it.status.active.as_ref().is_some_and(|it| it.number == 0)
+            };
+            if !members.found.iter().all(has_image) {
+                apply::store(&self.between.path, true, &members, &self.login)?;
+            }
+        }
+        if let Some(last) = self.find()?.1 {
+            say(&format!("{} hands over its groups, and powers off.\n", self.last));
+            last.client.order(&Order::Halt { kind: HaltKind::PowerOff })?;
+        }
+        self.install(&image)?;
+        say(&format!(
+            "\n{} is removed. The cluster file is now {}.\nIts disk has the cluster's secrets: erase it, or run `kodo rotate`.\n",
+            self.last,
+            self.small.path.display()
+        ));
+        Ok(())
+    }
+}

@@ -1,0 +1,83 @@
+//! Which clusters can gain or lose a node while they run, and the key `resizing` of their transitional file.
+
+use kodo_engine::config::{SplitBrain as Rule, Tie};
+use toml::Spanned;
+
+use crate::cluster::{Cluster, SplitBrain};
+use crate::diagnostic::Sink;
+
+const RULES: [(&str, Rule); 4] = [
+    ("accept", Rule::Accept),
+    ("ping", Rule::PING),
+    ("quorum", Rule::QUORUM),
+    ("first", Rule::Votes(Tie::First)),
+];
+
+pub(crate) fn read(sink: &mut Sink<'_>, word: &Spanned<String>, cluster: &Cluster) -> Option<Rule> {
+    let rule = RULES.iter().find(|it| it.0 == word.get_ref()).map(|it| it.1);
+    if let Some(why) = obstacle(cluster).or(rule.is_none().then_some("this is no policy")) {
+        sink.error(word, why)
+            .help("remove the line: `kodo resize` writes it into a file of its own");
+    }
+    rule
+}
+
+/// Why this cannot be the larger cluster.
+fn obstacle(large: &Cluster) -> Option<&'static str> {
+    if !large.volumes.is_empty() {
+        Some("a cluster with volumes or synced directories cannot be resized while it runs")
+    } else if large.split_brain != SplitBrain::Quorum || large.nodes.len() < 3 {
+        Some("the larger cluster must have three nodes or more, and `split_brain = \"quorum\"`")
+    } else if large.nodes.iter().any(|it| it.votes != 1) {
+        Some("every node must have one vote")
+    } else {
+        None
+    }
+}
+
+impl Cluster {
+    /// The value of `resizing` by which this cluster becomes `small`, or the other way round.
+    ///
+    /// # Errors
+    /// Why that is impossible while it runs.
+    pub fn resizing_with(&self, small: &Cluster) -> Result<&'static str, &'static str> {
+        let [large, less] = [self, small].map(|it| it.engine(0));
+        let stay = large.nodes.len() - 1;
+        let rules = [
+            (
+                large.nodes[..stay] == less.nodes[..],
+                "the files must have the same nodes in the same order, and one of them one more at the end",
+            ),
+            (self.resizing.or(small.resizing).is_none(), "neither file may have `resizing`"),
+            (less.votes.iter().all(|it| *it == 1), "every node must have one vote"),
+            (
+                (&self.name, &self.keys, &self.ping, self.udp_port)
+                    == (&small.name, &small.keys, &small.ping, small.udp_port),
+                "the files must have the same `name`, keys, `ping` and `udp_port`",
+            ),
+            (
+                self.paths.iter().map(|it| &it.name).eq(small.paths.iter().map(|it| &it.name)),
+                "the files must have the same heartbeat paths: `kodo check` lists them",
+            ),
+            (
+                large
+                    .resources
+                    .iter()
+                    .map(|it| &it.name)
+                    .eq(less.resources.iter().map(|it| &it.name))
+                    && self
+                        .groups
+                        .iter()
+                        .map(|it| &it.name)
+                        .eq(small.groups.iter().map(|it| &it.name)),
+                "the files must have the same resources and groups",
+            ),
+        ];
+        if let Some(why) = rules.iter().find(|it| !it.0).map(|it| it.1).or(obstacle(self)) {
+            return Err(why);
+        }
+        RULES.iter().find(|it| it.1 == less.split_brain).map(|it| it.0).ok_or(
+            "a cluster that decides by a witness or by fencing cannot be resized while it runs",
+        )
+    }
+}

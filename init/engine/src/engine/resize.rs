@@ -1,0 +1,132 @@
+//! Adds or removes the last node while the cluster runs.
+//!
+//! In between, the nodes run a *transitional* file: the larger cluster's, with the smaller one's policy in
+//! [`Config::smaller`]. They count votes in one of two ways:
+//!
+//! - *small*, exactly like nodes with the smaller file, so that they can be rebooted in turn;
+//! - *full*, like the larger file, but without admitting the last node. Each such quorum is a small one too.
+//!
+//! A small quorum and one with the last node can be disjoint, so they must never exist at the same time.
+//! Small counting begins only by an order when the last node is gone, and spreads by heartbeats. It ends
+//! on every node before that node is ready for the larger file, and the switch needs all of them.
+
+use super::Engine;
+use crate::config::{Config, SplitBrain};
+use crate::surface::Refusal;
+use crate::types::{NodeId, NodeSet, Now};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Count {
+    Full,
+    Small,
+    /// Full, and heartbeats do not change that: other nodes may run the larger file already.
+    Pledged,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct Size {
+    count: Count,
+    /// [`Config::terms`] of the file, and of the smaller cluster.
+    full: u32,
+    small: Option<u32>,
+}
+
+impl Size {
+    pub(super) fn new(config: &Config) -> Size {
+        let nodes = config.nodes.len();
+        Size {
+            count: Count::Full,
+            full: config.terms(nodes, config.split_brain),
+            small: config.smaller.map(|rule| config.terms(nodes - 1, rule)),
+        }
+    }
+
+    /// The terms in this node's heartbeats.
+    pub(super) fn terms(self) -> u32 {
+        self.small.filter(|_| self.count == Count::Small).unwrap_or(self.full)
+    }
+
+    /// Whether this node can be in a view with one that has these terms.
+    pub(super) fn accepts(self, terms: u32) -> bool {
+        terms == self.full || Some(terms) == self.small
+    }
+}
+
+impl Engine {
+    /// The number of nodes whose votes count.
+    pub(super) fn node_count(&self) -> usize {
+        self.config.nodes.len() - usize::from(self.size.count == Count::Small)
+    }
+
+    pub(super) fn counted(&self) -> NodeSet {
+        NodeSet::first(self.node_count())
+    }
+
+    /// The policy in force.
+    pub(super) fn rule(&self) -> SplitBrain {
+        self.config
+            .smaller
+            .filter(|_| self.size.count == Count::Small)
+            .unwrap_or(self.config.split_brain)
+    }
+
+    /// The node that is being added or removed.
+    fn in_transit(&self) -> Option<NodeId> {
+        self.config.smaller.map(|_| NodeId::from_index(self.config.nodes.len() - 1))
+    }
+
+    /// Whether this is that node, and it is in nobody's view. It is then silent, and is not listened to.
+    pub(super) fn is_kept_out(&self, node: NodeId) -> bool {
+        self.in_transit() == Some(node) && {
+            let theirs =
+                self.others().filter(|it| *it != node).filter_map(|it| self.reported(it)?.view);
+            self.size.count == Count::Small
+                || !theirs.chain(self.view()).any(|view| view.members.contains(node))
+        }
+    }
+
+    /// Whether the view has all nodes that must agree to leave a transitional file.
+    pub(super) fn has_all_that_stay(&self) -> bool {
+        self.in_transit().is_none_or(|last| NodeSet::first(last.index()).is_subset(self.members()))
+    }
+
+    /// Follows a peer that counts small.
+    pub(super) fn hear_terms(&mut self, terms: u32) {
+        if self.size.count == Count::Full
+            && self.size.small == Some(terms)
+            && self.in_transit().is_some_and(|last| last != self.config.me && !self.is_member(last))
+        {
+            self.size.count = Count::Small;
+            self.changed();
+        }
+    }
+
+    /// Ends small counting, because this node gets ready for a file that admits the last node.
+    pub(super) fn pledge_full_count(&mut self) {
+        if self.in_transit().is_some()
+            && core::mem::replace(&mut self.size.count, Count::Pledged) == Count::Small
+        {
+            self.changed();
+        }
+    }
+
+    /// Begins small counting, by order. The operator has seen that all other nodes have stored this file.
+    pub(super) fn shrink(&mut self, now: Now) -> Result<(), Refusal> {
+        let last = self.in_transit().ok_or(Refusal::NotNow)?;
+        let is_clear = |node| {
+            self.same_file(node)
+                && self.reported(node).is_some_and(|it| {
+                    it.view == self.view() && !it.outstanding_guarded.contains(last)
+                })
+        };
+        let is_gone = self.members() == NodeSet::first(last.index())
+            && self.alive(last).is_none()
+            && self.grants.outstanding(now, NodeSet::only(last), self.grants.longest).is_empty()
+            && self.fellows().iter().all(is_clear);
+        if self.size.count != Count::Small && (!is_gone || self.is_called_for()) {
+            return Err(Refusal::NotNow);
+        }
+        self.size.count = Count::Small;
+        Ok(())
+    }
+}

@@ -1,0 +1,134 @@
+//! BIRD's process and its control socket. It is confined like a service, so it cannot change the node's routes.
+
+use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader, Error, Read as _, Write as _};
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::time::Duration;
+
+use kodo_processes::spawn::{filter, give, privileged};
+use kodo_settings::image::BIRD_FILTER;
+use kodo_sys::confine::{Confinement, Files, Identity};
+use kodo_sys::process::{Child, Spawn};
+use kodo_sys::root::{Home, Root};
+use kodo_sys::{Result, clock};
+
+use crate::helpers::tools::TOOLS;
+
+/// Below those of services.
+const USER: u32 = 199;
+/// These paths are the same in its root. It may write only to `OWN`.
+const HOME: &str = "/run/bird";
+const FILE: &str = "/run/bird/bird.conf";
+const OWN: &str = "/run/bird/own";
+const SOCKET: &str = "/run/bird/own/control";
+/// Time for its start, and for an answer.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Bytes of an answer.
+const ANSWER: u64 = 16 * 1024;
+
+/// Dropping it kills the process.
+struct Process(Option<Child>);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(Child::end);
+    }
+}
+
+pub(super) struct Bird {
+    _process: Process,
+    control: BufReader<UnixStream>,
+}
+
+fn write(configuration: &str) -> Result<()> {
+    fs::write(FILE, configuration)
+}
+
+fn spawn() -> Result<Child> {
+    let root = Root {
+        directory: TOOLS.into(),
+        writable: Vec::new(),
+        room: 0,
+        shared: 4096,
+        own_program: None,
+        shown: Some((HOME.into(), HOME.into())),
+        hidden: crate::helpers::volume::MOUNTED.into(),
+    };
+    let confinement = Confinement {
+        identity: Identity::alone(USER),
+        low_ports: true,
+        network_admin: false,
+        reach: Files::All,
+        network: true,
+        files: 256,
+        processes: 8,
+        filter: Some(filter(BIRD_FILTER)?),
+    };
+    let (arguments, log) = (
+        ["bird", "-f", "-c", FILE, "-s", SOCKET].map(str::to_owned),
+        File::options().write(true).open("/dev/kmsg")?,
+    );
+    Spawn {
+        program: Path::new("/usr/sbin/bird"),
+        home: Home::Own(&root),
+        confinement: Some(confinement),
+        oom_score: -500,
+        ..privileged(&arguments, &[give(2, &log)])
+    }
+    .start()
+}
+
+impl Bird {
+    pub(super) fn start(configuration: &str) -> Result<Bird> {
+        fs::create_dir_all(OWN).and_then(|()| write(""))?;
+        for (path, mode) in [(HOME, 0o750), (FILE, 0o640), (OWN, 0o770)] {
+            chown(path, None, Some(USER))
+                .and_then(|()| fs::set_permissions(path, PermissionsExt::from_mode(mode)))?;
+        }
+        write(configuration)?;
+        let (process, until) = (Process(Some(spawn()?)), clock::boottime() + PATIENCE);
+        let control = loop {
+            match UnixStream::connect(SOCKET) {
+                Ok(control) => break control,
+                Err(_) if clock::boottime() < until => clock::sleep(Duration::from_millis(20)),
+                Err(_) => return Err(Error::other("it did not start: see `kodo log --kernel`")),
+            }
+        };
+        control.set_read_timeout(Some(PATIENCE))?;
+        let mut bird = Bird { _process: process, control: BufReader::new(control) };
+        bird.answer().map(|_greeting| bird)
+    }
+
+    pub(super) fn configure(&mut self, configuration: &str) -> Result<()> {
+        write(configuration).and_then(|()| self.ask("configure")).map(drop)
+    }
+
+    pub(super) fn ask(&mut self, command: &str) -> Result<String> {
+        self.control
+            .get_mut()
+            .write_all(format!("{command}\n").as_bytes())
+            .map_err(|_| Error::other("it has exited"))?;
+        self.answer()
+    }
+
+    /// A line begins with a blank, or with a code of four digits. A blank after the code ends the answer.
+    fn answer(&mut self) -> Result<String> {
+        let mut text = String::new();
+        for line in self.control.by_ref().take(ANSWER).split(b'\n') {
+            let line = line.map_err(|_| Error::other("it does not answer"))?;
+            match &line[..] {
+                [b'8' | b'9', why @ ..] => {
+                    return Err(Error::other(format!("{:.200}", why.escape_ascii().to_string())));
+                }
+                [b'0', _, _, _, b' ', ..] => return Ok(text),
+                [b' ', rest @ ..] | [_, _, _, _, _, rest @ ..] => {
+                    text.extend([&String::from_utf8_lossy(rest), "\n"]);
+                }
+                _ => {}
+            }
+        }
+        Err(Error::other("it has exited"))
+    }
+}

@@ -1,0 +1,45 @@
+//! A pair grows to three nodes and shrinks again, while the lab's client sends requests.
+
+use std::time::Duration;
+
+use kodo_tests_lab::resizing::Resizing;
+use kodo_tests_lab::{Cluster, GROUP, PAIR};
+
+const SOON: Duration = Duration::from_secs(240);
+const THREE: Cluster = PAIR.with(&[
+    ("split_brain = \"ping\"", "split_brain = \"quorum\""),
+    ("\"node2\"]", "\"node2\", \"node3\"]"),
+    (
+        "[[service]]",
+        r#"[[node]]
+name = "node3"
+nic = [{ role = "lan", mac = "52:54:00:00:03:01", address = ["192.168.0.20/24"] }]
+
+[[service]]"#,
+    ),
+]);
+
+#[test]
+#[ignore = "long"]
+fn pair_grows_and_shrinks_without_a_failed_request() {
+    let site = Resizing::start([PAIR, THREE], "disk", |it| it, |it| it.probe.every *= 2);
+    let story = &site.story;
+    site.healthy(2);
+    story.serving(SOON);
+    let before = story.now();
+    for grows in [true, false] {
+        let (began, interrupted) = (story.now(), site.begin(grows));
+        story.says("node1", "is confirmed", began, SOON);
+        drop(interrupted);
+        site.finish(grows);
+        if grows {
+            story.admin("node3").move_group(GROUP, "node3").expect("agreed");
+            story.served_by("node3", SOON);
+        }
+    }
+    assert_eq!(story.lab.client().failures(before.at), []);
+    assert_eq!(story.lab.machine("node3").expect("a machine").pid, None);
+    story.lab.power_off("node1").expect("power");
+    story.served_by("node2", SOON);
+    site.story.end();
+}

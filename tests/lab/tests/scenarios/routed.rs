@@ -1,0 +1,249 @@
+//! Routed VIPs behind Debian's FRR.
+
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+use kodo_tests_lab::hosts::Host;
+use kodo_tests_lab::resizing::Resizing;
+use kodo_tests_lab::router::{self, ROUTED, Router, VIP};
+use kodo_tests_lab::traffic::{Echo, Running, echo_server, hide_vip};
+use kodo_tests_lab::{Cluster, GROUP, PAIR, Story, Variant, sabotage};
+
+const SOON: Duration = Duration::from_secs(60);
+/// Moves node2 to a LAN of its own, and adds IPv6 and the packet filter.
+const RACKS: Variant = &[
+    ("node1\"\nbgp = [", "node1\"\nbgp = [{ peer = \"fd00::254\", asn = 65000 }, "),
+    (
+        "node2\"\nbgp = [{ peer = \"192.168.0.",
+        "node2\"\nbgp = [{ peer = \"fd01::254\", asn = 65000 }, { peer = \"192.168.1.",
+    ),
+    (
+        "address = [\"192.168.0.18/24\"]",
+        "heartbeat = \"udp\"\naddress = [\"192.168.0.18/24\", \"fd00::18/64\"]",
+    ),
+    (
+        "0.19/24\"]\ngateway = [\"192.168.0.",
+        "1.19/24\", \"fd01::19/64\"]\nheartbeat = \"udp\"\ngateway = [\"192.168.1.",
+    ),
+    ("80/32\"", "80/32\", \"2001:db8::80/128\""),
+    ("bfd = \"100ms\"", "[filter]"),
+    ("timeout = \"5s\"", "timeout = \"20s\""),
+];
+
+fn vip(port: u16) -> SocketAddr {
+    SocketAddr::new(VIP.parse().expect("an address"), port)
+}
+
+/// A host that sends to one node whatever BGP says, so that the judge sees every owner.
+fn stale_router(story: &Story, switch: &str, own: &str, node: &str) -> (Running, Host) {
+    let host = Host::join(&story.lab, switch, &format!("stale-{switch}"), &[own]);
+    host.ip(&format!("route add {VIP} via {node}"));
+    let ask = || {
+        let _ = TcpStream::connect_timeout(&vip(80), Duration::from_millis(50));
+        std::thread::sleep(Duration::from_millis(50));
+    };
+    (Running::on(&host, ask), host)
+}
+
+#[test]
+#[ignore = "long"]
+fn vip_fails_over_between_racks() {
+    if let Some(reason) = router::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    let cluster = PAIR.with([ROUTED, RACKS].concat().leak());
+    let story =
+        Story::dark_from(cluster, router::behind(sabotage::with_signaller(cluster)), |it| {
+            (it.memory_mb, it.probe.every) = (160, Duration::from_millis(100));
+        });
+    let (lab, mut router) = (&story.lab, Router::join(&story.lab));
+    router.serve_client(lab);
+    router.host.plug(lab, "lan-b", "frr-b", &["192.168.1.254/24", "fd01::254/64"]);
+    router.start(lab, "");
+    let _stale = [
+        stale_router(&story, "lan", "192.168.0.50/24", "192.168.0.18"),
+        stale_router(&story, "lan-b", "192.168.1.50/24", "192.168.1.19"),
+    ];
+    lab.power_on_all().expect("power");
+    story.settled();
+    let net = story.kodo(&["net"]).text;
+    assert_eq!(
+        net.lines().filter(|it| it.contains("BFD up") && it.contains("Established")).count(),
+        4
+    );
+
+    for fault in [
+        "power loss",
+        "stuck PID 1",
+        "cut uplink",
+        "planned move",
+        "killed BIRD",
+        "restarted router",
+        "dead helper",
+    ] {
+        let ((active, standby), before) = (story.roles(SOON), story.now());
+        let signal = |line: &str| lab.type_in(&active, line.as_bytes()).expect("a console");
+        match fault {
+            "power loss" => {
+                lab.power_off(&active).expect("power");
+                story.served_by(&standby, SOON);
+                lab.power_on(&active).expect("power");
+            }
+            "stuck PID 1" => {
+                story.drill(&active, "pid1-stuck");
+                story.served_by(&standby, SOON);
+                story.waits("the withdrawal", Duration::from_secs(4), |_| {
+                    (router.announcers().len() == 1).then_some(())
+                });
+                let withdrawn = story.now();
+                story.resets(&active, before, SOON);
+                let is_bgp = |data: &[u8]| {
+                    data[12..14] == [8, 0]
+                        && data[23] == 6
+                        && [&data[34..36], &data[36..38]].contains(&&[0, 179][..])
+                };
+                assert!(
+                    !lab.wire()
+                        .frames(&format!("lan-{active}"), withdrawn.at)
+                        .iter()
+                        .any(|it| *it.from == *active && is_bgp(&it.data)),
+                    "BGP goes on"
+                );
+            }
+            "cut uplink" => {
+                story.cut(&[&format!("lan-{active}")]);
+                story.served_by(&standby, SOON);
+                lab.heal_all();
+            }
+            "planned move" => {
+                assert_eq!(story.kodo(&["move", "--once", GROUP, &standby]).code, 0);
+                story.served_by(&standby, SOON);
+            }
+            "killed BIRD" => {
+                signal("9 bird\n");
+                story.says(&active, "BIRD is restarted", before, SOON);
+            }
+            "restarted router" => {
+                router.stop();
+                story.nobody_serves(SOON);
+                router.start(lab, "");
+            }
+            _ => {
+                signal("9 kodo-bgp\n");
+                story.served_by(&standby, 2 * SOON);
+                story.status(&standby, "the concern", SOON, |it| {
+                    it["concerns"].to_string().contains("has no BGP session").then_some(())
+                });
+                break;
+            }
+        }
+        story.settled();
+        let ipv6 = "[2001:db8::80]:80".parse().expect("an address");
+        story.waits("IPv6", SOON, |_| {
+            router.host.enter(|| TcpStream::connect_timeout(&ipv6, Duration::from_secs(1))).ok()
+        });
+        println!("{fault}: outage {:?}", story.outage(before));
+    }
+    assert!(lab.wire().tenures(story.vip()).len() >= 6, "the judge sees both LANs");
+    assert_eq!(story.two_owners(), Duration::ZERO);
+    story.measured();
+}
+
+fn directors(count: u8) -> Cluster {
+    let node = |n| {
+        format!(
+            r#"[[node]]
+name = "node{n}"
+bgp = [{{ peer = "192.168.0.254", asn = 65000 }}]
+nic = [
+    {{ role = "lan", mac = "52:54:00:00:0{n}:01", address = ["192.168.0.1{n}/24"], gateway = ["192.168.0.254"] }},
+    {{ role = "crossover", mac = "52:54:00:00:0{n}:02" }},
+]
+"#
+        )
+    };
+    let head = r#"schema = 1
+bgp = { asn = 65001, bfd = "1s" }
+vip = [{ name = "front", address = "203.0.113.80/32", routed = true }]
+group = [{ name = "directors", members = ["front"], clones = "all" }]
+
+[cluster]
+name = "directors"
+key = "6578616d706c6521206e6576657220757365206f7574736964652061206c6162"
+profile = "lab"
+split_brain = "quorum"
+
+[admin]
+token = [{ name = "operator", sha256 = "f1949bfbff34061457ffa7ce51d172d8a25882868e9ef2a472ff9bc525a098f3" }]
+
+[[balancer]]
+name = "echo"
+vip = "front"
+port = 7
+forward = "direct"
+schedule = "mh"
+probe = { kind = "tcp" }
+server = [{ address = "192.168.0.21" }, { address = "192.168.0.22" }]
+"#;
+    Cluster::from_text(head.to_owned() + &String::from_iter((1..=count).map(node))).serving(&[])
+}
+
+#[test]
+#[ignore = "long"]
+fn active_directors_keep_300_connections_when_nodes_come_and_go() {
+    if let Some(reason) = router::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    let site = Resizing::start([3, 4].map(directors), "ecmp", router::behind, |_| {});
+    let (story, lab) = (&site.story, &site.story.lab);
+    let mut router = Router::join(lab);
+    router.host.ip("address add 10.9.0.254/24 dev eth0");
+    router.start(lab, "");
+    let _servers =
+        [("one", "192.168.0.21/24"), ("two", "192.168.0.22/24")].map(|(name, address)| {
+            let host = Host::join(lab, "lan", name, &[address]);
+            hide_vip(&host, VIP.parse().expect("an address"));
+            host.ip("route add default via 192.168.0.254");
+            (echo_server(&host, 7, name), host)
+        });
+    let client = Host::join(lab, "lan", "clients", &[]);
+    // Opens so many connections from each of 100 addresses, and sees that these nodes carry some.
+    let open = |each: usize, nodes: usize| {
+        story.waits("all routes", SOON, |_| (router.announcers().len() == nodes).then_some(()));
+        let before = story.now();
+        let all = Vec::from_iter((1..=100).flat_map(|n| {
+            client.ip(&format!("address replace 10.9.0.{n}/24 dev eth0"));
+            client.ip(&format!("route replace default via 10.9.0.254 src 10.9.0.{n}"));
+            Echo::open(&client, vip(7), each)
+        }));
+        let is_syn =
+            |data: &[u8]| data.get(30..34) == Some(&[203, 0, 113, 80]) && data.get(47) == Some(&2);
+        let spread = Vec::from_iter(story.nodes().iter().map(|node| {
+            lab.wire()
+                .frames(&format!("lan-{node}"), before.at)
+                .iter()
+                .filter(|it| *it.from == **node && is_syn(&it.data))
+                .count()
+        }));
+        println!("new connections by node: {spread:?}");
+        assert_eq!(spread.iter().filter(|it| **it >= 5).count(), nodes);
+        all
+    };
+    site.healthy(3);
+    let mut all = open(3, 3);
+    assert_eq!(BTreeSet::from_iter(all.iter().map(|it| &it.server)).len(), 2);
+    let mut survive = |nodes| {
+        open(1, nodes);
+        assert_eq!(Echo::working(&mut all), 300);
+    };
+    lab.power_off("node1").expect("power");
+    survive(2);
+    lab.power_on("node1").expect("power");
+    site.healthy(3);
+    survive(3);
+    site.finish(true);
+    survive(4);
+    assert_eq!(story.kodo(&["drain", "node2"]).code, 0);
+    survive(3);
+}

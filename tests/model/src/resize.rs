@@ -1,0 +1,166 @@
+//! A pair with a ping group gains or loses a third node: the operator's steps, and the nodes' disks.
+//!
+//! The operator acts at the beginning of a tick, by what the nodes run, and so repeats what a fault undid.
+//! Reboots are hard resets, and a removed machine stays switched on.
+
+use kodo_engine::config::{Config, SplitBrain};
+use kodo_engine::surface::Command;
+
+use crate::setting::{NODES, Setting, TICK};
+use crate::world::World;
+
+const PAIR: [usize; 2] = [0, 1];
+const LAST: usize = 2;
+/// Duration of a frame during a change of the file, so that faults fall between its messages.
+pub(crate) const SLOW_HOP: u64 = TICK * 3 / 4;
+
+/// The direction of a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Resize {
+    /// From two nodes to three.
+    Grow,
+    /// From three to two.
+    Shrink,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum File {
+    Small = 1,
+    Between,
+    Large,
+}
+
+impl File {
+    pub(crate) fn config(self, setting: &Setting, me: usize) -> Config {
+        let mut config = Setting {
+            nodes: if self == File::Small { PAIR.len() } else { NODES },
+            ..setting.clone()
+        }
+        .config(me);
+        config.file_hash = self as u64;
+        config.smaller = (self == File::Between).then_some(config.split_brain);
+        if self != File::Small {
+            config.split_brain = SplitBrain::QUORUM;
+        }
+        config
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Resizing {
+    direction: Resize,
+    pub(crate) has_begun: bool,
+    /// The file with which each machine boots.
+    pub(crate) stored: [File; NODES],
+    /// The only node that reaches the ping group while links are cut.
+    pub(crate) favoured: usize,
+}
+
+impl Resizing {
+    pub(crate) fn new(direction: Resize, favoured: usize) -> Resizing {
+        let stored = match direction {
+            Resize::Grow => [File::Small, File::Small, File::Between],
+            Resize::Shrink => [File::Large; NODES],
+        };
+        Resizing { direction, has_begun: false, stored, favoured }
+    }
+
+    /// The size of the cluster before the change, or after it. 0 meanwhile.
+    pub(crate) fn members(self) -> usize {
+        let (file, nodes) = match (self.direction == Resize::Grow) == self.has_begun {
+            true => (File::Large, NODES),
+            false => (File::Small, PAIR.len()),
+        };
+        if self.stored[..nodes].iter().all(|it| *it == file) { nodes } else { 0 }
+    }
+}
+
+impl World<'_> {
+    fn runs_file(&self, n: usize, file: File) -> bool {
+        self.state.nodes[n].runs() && self.engine(n).config().file_hash == file as u64
+    }
+
+    fn store(&mut self, n: usize, file: File) {
+        if self
+            .state
+            .resizing
+            .as_mut()
+            .is_some_and(|it| std::mem::replace(&mut it.stored[n], file) != file)
+        {
+            self.state.judge.mended_since = None;
+        }
+    }
+
+    fn reboot(&mut self, n: usize, file: File) {
+        self.store(n, file);
+        self.state.switch_off(n);
+        (self.engines[n], self.state.nodes[n].boots_at) = (None, Some(self.state.now));
+    }
+
+    fn order(&mut self, n: usize, command: Command) {
+        self.input(n, |engine, now| _ = engine.handle_command(now, command));
+    }
+
+    fn stage(&mut self, n: usize, file: File) {
+        if self.engine(n).staged().is_none() {
+            let config = file.config(self.setting, n);
+            self.input(n, |engine, now| _ = engine.stage(now, &config));
+        }
+    }
+
+    /// Nodes store the applied file, or fetch it from a node that has it.
+    fn spread(&mut self, old: File, new: File) {
+        let cut = self.setting.cut(self.state.environment.cut);
+        for n in 0..NODES {
+            let offers = |it: usize| {
+                self.runs_file(it, new)
+                    && cut & (1 << (n * NODES + it) | 1 << (it * NODES + n)) == 0
+            };
+            if self.runs_file(n, new) {
+                self.store(n, new);
+            } else if self.runs_file(n, old) && (0..NODES).any(offers) {
+                let config = new.config(self.setting, n);
+                self.input(n, |engine, now| _ = engine.begin_with(now, &config));
+                self.stage(n, new);
+            }
+        }
+    }
+
+    pub(crate) fn resize(&mut self) {
+        let Some(Resizing { direction, has_begun: true, stored, .. }) = self.state.resizing else {
+            return;
+        };
+        let (old, new) = match direction {
+            Resize::Grow => (File::Between, File::Large),
+            Resize::Shrink => (File::Large, File::Between),
+        };
+        self.spread(old, new);
+        let [Some(view), Some(other)] =
+            PAIR.map(|n| self.state.nodes[n].runs().then(|| self.engine(n).view()).flatten())
+        else {
+            return;
+        };
+        if view != other || !self.state.nodes.iter().any(|it| it.acts) {
+            return;
+        }
+        let with = |file| PAIR.into_iter().find(|n| stored[*n] == file);
+        if let (Resize::Grow, Some(n)) = (direction, with(File::Small)) {
+            self.reboot(n, File::Between);
+        } else if with(old).is_some() {
+            if view.members.iter().all(|it| self.state.nodes[it.index()].runs()) {
+                view.members.iter().for_each(|it| self.stage(it.index(), new));
+                self.order(view.coordinator.index(), Command::Adopt(new as u64));
+            }
+        } else if let (Resize::Shrink, Some(n)) = (direction, with(File::Between)) {
+            if self.state.nodes[LAST].runs() && self.engine(LAST).view() == Some(view) {
+                self.reboot(LAST, stored[LAST]);
+            } else if let Some(full) =
+                PAIR.into_iter().find(|n| self.engine(*n).peers().count() > 1)
+            {
+                self.order(full, Command::Shrink);
+            } else {
+                self.reboot(n, File::Small);
+            }
+        }
+    }
+}
