@@ -3,15 +3,17 @@
 //!
 //! Owns their output: times, and the messages of failed programs.
 
-use crate::tally::Tally;
-use crate::{Result, workspace};
-use kodo_program::cargo;
-use serde::Deserialize;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
+
+use kodo_program::cargo;
+use serde::Deserialize;
+
+use crate::tally::Tally;
+use crate::{Result, workspace};
 
 /// A test program without output for this long counts as hung and is killed. No test takes half of
 /// it.
@@ -88,6 +90,14 @@ pub(crate) fn build() -> Result<Vec<Binary>> {
 }
 
 impl Binary {
+    /// The names of the tests that these arguments select.
+    pub(crate) fn list(&self, words: &[&str]) -> Result<Vec<String>> {
+        let text = String::from_utf8(
+            Command::new(&self.program).arg("--list").args(words).output()?.stdout,
+        )?;
+        Ok(text.lines().filter_map(|it| it.strip_suffix(": test")).map(str::to_owned).collect())
+    }
+
     /// Runs it as `cargo test` does. Returns whether it passed.
     pub(crate) fn run(&self, words: &[&str], show: Show, tally: &mut Tally) -> Result<bool> {
         let start = Instant::now();
@@ -130,6 +140,7 @@ impl Binary {
                     let verdict = match (result, skips.find(|(name, _)| *name == test)) {
                         ("ok", None) => {
                             (tests, tally.passed) = (tests + 1, tally.passed + 1);
+                            tally.record.add(&format!("{} {test}", self.name))?;
                             Verdict::Passed
                         }
                         ("ok", Some((_, reason))) => {

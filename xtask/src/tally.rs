@@ -4,16 +4,21 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 /// Skips that are accepted in CI, by the beginning of their reason, and why.
-const ACCEPTED: [(&str, &str); 1] = [(
-    "this kernel has no BPF hooks",
-    "the host's kernel is older than 6.6; the lab tests the gate on the shipped kernel",
-)];
+const ACCEPTED: [(&str, &str); 2] = [
+    ("this clone lacks the commit", "a shallow clone cannot build an earlier release"),
+    (
+        "this kernel has no BPF hooks",
+        "the host's kernel is older than 6.6; the lab tests the gate on the shipped kernel",
+    ),
+];
 
 /// The results of all test programs of a run.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) passed: usize,
     pub(crate) failed: usize,
+    /// What has passed, in this run or an earlier one.
+    pub(crate) record: crate::test::Record,
     /// The names of the skipped tests, by their reason.
     skipped: BTreeMap<String, Vec<String>>,
     /// Whether a skip is a failure unless it is in [`ACCEPTED`].
@@ -33,6 +38,10 @@ impl Tally {
         !self.strict || accepted(reason).is_some()
     }
 
+    pub(crate) fn skips(&self) -> usize {
+        self.skipped.values().map(Vec::len).sum()
+    }
+
     /// The skipped tests with their reasons, and a closing line with the totals.
     pub(crate) fn summary(&self) -> String {
         let mut text = String::new();
@@ -47,7 +56,7 @@ impl Tally {
                 let _ = writeln!(text, "  {test}");
             }
         }
-        let skipped: usize = self.skipped.values().map(Vec::len).sum();
+        let skipped = self.skips();
         text + &format!("{} passed, {} failed, {skipped} skipped", self.passed, self.failed)
     }
 }

@@ -2,6 +2,10 @@
 //! after a failure.
 
 mod python;
+mod record;
+mod sample;
+
+pub(crate) use self::record::Record;
 
 use std::cell::OnceCell;
 use std::process::Command;
@@ -20,7 +24,8 @@ use crate::{Result, binaries, prepare, workspace};
 /// Run the tests
 ///
 /// Without PART, runs all that every change must pass. `--all` adds parts that take hours: long
-/// scenarios, many seeds, the large models, and tests with removed rules.
+/// scenarios, many seeds, the large models, and tests with removed rules. A run with such a part can be
+/// stopped: the next one skips what has passed on the same sources. Delete target/passed to repeat it.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Leave out tests that boot machines
@@ -29,6 +34,9 @@ pub(crate) struct Args {
     /// Add tests that take too long for every change
     #[arg(long, conflicts_with_all = ["fast", "part"])]
     all: bool,
+    /// List the parts and scenarios that remain, and run none
+    #[arg(long)]
+    list: bool,
     /// Run only these parts
     #[arg(value_parser = PossibleValuesParser::new(PARTS.iter().map(|part| part.name)))]
     part: Vec<String>,
@@ -65,6 +73,8 @@ enum Work {
     Units,
     /// One test program, named by the directory of its crate and its target.
     Program(&'static str, &'static [&'static str]),
+    /// A few of the long scenarios.
+    Sample,
 }
 
 const SIMULATION: &str = "tests/sim scenarios";
@@ -89,6 +99,7 @@ const PARTS: &[Part] = &[
     part("model", Needs::Little, Work::Program(MODEL, &[])),
     part("image", Needs::Machines, Work::Image),
     part("lab", Needs::Machines, Work::Program(LAB, &[ALONE])),
+    part("lab-sample", Needs::Machines, Work::Sample),
     part("lab-long", Needs::Hours, Work::Program(LAB, &[ALONE, "--ignored"])),
     part("soak", Needs::Hours, Work::Program(SOAK, &["--ignored"])),
     part("seeds", Needs::Hours, Work::Xtask("sim --seeds 1000")),
@@ -112,6 +123,26 @@ impl Args {
 
 pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
     let parts: Vec<&Part> = PARTS.iter().filter(|part| args.chooses(part)).collect();
+    let (mut tally, programs) = (Tally::for_this_host(), OnceCell::new());
+    // These variables make other tests of the same sources.
+    let is_plain = ["KODO_SEED", "KODO_LAB_FILTER", "KODO_QUICK"]
+        .iter()
+        .all(|it| std::env::var_os(it).is_none());
+    if is_plain && parts.iter().any(|part| part.needs == Needs::Hours) {
+        tally.record = Record::of(&crate::target().join("passed"), record::sources(&workspace())?)?;
+    }
+    let (passed, parts): (Vec<&Part>, Vec<&Part>) =
+        parts.into_iter().partition(|it| tally.record.has(it.name));
+    for part in passed {
+        println!("{} has passed on these sources", part.name);
+    }
+    if args.list {
+        for part in parts {
+            println!("{} remains", part.name);
+            part.remaining(&programs, &tally.record)?.iter().for_each(|it| println!("  {it}"));
+        }
+        return Ok(());
+    }
     let mut needs = vec![Need::StaticLinker, Need::Git, Need::Sgdisk, Need::Rustfmt, Need::Clippy];
     // Unit tests start these too: QEMU with a tiny guest, not with an image.
     needs.extend([Need::IpmiSim, Need::Pyghmi, Need::Venv, Need::Curl, Need::Ip, Need::Qemu]);
@@ -127,10 +158,12 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
     if parts.iter().any(|part| part.name == "lab-long") {
         python::install(python::SCHEMATHESIS)?;
     }
-    if parts.iter().any(|part| matches!(part.work, Work::Page | Work::Program(LAB, _))) {
+    if parts
+        .iter()
+        .any(|part| matches!(part.work, Work::Page | Work::Sample | Work::Program(LAB, _)))
+    {
         install_page_tools()?;
     }
-    let programs = OnceCell::new();
     let needs_image = parts.iter().any(|part| matches!(part.work, Work::Image));
     let meanwhile = || {
         if needs_image {
@@ -138,14 +171,16 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         }
     };
     let mut done = Vec::new();
-    let mut tally = Tally::for_this_host();
     for part in parts {
         println!("== {}", part.name);
-        let start = Instant::now();
+        let (start, skips) = (Instant::now(), tally.skips());
         let passed = part.run(tools, &programs, &mut tally, meanwhile).unwrap_or_else(|error| {
             println!("{error}");
             false
         });
+        if passed && tally.skips() == skips {
+            tally.record.add(part.name)?;
+        }
         done.push((part.name, start.elapsed(), passed));
     }
     println!("== parts");
@@ -186,9 +221,48 @@ fn compile_ahead() {
     let _ = programs.node(&kodo_program::NODE)(&mut Silent);
 }
 
+/// The test programs. The first call builds them.
+fn built(programs: &OnceCell<Vec<Binary>>) -> Result<&Vec<Binary>> {
+    match programs.get() {
+        Some(built) => Ok(built),
+        None => binaries::build().map(|built| programs.get_or_init(|| built)),
+    }
+}
+
+fn program<'p>(programs: &'p OnceCell<Vec<Binary>>, name: &str) -> Result<&'p Binary> {
+    Ok(built(programs)?
+        .iter()
+        .find(|it| it.name == name)
+        .ok_or_else(|| format!("there is no test program {name}"))?)
+}
+
 impl Part {
-    /// Runs the part. Returns whether it passed. The first part that needs the test programs builds
-    /// them. Calls `meanwhile` when a processor becomes free: most unit tests wait.
+    /// The test program, if the part is one, and its arguments.
+    fn program(&self) -> Option<(&str, &[&str])> {
+        match self.work {
+            Work::Program(name, words) => Some((name, words)),
+            Work::Sample => Some((LAB, &[ALONE, "--ignored"])),
+            _ => None,
+        }
+    }
+
+    /// Its tests that have not passed yet.
+    fn remaining(&self, programs: &OnceCell<Vec<Binary>>, record: &Record) -> Result<Vec<String>> {
+        let Some((name, words)) = self.program() else { return Ok(Vec::new()) };
+        let binary = program(programs, name)?;
+        let (mut all, long) = (binary.list(&[])?, binary.list(&["--ignored"])?);
+        all.retain(|it| long.contains(it) == words.contains(&"--ignored"));
+        if all.is_empty() {
+            return Err(format!("{name} lists no tests").into());
+        }
+        if matches!(self.work, Work::Sample) {
+            all = sample::choose(all, record::sources(&workspace())?);
+        }
+        all.retain(|it| !record.has(&format!("{name} {it}")));
+        Ok(all)
+    }
+
+    /// Runs the part. Returns whether it passed. Calls `meanwhile` when a processor becomes free: most unit tests wait.
     fn run(
         &self,
         tools: &Tools,
@@ -196,15 +270,6 @@ impl Part {
         tally: &mut Tally,
         meanwhile: impl FnOnce(),
     ) -> Result<bool> {
-        let all = || -> Result<&Vec<Binary>> {
-            match programs.get() {
-                Some(built) => Ok(built),
-                None => {
-                    let built = binaries::build()?;
-                    Ok(programs.get_or_init(|| built))
-                }
-            }
-        };
         let succeeds = |command: &mut Command| -> Result<bool> {
             Ok(command.current_dir(workspace()).status()?.success())
         };
@@ -223,7 +288,7 @@ impl Part {
                     println!("{error}");
                 }
                 let mut passed = true;
-                let all = all()?;
+                let all = built(programs)?;
                 meanwhile();
                 for binary in all {
                     if ![SIMULATION, MODEL, LAB, SOAK].contains(&binary.name.as_str()) {
@@ -232,10 +297,20 @@ impl Part {
                 }
                 Ok(passed)
             }
-            Work::Program(name, words) => {
-                let found = all()?.iter().find(|binary| binary.name == name);
-                let binary = found.ok_or_else(|| format!("there is no test program {name}"))?;
-                binary.run(words, Show::EachTest, tally)
+            Work::Program(..) | Work::Sample => {
+                let tests = self.remaining(programs, &tally.record)?;
+                println!("{} to run", tests.len());
+                let Some((name, words)) = self.program().filter(|_| !tests.is_empty()) else {
+                    return Ok(true);
+                };
+                let words = Vec::from_iter(
+                    words
+                        .iter()
+                        .copied()
+                        .chain(["--exact"])
+                        .chain(tests.iter().map(String::as_str)),
+                );
+                program(programs, name)?.run(&words, Show::EachTest, tally)
             }
         }
     }

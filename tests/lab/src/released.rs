@@ -5,6 +5,15 @@ use std::process::Command;
 
 use crate::image::{PAIR, cluster_file, workspace};
 
+/// Whether this clone has a commit. A shallow one does not.
+pub fn has_commit(commit: &str) -> bool {
+    Command::new("git")
+        .args(["cat-file", "-e", commit])
+        .current_dir(workspace())
+        .output()
+        .is_ok_and(|it| it.status.success())
+}
+
 /// Builds the pair's cluster file with the release at `commit`. Returns its `boot.json`. This takes
 /// as long as a first build, unless the image of this file is there from an earlier run.
 pub fn released(commit: &str) -> PathBuf {
@@ -31,6 +40,9 @@ pub fn released(commit: &str) -> PathBuf {
     build
         .current_dir(&tree)
         .env_remove("CARGO_TARGET_DIR")
+        .env("KODO_QUICK", "1")
+        .env("CARGO_INCREMENTAL", "0")
+        .env("CARGO_PROFILE_DEV_DEBUG", "false")
         .args(["run", "--quiet", "--package", "xtask", "--", "image"])
         .arg("--cluster")
         .arg(&file)

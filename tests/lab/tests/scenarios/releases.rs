@@ -12,6 +12,8 @@ const TAKEOVER: Duration = Duration::from_secs(15);
 const FIRST: &str = "c6712c7";
 /// The first release with A/B slots.
 const FIRST_WITH_SLOTS: &str = "96f91c0";
+/// 0.2.0.
+const PREVIOUS: &str = "873a59a6";
 const SATA: &str = "ide-hd";
 const USB: &str = "usb-storage";
 const REPORTED: Duration = Duration::from_secs(30);
@@ -48,9 +50,11 @@ fn assert_no_failed_request(story: &Story, since: Mark) {
     assert_eq!(story.lab.client().failures(since.at), [], "requests failed");
 }
 
-fn loses_no_request(device: &str) {
+#[test]
+#[ignore = "long"]
+fn a_pair_on_usb_drives_is_updated_without_a_failed_request() {
     let new = disk(PAIR, "new");
-    let story = pair(PAIR, &disk(PAIR, "disk"), device);
+    let story = pair(PAIR, &disk(PAIR, "disk"), USB);
     let before = story.now();
     simulate_turns(&story);
     assert!(!update(&story, &new).contains("clear text"));
@@ -60,17 +64,6 @@ fn loses_no_request(device: &str) {
         assert_eq!([&status["image"]["slot"], &status["image"]["trial"]], ["kodo-b", "none"]);
     }
     story.end();
-}
-
-#[test]
-fn a_pair_on_sata_disks_is_updated_without_a_failed_request() {
-    loses_no_request(SATA);
-}
-
-#[test]
-#[ignore = "long"]
-fn a_pair_on_usb_drives_is_updated_without_a_failed_request() {
-    loses_no_request(USB);
 }
 
 /// The service of the new image exits at every start. On a standby node that shows only when the
@@ -97,8 +90,22 @@ fn a_broken_service_reaches_one_node_which_rolls_back() {
 }
 
 #[test]
+fn a_pair_is_updated_from_the_previous_release_without_a_failed_request() {
+    if !kodo_tests_lab::has_commit(PREVIOUS) {
+        return kodo_tests_skip::skip("this clone lacks the commit of the previous release");
+    }
+    let (old, new) = (released(PREVIOUS).with_file_name("kodo.img"), disk(PAIR, "new"));
+    let story = pair(PAIR, &old, SATA);
+    let before = story.now();
+    simulate_turns(&story);
+    assert!(!update(&story, &new).contains("clear text"));
+    assert_no_failed_request(&story, before);
+    story.end();
+}
+
+#[test]
 #[ignore = "long"]
-fn a_pair_goes_from_the_previous_release_to_this_one_and_back() {
+fn a_pair_goes_from_the_first_release_with_slots_to_this_one_and_back() {
     let (old, new) = (released(FIRST_WITH_SLOTS).with_file_name("kodo.img"), disk(PAIR, "new"));
     let story = pair(PAIR, &old, SATA);
     let before = story.now();
