@@ -142,9 +142,12 @@ fn row(server: &Server) -> Vec<String> {
 pub(crate) fn show(status: &Status) -> String {
     let mut out = String::new();
     for Balancer { name, address, method, group, servers, .. } in &status.balancers {
-        let holder =
-            status.groups.iter().find(|it| it.name == *group).and_then(|it| it.holder.as_deref());
-        let place = holder.map_or("NOWHERE".to_owned(), |node| format!("on {node}"));
+        let place = status
+            .groups
+            .iter()
+            .find(|it| it.name == *group)
+            .map(crate::show::place)
+            .unwrap_or_default();
         let _ = writeln!(out, "  {name}   {address} ({method})   {place}");
         out.extend(table(servers.iter().map(row)).lines().map(|line| format!("  {line}\n")));
     }

@@ -178,8 +178,7 @@ fn balancer(access: &Access, action: Option<balancer::Action>) -> Result<(), Err
             // Only the active node counts a proxy's connections.
             let first = client.status()?;
             let holds = |status: &kodo_api::Status| {
-                let mut held =
-                    status.groups.iter().filter(|it| it.holder.as_ref() == Some(&status.node));
+                let mut held = status.groups.iter().filter(|it| it.is_on(&status.node));
                 held.any(|group| status.balancers.iter().any(|it| it.group == group.name))
             };
             if first.balancers.is_empty() {

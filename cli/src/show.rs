@@ -122,17 +122,7 @@ fn group_row(status: &Status, group: &Group) -> Vec<String> {
         Some(_) => !down,
         None => group.holder.as_ref() == Some(&status.node),
     };
-    let place = match (&group.holder, group.clones) {
-        (Some(holder), _) => format!("on {holder}"),
-        (None, Some(clones)) if !group.nodes.is_empty() => {
-            let (nodes, runs) = (group.nodes.join(", "), group.nodes.len());
-            match runs < usize::from(clones) {
-                true => format!("on {nodes} (ONLY {runs} of {clones})"),
-                false => format!("on {nodes}"),
-            }
-        }
-        (None, _) => "NOWHERE".to_owned(),
-    };
+    let place = place(group);
     let state = |state: GroupState| match state {
         GroupState::Started => "started",
         GroupState::Starting => "STARTING",
@@ -194,6 +184,21 @@ fn group_row(status: &Status, group: &Group) -> Vec<String> {
     let running = if here { state(group.state) } else { "" };
     let (name, remarks) = (group.name.clone(), remarks.join(", "));
     vec![name, place, running.to_owned(), members, remarks]
+}
+
+/// Where a group runs.
+pub(crate) fn place(group: &Group) -> String {
+    match (&group.holder, group.clones) {
+        (Some(holder), _) => format!("on {holder}"),
+        (None, Some(clones)) if !group.nodes.is_empty() => {
+            let (nodes, runs) = (group.nodes.join(", "), group.nodes.len());
+            match runs < usize::from(clones) {
+                true => format!("on {nodes} (ONLY {runs} of {clones})"),
+                false => format!("on {nodes}"),
+            }
+        }
+        (None, _) => "NOWHERE".to_owned(),
+    }
 }
 
 fn node_row(status: &Status, node: &Node) -> Vec<String> {

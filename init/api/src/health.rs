@@ -313,6 +313,14 @@ pub(crate) fn seconds(ms: u64) -> String {
     }
 }
 
+impl Group {
+    /// Whether this node holds it, or runs one of its clones.
+    #[must_use]
+    pub fn is_on(&self, node: &str) -> bool {
+        self.holder.iter().chain(&self.nodes).any(|it| it == node)
+    }
+}
+
 impl GroupState {
     /// The word for it in a sentence.
     #[must_use]

@@ -102,7 +102,7 @@ impl Router {
     /// Kills FRR, and forgets its routes.
     pub fn stop(&mut self) {
         self.daemons.clear();
-        self.host.ip("route flush proto bgp");
+        self.host.ip("nexthop flush");
     }
 
     /// The nodes that announce the VIP at present, by their addresses.

@@ -263,6 +263,10 @@ impl Judge {
             if early && now >= self.records[n].grace {
                 self.breaks(Broken::EarlyTakeover);
             }
+            // It has a successor now, and its machine has rebooted since.
+            if nodes[other].lives > life {
+                self.records[other].tenure = Tenure::Over;
+            }
         }
         let record = &mut self.records[n];
         record.tenure = Tenure::Open { life: nodes[n].lives };

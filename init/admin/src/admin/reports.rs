@@ -78,10 +78,7 @@ impl Reports {
             node.clock_ahead_ms = Some(*ahead);
             if uptime_ms() < at + limits::FRESH_MS {
                 let is_there = |group: &str| {
-                    status
-                        .groups
-                        .iter()
-                        .any(|it| it.name == group && it.holder.as_ref() == Some(&node.name))
+                    status.groups.iter().any(|it| it.name == group && it.is_on(&node.name))
                 };
                 for route in
                     status.balancers.iter_mut().filter(|it| it.proxy && is_there(&it.group))

@@ -148,7 +148,9 @@ impl<W: Write> Text<'_, W> {
             Verdict::Open { serves: false, .. } => {
                 self.of_node(what, " is unreachable for clients")
             }
-            Verdict::Open { .. } => self.put("other groups would have to leave for it"),
+            Verdict::Open { .. } => {
+                self.of_node(what, " has just recovered, or other groups would have to leave it")
+            }
         }
     }
 

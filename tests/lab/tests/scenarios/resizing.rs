@@ -9,6 +9,8 @@ const SOON: Duration = Duration::from_secs(240);
 const THREE: Cluster = PAIR.with(&[
     ("split_brain = \"ping\"", "split_brain = \"quorum\""),
     ("\"node2\"]", "\"node2\", \"node3\"]"),
+    (":01:02\"\n\n[[node.serial]]", ":01:02\"\n\n[[node.serial]]\npeer = \"node2\""),
+    (":02:02\"\n\n[[node.serial]]", ":02:02\"\n\n[[node.serial]]\npeer = \"node1\""),
     (
         "[[service]]",
         r#"[[node]]

@@ -232,6 +232,7 @@ fn active_directors_keep_300_connections_when_nodes_come_and_go() {
     };
     site.healthy(3);
     let mut all = open(3, 3);
+    assert!(story.kodo(&["balancer"]).text.contains("on node1, node2, node3"));
     assert_eq!(BTreeSet::from_iter(all.iter().map(|it| &it.server)).len(), 2);
     let mut survive = |nodes| {
         open(1, nodes);
