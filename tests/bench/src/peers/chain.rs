@@ -60,7 +60,8 @@ impl Takeover {
         let last = answers.iter().max().filter(|_| vips().len() > 1);
         Takeover {
             outage_ms: millis(last.map_or(outage, |last| outage.max(last.saturating_sub(begin)))),
-            lost_addresses: vips().len() - answers.len(),
+            // The page proves a single address, which need not use ARP.
+            lost_addresses: if vips().len() > 1 { vips().len() - answers.len() } else { 0 },
             failed_requests: lab.client().failures(fault.at).len(),
             two_owners: vips().any(|vip| !lab.wire().overlaps(vip, fault.at).is_empty()),
             announced_ms: millis(tenure.expect("the taker's frames").from.saturating_sub(begin)),
