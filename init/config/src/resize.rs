@@ -3,7 +3,7 @@
 use kodo_engine::config::{SplitBrain as Rule, Tie};
 use toml::Spanned;
 
-use crate::cluster::{Cluster, SplitBrain};
+use crate::cluster::{Cluster, Path, SplitBrain};
 use crate::diagnostic::Sink;
 
 const RULES: [(&str, Rule); 4] = [
@@ -43,6 +43,14 @@ impl Cluster {
     pub fn resizing_with(&self, small: &Cluster) -> Result<&'static str, &'static str> {
         let [large, less] = [self, small].map(|it| it.engine(0));
         let stay = large.nodes.len() - 1;
+        // Not by name: that of a serial link depends on the number of nodes.
+        let path = |it: &Path| {
+            (
+                it.kind,
+                it.index,
+                Vec::from_iter(it.ends.iter().map(|it| it.node).filter(|it| *it < stay)),
+            )
+        };
         let rules = [
             (
                 large.nodes[..stay] == less.nodes[..],
@@ -56,7 +64,7 @@ impl Cluster {
                 "the files must have the same `name`, keys, `ping` and `udp_port`",
             ),
             (
-                self.paths.iter().map(|it| &it.name).eq(small.paths.iter().map(|it| &it.name)),
+                self.paths.iter().map(path).eq(small.paths.iter().map(path)),
                 "the files must have the same heartbeat paths: `kodo check` lists them",
             ),
             (
