@@ -33,6 +33,10 @@ pub fn quick() -> Vec<Setting> {
             shapes: torn(3),
             ..settled("three-quorum-torn", Policy::Quorum, budget(2, [2, 0, 0, 0, 0]))
         },
+        Setting {
+            shapes: torn(3),
+            ..settled("three-quorum-reboot", Policy::Quorum, budget(2, [1, 1, 0, 0, 0]))
+        },
     ]
 }
 

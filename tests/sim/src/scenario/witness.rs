@@ -80,6 +80,8 @@ pub(super) const WITNESS_RESTARTS: Scenario = Scenario {
             // The holder loses the witness too.
             let late = draft.rng.time(ms(0), lasts);
             draft.fault(at + late, lasts, unwitnessed(0, Way::Both));
+            // A restart just then leaves it a lease of which the witness knows nothing.
+            draft.fault(at + late, ms(10), Fault::WitnessDark);
         }
     },
     judge: promises_suffice,
