@@ -3,8 +3,33 @@
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 const COUNT: usize = 3;
-/// The beginnings of the names of those that take several minutes from an empty cache.
-const TOO_LONG: &[&str] = &["releases::"];
+/// The beginnings of the names of those that take several minutes from an empty cache, or need a
+/// program that only `lab-long` installs.
+const TOO_LONG: &[&str] = &[
+    "acme::",
+    "busy::",
+    "database::",
+    "fencing::",
+    "heartbeats::",
+    "matrix::",
+    "media::a_power_cut",
+    "media::an_image",
+    "media::three_nodes",
+    "network::a_pair_without_disks_gets",
+    "operator_plane::slow",
+    "operator_plane::the_command",
+    "policy::n_plus_one",
+    "postgresql::",
+    "processes::each",
+    "releases::",
+    "resizing::",
+    "rotation::",
+    "routed::active",
+    "shared::",
+    "suites::",
+    "tables::",
+    "tutorial::",
+];
 
 /// The same sources always get the same scenarios.
 pub(super) fn choose(mut all: Vec<String>, sources: u64) -> Vec<String> {
