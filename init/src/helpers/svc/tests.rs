@@ -162,7 +162,9 @@ impl Bench {
 
     fn spawn(&mut self, token: u32) {
         self.tell(&ToSvc::Act(Token(token), Action::Spawn(WEB, REASON)));
-        self.until(|heard| matches!(heard, FromSvc::Done(t, Ok(())) if *t == Token(token)));
+        // The service's first line can overtake the answer, and must stay unread.
+        let is_done = |heard| matches!(heard, FromSvc::Done(t, Ok(())) if t == Token(token));
+        while !is_done(self.link.expect().unwrap().0) {}
     }
 }
 
