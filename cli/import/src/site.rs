@@ -107,11 +107,15 @@ impl Site<'_> {
     /// Carries over the files that a line refers to. Returns the paths of those that are new.
     fn refer(&mut self, place: &Place, pattern: &str) -> Vec<String> {
         self.tree.add(pattern).unwrap_or_else(|why| {
-// An include's directory is often empty.
-self.is_incomplete |= !pattern.contains('*');
-self.draft.lost(place, pattern, &format!("{why}: if the old machine had it, copy it to the same path below the service's `files`"));
-Vec::new()
-})
+            // An include's directory is often empty.
+            self.is_incomplete |= !pattern.contains('*');
+            self.draft.lost(
+                place,
+                pattern,
+                &format!("{why}: if the old machine had it, copy it to the same path below the service's `files`"),
+            );
+            Vec::new()
+        })
     }
 
     fn listen(&mut self, host: &str, port: u16) {

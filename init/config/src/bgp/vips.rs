@@ -24,19 +24,34 @@ pub(super) fn validate(sink: &mut Sink<'_>, cluster: &Cluster, places: &[Range<u
 
 fn unannounced(cluster: &Cluster, group: &Group, vip: &Vip) -> Option<Fault> {
     let nodes = cluster.nodes.iter().enumerate().filter(|it| group.may_run(it.0));
-    nodes.flat_map(|node| vip.addresses.iter().map(move |it| (node, it))).find_map(|((at, node), cidr)| {
-let (name, address) = (&node.name, cidr.address);
-let (version, single) = if address.is_ipv4() { (4, 32) } else { (6, 128) };
-if cidr.prefix != single {
-Some((format!("a routed VIP has single addresses, not {cidr}"), "write /32 for IPv4, and /128 for IPv6"))
-} else if node.nics.iter().any(|it| it.is_on_link(address)) {
-Some((format!("the routed VIP {address} is in a network of {name}"), "choose an address outside the LANs: their hosts would ask by ARP, and miss a failover"))
-} else if cluster.bgp[at].peers.iter().all(|it| it.address.is_ipv4() != address.is_ipv4()) {
-Some((format!("{name} has no IPv{version} peer to announce {address} to"), "add its router to the node's `bgp`"))
-} else {
-None
-}
-})
+    nodes.flat_map(|node| vip.addresses.iter().map(move |it| (node, it))).find_map(
+        |((at, node), cidr)| {
+            let (name, address) = (&node.name, cidr.address);
+            let (version, single) = if address.is_ipv4() { (4, 32) } else { (6, 128) };
+            if cidr.prefix != single {
+                Some((
+                    format!("a routed VIP has single addresses, not {cidr}"),
+                    "write /32 for IPv4, and /128 for IPv6",
+                ))
+            } else if node.nics.iter().any(|it| it.is_on_link(address)) {
+                Some((
+                    format!("the routed VIP {address} is in a network of {name}"),
+                    "choose an address outside the LANs: their hosts would ask by ARP, and miss a failover",
+                ))
+            } else if cluster.bgp[at]
+                .peers
+                .iter()
+                .all(|it| it.address.is_ipv4() != address.is_ipv4())
+            {
+                Some((
+                    format!("{name} has no IPv{version} peer to announce {address} to"),
+                    "add its router to the node's `bgp`",
+                ))
+            } else {
+                None
+            }
+        },
+    )
 }
 
 fn unshared(cluster: &Cluster, at: usize) -> Option<Fault> {
