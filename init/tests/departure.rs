@@ -79,6 +79,19 @@ fn the_power_button_hands_over_like_a_planned_move() {
 }
 
 #[test]
+fn a_server_of_a_proxy_stays_on_until_its_health_checks_have_failed() {
+    let proxy = "[[proxy]]\nname = \"site\"\nvip = \"vip\"\nport = 8080\n[[proxy.route]]\n\
+        server = [{ address = \"192.168.0.19:80\" }]\nprobe = { interval = \"1s\", fall = 3 }\n[[group]]";
+    for (n, seconds) in [(0, 0), (1, 4)] {
+        let mut world = pair(&[("[[group]]", proxy)]);
+        reboot(&mut world, n).unwrap();
+        world.run(30 * SECOND);
+        let (stopped, _) = world.ends.iter().rfind(|(_, node)| *node == n).expect("it stops");
+        assert_eq!((world.halted_at.expect("it halts") - *stopped).as_secs(), seconds);
+    }
+}
+
+#[test]
 fn the_last_node_halts_at_once() {
     let mut world = pair(&[]);
     world.nodes[1] = None;

@@ -86,7 +86,20 @@ impl Cluster {
             balanced: self.groups_with(|_| true) | self.gateway().map_or(0, |at| 1 << at),
             port_shared: self.groups_with(|it| self.listener_on_port_of(it).is_some())
                 | self.translator().map_or(0, |at| 1 << at),
+            proxy_notice: self.proxy_notice(position),
         })
+    }
+
+    fn proxy_notice(&self, position: usize) -> core::time::Duration {
+        let own = || self.nodes[position].nics.iter().flat_map(|it| &it.addresses);
+        let routes = self.proxies.iter().flat_map(|it| &it.routes);
+        routes
+            .filter(|route| {
+                route.servers.iter().any(|it| own().any(|at| at.address == it.address.ip()))
+            })
+            .map(|route| route.check.interval * (u32::from(route.check.fall) + 1))
+            .max()
+            .unwrap_or_default()
     }
 
     /// One bit for each group that has such a balancer.

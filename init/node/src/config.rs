@@ -40,6 +40,9 @@ pub struct Config {
     pub balanced: u64,
     /// One bit for each of those in which a service listens on a balancer's port.
     pub port_shared: u64,
+    /// Time in which the health checks of proxies notice that this node's services have stopped. Zero
+    /// if no proxy has a server on this node.
+    pub proxy_notice: Now,
 }
 
 /// The VIP, service, role or volume that a resource stands for.

@@ -39,6 +39,16 @@ pub(crate) struct Departure {
     check_at: Now,
 }
 
+/// The halt that follows leaving.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PendingHalt {
+    halt: Halt,
+    /// How long the machine stays on after it has left. Its closed ports send a proxy to the next server
+    /// at once, while a silent machine would make each request wait for the connect timeout.
+    delay: Now,
+    at: Option<Now>,
+}
+
 /// Why a guarded reboot was refused or cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hindrance {
@@ -140,7 +150,13 @@ impl Node {
     }
 
     pub(crate) fn departure_deadline(&self) -> Option<Now> {
-        self.departure.map(|departure| departure.check_at)
+        self.departure.map(|departure| departure.check_at).or(self.halt.and_then(|it| it.at))
+    }
+
+    pub(crate) fn poll_halt(&mut self) -> Option<Halt> {
+        let (now, has_left) = (self.now, self.engine.role() == MemberState::Left);
+        let due = self.halt.take_if(|it| has_left && *it.at.get_or_insert(now + it.delay) <= now);
+        due.map(|it| it.halt)
     }
 
     /// Completes or cancels the handover when its time has come.
@@ -205,7 +221,9 @@ impl Node {
     }
 
     fn depart(&mut self, halt: Halt) {
-        (self.departure, self.halt) = (None, Some(halt));
+        let has_peers = self.engine.view().is_some_and(|it| it.members.len() > 1);
+        let delay = if has_peers { self.config.proxy_notice.min(LINGER) } else { Now::ZERO };
+        (self.departure, self.halt) = (None, Some(PendingHalt { halt, delay, at: None }));
         // The engine never refuses this command, which only stops things.
         let _ = self.engine.handle_command(self.now, Command::Leave);
     }

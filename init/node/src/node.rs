@@ -17,7 +17,7 @@ use kodo_resource::vip::{Cue, Vip};
 use kodo_resource::volume::{self, Volume};
 
 use crate::config::{Config, Wire};
-use crate::departure::{Departure, Hindrance};
+use crate::departure::{Departure, Hindrance, PendingHalt};
 use crate::hold::Hold;
 use crate::io::{
     ActError, Action, CopyStatus, Drill, Halt, Input, Line, Output, Port, Token, VolumeFacts,
@@ -65,7 +65,7 @@ pub struct Node {
     pub(crate) answer: Option<(Token, Answer)>,
     /// The fault that an operator ordered, and when it happens.
     pub(crate) drill: Option<(Now, Drill)>,
-    pub(crate) halt: Option<Halt>,
+    pub(crate) halt: Option<PendingHalt>,
     /// The handover that precedes leaving, and why the last one was cancelled.
     pub(crate) departure: Option<Departure>,
     pub(crate) cancelled: Option<Hindrance>,

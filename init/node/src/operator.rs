@@ -5,7 +5,7 @@
 use core::fmt::{self, Write as _};
 
 use heapless::String;
-use kodo_engine::surface::{Ack, Command, Level, MemberState, Refusal};
+use kodo_engine::surface::{Ack, Command, Level, Refusal};
 use kodo_engine::{Config, GroupId, MoveBlocker, NodeId, NodeSet};
 use kodo_resource::service::{NoRestart, ServiceIndex};
 
@@ -145,10 +145,7 @@ impl Node {
         if let Some((_, drill)) = self.drill.take_if(|(at, _)| *at <= self.now) {
             return Some(Output::Drill(drill));
         }
-        (self.engine.role() == MemberState::Left)
-            .then(|| self.halt.take())
-            .flatten()
-            .map(Output::Halt)
+        self.poll_halt().map(Output::Halt)
     }
 
     /// The reply to an operator, from the present state.

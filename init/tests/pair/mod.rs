@@ -87,6 +87,8 @@ pub(crate) struct World {
     /// What each node's gate was told, and when each node's service was asked to end.
     pub(crate) gates: Vec<(Duration, usize, Passage)>,
     pub(crate) ends: Vec<(Duration, usize)>,
+    /// When a machine was last told to halt.
+    pub(crate) halted_at: Option<Duration>,
     /// For each ARP frame in the name of the VIP: its node, and whether that node's gate was open.
     pub(crate) claims: Vec<(usize, bool)>,
     /// The nodes whose service was sent its reload signal.
@@ -129,6 +131,7 @@ impl World {
             writes: 0,
             gates: Vec::new(),
             ends: Vec::new(),
+            halted_at: None,
             claims: Vec::new(),
             reloads: Vec::new(),
             acts: Vec::new(),
@@ -200,6 +203,7 @@ impl World {
             Output::Gate(_, passage) => self.gates.push((self.now, n, passage)),
             Output::Log(LogLine { .. }) => self.lines += 1,
             Output::Reload(_) => self.reloads.push(n),
+            Output::Halt(_) => self.halted_at = Some(self.now),
             Output::Reset(fatal) => panic!("node {n} resets itself: {fatal:?}"),
             _ => {}
         }
