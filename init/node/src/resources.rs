@@ -16,6 +16,9 @@ use crate::services::code;
 
 impl Node {
     pub(crate) fn start(&mut self, resource: ResourceId, reason: Reason) {
+        if matches!(self.target(resource), Target::Service(_) | Target::Volume(_)) {
+            self.probe_vips_after(resource);
+        }
         match self.target(resource) {
             Target::Vip(index) => self.cue(index, Cue::Start),
             Target::Service(service) => {
@@ -49,6 +52,20 @@ impl Node {
     pub(crate) fn prepare(&mut self, resource: ResourceId) {
         if let Target::Vip(index) = self.target(resource) {
             self.netstack.probe(self.now, index);
+        }
+    }
+
+    /// Uses the time of a slow start to look for conflicts of the VIPs that follow in its group. A busy
+    /// node may read the answer to a VIP's own last question too late.
+    fn probe_vips_after(&mut self, resource: ResourceId) {
+        for group in &self.config.engine.groups {
+            for member in group.members.iter().skip_while(|it| **it != resource) {
+                if let Some(vip) = self.target(*member).vip()
+                    && self.vips[usize::from(vip.0)] == Vip::Down
+                {
+                    self.netstack.probe(self.now, vip);
+                }
+            }
         }
     }
 
