@@ -55,6 +55,8 @@ pub(crate) struct Prober {
     examine: Option<Symptom>,
     /// Why it counts as busy, and when that was last found.
     busy: Option<(Finding, Now)>,
+    /// Until then, good probes do not end `busy`.
+    refusing_until: Now,
     /// The last examination was due during the start, when a slow answer is normal.
     slow_start: bool,
 }
@@ -64,7 +66,17 @@ impl Prober {
     pub(crate) fn new(config: ProbeConfig, now: Now) -> Prober {
         let next = Next::Due { since: now };
         let (doubt_since, examine, busy) = (None, None, None);
-        Prober { config, next, good: 0, bad: 0, doubt_since, examine, busy, slow_start: false }
+        Prober {
+            config,
+            next,
+            good: 0,
+            bad: 0,
+            doubt_since,
+            examine,
+            busy,
+            refusing_until: now,
+            slow_start: false,
+        }
     }
 
     /// Changes the schedule from the next probe on. Counts are kept.
@@ -153,7 +165,8 @@ impl Prober {
         self.next = if next <= now { Next::Due { since: now } } else { Next::At(next) };
         if result == Probed::Good {
             (self.good, self.bad, self.doubt_since) = (self.good.saturating_add(1), 0, None);
-            self.busy.take_if(|(_, at)| starting || now >= at.saturating_add(limits::CALM));
+            let is_calm = |at: Now| now >= at.saturating_add(limits::CALM).max(self.refusing_until);
+            self.busy.take_if(|(_, at)| starting || is_calm(*at));
             return if self.good >= self.config.rise { Verdict::Well } else { Verdict::Open };
         }
         (self.good, self.bad) = (0, self.bad.saturating_add(1));
@@ -162,6 +175,9 @@ impl Prober {
             Probed::Unclear(Symptom::Unavailable) if starting => Verdict::Open,
             Probed::Unclear(symptom) if !self.config.busy_timeout.is_zero() => {
                 (self.examine, self.slow_start) = (Some(symptom), starting);
+                if symptom != Symptom::Silent {
+                    self.refusing_until = now.saturating_add(limits::CALM_AFTER_REFUSAL);
+                }
                 let since = *self.doubt_since.get_or_insert(now);
                 match now >= since.saturating_add(self.config.busy_timeout) {
                     true => Verdict::Overdue,
@@ -170,6 +186,35 @@ impl Prober {
             }
             _ if self.bad >= self.config.fall => Verdict::Ill,
             _ => Verdict::Open,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_that_refuses_clients_stays_busy_through_lucky_probes() {
+        let second = Now::from_secs(1);
+        let config = ProbeConfig {
+            interval: second,
+            timeout: second,
+            rise: 1,
+            fall: 2,
+            busy_timeout: 300 * second,
+        };
+        for (symptom, seconds) in
+            [(Symptom::Silent, 15), (Symptom::Closed, 60), (Symptom::Unavailable, 60)]
+        {
+            let mut prober = Prober::new(config, Now::ZERO);
+            prober.count(Now::ZERO, Now::ZERO, Probed::Unclear(symptom), false);
+            prober.examined(Now::ZERO, Finding::Full { connections: 1000 });
+            let calm = (1..100).find(|n| {
+                prober.count(*n * second, *n * second, Probed::Good, false);
+                prober.busy().is_none()
+            });
+            assert_eq!(calm, Some(seconds), "{symptom:?}");
         }
     }
 }

@@ -181,7 +181,7 @@ impl Day {
 
 fn healthy(story: &Story) {
     for node in story.nodes() {
-        story.status(&node, "health", SOON, |it| (it["health"] == "healthy").then_some(()));
+        story.status(&node, "health", 2 * SOON, |it| (it["health"] == "healthy").then_some(()));
     }
 }
 
