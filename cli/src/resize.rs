@@ -63,17 +63,11 @@ impl File {
         let path = self.path.with_extension("resizing.toml");
         let write = || {
             let text = std::fs::read_to_string(&self.path)?;
-            let mut lines: Vec<_> = text.lines().map(|it| format!("{it}\n")).collect();
-            let header =
-                lines.iter_mut().find(|it| it.replace([' ', '\t'], "").starts_with("[cluster]"));
-            header.ok_or(std::io::Error::other("the file has no line `[cluster]`"))?.extend([
-                "resizing = \"",
-                rule,
-                "\"\n",
-            ]);
+            let text = with_rule(&text, rule)
+                .ok_or(std::io::Error::other("the file has no line `[cluster]`"))?;
             // The copy has the same permissions, because it may hold the key.
             std::fs::copy(&self.path, &path)?;
-            std::fs::write(&path, lines.concat())
+            std::fs::write(&path, text)
         };
         write().map_err(|why| {
             Error::Refused(format!("{}: {why}; nothing was changed", path.display()))
@@ -84,6 +78,18 @@ impl File {
     fn is_on(&self, node: &Node) -> bool {
         node.status.file == api::hash(self.cluster.file_hash())
     }
+}
+
+/// Adds the key `resizing` to the table `cluster`, which may be an inline table.
+fn with_rule(text: &str, rule: &str) -> Option<String> {
+    let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
+    let begins = |line: &str, word| line.replace([' ', '\t', '\u{feff}'], "").starts_with(word);
+    let line = lines.iter_mut().find(|it| begins(it, "[cluster]") || begins(it, "cluster={"))?;
+    *line = match begins(line, "[") {
+        true => format!("{line}\nresizing = \"{rule}\""),
+        false => line.replacen('{', &format!("{{ resizing = \"{rule}\","), 1),
+    };
+    Some(lines.join("\n") + "\n")
 }
 
 struct Change<'a> {
@@ -222,8 +228,10 @@ impl Change<'_> {
         for node in nodes.found.iter().filter(|it| self.between.is_on(it)) {
             let refusal = || node.client.order(&Order::Shrink {}).err();
             wait(SETTLE, || {
-                refusal().map(|_| {
-                    format!("{} waits for a view of all nodes but {}", node.name, self.last)
+                refusal().map(|why| {
+                    let why = Error::from(why);
+                    let why = why.text().lines().next().unwrap_or_default();
+                    format!("{} waits for a view of all nodes but {} ({why})", node.name, self.last)
                 })
             })?;
         }
@@ -306,5 +314,18 @@ impl Change<'_> {
             self.small.path.display()
         ));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_rule_is_added_to_both_forms_of_the_table() {
+        let added = |text| super::with_rule(text, "ping").unwrap();
+        assert_eq!(
+            added("[ cluster ] # {\r\na = 1"),
+            "[ cluster ] # {\nresizing = \"ping\"\na = 1\n"
+        );
+        assert_eq!(added("cluster = { a = 1 }"), "cluster = { resizing = \"ping\", a = 1 }\n");
     }
 }
