@@ -6,6 +6,7 @@ mod carried;
 mod cases;
 mod explaining;
 mod fences;
+mod filter;
 mod hashes;
 mod limits;
 mod manual;
