@@ -8,6 +8,7 @@ mod sample;
 pub(crate) use self::record::Record;
 
 use std::cell::OnceCell;
+use std::io::IsTerminal as _;
 use std::process::Command;
 use std::time::Instant;
 
@@ -143,27 +144,7 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         }
         return Ok(());
     }
-    let mut needs = vec![Need::StaticLinker, Need::Git, Need::Sgdisk, Need::Rustfmt, Need::Clippy];
-    // Unit tests start these too: QEMU with a tiny guest, not with an image.
-    needs.extend([Need::IpmiSim, Need::Pyghmi, Need::Venv, Need::Curl, Need::Ip, Need::Qemu]);
-    needs.extend([Need::Mkfs, Need::SqlClients, Need::Openssl, Need::Haproxy]);
-    needs.extend([Need::Monitors, Need::Browser, Need::Npm]);
-    if parts.iter().any(|part| part.needs != Needs::Little) {
-        needs.extend([Need::Ovmf, Need::Umoci, Need::Grub, Need::Sbsign]);
-    }
-    if parts.iter().any(|part| part.needs == Needs::Hours) {
-        needs.push(Need::Iscsi);
-    }
-    tools.host.require(&needs)?;
-    if parts.iter().any(|part| part.name == "lab-long") {
-        python::install(python::SCHEMATHESIS)?;
-    }
-    if parts
-        .iter()
-        .any(|part| matches!(part.work, Work::Page | Work::Sample | Work::Program(LAB, _)))
-    {
-        install_page_tools()?;
-    }
+    tools.host.require(&[Need::StaticLinker, Need::Rustfmt, Need::Clippy])?;
     let needs_image = parts.iter().any(|part| matches!(part.work, Work::Image));
     let meanwhile = || {
         if needs_image {
@@ -171,7 +152,7 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         }
     };
     let mut done = Vec::new();
-    for part in parts {
+    let mut run = |part: &&Part| -> Result {
         println!("== {}", part.name);
         let (start, skips) = (Instant::now(), tally.skips());
         let passed = part.run(tools, &programs, &mut tally, meanwhile).unwrap_or_else(|error| {
@@ -182,7 +163,18 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
             tally.record.add(part.name)?;
         }
         done.push((part.name, start.elapsed(), passed));
-    }
+        Ok(())
+    };
+    // Cargo's own checks run during the installation, unless that may ask the user.
+    let is_early =
+        |part: &&&Part| matches!(part.work, Work::Cargo(_)) && !std::io::stdin().is_terminal();
+    let (early, late) = parts.split_at(parts.iter().take_while(is_early).count());
+    std::thread::scope(|scope| -> Result {
+        let installed = scope.spawn(|| install(&parts, tools).map_err(|why| why.to_string()));
+        early.iter().try_for_each(&mut run)?;
+        Ok(installed.join().map_err(|_| "the installation panicked")??)
+    })?;
+    late.iter().try_for_each(run)?;
     println!("== parts");
     for (name, time, passed) in &done {
         println!("{}", binaries::row(*time, *passed, name));
@@ -196,6 +188,36 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         [] => Ok(()),
         _ => Err(format!("failed: {0}; again: cargo xtask test {0}", failed.join(" ")).into()),
     }
+}
+
+/// Installs the programs that the tests of these parts start.
+fn install(parts: &[&Part], tools: &Tools) -> Result {
+    let mut needs = vec![Need::Git, Need::Sgdisk];
+    // Unit tests start these too: QEMU with a tiny guest, not with an image.
+    needs.extend([Need::IpmiSim, Need::Pyghmi, Need::Venv, Need::Curl, Need::Ip, Need::Qemu]);
+    needs.extend([Need::Mkfs, Need::SqlClients, Need::Openssl, Need::Haproxy]);
+    needs.extend([Need::Monitors, Need::Browser, Need::Npm]);
+    if parts.iter().any(|part| part.needs != Needs::Little) {
+        needs.extend([Need::Ovmf, Need::Umoci, Need::Grub, Need::Sbsign]);
+    }
+    if parts.iter().any(|part| part.needs == Needs::Hours) {
+        needs.push(Need::Iscsi);
+    }
+    tools.host.require(&needs)?;
+    if parts.iter().any(|part| matches!(part.work, Work::Units)) {
+        // Its test reports itself as skipped.
+        python::install(python::SUSHY).unwrap_or_else(|error| println!("{error}"));
+    }
+    if parts.iter().any(|part| part.name == "lab-long") {
+        python::install(python::SCHEMATHESIS)?;
+    }
+    if parts
+        .iter()
+        .any(|part| matches!(part.work, Work::Page | Work::Sample | Work::Program(LAB, _)))
+    {
+        install_page_tools()?;
+    }
+    Ok(())
 }
 
 fn npm(words: &[&str]) -> Result<bool> {
@@ -283,10 +305,6 @@ impl Part {
             }
             Work::Page => Ok(npm(&["run", "--silent", "check"])? && npm(&["test", "--silent"])?),
             Work::Units => {
-                if let Err(error) = python::install(python::SUSHY) {
-                    // Its test reports itself as skipped.
-                    println!("{error}");
-                }
                 let mut passed = true;
                 let all = built(programs)?;
                 meanwhile();

@@ -7,7 +7,7 @@ use crate::judge::Mark;
 use crate::resize::Resize;
 use crate::setting::{Budget, Cast, Pace, Policy, Setting, Start, replicated, shapes, torn};
 
-/// The models of `cargo xtask test`: a minute and a half on two busy processors.
+/// The models of `cargo xtask model`: five minutes on two processors.
 #[must_use]
 pub fn quick() -> Vec<Setting> {
     let settled = |name, policy, budget| Setting { budget, ..model(name, policy) };

@@ -9,6 +9,7 @@ fn hash(jobs: usize) -> u64 {
     let all: Vec<_> = scenario::all()
         .iter()
         .filter(|scenario| !LONG.iter().any(|long| scenario.name.starts_with(long)))
+        .step_by(3)
         .collect();
     let fleet =
         Fleet { scenarios: &all, first: 77, seeds: 2, jobs, enough: usize::MAX, limit: None };

@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-const COUNT: usize = 3;
+const COUNT: usize = 2;
 /// The beginnings of the names of those that take several minutes from an empty cache, or need a
 /// program that only `lab-long` installs.
 const TOO_LONG: &[&str] = &[

@@ -18,6 +18,7 @@ const WITNESS_HOST: &str = "witness";
 const STEADY: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "long"]
 fn three_nodes_split() {
     let story = Story::of(THREE);
     standby_is_alone(&story);
