@@ -29,14 +29,17 @@ fn build(file: &Path, text: String, out: &Path, lock: Option<Lock>) -> String {
     std::fs::read_to_string(out.join("kodo.lock")).expect("a lock file")
 }
 
+fn keygen(home: &Path, words: &[&str]) {
+    let made = Command::new(command()).arg("keygen").args(words).current_dir(home).output();
+    let made = made.expect("the command runs");
+    assert!(made.status.success(), "{made:?}");
+}
+
 /// A directory with the files that the examples name.
 fn home() -> tempfile::TempDir {
     let home = tempfile::tempdir().expect("a directory");
-    for words in [&["cluster.key"][..], &["--token", "anna", "operators.tokens"]] {
-        let made = Command::new(command()).arg("keygen").args(words).current_dir(&home).output();
-        let made = made.expect("the command runs");
-        assert!(made.status.success(), "{made:?}");
-    }
+    keygen(home.path(), &["cluster.key"]);
+    keygen(home.path(), &["--token", "anna", "operators.tokens"]);
     let tls = home.path().join("site/tls");
     std::fs::create_dir_all(&tls).expect("a directory");
     let pair = rcgen::generate_simple_self_signed(["web.test".to_owned()]).expect("a certificate");
@@ -52,7 +55,6 @@ fn home() -> tempfile::TempDir {
 #[test]
 #[ignore = "long"]
 fn every_example_builds_from_trixie() {
-    let home = home();
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../image/examples");
     for entry in std::fs::read_dir(examples).expect("the examples") {
         let example = entry.expect("an example").path();
@@ -61,7 +63,12 @@ fn every_example_builds_from_trixie() {
             "\nrecipe = \"postgresql",
             "\ndebian = [\"postgresql-17\"]\nrecipe = \"postgresql",
         );
+        let home = home();
         let file = home.path().join(example.file_name().expect("a name"));
+        if text.contains("\ntls = \"required\"") {
+            std::fs::write(&file, &text).expect("a file");
+            keygen(home.path(), &["--tls", file.to_str().expect("text")]);
+        }
         let lock = build(&file, text, &home.path().join("out"), None);
         assert!(
             lock.contains("\"trixie\"") && !lock.contains("\"bookworm\""),
