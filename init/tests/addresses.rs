@@ -119,3 +119,23 @@ fn a_conflict_keeps_only_its_own_address_from_a_failover() {
     pair.world.run(2 * SETTLE);
     assert_eq!(pair.world.acts.last(), Some(&(1, rebind(&[0, 1, 2]).1)), "the host has gone");
 }
+
+/// The answer takes longer than the wait after the VIP's own last probe, but not as long as the start
+/// of the service.
+#[test]
+fn a_slow_answer_during_the_start_of_services_keeps_the_vip_unbound() {
+    let (mut pair, tick) = (Pair::new(CLUSTER), Duration::from_millis(1));
+    pair.world.nodes[0] = None;
+    pair.world.acts.clear();
+    let end = pair.world.now + 4 * SETTLE;
+    while pair.world.acts.is_empty() || pair.world.probed_at + tick != pair.world.now {
+        assert!(pair.world.now < end, "no probe after the failover");
+        pair.world.run(tick);
+    }
+    pair.world.run(2 * tick);
+    pair.conflict(33, SETTLE);
+    let binds = |pair: &Pair| pair.world.acts.iter().any(|it| matches!(it.1, Action::Bind(..)));
+    assert!(!binds(&pair), "{:?}", pair.world.acts);
+    pair.world.run(2 * SETTLE);
+    assert!(binds(&pair), "the host has gone");
+}

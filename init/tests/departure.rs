@@ -82,12 +82,14 @@ fn the_power_button_hands_over_like_a_planned_move() {
 fn a_server_of_a_proxy_stays_on_until_its_health_checks_have_failed() {
     let proxy = "[[proxy]]\nname = \"site\"\nvip = \"vip\"\nport = 8080\n[[proxy.route]]\n\
         server = [{ address = \"192.168.0.19:80\" }]\nprobe = { interval = \"1s\", fall = 3 }\n[[group]]";
-    for (n, seconds) in [(0, 0), (1, 4)] {
-        let mut world = pair(&[("[[group]]", proxy)]);
+    for (n, interval, seconds) in [(0, "1s", 0), (1, "1s", 4), (1, "30s", 10)] {
+        let mut world = pair(&[("[[group]]", &proxy.replace("1s", interval))]);
         reboot(&mut world, n).unwrap();
         world.run(30 * SECOND);
         let (stopped, _) = world.ends.iter().rfind(|(_, node)| *node == n).expect("it stops");
-        assert_eq!((world.halted_at.expect("it halts") - *stopped).as_secs(), seconds);
+        let halted = world.halted_at.expect("it halts");
+        assert_eq!((halted - *stopped).as_secs(), seconds);
+        assert!(halted - world.fed_at[n] < SECOND, "the watchdog is fed until the halt");
     }
 }
 

@@ -89,6 +89,10 @@ pub(crate) struct World {
     pub(crate) ends: Vec<(Duration, usize)>,
     /// When a machine was last told to halt.
     pub(crate) halted_at: Option<Duration>,
+    /// When each node last fed its watchdog.
+    pub(crate) fed_at: [Duration; 2],
+    /// When a node last sent an ARP probe for the VIP.
+    pub(crate) probed_at: Duration,
     /// For each ARP frame in the name of the VIP: its node, and whether that node's gate was open.
     pub(crate) claims: Vec<(usize, bool)>,
     /// The nodes whose service was sent its reload signal.
@@ -132,6 +136,8 @@ impl World {
             gates: Vec::new(),
             ends: Vec::new(),
             halted_at: None,
+            fed_at: [Duration::ZERO; 2],
+            probed_at: Duration::ZERO,
             claims: Vec::new(),
             reloads: Vec::new(),
             acts: Vec::new(),
@@ -180,7 +186,11 @@ impl World {
         match output {
             Output::Packet(port, frame) => {
                 send(1 - n, Message::Packet(port, frame.to_vec()));
-                if frame[12..14] == [0x08, 0x06] && frame[28..32] == [192, 168, 0, 33] {
+                let is_arp = frame[12..14] == [0x08, 0x06];
+                if is_arp && frame[28..32] == [0; 4] && frame[38..42] == [192, 168, 0, 33] {
+                    self.probed_at = self.now;
+                }
+                if is_arp && frame[28..32] == [192, 168, 0, 33] {
                     let gate = self.gates.iter().rfind(|(_, node, _)| *node == n);
                     self.claims.push((n, gate.is_some_and(|(.., gate)| gate.until > self.now)));
                 }
@@ -204,6 +214,7 @@ impl World {
             Output::Log(LogLine { .. }) => self.lines += 1,
             Output::Reload(_) => self.reloads.push(n),
             Output::Halt(_) => self.halted_at = Some(self.now),
+            Output::FeedWatchdog if self.halted_at.is_none() => self.fed_at[n] = self.now,
             Output::Reset(fatal) => panic!("node {n} resets itself: {fatal:?}"),
             _ => {}
         }
