@@ -321,14 +321,15 @@ impl Part {
                 let Some((name, words)) = self.program().filter(|_| !tests.is_empty()) else {
                     return Ok(true);
                 };
-                let words = Vec::from_iter(
-                    words
-                        .iter()
-                        .copied()
-                        .chain(["--exact"])
-                        .chain(tests.iter().map(String::as_str)),
-                );
-                program(programs, name)?.run(&words, Show::EachTest, tally)
+                // A test program prints its failures when it ends, so a stopped run would lose them.
+                let at_once = if self.needs == Needs::Hours { 1 } else { tests.len() };
+                let mut passed = true;
+                for tests in tests.chunks(at_once) {
+                    let mut words = [words, &["--exact"]].concat();
+                    words.extend(tests.iter().map(String::as_str));
+                    passed &= program(programs, name)?.run(&words, Show::EachTest, tally)?;
+                }
+                Ok(passed)
             }
         }
     }
