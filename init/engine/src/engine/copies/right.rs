@@ -99,3 +99,18 @@ impl Right {
         *self = Right::default();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn takeover_keeps_the_right_unless_an_older_release_granted_it() {
+        for outlasts_takeover in [true, false] {
+            let mut right = Right::default();
+            right.grant(Now::from_secs(2), outlasts_takeover, false);
+            right.exercise();
+            assert_eq!(right.is_valid(Now::from_secs(1)), outlasts_takeover);
+        }
+    }
+}
