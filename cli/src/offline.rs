@@ -12,6 +12,8 @@ use std::path::Path;
 
 use itertools::Itertools as _;
 use kodo_api::Status;
+use kodo_config::changes::Takes;
+use kodo_config::cluster::Origin;
 use kodo_config::report::{Style, load, summary};
 use kodo_config::{Cluster, explain, secrets, text, words};
 
@@ -43,8 +45,20 @@ pub(crate) fn check(path: &Path) -> Result<(), Error> {
             }
         }
     }
+    say(&ends_of_support(&cluster));
     say(&verdict(path, &cluster));
     Ok(())
+}
+
+/// A note for the suite, and for each database, whose support has ended or ends soon.
+fn ends_of_support(cluster: &Cluster) -> String {
+    let suite = cluster.image.suite.unwrap_or_default().end_of_support().map(str::to_owned);
+    let databases = cluster.services.iter().filter_map(|service| {
+        let Origin::Debian(packages) = service.kind.root()?.origin.get_ref() else { return None };
+        let note = kodo_image::root::postgresql::end_of_support(packages)?;
+        Some(format!("service {}: {note}", service.name))
+    });
+    suite.into_iter().chain(databases).map(|note| format!("note: {note}\n\n")).collect()
 }
 
 /// `kodo explain timing FILE`: prints every bound and where it comes from.
@@ -81,6 +95,11 @@ pub(crate) fn diff(old: &Path, new: &Path) -> Result<(), Error> {
     }
     if changes.is_empty() && files.is_empty() {
         say("The two files mean the same.\n");
+    }
+    if changes.iter().any(|change| change.takes == Takes::Images) {
+        say(
+            "This assumes an image of the old file. `kodo diff FILE` asks the nodes what theirs has.\n",
+        );
     }
     new.unfit(&old, &changes).map_err(Error::Refused)
 }

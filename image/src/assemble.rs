@@ -28,6 +28,7 @@ use crate::private::{remove, write_private};
 use crate::program::Programs;
 use crate::progress::Progress;
 use crate::report::Line;
+use crate::userland::Userland;
 use crate::{firmware, microcode, root, sbom};
 
 /// Compression level. Modules are packed once per kernel version, so they get the highest,
@@ -59,6 +60,8 @@ pub struct Request {
     pub disk: Option<Disk>,
     /// Set to use exactly the packages of an earlier build.
     pub lock: Option<Lock>,
+    /// Whether each configuration is tested with its program.
+    pub checks: bool,
     /// The output directory.
     pub out: PathBuf,
     /// The nodes and their contents.
@@ -74,6 +77,7 @@ impl Request {
             kernel: kernel::Source::Apt,
             disk: None,
             lock: None,
+            checks: true,
             out: out.to_owned(),
             plan,
         }
@@ -89,6 +93,8 @@ pub struct Built {
     pub report: Vec<Line>,
     /// The least memory of a node, in bytes.
     pub memory: u64,
+    /// A sentence for each configuration, or part of one, that was not tested.
+    pub untested: Vec<String>,
 }
 
 /// Builds the image into `request.out`.
@@ -106,14 +112,15 @@ fn assemble(
     progress: &mut dyn Progress,
 ) -> Result<Built> {
     let cache = repository.cache();
-    make_directory(&request.out)?;
-    forget(&request.out)?;
     // They are compiled while packages are downloaded.
     let notify = request.plan.notifies.then_some((image::NOTIFY, NOTIFY));
     let acme = request.plan.orders_certificates.then_some((image::ACME, ACME));
     let (paths, programs): (Vec<_>, Vec<_>) =
         [("/init", INIT), (image::WORKER, WORKER)].into_iter().chain(notify).chain(acme).unzip();
     let compiled = request.programs.node(&programs);
+    let Userland { roots, tools, untested } = Userland::build(request, repository, progress)?;
+    make_directory(&request.out)?;
+    forget(&request.out)?;
     let mut manifest = Manifest::parse(MANIFEST)?;
     let disks = std::mem::take(&mut manifest.disks);
     manifest
@@ -150,11 +157,6 @@ fn assemble(
         return Err(firmware::missing(&lacks.firmware));
     }
     let microcode = microcode::tree(request.plan.image.microcode, repository, progress)?;
-    let mut roots = Vec::new();
-    for wanted in &request.plan.roots {
-        roots.push(root::build(wanted, repository, progress)?);
-    }
-    let tools = crate::tools::tree(&request.plan, repository, progress)?;
     let mut node = node_tree(&request.plan, &roots);
     let mut program_sizes = Vec::new();
     for ((path, program), bytes) in paths.into_iter().zip(&programs).zip(compiled(progress)?) {
@@ -272,7 +274,7 @@ fn assemble(
         let uefi = bios + UEFI_MEMORY + UEFI_COPIES * (bzimage + size);
         report.push(Line::new("minimum memory, kodo.img or PXE by UEFI", uefi));
     }
-    Ok(Built { boot: out(name::BOOT), report, memory })
+    Ok(Built { boot: out(name::BOOT), report, memory, untested })
 }
 
 /// Firmware and modules that the image lacks.

@@ -11,9 +11,6 @@ use rustls::CertificateError::{NotValidForNameContext, UnknownIssuer};
 use crate::error::{Error, Result};
 
 const REMEDY: &str = "run `kodo keygen --tls FILE`, or put the site's own chain and key there";
-/// The endings of a service's files that may be certificates.
-const ENDINGS: [&str; 3] = [".pem", ".crt", ".cer"];
-
 fn unusable(tls: &Tls, node: &Node, why: &str) -> Error {
     let path = tls.path(&node.name);
     Error::new(format!("cannot use the API's certificate {path}")).because(why).next(REMEDY)
@@ -38,7 +35,7 @@ pub fn check(cluster: &Cluster, file: &Path) -> Result<Vec<String>> {
     }
     for service in cluster.services.iter().filter(|it| it.proxies_of.is_none()) {
         let files = crate::served::files(cluster, service, base).ok().flatten().unwrap_or_default();
-        for file in files.iter().filter(|it| ENDINGS.iter().any(|end| it.path.ends_with(end))) {
+        for file in files.iter().filter(|file| kodo_config::files::is_certificate(&file.path)) {
             let validity = Validity::of_pem(&String::from_utf8_lossy(&file.content));
             let name = format!("{} of service {}", file.path, service.name);
             warnings.extend(validity.and_then(|it| expiry(&name, it)));
@@ -47,7 +44,9 @@ pub fn check(cluster: &Cluster, file: &Path) -> Result<Vec<String>> {
     Ok(warnings)
 }
 
-fn expiry(name: &str, validity: Validity) -> Option<String> {
+/// A warning for a certificate that has expired or is due for renewal.
+#[must_use]
+pub fn expiry(name: &str, validity: Validity) -> Option<String> {
     Some(match validity.due()? {
         ..0 => format!("the certificate {name} has expired"),
         0 => format!("the certificate {name} expires within a day"),

@@ -64,7 +64,8 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.what)?;
         if let Some(why) = &self.why {
-            write!(f, ": {}", why.trim_end())?;
+            let gap = if why.starts_with('\n') { "" } else { " " };
+            write!(f, ":{gap}{}", why.trim_end())?;
         }
         if let Some(next) = &self.next {
             write!(f, "\n  next: {next}")?;

@@ -12,6 +12,7 @@ use crate::deb;
 use crate::error::{Error, Result};
 use crate::hex::hex;
 use crate::progress::{Progress, Total};
+use kodo_config::Cluster;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
@@ -76,6 +77,27 @@ impl Kernel {
     pub(crate) fn modules(&self) -> PathBuf {
         self.root.join("modules")
     }
+}
+
+/// Refuses a kernel that lacks what the cluster needs, before it is compiled.
+pub(crate) fn require_features(source: &Source, cluster: &Cluster) -> Result<()> {
+    let mut peers = cluster.bgp.iter().flat_map(|speaker| &speaker.peers);
+    let needs = [
+        (cluster.filter.is_some(), "nftables for `[filter]` and `[[nat]]`"),
+        (!cluster.balancers.is_empty(), "IPVS for `[[balancer]]`"),
+        (
+            cluster.volumes.iter().any(|volume| volume.partition().is_some()),
+            "DRBD and file systems for `[[volume]]`",
+        ),
+        (peers.any(|peer| peer.password.is_some()), "TCP MD5 for a BGP peer's `password_file`"),
+    ];
+    let lacks = Vec::from_iter(needs.iter().filter(|(is_used, _)| *is_used).map(|(_, what)| *what));
+    if !matches!(source, Source::Tuned) || lacks.is_empty() {
+        return Ok(());
+    }
+    Err(Error::new("the tuned kernel cannot run this cluster")
+        .because(format!("it lacks {}", lacks.join("; ")))
+        .next("leave out `--kernel tuned`"))
 }
 
 /// Puts the kernel into the cache, unless it is there already.

@@ -3,9 +3,9 @@
 //! the host and never edits its package sources. Keeps secrets out of every file except the
 //! initramfs.
 //!
-//! Order of a build: [`apt`] finds the packages, [`kernel`] fetches and unpacks the package into the [`cache`], [`modules`]
-//! chooses the modules, [`root`] builds the services' roots, [`program`] compiles, `assemble`
-//! packs and writes.
+//! Order of a build: [`apt`] finds the packages, [`root`] builds the services' roots, `check` tests their
+//! configurations, [`kernel`] fetches and unpacks the package into the [`cache`], [`modules`] chooses the
+//! modules, [`program`] compiles, `assemble` packs and writes.
 
 pub mod apt;
 pub mod archive;
@@ -14,6 +14,7 @@ mod assemble;
 mod bzimage;
 pub mod cache;
 pub mod certificates;
+mod check;
 mod deb;
 pub mod disk;
 mod error;
@@ -37,11 +38,13 @@ mod sbom;
 pub mod served;
 pub mod source;
 mod tools;
+mod userland;
 mod volumes;
 mod watched;
 
 pub use assemble::{Built, Request, build};
 pub use error::{Error, Result};
+pub use userland::Userland;
 
 /// The example cluster file: a pair of web servers, ready for the lab.
 pub const EXAMPLE: &str = include_str!("../examples/web.toml");

@@ -21,14 +21,14 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use kodo_config::cluster::{Cluster, End, Firmware, PathKind, ServiceKind, Volume};
 use kodo_config::files::{DIRECTORY, Listing};
 use kodo_config::image::{Console, Image};
 use kodo_config::published::Exposed;
 use kodo_config::start::{COMMON_FILTER, FILTERS};
-use kodo_config::{Diagnostic, Secret, Severity, recipe, seccomp};
+use kodo_config::{Diagnostic, Secret, Severity, seccomp};
 use kodo_sealed::slot::{Signer, signer};
 
 use crate::artefact::{self, BootNic, BootPort, BootSerial, BootWitness};
@@ -42,6 +42,9 @@ use crate::{ports, root};
 pub struct Plan {
     /// Warnings about certificates.
     pub warnings: Vec<String>,
+    /// The checked cluster file, and its path.
+    pub(crate) source: Cluster,
+    pub(crate) path: PathBuf,
     pub(crate) cluster: String,
     pub(crate) vips: Vec<String>,
     pub(crate) vip_lans: Vec<usize>,
@@ -77,7 +80,15 @@ pub struct Plan {
 /// The files that an enrolled machine stores itself.
 pub(crate) const KEYS: [&str; 2] = ["etc/kodo/key", "etc/kodo/witness"];
 
+const CLUSTER_FILE: &str = "etc/kodo/cluster.toml";
+
 impl Plan {
+    /// The text of the cluster file.
+    pub(crate) fn text(&self) -> &[u8] {
+        let file = self.files.iter().find(|file| file.path == CLUSTER_FILE);
+        file.map_or(&[], |file| &file.content)
+    }
+
     /// The kernel's command line for one node, or for all.
     pub(crate) fn append(&self, node: Option<&str>) -> String {
         // An initramfs that holds the keys must not be served to other machines.
@@ -136,17 +147,11 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
     let beside = kodo_config::secrets::beside(cluster_file);
     let loader = |secret: Secret, path: &str| {
         let content = beside(secret, path)?;
-        let carried = match secret {
-            Secret::Sealed => {
-                sealed.borrow_mut().push((path.to_owned(), content.clone()));
-                return Ok(content);
-            }
-            Secret::Key => "key".to_owned(),
-            Secret::Witness => "witness".to_owned(),
-            Secret::Tokens => "tokens".to_owned(),
-            Secret::Password => kodo_config::secrets::carried(path),
-            Secret::Recipe => recipe::carried(path),
-        };
+        if matches!(secret, Secret::Sealed) {
+            sealed.borrow_mut().push((path.to_owned(), content.clone()));
+            return Ok(content);
+        }
+        let carried = kodo_config::secrets::carried(secret, path);
         let bytes = content.clone().into_bytes();
         let file = File::private(&format!("etc/kodo/{carried}"), bytes, path);
         secrets.borrow_mut().push(file);
@@ -162,7 +167,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
     for (path, text) in sealed.into_inner() {
         let bytes = kodo_sealed::seal_secret(&cluster.keys[0], &text)
             .map_err(|why| Error::new(format!("cannot seal {path}")).because(why))?;
-        let carried = format!("etc/kodo/{}", kodo_config::secrets::carried(&path));
+        let carried = format!("etc/kodo/{}", kodo_config::secrets::carried(Secret::Sealed, &path));
         files.push(File::private(&carried, bytes, &path));
     }
     files.extend(crate::served::resolver(&cluster));
@@ -176,7 +181,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
         files.push(File::private(&path, compiled.program, origin));
     }
     let text = text.into_bytes();
-    files.push(File::private("etc/kodo/cluster.toml", text, &name));
+    files.push(File::private(CLUSTER_FILE, text, &name));
     let base = cluster_file.parent().unwrap_or(Path::new(""));
     for service in &cluster.services {
         let (Some(directory), Some(served)) =
@@ -230,8 +235,11 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
         all_firmware: cluster.firmware == Firmware::All,
         image: cluster.image.clone(),
         warnings,
+        path: cluster_file.to_owned(),
+        source: cluster,
     };
-    Ok((plan, cluster.notes))
+    let notes = plan.source.notes.clone();
+    Ok((plan, notes))
 }
 
 fn refused(name: &str, mistakes: &[Diagnostic]) -> Error {

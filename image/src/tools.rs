@@ -10,7 +10,7 @@ use crate::progress::Progress;
 use crate::root::{Patterns, debian};
 use crate::source::Source;
 
-const DIRECTORY: &str = "lib/tools";
+pub(crate) const DIRECTORY: &str = "lib/tools";
 
 /// The services' filter, and `SO_PRIORITY` succeeds without an effect. BFD would else need `CAP_NET_RAW`.
 fn bird_filter() -> Result<Vec<u8>> {

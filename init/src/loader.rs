@@ -12,7 +12,7 @@ use kodo_channel::{Link, memory};
 use kodo_config::cluster::{self, Cluster, Mac, ServiceKind};
 use kodo_config::files::{self, Listing};
 use kodo_config::start::{self, Start};
-use kodo_config::{Bundle, Secret, recipe, secrets};
+use kodo_config::{Bundle, Secret, secrets};
 use kodo_node::WITNESS_PORT;
 use kodo_processes::admin::Active;
 use kodo_processes::loader::{Boot, FromLoader};
@@ -101,8 +101,9 @@ pub fn settings(
         udp_ports: udp_ports.into_iter().flatten().collect(),
         config: Box::new(config.clone()),
     };
-    let running = reader::memory(&Running { bundle, config, starts })
-        .map_err(|error| format!("cannot keep the running cluster file in memory: {error}"));
+    let running =
+        reader::memory(&Running { bundle, config, starts, certificates: Default::default() })
+            .map_err(|error| format!("cannot keep the running cluster file in memory: {error}"));
     Ok((boot, running))
 }
 
@@ -121,9 +122,7 @@ fn read_cluster(machine: &Machine) -> Result<(Bundle, Cluster), String> {
     let load = |secret: Secret, path: &str| match secret {
         Secret::Key => machine.key.clone(),
         Secret::Witness => machine.witness.clone(),
-        Secret::Tokens => text("tokens"),
-        Secret::Password => text(&secrets::carried(path)),
-        Secret::Recipe => text(&recipe::carried(path)),
+        Secret::Tokens | Secret::Password | Secret::Recipe => text(&secrets::carried(secret, path)),
         Secret::Sealed => {
             unseal(path, &secrets::inline_key(&file).map_or_else(|| machine.key.clone(), Ok)?)
         }
@@ -133,7 +132,8 @@ fn read_cluster(machine: &Machine) -> Result<(Bundle, Cluster), String> {
 
 /// Reads a secret that the image has sealed with a key of its cluster file.
 fn unseal(path: &str, key_file: &str) -> Result<String, String> {
-    let sealed = fs::read(secrets::carried(path)).map_err(|error| error.to_string())?;
+    let sealed =
+        fs::read(secrets::carried(Secret::Sealed, path)).map_err(|error| error.to_string())?;
     kodo_sealed::open_secret(&secrets::parse_keys(key_file)?, sealed)
         .ok_or_else(|| "it is sealed with another cluster key than this machine has".to_owned())
 }

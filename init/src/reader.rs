@@ -8,6 +8,7 @@
 //! process changes nothing.
 
 mod deliveries;
+mod replaced;
 
 use std::os::fd::{AsFd as _, OwnedFd};
 
@@ -50,6 +51,8 @@ pub(crate) struct Running {
     pub(crate) config: kodo_node::Config,
     /// How the image starts the services that have a root.
     pub(crate) starts: Starts,
+    /// Empty until an update is active.
+    pub(crate) certificates: replaced::Certificates,
 }
 
 /// The node's present state.
@@ -86,6 +89,13 @@ pub fn answer(link: &mut Link) -> Outcome {
         other => return Err(format!("no file came, but {other:?}").into()),
     };
     let sealed = content(sealed, kodo_sealed::LARGEST)?;
+    if source == Source::Image {
+        let answer = match replaced::by_image(&known, sealed) {
+            Ok((hash, changes)) => FromReader::Compared(hash, changes),
+            Err(why) => FromReader::Refused(shortened(why.to_string())),
+        };
+        return Ok(link.send(&answer)?);
+    }
     let made = read(&known, sealed, source).and_then(|made| {
         let running = memory(&made.keeps)?;
         parts(&known, &made, &mut |part, bytes| {
@@ -156,9 +166,11 @@ fn peer_key(image: &[Key], accepted: &[Key]) -> Key {
 fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     let Known { node, image, running, active } = known;
     let old = Cluster::of_bundle(&running.bundle, NAME).map_err(|items| told(&items))?;
+    let booted = Cluster::of_bundle(&image.bundle, NAME).map_err(|items| told(&items))?;
     let image = &image.config.engine.keys;
     let mut update = match source {
         Source::Operator => AnyUpdate::open(sealed, &old.keys, old.file_hash())?,
+        Source::Image => return Err("an image's configuration is only compared".into()),
         Source::Disk => AnyUpdate::kept(sealed, image, active.image)
             .map_err(|_| "it was applied to another image than this node's")?,
         Source::Peer => {
@@ -176,7 +188,7 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
         update.number = Some(number);
     }
     let new = Cluster::of_bundle(update.bundle(), NAME).map_err(|items| told(&items))?;
-    let changes = new.changes(&old);
+    let changes = new.changes_on(&booted, &old);
     // No node counts on a node that boots, so all of its keys may change.
     if source == Source::Operator {
         new.unfit(&old, &changes)?;
@@ -204,7 +216,12 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     {
         return Err("it is too large for a running node: build images of it".into());
     }
-    let keeps = Running { bundle: update.bundle().clone(), config, starts: running.starts.clone() };
+    let keeps = Running {
+        bundle: update.bundle().clone(),
+        config,
+        starts: running.starts.clone(),
+        certificates: replaced::certificates(&new, &update),
+    };
     Ok(Made { services, read, keeps, update })
 }
 

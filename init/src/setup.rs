@@ -168,17 +168,9 @@ fn service(
     };
     match &service.kind {
         ServiceKind::Builtin => Ok(builtin(cluster, service, common)),
-        ServiceKind::Root(root) => {
-            rooted(cluster, service, root, starts, common)
-                .map(|setup| {
-                    if service.proxies_of.is_some() {
-                        proxy::service(service, setup)
-                    } else {
-                        setup
-                    }
-                })
-                .map_err(|why| format!("service {}: {why}", service.name))
-        }
+        ServiceKind::Root(root) => rooted(cluster, service, root, starts, common)
+            .map(|setup| if service.proxies_of.is_some() { proxy::service(setup) } else { setup })
+            .map_err(|why| format!("service {}: {why}", service.name)),
     }
 }
 
@@ -221,7 +213,7 @@ fn rooted(
 ) -> Result<ServiceSetup, String> {
     let known = starts.get(&service.name);
     let known = known.ok_or("the image has no root for it; build the image anew")?;
-    let launch = root.launch(known)?;
+    let launch = service.launch(known)?;
     let (program, arguments) = match &root.agent {
         Some(agent) => (Agent::RUNNER.to_owned(), runner(cluster, service, agent)),
         None if root.before_start.is_empty() => (launch.command, launch.arguments),

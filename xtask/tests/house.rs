@@ -150,6 +150,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "kodo-config",
             "kodo-packing",
             "kodo-program",
+            "kodo-sys",
             "kodo-tls",
         ],
     ),

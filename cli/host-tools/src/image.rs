@@ -58,6 +58,9 @@ pub struct Content {
     /// Use exactly the packages of this kodo.lock, which an earlier build wrote
     #[arg(long, value_name = "FILE")]
     lock: Option<PathBuf>,
+    /// Do not test the configurations of HAProxy, nginx, Apache, Unbound, nftables and BIRD
+    #[arg(long)]
+    no_check: bool,
     #[command(flatten)]
     kernel: KernelChoice,
 }
@@ -105,8 +108,12 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
     let lock = args.content.lock.as_deref().map(apt::Lock::read).transpose()?;
     let built = build_with(cluster, None, out, tools, |request| {
         (request.kernel, request.disk, request.lock) = (source, disk, lock);
+        request.checks = !args.content.no_check;
     })?;
     print!("{}", report::table(&built.report));
+    for untested in &built.untested {
+        println!("note: {}", untested.lines().next().unwrap_or_default().trim_end_matches(':'));
+    }
     if args.out.is_some() {
         if has_disk {
             let image = out.join(artefact::name::DISK);
@@ -133,6 +140,7 @@ pub fn for_update(cluster: &Path, out: &Path, content: &Content, tools: &Tools) 
     let lock = content.lock.as_deref().map(apt::Lock::read).transpose()?;
     build_with(cluster, None, out, tools, |request| {
         (request.kernel, request.disk, request.lock) = (source, disk, lock);
+        request.checks = !content.no_check;
     })?;
     Ok(out.join(artefact::name::DISK))
 }

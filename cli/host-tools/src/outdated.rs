@@ -8,7 +8,11 @@ use std::path::Path;
 /// Checks an output directory or a lock file. Fails unless all packages are current.
 pub(crate) fn run(image: &Path) -> Result {
     let path = if image.is_dir() { image.join(name::LOCK) } else { image.to_owned() };
-    let outdated = Repository::user()?.outdated(&Lock::read(&path)?, &mut Steps::new())?;
+    let lock = Lock::read(&path)?;
+    let outdated = Repository::user()?.outdated(&lock, &mut Steps::new())?;
+    for note in lock.ends_of_support() {
+        eprintln!("note: {note}");
+    }
     let Some(width) = outdated.iter().map(|package| package.name.len()).max() else {
         println!("all packages are current");
         return Ok(());

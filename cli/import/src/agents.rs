@@ -9,13 +9,13 @@ use super::time::Time;
 
 /// A recipe for a database on a volume.
 pub(crate) struct Database {
-    recipe: &'static str,
+    pub(crate) recipe: &'static str,
     pub(crate) port: u16,
     /// The environment variable with the first password of its administrator.
     pub(crate) password: &'static str,
 }
 
-const POSTGRESQL: Database =
+pub(crate) const POSTGRESQL: Database =
     Database { recipe: "postgresql-volume", port: 5432, password: "POSTGRES_PASSWORD" };
 const MARIADB: Database =
     Database { recipe: "mariadb-volume", port: 3306, password: "MARIADB_ROOT_PASSWORD" };

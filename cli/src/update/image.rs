@@ -1,8 +1,8 @@
 //! Reads the image in a `kodo.img`, and from its initramfs the cluster key and the nodes'
 //! addresses.
 //!
-//! The image may be of an older or a newer release, so only these few keys of its cluster file are
-//! parsed.
+//! The image may be of an older or a newer release, so an update depends only on these few keys of its
+//! cluster file.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -19,12 +19,16 @@ use object::{Object as _, ObjectSection as _};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use super::precedence::{Configuration, expiring};
 use crate::exit::Error;
 
-const CLUSTER_FILE: &str = "etc/kodo/cluster.toml";
+pub(super) const CLUSTER_FILE: &str = "etc/kodo/cluster.toml";
 const KEY_FILE: &str = "etc/kodo/key";
 /// The first bytes of an archive that is not compressed.
 const CPIO: &[u8] = b"070701";
+
+/// The files of `/etc/kodo` in an image, and its certificates, by their paths.
+pub(super) type Files = BTreeMap<String, Vec<u8>>;
 
 /// The image in a `kodo.img`.
 pub(super) struct Image {
@@ -32,6 +36,10 @@ pub(super) struct Image {
     pub(super) bytes: Vec<u8>,
     /// The cluster key that signed it.
     pub(super) key: Key,
+    /// Its cluster file and services' files, if this release can read them.
+    pub(super) configuration: Option<Configuration>,
+    /// Lines on its certificates that expire.
+    pub(super) warnings: String,
     /// The number of groups in its file; `None` if its release works only with few.
     pub(super) groups: Option<usize>,
     /// The networks from which it can be reached; empty for all.
@@ -92,7 +100,9 @@ impl Image {
         let (name, bytes) =
             slot.ok_or_else(|| failed("this is not a complete kodo.img; `kodo image` writes one"))?;
         let damaged = |why: String| failed(&format!("the image is damaged: {why}; build it again"));
-        let (file, key) = contents(&bytes).map_err(|error| damaged(error.to_string()))?;
+        let files = files(&bytes).map_err(|error| damaged(error.to_string()))?;
+        let (file, keys) = contents(&files).map_err(damaged)?;
+        let key = keys[0].clone();
         let verified = Incoming::begin(&bytes[..PAGE], u64::MAX, &[signer(&key)])
             .and_then(|mut incoming| incoming.take(&bytes[PAGE..]).and_then(|()| incoming.end()));
         let label = verified.map_err(|_| damaged("its signature does not match".to_owned()))?;
@@ -108,7 +118,17 @@ impl Image {
             .filter_map(|it| it.get("admin_from"))
             .flat_map(|it| it.as_array().map_or(std::slice::from_ref(it), Vec::as_slice));
         let admin_from = written.filter_map(|it| Network::read(it.as_str()?)).collect();
-        Ok(Image { name, bytes, key, groups, admin_from, addresses: addresses.collect() })
+        let (configuration, warnings) = (Configuration::of(&files, &keys), expiring(&files));
+        Ok(Image {
+            name,
+            bytes,
+            key,
+            configuration,
+            warnings,
+            groups,
+            admin_from,
+            addresses: addresses.collect(),
+        })
     }
 
     /// This host's address towards a node, if the image's filter would drop it. A tunnel's end is unknown.
@@ -165,8 +185,7 @@ fn read_slot(path: &Path) -> io::Result<Option<(String, Vec<u8>)>> {
     Ok((bytes.len() as u64 == label.length).then_some((label.image, bytes)))
 }
 
-/// The cluster file and its first key.
-fn contents(slot: &[u8]) -> io::Result<(ClusterFile, Key)> {
+fn files(slot: &[u8]) -> io::Result<Files> {
     // The UEFI program is in one piece, and begins at a sector of the slot's file system.
     let starts = (0..slot.len()).step_by(512).filter(|at| slot[*at..].starts_with(b"MZ"));
     let section =
@@ -184,28 +203,27 @@ fn contents(slot: &[u8]) -> io::Result<(ClusterFile, Key)> {
             unpack(&mut frame, &mut files)?;
             io::copy(&mut frame, &mut io::sink())?;
         }
-        let Some(text) = files.get(CLUSTER_FILE) else {
-            continue;
-        };
-        // The parser's message would quote the file, which may hold the key.
-        let file: ClusterFile =
-            toml::from_str(text).map_err(|_| io::Error::other("its cluster file is not valid"))?;
-        if let Some(keys) = file.cluster.key.as_ref().or(files.get(KEY_FILE)) {
-            let mut keys =
-                parse_keys(keys.trim_start_matches('\u{feff}')).map_err(io::Error::other)?;
-            return Ok((file, keys.swap_remove(0)));
-        }
     }
-    Err(io::Error::other("it has no cluster key"))
+    Ok(files)
 }
 
-/// Reads one archive to its end, and keeps the cluster file and the key file.
-fn unpack(mut archive: impl Read, files: &mut BTreeMap<String, String>) -> io::Result<()> {
+/// The cluster file and its keys, of which there is at least one.
+fn contents(files: &Files) -> Result<(ClusterFile, Vec<Key>), String> {
+    let text = |path| files.get(path).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    // The parser's message would quote the file, which may hold the key.
+    let file: ClusterFile = toml::from_str(&text(CLUSTER_FILE).ok_or("it has no cluster file")?)
+        .map_err(|_| "its cluster file is not valid")?;
+    let keys = file.cluster.key.clone().or(text(KEY_FILE)).ok_or("it has no cluster key")?;
+    Ok((file, parse_keys(keys.trim_start_matches('\u{feff}'))?))
+}
+
+/// Reads one archive to its end, and keeps the [`Files`] in it.
+fn unpack(mut archive: impl Read, files: &mut Files) -> io::Result<()> {
     loop {
         let mut entry = cpio::NewcReader::new(archive)?;
         let (name, last) = (entry.entry().name().to_owned(), entry.entry().is_trailer());
-        if [CLUSTER_FILE, KEY_FILE].contains(&name.as_str()) {
-            files.insert(name, io::read_to_string(&mut entry)?);
+        if name.starts_with("etc/kodo/") || kodo_config::files::is_certificate(&name) {
+            entry.read_to_end(files.entry(name).or_default())?;
         }
         archive = entry.finish()?;
         if last {
@@ -226,6 +244,8 @@ mod tests {
         let addresses = BTreeMap::from([(node.name.clone(), node.addresses(5580))]);
         let image = Image {
             admin_from: Vec::new(),
+            configuration: None,
+            warnings: String::new(),
             groups: None,
             name: String::new(),
             bytes: Vec::new(),

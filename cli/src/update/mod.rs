@@ -4,6 +4,7 @@
 
 mod image;
 mod machine;
+mod precedence;
 mod report;
 mod served;
 #[cfg(test)]
@@ -70,6 +71,7 @@ pub(crate) fn run(asked: &Update, nodes: Vec<Authority>, login: &Login) -> Resul
         None => crate::many_groups::allow_old_image(&statuses),
     }
     .map_err(Error::Refused)?;
+    say(&upgrade.forecast(&peers));
     loop {
         match machine.step(begun.elapsed(), &reports) {
             Action::Wait(what) => {
@@ -85,6 +87,7 @@ pub(crate) fn run(asked: &Update, nodes: Vec<Authority>, login: &Login) -> Resul
                 machine.handle(begun.elapsed(), outcome, reports[n].as_ref());
             }
             Action::Succeed => {
+                say(&upgrade.overridden(&peers, true));
                 return upgrade.server.map_or(Ok(()), |it| it.accept().map_err(Error::Refused));
             }
             Action::Fail(why) => return Err(Error::Refused(why)),
@@ -151,6 +154,21 @@ struct Upgrade<'a> {
 }
 
 impl Upgrade<'_> {
+    /// What the operator must know about the configuration that the nodes will run.
+    fn forecast(&self, peers: &[Peer]) -> String {
+        let Image { configuration, warnings, key, .. } = &self.image;
+        let replaced = peers.iter().find_map(|peer| {
+            configuration.as_ref()?.replaces(&peer.client(self.login), peer.status.as_ref()?, key)
+        });
+        [warnings.clone(), replaced.unwrap_or_default(), self.overridden(peers, false)].concat()
+    }
+
+    fn overridden(&self, peers: &[Peer], is_installed: bool) -> String {
+        let statuses = Vec::from_iter(peers.iter().filter_map(|peer| peer.status.as_ref()));
+        let configuration = self.image.configuration.as_ref();
+        configuration.map_or(String::new(), |own| own.overridden(&statuses, is_installed))
+    }
+
     /// Polls all nodes at once, so that a silent one does not age the other reports much.
     fn poll(&self, peers: &mut [Peer]) -> Result<Vec<Option<Report>>, Error> {
         scope(|scope| {

@@ -53,6 +53,18 @@ impl Lock {
         }
     }
 
+    /// What users of these packages must know about the end of their support.
+    #[must_use]
+    pub fn ends_of_support(&self) -> Vec<&'static str> {
+        // A root with PostgreSQL may be from another suite than the image, but the kernel is not.
+        let kernel = self.packages.iter().filter(|package| package.name.starts_with("linux-"));
+        let suite = kernel.filter_map(|package| package.suite).min();
+        let suite = suite.or(self.packages.iter().filter_map(|package| package.suite).min());
+        let databases = self.packages.iter().map(|package| std::slice::from_ref(&package.name));
+        let database = databases.filter_map(crate::root::postgresql::end_of_support).next();
+        suite.and_then(Suite::end_of_support).into_iter().chain(database).collect()
+    }
+
     /// The packages from one suite, or with `None` from the lists of a host.
     pub(super) fn of(&self, suite: Option<Suite>) -> Packages {
         let packages = self.packages.iter().filter(|package| package.suite == suite);

@@ -140,6 +140,17 @@ impl Repository {
         found.ok_or_else(|| self.lacks(&names.join(" or ")))
     }
 
+    /// Like [`Repository::first`], from the newest suite whatever that of the build is. An older lock
+    /// file, or mirrors without that suite, give the build's own.
+    pub(crate) fn newest(&self, names: &[&str], progress: &mut dyn Progress) -> Result<Package> {
+        let offers = match &self.lock {
+            Some(lock) => Ok(lock.of(Some(Suite::NEWEST))),
+            None => self.lists(Suite::NEWEST, progress).and_then(|lists| lists.candidates(names)),
+        };
+        let found = offers.ok().and_then(|mut all| names.iter().find_map(|name| all.remove(*name)));
+        found.map_or_else(|| self.first(names, progress), Ok)
+    }
+
     /// The error for a package that is not offered.
     pub(crate) fn lacks(&self, what: &str) -> Error {
         let error = Error::new(format!("cannot find the package {what}"));

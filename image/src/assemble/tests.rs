@@ -1,5 +1,7 @@
 //! A complete build from a fake kernel package, without network, compiler or QEMU.
 
+use kodo_config::Cluster;
+
 use super::*;
 use crate::artefact::{BootNic, BootSerial};
 use crate::file::File;
@@ -68,8 +70,12 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
         kernel: kernel::Source::Deb(package(dir)),
         disk: None,
         lock: None,
+        checks: true,
         out: dir.join(out),
         plan: Plan {
+            source: Cluster::parse("", crate::EXAMPLE, &|_, _| Err(String::new()))
+                .expect("accepted"),
+            path: PathBuf::new(),
             orders_certificates: false,
             filters: false,
             announces: false,

@@ -5,17 +5,18 @@ use crate::apt::Repository;
 use crate::cache::{Cache, read, write};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
+use kodo_config::image::Suite;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The packages, with the file or directory that is taken from each. Of several names, the first
-/// one that the suite has is used.
-const PACKAGES: [(&[&str], &str); 4] = [
-    (&["grub-pc-bin"], "usr/lib/grub/i386-pc/"),
-    (&["grub-efi-amd64-unsigned", "grub-efi-amd64-bin"], "usr/lib/grub/x86_64-efi/monolithic/grub"),
-    (&["shim-unsigned"], "usr/lib/shim/shimx64.efi"),
-    (&["systemd-boot-efi"], "usr/lib/systemd/boot/efi/linuxx64.efi.stub"),
-];
+/// A package by its names in order of preference, and the file or directory that is taken from it.
+type Part = (&'static [&'static str], &'static str);
+
+const GRUB_BIOS: Part = (&["grub-pc-bin"], "usr/lib/grub/i386-pc/");
+const GRUB_UEFI: Part =
+    (&["grub-efi-amd64-unsigned", "grub-efi-amd64-bin"], "usr/lib/grub/x86_64-efi/monolithic/grub");
+const SHIM: Part = (&["shim-unsigned"], "usr/lib/shim/shimx64.efi");
+const STUB: Part = (&["systemd-boot-efi"], "usr/lib/systemd/boot/efi/linuxx64.efi.stub");
 /// The GRUB modules that `grub.cfg` uses.
 const MODULES: &str = "biosdisk part_gpt fat normal configfile echo linux loadenv loopback reboot \
                        regexp serial sleep terminal test";
@@ -42,8 +43,20 @@ impl Loaders {
     /// The loaders, from the cache or the package client.
     pub(super) fn fetch(repository: &Repository, progress: &mut dyn Progress) -> Result<Self> {
         let mut roots = Vec::new();
-        for (names, wanted) in PACKAGES {
-            let package = repository.first(names, progress)?;
+        for part @ (names, wanted) in [GRUB_BIOS, GRUB_UEFI, SHIM, STUB] {
+            // Any newer shim that a machine has ever booted revokes older loaders there (SBAT).
+            let is_revocable = [GRUB_UEFI, SHIM].contains(&part);
+            let package = match is_revocable {
+                true => repository.newest(names, progress)?,
+                false => repository.first(names, progress)?,
+            };
+            if is_revocable && package.suite != Some(Suite::NEWEST) {
+                progress.note(&format!(
+                    "{} is not from {}, which the lock file or the mirror lacks: with Secure Boot, a machine may refuse it; see docs/booting.md",
+                    package.name,
+                    Suite::NEWEST
+                ));
+            }
             let place = |path: &Path| {
                 let name = path.file_name().map(PathBuf::from);
                 name.filter(|_| path.to_string_lossy().starts_with(wanted))

@@ -7,10 +7,10 @@
 mod closure;
 pub mod debian;
 pub mod elf;
-mod host;
+pub(crate) mod host;
 mod identity;
 pub mod oci;
-mod postgresql;
+pub mod postgresql;
 mod recipes;
 mod script;
 pub mod unpack;
@@ -299,7 +299,13 @@ pub(crate) fn lay_over(tree: &mut Tree, over: &Tree) {
     }
 }
 
-fn put(tree: &mut Tree, path: &str, mode: u32, content: Vec<u8>, origin: &str) -> Result<()> {
+pub(crate) fn put(
+    tree: &mut Tree,
+    path: &str,
+    mode: u32,
+    content: Vec<u8>,
+    origin: &str,
+) -> Result<()> {
     let path = path.trim_start_matches('/');
     let refused = || blocked(&format!("put {origin} at /{path}"), "choose another place");
     let at = tree.settle(path).ok_or_else(refused)?;

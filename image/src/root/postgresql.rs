@@ -25,6 +25,15 @@ pub(super) fn choose(names: &[String]) -> (Vec<String>, Option<Suite>) {
     (names.iter().map(replace).collect(), Some(suite))
 }
 
+/// What users of a root with these packages must know about the end of its support.
+#[must_use]
+pub fn end_of_support(packages: &[String]) -> Option<&'static str> {
+    (choose(packages).1 == Some(Suite::Bookworm)).then_some(
+        "PostgreSQL 15 comes from Debian 12 in every suite, and its support ends in November 2027\n  \
+         help: move the data to a new database on version 17: see docs/packages.md",
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

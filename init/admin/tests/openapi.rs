@@ -125,6 +125,10 @@ fn document() -> Value {
         sealed.clone();
     it.post::<api::FileRead>(api::FILE_DIFF, "Compares a sealed cluster file.")["requestBody"] =
         sealed.clone();
+    it.post::<api::FileRead>(
+        api::IMAGE_DIFF,
+        "Compares an image's sealed configuration with the applied one.",
+    )["requestBody"] = sealed.clone();
     it.post::<()>(api::FILES_OFFER, "Announces a sealed update's files.")["requestBody"] =
         sealed.clone();
     it.add("post", api::FILES, "Transfers and tries services' files, sealed.", &bytes)["requestBody"] =

@@ -552,6 +552,7 @@ fn largest() -> Status {
         unwell: NodeSet(u32::MAX),
         banned: every,
         holders: every,
+        running: every,
         planned: every,
         prefer: Some((NodeId(u8::MAX), true)),
         waiting: every,

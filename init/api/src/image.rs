@@ -13,6 +13,9 @@ pub const IMAGE_START: &str = "/v1/image/start";
 pub const IMAGE_REBOOT: &str = "/v1/image/reboot";
 /// `POST`: the node forgets its last rollback, and an uploaded image that it has not booted.
 pub const IMAGE_CLEAR: &str = "/v1/image/clear";
+/// `POST`: the sealed cluster file and listings of an image. The answer is a [`FileRead`](crate::FileRead)
+/// with the applied settings that the image would replace. Since 0.4.0.
+pub const IMAGE_DIFF: &str = "/v1/image/diff";
 /// `GET`: the node's own [`Rollback`], or `null`. For other nodes.
 pub const ACTIVE_ROLLBACK: &str = "/v1/active/rollback";
 

@@ -36,8 +36,8 @@ pub use files::{
 pub use filter::{FILTER, FILTER_TRIAL, Filter, FilterRule, FilterSummary, ForwardedTable};
 pub use health::{judge, load_concerns};
 pub use image::{
-    ACTIVE_ROLLBACK, Defect, IMAGE, IMAGE_CLEAR, IMAGE_REBOOT, IMAGE_START, NETWORK, Rollback,
-    Slots, Trial,
+    ACTIVE_ROLLBACK, Defect, IMAGE, IMAGE_CLEAR, IMAGE_DIFF, IMAGE_REBOOT, IMAGE_START, NETWORK,
+    Rollback, Slots, Trial,
 };
 pub use keys::KeyStep;
 pub use limit::{Limit, LimitKind};

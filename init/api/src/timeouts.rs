@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{FILE, FILE_DIFF, FILES_OFFER};
+use crate::{FILE, FILE_DIFF, FILES_OFFER, IMAGE_DIFF};
 
 /// The most time that a request gets beyond its usual limit. A busy node gives transfers and the check
 /// of a cluster file little of its processor.
@@ -18,7 +18,7 @@ pub fn transfer_time(bytes: usize) -> Duration {
 /// The extra time for a request with a body of this length.
 #[must_use]
 pub fn extra_time(path: &str, bytes: usize) -> Duration {
-    match [FILE, FILE_DIFF, FILES_OFFER].contains(&path) {
+    match [FILE, FILE_DIFF, FILES_OFFER, IMAGE_DIFF].contains(&path) {
         true => MOST_EXTRA_TIME,
         false => transfer_time(bytes),
     }

@@ -1,5 +1,6 @@
 //! `[bgp]` and `[[node.bgp]]`: the routers to which nodes announce routed VIPs.
 
+pub mod bird;
 mod vips;
 
 use core::net::{IpAddr, Ipv4Addr};
@@ -207,6 +208,16 @@ mod tests {
             let engine = parse(is_shared, "", "").unwrap().engine(0);
             assert_eq!(engine.resources.last().unwrap().exclusivity.is_gated(), !is_shared);
         }
+    }
+
+    #[test]
+    fn routed_vip_without_a_gateway_gives_a_warning() {
+        let warns = |port| {
+            let notes = parse(false, "gateway = [\"10.0.2.1\"]", port).unwrap().notes;
+            notes.iter().any(|note| note.message.contains("node2 has no IPv4 `gateway`"))
+        };
+        assert!(!warns("gateway = [\"10.0.2.1\"]"));
+        assert!(warns("routes = [\"10.0.0.0/16 via 10.0.2.1\"]"));
     }
 
     #[test]

@@ -61,12 +61,33 @@ impl fmt::Display for Change {
 }
 
 impl Cluster {
-    /// The differences from an older file of this cluster, in the order of the file.
+    /// The differences from an older file of this cluster, in the order of the file, for nodes whose
+    /// image was built from that file.
     #[must_use]
     pub fn changes(&self, old: &Cluster) -> Vec<Change> {
         let mut list = List::default();
         whole::whole(&mut list, old, self);
         list.0
+    }
+
+    /// The same for nodes that run `old` on the image of another file. Only what that image lacks
+    /// needs a new one, so whatever `kodo apply` has removed, it can add again.
+    #[must_use]
+    pub fn changes_on(&self, image: &Cluster, old: &Cluster) -> Vec<Change> {
+        let lacking = Vec::from_iter(fixed(&self.changes(image)).cloned());
+        // These keys describe the image, whatever an applied file has for them.
+        let old = Cluster { image: image.image.clone(), firmware: image.firmware, ..old.clone() };
+        let mut changes = self.changes(&old);
+        changes.retain(|change| {
+            let is_replaced = lacking.iter().any(|other| other.place == change.place);
+            !is_replaced && !whole::is_part_of_an_image(change)
+        });
+        for change in changes.iter_mut().filter(|change| change.takes == Takes::Images) {
+            // What exists already and returns to the image's setting starts anew.
+            change.takes = if change.was.is_some() { Takes::Restart } else { Takes::Nothing };
+        }
+        changes.extend(lacking);
+        changes
     }
 
     /// Whether nodes that run `old` can change over to this file while they run. `changes` must be

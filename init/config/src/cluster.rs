@@ -408,6 +408,12 @@ pub struct Group {
     /// Whether it is tried again on banned nodes while it is down.
     #[serde(skip)]
     pub retry_when_down: bool,
+    /// Whether it stops while its services that run everywhere, and its proxies, are healthy on no node.
+    #[serde(skip)]
+    pub requires_services: bool,
+    /// Without that requirement: the position of the clone that has those services.
+    #[serde(skip)]
+    pub optional_clone: Option<usize>,
     /// What happens if a stop fails.
     pub on_stop_failure: OnStopFailure,
 }

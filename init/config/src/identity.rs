@@ -137,6 +137,10 @@ impl Cluster {
             digest.update(b"no retry");
             digest.update(encoded(&group.name));
         }
+        for group in self.groups.iter().filter(|group| group.optional_clone.is_some()) {
+            digest.update(b"optional clone");
+            digest.update(encoded(&(&group.name, group.optional_clone)));
+        }
         if !self.volumes.is_empty() {
             digest.update(b"volumes");
             digest.update(encoded(&self.volumes));

@@ -39,6 +39,22 @@ pub enum Suite {
     Trixie,
 }
 
+impl Suite {
+    /// The suite of new cluster files, and of every image's loaders for UEFI.
+    pub const NEWEST: Suite = Suite::Trixie;
+
+    /// What users of a suite without regular support must know.
+    #[must_use]
+    pub fn end_of_support(self) -> Option<&'static str> {
+        (self == Suite::Bookworm).then_some(
+            "Debian 12 (bookworm) has had no regular support since July 2026, and its long-term \
+             support ends in June 2028\n  \
+             help: write `suite = \"trixie\"` in `[cluster]`, build an image, and install it with \
+             `kodo update`. A database keeps its version: see docs/packages.md",
+        )
+    }
+}
+
 impl Choice for Suite {
     const WHAT: &'static str = "a supported Debian suite";
     const WORDS: &'static [(&'static str, Self)] =

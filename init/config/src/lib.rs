@@ -71,7 +71,7 @@ pub mod ipvs {
 pub mod haproxy {
     pub use crate::kind::proxy::haproxy::{
         CONFIGURATION, EXPIRES_FIRST, MASTER, MAX_CONNECTIONS, NODE_LIMIT, OPEN_FILES, STATISTICS,
-        THREADS, authority, certificate, configuration, described, description, master_arguments,
+        THREADS, authority, certificate, configuration, described, description, proxy_of_line,
         server_name,
     };
 }

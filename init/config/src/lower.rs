@@ -236,6 +236,7 @@ impl Cluster {
                 health: group.health,
                 start_failure_is_fatal: group.start_failure_is_fatal,
                 retry_when_down: group.retry_when_down,
+                optional_clone: group.optional_clone.map(|clone| GroupId(id(clone))),
                 on_stop_failure: group.on_stop_failure,
                 ..engine::Group::new(word(&group.name), all(self.members(at)), self.location(group))
             })),

@@ -166,6 +166,7 @@ pub(crate) struct Group {
     pub(crate) failure_timeout: Option<Text<Duration>>,
     pub(crate) health: Option<Text<HealthRule>>,
     pub(crate) start_failure_is_fatal: Option<Spanned<bool>>,
+    pub(crate) requires_services: Option<Spanned<bool>>,
     pub(crate) retry_when_down: Option<Spanned<bool>>,
     pub(crate) on_stop_failure: Option<Text<OnStopFailure>>,
 }

@@ -50,10 +50,17 @@ pub fn beside(cluster_file: &Path) -> impl Fn(Secret, &str) -> Result<String, St
     move |_, path| crate::text::read(&directory.join(path))
 }
 
-/// The name of a password file in an image, which has no other part of its path.
+/// The name in an image's `/etc/kodo` of a file that the cluster file names by `path`.
 #[must_use]
-pub fn carried(path: &str) -> String {
-    format!("password-{}", &hex(&sha256(path))[..16])
+pub fn carried(secret: Secret, path: &str) -> String {
+    let digest = &hex(&sha256(path))[..16];
+    match secret {
+        Secret::Key => "key".to_owned(),
+        Secret::Witness => "witness".to_owned(),
+        Secret::Tokens => "tokens".to_owned(),
+        Secret::Password | Secret::Sealed => format!("password-{digest}"),
+        Secret::Recipe => format!("recipe-{digest}.toml"),
+    }
 }
 
 /// The lines that have content, without comments, with their numbers from 1.

@@ -77,6 +77,14 @@ fn line(before: &[u8]) -> usize {
     before.iter().filter(|byte| **byte == b'\n').count() + 1
 }
 
+/// The line, from 1, on which a table of a cluster file begins: the one at `position` in this array.
+#[must_use]
+pub fn line_of_table(text: &str, array: &str, position: usize) -> Option<usize> {
+    let file = toml::de::DeTable::parse(text).ok()?;
+    let table = file.get_ref().get(array)?.get_ref().as_array()?.get(position)?;
+    Some(text[..table.span().start].matches('\n').count() + 1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,9 +18,11 @@ fn an_unchanged_file_keeps_its_hash() {
     for line in PINNED.lines() {
         let (_, path) = line.split_once(' ').unwrap();
         let mut text = fs::read_to_string(root.join(path)).unwrap();
-        // The examples are pinned as users copied them from a release, with the profile `lab`.
+        // The examples are pinned as users copied them from a release, with the profile `lab` and
+        // PostgreSQL 15.
         if path.starts_with("image/examples") {
             text = kodo_config::lab::slowed(&text).unwrap();
+            text = text.replace("debian = [\"postgresql-17\"]", "");
         }
         let cluster = Cluster::parse(path, &text, &|_, _| Err("there is none".into()));
         let cluster = cluster.unwrap_or_else(|items| panic!("{path}: {}", items[0]));

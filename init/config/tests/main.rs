@@ -8,6 +8,7 @@ mod explaining;
 mod fences;
 mod filter;
 mod hashes;
+mod images;
 mod limits;
 mod manual;
 mod many;

@@ -293,7 +293,8 @@ fn no_difference_is_silent() {
             };
             let old = cluster(&example());
             let silent = other.changes(&old).is_empty();
-            assert_eq!(silent, other.file_hash() == old.file_hash(), "line {at}, {change:?}");
+            let is_same = other.file_hash() == old.file_hash() && other.image == old.image;
+            assert_eq!(silent, is_same, "line {at}, {change:?}");
             seen += usize::from(!silent);
         }
     }

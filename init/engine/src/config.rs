@@ -240,6 +240,9 @@ pub struct Group {
     pub retry_when_down: bool,
     /// What happens when a stop fails.
     pub on_stop_failure: OnStopFailure,
+    /// A clone that serves this group's clients, but that the group can run without. The group avoids
+    /// the nodes where that clone is banned, as long as an instance runs on another node.
+    pub optional_clone: Option<GroupId>,
 }
 
 /// Which nodes are too ill for a group, like Pacemaker's `node-health-strategy`.
@@ -347,6 +350,7 @@ impl Group {
             start_failure_is_fatal: true,
             retry_when_down: true,
             on_stop_failure: OnStopFailure::Fence,
+            optional_clone: None,
         }
     }
 

@@ -86,6 +86,12 @@ impl IdHasher {
     }
 }
 
+/// Whether a file has the name of a certificate.
+#[must_use]
+pub fn is_certificate(path: &str) -> bool {
+    [".pem", ".crt", ".cer"].iter().any(|ending| path.ends_with(ending))
+}
+
 /// A file or directory that cannot be read, and the reason.
 #[derive(Debug)]
 pub struct Unread {

@@ -1,6 +1,7 @@
 //! What the generated files of HAProxy have in common with the processes that query it.
 
 use core::net::Ipv4Addr;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The address of the read-only command socket. Its port is the service's.
 pub const STATISTICS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
@@ -28,4 +29,48 @@ pub fn drain_variable(server: crate::balancer::Endpoint) -> String {
 #[must_use]
 pub fn certificate_variable(proxy: &str) -> String {
     format!("KODO_CERTIFICATE_{:08x}", kodo_engine::operator::tag(proxy))
+}
+
+/// What a node adds to the generated files of one HAProxy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LocalState {
+    /// The values of the variables.
+    pub variables: BTreeMap<String, String>,
+    /// The certificates, by their file names in [`LOCAL`].
+    pub files: BTreeMap<String, String>,
+}
+
+impl LocalState {
+    /// Takes a server out of service.
+    pub fn drain(&mut self, server: crate::balancer::Endpoint) {
+        self.variables.insert(drain_variable(server), "disabled".to_owned());
+    }
+
+    /// Lets HAProxy answer the challenges of an ACME account. Ignores text that is not a thumbprint: it
+    /// comes from a less trusted process, which must not write HAProxy's configuration.
+    pub fn set_account(&mut self, thumbprint: &str) {
+        let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+        if thumbprint.len() == 43 && thumbprint.bytes().all(is_base64) {
+            self.variables.insert(THUMBPRINT.to_owned(), thumbprint.to_owned());
+        }
+    }
+
+    /// Gives a proxy its certificate from ACME.
+    pub fn set_certificate(&mut self, proxy: &str, pem: &str) {
+        self.variables.insert(certificate_variable(proxy), format!("{LOCAL}/{proxy}.pem"));
+        self.files.insert(format!("{proxy}.pem"), pem.to_owned());
+    }
+
+    /// The text of [`LOCAL_CONFIGURATION`]. A worker reports the `digest`. `earlier` are variables that
+    /// were set before: the master process keeps its environment through a reload.
+    #[must_use]
+    pub fn configuration(&self, digest: &str, earlier: &BTreeSet<String>) -> String {
+        let gone = earlier.iter().filter(|name| !self.variables.contains_key(*name));
+        let mut text = format!("global\n  node {digest}\n");
+        text.extend(gone.map(|name| format!("  unsetenv {name}\n")));
+        text.extend(
+            self.variables.iter().map(|(name, value)| format!("  setenv {name} {value}\n")),
+        );
+        text
+    }
 }

@@ -406,6 +406,7 @@ impl Future {
         };
         let state = |(n, state): (usize, &State)| State {
             unfit: state.unfit.union(lacking(n)),
+            running: state.holders,
             known: nodes.members,
             unwell: unwell(n),
             first: state.first || self.config.groups[n].clones.is_some(),

@@ -52,7 +52,7 @@ fn serve(
     wanted: &ToBgp,
     is_new: bool,
 ) -> Result<Vec<Peering>> {
-    let configuration = || text::configuration(speaker, &wanted.routes);
+    let configuration = || kodo_config::bgp::bird::configuration(speaker, &wanted.routes);
     let bird = match bird {
         Some(bird) if is_new => bird.configure(&configuration()).map(|()| bird)?,
         Some(bird) => bird,

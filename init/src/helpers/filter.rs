@@ -2,12 +2,12 @@
 //!
 //! Each ruleset replaces the last one in one transaction, so a node is never open in between.
 
-use std::fmt::Write as _;
 use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use kodo_api::{FILTER_TRIAL, Filter, FilterRule, FilterSummary};
 use kodo_channel::{Incoming, Link, memory};
+use kodo_config::filter::script::{hook, script, trial};
 use kodo_processes::admin::FromNode;
 use kodo_processes::filter::ToFilter;
 use kodo_processes::sizes::Sizes;
@@ -19,60 +19,6 @@ use super::{Index, tools};
 /// Interval at which the counters are read.
 const TICK: Duration = Duration::from_secs(2);
 const SCRIPT: &str = "/run/filter.nft";
-const TRIAL: &str = "kodo-trial";
-
-/// A chain's name, and its place in the kernel.
-fn hook(chain: Chain) -> (&'static str, &'static str) {
-    match chain {
-        Chain::Input => ("input", "filter hook input priority filter"),
-        Chain::AfterBalancers => ("after-balancers", "filter hook input priority 200"),
-        Chain::Forward => ("forward", "filter hook forward priority filter"),
-        Chain::DestinationNat => ("destination-nat", "nat hook prerouting priority dstnat"),
-        Chain::SourceNat => ("source-nat", "nat hook postrouting priority srcnat"),
-        Chain::RawInput => ("raw-input", "filter hook prerouting priority raw"),
-        Chain::RawOutput => ("raw-output", "filter hook output priority raw"),
-    }
-}
-
-/// The commands that replace a table. Only one that exists can be deleted.
-fn table(name: &str, content: &str) -> String {
-    format!("table inet {name}\ndelete table inet {name}\ntable inet {name} {{\n{content}}}\n")
-}
-
-fn script(rules: &[Rule]) -> String {
-    let (mut text, mut numbers) =
-        (String::from_iter((0..rules.len()).map(|n| format!("counter r{n} {{ }}\n"))), 0..);
-    for rules in rules.chunk_by(|one, other| one.chain == other.chain) {
-        let (name, hook) = hook(rules[0].chain);
-        let lines = rules
-            .iter()
-            .zip(&mut numbers)
-            .map(|(it, n)| format!("{} counter name r{n} {}\n", it.matches, it.action));
-        let _ = writeln!(text, "chain {name} {{\ntype {hook}\n{}}}", String::from_iter(lines));
-    }
-    table("kodo-filter", &text) + &table(TRIAL, "")
-}
-
-/// Applies these rules to the API's port too. The kernel ends that, whatever happens to this process.
-fn trial(rules: &[Rule], port: u16) -> String {
-    let lines = String::from_iter(
-        rules
-            .iter()
-            .filter(|it| it.chain == Chain::Input)
-            .map(|it| format!("{} {}\n", it.matches, it.action)),
-    );
-    let set = format!(
-        "set tried {{ type inet_service; flags timeout; elements = {{ {port} timeout {}s }}; }}",
-        FILTER_TRIAL.as_secs()
-    );
-    table(
-        TRIAL,
-        &format!(
-            "{set}\nchain staged {{\n{lines}}}\nchain input {{\ntype {}\ntcp dport @tried jump staged\n}}\n",
-            hook(Chain::Input).1
-        ),
-    )
-}
 
 /// Runs a script with these options. Returns why that failed.
 fn nft(options: &str, script: &str) -> Option<String> {
@@ -164,8 +110,8 @@ impl Helper {
     }
 
     fn try_out(&mut self, Ruleset { file, admin_port, rules }: &Ruleset) {
-        self.summary.refusal =
-            nft("-cf", &script(rules)).or_else(|| nft("-f", &trial(rules, (*admin_port)?)));
+        self.summary.refusal = nft("-cf", &script(rules))
+            .or_else(|| nft("-f", &trial(rules, (*admin_port)?, FILTER_TRIAL)));
         (self.summary.trial, self.tries_until) =
             (Some(kodo_api::hash(*file)), clock::boottime() + FILTER_TRIAL / 2);
     }
@@ -227,7 +173,7 @@ mod tests {
             + more;
         let cluster = kodo_config::Cluster::parse("", &text, &|_, _| Err(String::new())).unwrap();
         let rules = cluster.ruleset(&cluster.nodes[0]).unwrap().rules;
-        for text in [script(&rules), trial(&rules, 5580), script(&rules)] {
+        for text in [script(&rules), trial(&rules, 5580, FILTER_TRIAL), script(&rules)] {
             let mut nft = Command::new("/usr/sbin/nft")
                 .args(["-f", "-"])
                 .stdin(Stdio::piped())

@@ -47,18 +47,16 @@ pub(super) fn of(
     Ok(all)
 }
 
-/// The check command of a service: its own command line with `check_arguments` appended. A service
-/// with a volume has none, because its files may refer to the volume, which the check must not touch.
+/// The check command of a service. A service with a volume has none here, because its files may refer
+/// to the volume, which the check must not touch.
 fn check(
     service: &Service,
     setup: &ServiceSetup,
     starts: &Starts,
 ) -> Result<Option<ServiceSetup>, String> {
     let has_volume = setup.root.as_ref().is_some_and(|root| root.volume.is_some());
-    let root = service.kind.root().filter(|_| service.has_check() && !has_volume);
-    let Some((root, start)) = root.zip(starts.get(&service.name)) else { return Ok(None) };
-    let mut launch = root.launch(start)?;
-    launch.arguments.extend(root.check_arguments.iter().flatten().cloned());
+    let Some(start) = starts.get(&service.name).filter(|_| !has_volume) else { return Ok(None) };
+    let Some(launch) = service.check_command(start)? else { return Ok(None) };
     let (program, arguments) = (launch.command, launch.arguments);
     Ok(Some(ServiceSetup { program, arguments, notifies: false, ..setup.clone() }))
 }

@@ -62,7 +62,12 @@ fn gathered(text: &str, keys: &str) -> (Bundle, Cluster) {
 /// The data that node1 keeps of a file.
 fn running(text: &str, keys: &str) -> Running {
     let (bundle, cluster) = gathered(text, keys);
-    Running { bundle, config: cluster.node("node1").unwrap(), starts: crate::setup::Starts::new() }
+    Running {
+        bundle,
+        config: cluster.node("node1").unwrap(),
+        starts: crate::setup::Starts::new(),
+        certificates: Default::default(),
+    }
 }
 
 /// The state of node1 with the image of one file, which has files for "docs", and running another.
@@ -336,4 +341,41 @@ fn check_uses_the_new_arguments_and_only_an_unchanged_service_tries_files() {
         assert_eq!(web.probe_period.is_some(), is_tried);
     }
     assert_eq!(planned("", "check_arguments = []").services[0].check, None);
+}
+
+#[test]
+fn image_comparison_names_applied_certificates_and_tokens() {
+    let listings = |certificate: &str| {
+        let file = File { path: "tls/site.pem".into(), mode: 0o644, content: certificate.into() };
+        [("web".to_owned(), Listing::of(&[file]))].into()
+    };
+    let sealed = |text: &str, certificate: &str, running: u64| {
+        let (bundle, cluster) = gathered(text, "old");
+        let manifest =
+            Manifest { number: 1, bundle, key: Key([7; 32]), listings: listings(certificate) };
+        AnyUpdate::Listed(manifest).seal(&cluster.keys[0], &[running], [1; 12]).unwrap()
+    };
+    let file = FILE.replace("port = 80", "port = 80\nfiles = \"site\"");
+    let booted = node1(running(&file, "old"), running(&file, "old"));
+    let renewal = sealed(&file, "renewed", booted.active.file);
+    let Made { keeps, read: Read { active, .. }, .. } =
+        read(&booted, renewal, Source::Operator).unwrap();
+    let known = Known { running: keeps, active, ..booted };
+
+    let token = format!("token = [{{ name = \"bob\", sha256 = \"{NEW}\" }}]");
+    let older = file.replace("tokens_file = \"tokens\"", &token).replace("\"lab\"", "\"default\"");
+    let (_, changes) =
+        replaced::by_image(&known, sealed(&older, "expired", known.active.file)).unwrap();
+    assert_eq!(
+        changes[..3],
+        [
+            "service web: certificate tls/site.pem: applied -> the image's",
+            "admin token ada: gone, was valid",
+            "admin token bob: new, valid",
+        ]
+    );
+    assert!(!changes.concat().contains("timing"), "{changes:?}");
+    let (_, changes) =
+        replaced::by_image(&known, sealed(&file, "renewed", known.active.file)).unwrap();
+    assert_eq!(changes, [""; 0]);
 }

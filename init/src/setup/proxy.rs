@@ -8,13 +8,10 @@ use kodo_processes::sizes::Sizes;
 use kodo_processes::svc::ServiceSetup;
 use kodo_sealed::cipher::derive;
 use kodo_settings::acme::{Setup, Wanted};
-use kodo_settings::haproxy::{LOCAL, LOCAL_CONFIGURATION};
 
 /// Adds what HAProxy needs to the setup of a group's proxies. None of it enters the file's hash.
-pub(super) fn service(service: &Service, mut setup: ServiceSetup) -> ServiceSetup {
+pub(super) fn service(mut setup: ServiceSetup) -> ServiceSetup {
     (setup.open_files, setup.bounds.pids) = (haproxy::OPEN_FILES, haproxy::THREADS);
-    setup.arguments.splice(1..1, ["-f".to_owned(), format!("{LOCAL}/{LOCAL_CONFIGURATION}")]);
-    setup.arguments.extend(haproxy::master_arguments(service.port));
     let limit = format!("{}={}", haproxy::NODE_LIMIT, Sizes::of_this_machine().proxy_connections());
     setup.root.iter_mut().for_each(|root| root.environment.push(limit.clone()));
     setup

@@ -141,6 +141,11 @@ fn drop_privileges(identity: &Identity, kept: CapabilitySet) -> Result<()> {
     }
     rustix::thread::set_keep_capabilities(!kept.is_empty())?;
     identity.assume()?;
+    keep_only(kept)
+}
+
+/// Gives up all other capabilities, and passes these on to the programs that the process executes.
+pub(crate) fn keep_only(kept: CapabilitySet) -> Result<()> {
     let sets = CapabilitySets { effective: kept, permitted: kept, inheritable: kept };
     rustix::thread::set_capabilities(None, sets)?;
     for capability in kept.iter() {

@@ -23,6 +23,7 @@ pub mod gate;
 pub mod icmp;
 pub mod inventory;
 pub mod ipvs;
+pub mod isolated;
 pub mod kmsg;
 pub mod link;
 pub mod machine;

@@ -140,6 +140,16 @@ impl Spawn<'_> {
     /// program's first pages. Fails with the errno of the first failed step, up to `execve` in the
     /// child.
     pub fn start(&self) -> Result<Child> {
+        self.start_in(0, &|| Ok(()))
+    }
+
+    /// Like [`Spawn::start`], in these further namespaces. The child calls `enter` to set them up,
+    /// which must not allocate.
+    pub(crate) fn start_in(
+        &self,
+        namespaces: libc::c_int,
+        enter: &dyn Fn() -> Result<()>,
+    ) -> Result<Child> {
         if self.give.len() > GIVEN {
             return Err(Error::from_raw_os_error(libc::EINVAL));
         }
@@ -159,6 +169,7 @@ impl Spawn<'_> {
         };
         let prepared = Prepared {
             root: root.as_ref(),
+            enter,
             program: &program,
             directory: &directory,
             arguments: &arguments,
@@ -167,7 +178,7 @@ impl Spawn<'_> {
         };
         let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
 
-        let namespaces = if root.is_some() { root::NAMESPACES } else { 0 };
+        let namespaces = namespaces | if root.is_some() { root::NAMESPACES } else { 0 };
         let first = root.is_some().then(|| First::start(self.cgroup));
         let first = first.transpose()?;
         let numbered = match (&first, self.home) {
@@ -213,7 +224,7 @@ impl Spawn<'_> {
         match (prepared.root, self.home) {
             (Some(root), _) => root.enter()?,
             (None, Home::With(pidfd)) => root::join(pidfd)?,
-            (None, _) => {}
+            (None, _) => (prepared.enter)()?,
         }
         rustix::process::chdir(prepared.directory.as_c_str())?;
         self.place_descriptors()?;
@@ -270,6 +281,7 @@ pub const GIVEN: usize = 6;
 /// Everything for the child that must be allocated before `clone`.
 struct Prepared<'a> {
     root: Option<&'a root::Prepared>,
+    enter: &'a dyn Fn() -> Result<()>,
     program: &'a CString,
     directory: &'a CString,
     arguments: &'a [*const libc::c_char],
@@ -353,7 +365,7 @@ pub fn reap_any() -> Option<(i32, Ended)> {
     ended(pid, status)
 }
 
-fn reap(pid: i32) -> Option<(i32, Ended)> {
+pub(crate) fn reap(pid: i32) -> Option<(i32, Ended)> {
     let pid = Pid::from_raw(pid)?;
     let (pid, status) = waitpid(Some(pid), WaitOptions::empty()).ok()??;
     ended(pid, status)

@@ -61,7 +61,7 @@ pub struct Root {
 }
 
 /// The child's `/dev`: name, major and minor number (`Documentation/admin-guide/devices.txt`).
-const DEVICES: [(&CStr, u32, u32); 6] = [
+pub(crate) const DEVICES: [(&CStr, u32, u32); 6] = [
     (c"null", 1, 3),
     (c"zero", 1, 5),
     (c"full", 1, 7),
@@ -72,7 +72,7 @@ const DEVICES: [(&CStr, u32, u32); 6] = [
 
 /// Links in `/dev` to a process's own open files. To open one again, a process needs the rights of
 /// its owner, even for a pipe: see [`crate::process::pipe`].
-const LINKS: [(&CStr, &CStr); 4] = [
+pub(crate) const LINKS: [(&CStr, &CStr); 4] = [
     (c"fd", c"/proc/self/fd"),
     (c"stdin", c"/proc/self/fd/0"),
     (c"stdout", c"/proc/self/fd/1"),

@@ -110,6 +110,9 @@ const OPERATOR: (&str, &str) = (
     "f1949bfbff34061457ffa7ce51d172d8a25882868e9ef2a472ff9bc525a098f3",
 );
 
+/// Takes an example back to the default suite, Debian 12.
+pub const BOOKWORM: (&str, &str) = ("\nsuite =", "\n# suite =");
+
 /// Scenarios copy and read whole disks, so theirs are small.
 const SMALL_DISK: Sizes = Sizes { slot: None, state: None, total: Some(160 << 20) };
 

@@ -1,9 +1,10 @@
 //! Earlier releases, built from this repository's history.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::image::{PAIR, cluster_file, workspace};
+use crate::image::{Cluster, text, workspace};
 
 /// Whether this clone has a commit. A shallow one does not.
 pub fn has_commit(commit: &str) -> bool {
@@ -14,14 +15,18 @@ pub fn has_commit(commit: &str) -> bool {
         .is_ok_and(|it| it.status.success())
 }
 
-/// Builds the pair's cluster file with the release at `commit`. Returns its `boot.json`. This takes
-/// as long as a first build, unless the image of this file is there from an earlier run.
-pub fn released(commit: &str) -> PathBuf {
+/// Builds a cluster's file, without its `suite`, with the release at `commit`. Returns its `boot.json`.
+/// This takes as long as a first build, unless the image of this file is there from an earlier run.
+pub fn released(commit: &str, cluster: Cluster) -> PathBuf {
     let tree = workspace().join("target/lab").join(commit);
-    // Older releases do not know this key, and it does not change the file's hash.
-    let (out, file) = (tree.join("target/pair"), cluster_file(PAIR.with(&[("tls = \"off\"", "")])));
-    let (boot, built_from) = (out.join("boot.json"), out.join("cluster.toml"));
-    if boot.exists() && std::fs::read(&built_from).ok() == std::fs::read(&file).ok() {
+    // The oldest releases do not know these keys, and they do not change the file's hash.
+    let text = text(cluster).replace("tls = \"off\"", "").replace("\nsuite =", "\n# suite =");
+    let out = tree.join(format!(
+        "target/{:016x}",
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(&text)
+    ));
+    let (boot, file) = (out.join("boot.json"), out.join("cluster.toml"));
+    if boot.exists() {
         return boot;
     }
     let run = |command: &mut Command| {
@@ -36,6 +41,9 @@ pub fn released(commit: &str) -> PathBuf {
             .args([workspace(), &tree]));
         run(Command::new("git").arg("-C").arg(&tree).args(["checkout", "--quiet", commit]));
     }
+    std::fs::create_dir_all(&out)
+        .and_then(|()| std::fs::write(&file, text))
+        .expect("a cluster file");
     let mut build = kodo_program::cargo();
     build
         .current_dir(&tree)
@@ -49,6 +57,5 @@ pub fn released(commit: &str) -> PathBuf {
         .arg("--out")
         .arg(&out);
     run(&mut build);
-    std::fs::copy(&file, built_from).expect("a copy of the cluster file");
     boot
 }

@@ -9,6 +9,7 @@ const TOO_LONG: &[&str] = &[
     "acme::",
     "busy::",
     "database::",
+    "edge::",
     "fencing::",
     "heartbeats::",
     "matrix::",

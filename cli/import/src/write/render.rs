@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use kodo_config::secrets::hex;
 
-use super::super::agents::database;
+use super::super::agents::{POSTGRESQL, database};
 use super::super::draft::{
     Draft, Failback, Group, Machine, Member, Service, Words, listed, quoted,
 };
@@ -36,8 +36,10 @@ pub(super) fn render(draft: &Draft, network: &Network) -> String {
         "# Written by `kodo import`. Edit the lines marked REPLACE; the old files lack their values.\n\
          # The notes at the end list what was not imported, with its place and the reason.\n\
          # Then run: kodo check FILE\n\nschema = 1\n\n[cluster]\nname = \"{cluster}\"\n\
+         suite = \"{}\"\n\
          # REPLACE: a placeholder. Run `kodo keygen cluster.key`, then set key_file = \"cluster.key\"\n\
          key = \"{}\"\n",
+        kodo_config::image::Suite::NEWEST,
         hex(NO_KEY),
     );
     if draft.timing.is_some() {
@@ -249,6 +251,9 @@ fn service(out: &mut String, service: &Service, port: u16) {
         _ => "",
     };
     let _ = writeln!(out, "recipe = \"{recipe}\"   # {brought}\nport = {port}{mark}");
+    if recipe == POSTGRESQL.recipe {
+        out.push_str("debian = [\"postgresql-17\"]\n");
+    }
     if let Some(variable) = database(recipe).map(|database| database.password) {
         let mark = "REPLACE: the first start needs a password for the database's administrator";
         let _ = writeln!(out, "# {mark}\n# environment = {{ {variable} = \"...\" }}");

@@ -190,6 +190,7 @@ pub(super) fn router(app: Arc<App>) -> Router {
     router
         .route(api::FILE, post(file).layer(large(limits::FILE)))
         .route(api::FILE_DIFF, post(file).layer(large(limits::FILE)))
+        .route(api::IMAGE_DIFF, post(file).layer(large(limits::FILE)))
         .merge(image::routes())
         .merge(super::observe::routes())
         .route(api::NET, get(super::net::show))
@@ -328,7 +329,10 @@ async fn file(
     path: Uri,
     Sealed(file): Sealed,
 ) -> Answer<api::FileRead> {
-    let message = |token| ToNode::File { token, operator, stage: path.path() == api::FILE };
+    let message = |token| match path.path() {
+        api::IMAGE_DIFF => ToNode::ImageFile { token, operator },
+        path => ToNode::File { token, operator, stage: path == api::FILE },
+    };
     let read = app.node.file(message, &file).await??;
     Ok(Json(api::FileRead {
         hash: api::hash(read.hash),

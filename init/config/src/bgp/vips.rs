@@ -17,9 +17,28 @@ pub(super) fn validate(sink: &mut Sink<'_>, cluster: &Cluster, places: &[Range<u
                     .or_else(|| group.clones.and_then(|_| unshared(cluster, at)))
             {
                 sink.error(&places[vip], what).help(help);
+            } else if let Member::Vip(vip) = *member
+                && let Some((node, version)) = without_gateway(cluster, group, &cluster.vips[vip])
+            {
+                sink.warning(&places[vip], format!("{node} has no IPv{version} `gateway` for its answers to the clients of this VIP"))
+                    .because("a node learns no routes by BGP, so only clients on its LANs and in its `routes` get an answer")
+                    .help(format!("add the router's IPv{version} address to `gateway` in a `lan` port of each node"));
             }
         }
     }
+}
+
+/// A node that may announce a routed VIP and lacks a default route, with the IP version of that route.
+fn without_gateway<'c>(cluster: &'c Cluster, group: &Group, vip: &Vip) -> Option<(&'c str, u8)> {
+    let mut nodes =
+        cluster.nodes.iter().enumerate().filter(|(at, _)| vip.routed && group.may_run(*at));
+    nodes.find_map(|(_, node)| {
+        let gateways = || node.nics.iter().flat_map(|nic| &nic.gateways);
+        let mut versions = vip.addresses.iter().map(|cidr| cidr.address.is_ipv4());
+        let is_ipv4 =
+            versions.find(|is_ipv4| gateways().all(|gateway| gateway.is_ipv4() != *is_ipv4))?;
+        Some((node.name.as_str(), if is_ipv4 { 4 } else { 6 }))
+    })
 }
 
 fn unannounced(cluster: &Cluster, group: &Group, vip: &Vip) -> Option<Fault> {

@@ -60,6 +60,8 @@ impl Named for InFile<'_> {
             health,
             start_failure_is_fatal,
             retry_when_down,
+            requires_services,
+            optional_clone: _,
             on_stop_failure,
         } = self.group;
         let node = |at: usize| &self.file.nodes[at].name;
@@ -80,6 +82,7 @@ impl Named for InFile<'_> {
             ("guarded", restart, guarded.to_string()),
             ("clones", restart, or_none(clones)),
             ("promotes", restart, or_none(&promotes)),
+            ("requires_services", restart, requires_services.to_string()),
             ("prefer", live, each(prefer.iter().map(|at| node(*at)))),
             ("location scores", live, each(locations)),
             ("priority", live, priority.to_string()),

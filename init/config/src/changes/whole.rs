@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kodo_engine::Key;
 
 use super::group::{InFile, paths, rules};
-use super::{List, Named, Row, Takes, each, or_none, secret, time, word};
+use super::{Change, List, Named, Row, Takes, each, or_none, secret, time, word};
 use crate::cluster::{
     Admin, Cluster, Fence, Nic, Node, Quarantine, Serial, Timing, Token, Transport, Watchdog,
     Witness,
@@ -13,6 +13,14 @@ use crate::cluster::{
 use crate::kind::{balancer, vip, volume};
 use crate::time::Show;
 use crate::value::Choice as _;
+
+/// The places of changes that are not settings, but what an image needs for other changes.
+const MODULES: &str = "kernel modules";
+const PROGRAM: &str = "program";
+
+pub(super) fn is_part_of_an_image(change: &Change) -> bool {
+    [MODULES, PROGRAM].contains(&change.place.as_str())
+}
 
 pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
     // Every field is compared below.
@@ -106,7 +114,7 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
     list.named("volume", &volume::InFile::all(old), &volume::InFile::all(new));
     list.named("balancer", &old.balancers, &new.balancers);
     let lacking = balancer::changes::lacking(&old.balancers, &new.balancers);
-    list.push("kernel modules".to_owned(), None, lacking.map(str::to_owned), images);
+    list.push(MODULES.to_owned(), None, lacking.map(str::to_owned), images);
     let timeouts = |it: &Cluster| it.balancing.all().map(|(key, it)| (key, live, time(it))).into();
     list.rows("balancing", both.map(timeouts));
     list.named("proxy", &old.proxies, &new.proxies);
@@ -135,7 +143,7 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
         [crate::monitoring::rows(was, None), crate::monitoring::rows(is, Some(was))],
     );
     let program = (was.is_empty() && !is.is_empty()).then(|| "SNMP, syslog and alerts".to_owned());
-    list.push("program".to_owned(), None, program, images);
+    list.push(PROGRAM.to_owned(), None, program, images);
     list.named("group", &InFile::all(old), &InFile::all(new));
     let order = both.map(|it| it.groups.iter().map(|group| &group.name).collect::<Vec<_>>());
     let [was, becomes] = order.each_ref().map(BTreeSet::from_iter);

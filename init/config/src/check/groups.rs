@@ -43,6 +43,7 @@ pub(crate) struct Places {
     pub(crate) weight: Option<Range<usize>>,
     pub(crate) clones: Option<Range<usize>>,
     pub(crate) failure_timeout: Option<Range<usize>>,
+    pub(crate) requires_services: Option<Range<usize>>,
     /// The nodes that never run the group.
     pub(crate) never: Vec<Spanned<usize>>,
 }
@@ -96,6 +97,8 @@ pub(crate) fn read(
             health: HealthRule::None,
             start_failure_is_fatal: true,
             retry_when_down: true,
+            requires_services: raw.requires_services.as_ref().is_none_or(|word| *word.get_ref()),
+            optional_clone: None,
             on_stop_failure: OnStopFailure::Fence,
         };
         let place = raw.members.span();
@@ -124,6 +127,7 @@ pub(crate) fn read(
             weight: table.place("weight"),
             clones: table.place("clones"),
             failure_timeout: table.place("failure_timeout"),
+            requires_services: table.place("requires_services"),
             never: Vec::new(),
         });
         promotes.extend(table.value.promotes.map(|text| (groups.list.len(), text)));

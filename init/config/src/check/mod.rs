@@ -153,6 +153,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
             sink.error(&names[at], "NAT and filtered forwarding need one active node")
                 .help("remove `clones`");
         }
+        remarks::fragile_gateways(sink, &cluster, &names);
     }
     Some(cluster)
 }

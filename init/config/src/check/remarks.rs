@@ -192,7 +192,7 @@ pub(crate) fn bare_vips(
     places: &[core::ops::Range<usize>],
 ) {
     let serves = |group: &Group| {
-        group.promotes.is_some()
+        group.promotes.or(group.optional_clone).is_some()
             || group.members.iter().any(|it| it.service().is_some())
             || cluster.balancers.iter().any(|it| it.group == group.name)
     };
@@ -214,5 +214,45 @@ pub(crate) fn bare_vips(
 .because(format!("the group `{}` has no service, proxy or balancer, and the nodes do not forward", group.name))
 .help("add one: a node runs only what this file names. For a gateway, set `forward = true` on its LAN ports");
         }
+    }
+}
+
+/// Warns of each group that routes or translates, and stops with one of its services. `places` are
+/// those of all groups.
+pub(crate) fn fragile_gateways(
+    sink: &mut Sink<'_>,
+    cluster: &Cluster,
+    places: &[core::ops::Range<usize>],
+) {
+    for (at, group) in cluster.groups.iter().enumerate() {
+        // With `[filter]`, the rules decide whether the nodes route. Ports also forward for balancers.
+        let is_gateway = cluster.routes(group)
+            && cluster.filter.as_ref().is_none_or(|_| cluster.gateway().is_some());
+        let promoted = group.promotes.iter().flat_map(|clone| &cluster.groups[*clone].members);
+        let services = promoted.chain(&group.members).filter_map(|member| member.service());
+        let services = Vec::from_iter(services.map(|service| &cluster.services[service]));
+        if services.is_empty() || !(is_gateway || cluster.gateway() == Some(at)) {
+            continue;
+        }
+        let own = services.iter().find(|service| !service.everywhere);
+        let subject = match own.unwrap_or(&services[0]) {
+            service if service.proxies_of.is_some() => "its proxy".to_owned(),
+            service => format!("the service `{}`", service.name),
+        };
+        let name = &group.name;
+        let help = match own {
+            None => "write `requires_services = false` in this group: it then follows a working instance, and runs without one too".to_owned(),
+            Some(service) if service.proxies_of.is_some() => "move the group's volume or promoted service to another group, remove `guarded`, and write `requires_services = false`".to_owned(),
+            Some(service) => format!(
+                "write `mode = \"everywhere\"` in the service and `requires_services = false` in this group; or move `{}` to a \
+                 group of its own, and add a `[[colocation]]` of that group with `{name}` and `score = \"must\"`",
+                service.name
+            ),
+        };
+        sink.warning(&places[at], format!("all forwarding stops if {subject} starts on no node"))
+            .because(format!(
+                "hosts use the VIPs of `{name}` as their router, and a group runs only with all its members"
+            ))
+            .help(help);
     }
 }

@@ -3,6 +3,7 @@
 mod implied;
 pub(crate) mod nat;
 mod rules;
+pub mod script;
 mod tracking;
 mod traffic;
 mod values;
@@ -166,14 +167,8 @@ pub(crate) fn read(
     for table in nat {
         nat::add(sink, table, cluster, &mut filter);
     }
-    let routes = |group: &Group| {
-        group
-            .members
-            .iter()
-            .any(|it| matches!(it, Member::Vip(at) if forwards(cluster, cluster.vips[*at].lan)))
-    };
     let routers =
-        Vec::from_iter((0..cluster.groups.len()).filter(|at| routes(&cluster.groups[*at])));
+        Vec::from_iter((0..cluster.groups.len()).filter(|at| cluster.routes(&cluster.groups[*at])));
     if filter.allowed.iter().any(|it| it.forward) {
         filter.gateway = filter.gateway.or(routers.first().copied());
     }
@@ -253,7 +248,13 @@ impl Cluster {
         self.filter.as_ref()?.gateway
     }
 
-    /// The same, if it translates them.
+    /// Whether a group has a VIP on a LAN whose ports forward.
+    pub(crate) fn routes(&self, group: &Group) -> bool {
+        let is_router = |member: &Member| matches!(member, Member::Vip(at) if forwards(self, self.vips[*at].lan));
+        group.members.iter().any(is_router)
+    }
+
+    /// The position of the gateway's group, if it translates.
     pub(crate) fn translator(&self) -> Option<usize> {
         self.filter.as_ref().filter(|it| !it.nat.is_empty())?.gateway
     }

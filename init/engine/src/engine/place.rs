@@ -288,6 +288,7 @@ impl Engine {
             };
             hold == Hold::Holding
         };
+        let runs = |node: &NodeId| clone && self.phase_on(*node, group) == Phase::Running;
         let tenure = own.claim.tenure.max(own.known.iter().copied().max().unwrap_or(0));
         let planned = self.plan.lines[n].map_or(NodeSet::EMPTY, |line| line.nodes);
         let prefer = self.registers.prefer(group).and_then(|wish| {
@@ -306,6 +307,7 @@ impl Engine {
             banned: members.iter().filter(banned).collect(),
             unwell: members.iter().filter(unwell).collect(),
             holders: stuck.unwrap_or_else(|| members.iter().filter(holds).collect()),
+            running: members.iter().filter(runs).collect(),
             planned: stuck.unwrap_or(planned),
             prefer,
             waiting,

@@ -109,6 +109,8 @@ pub struct State {
     pub unwell: NodeSet,
     /// The nodes that hold it, or run it if it is a clone.
     pub holders: NodeSet,
+    /// For a clone: the nodes of `holders` on which it has finished its start.
+    pub running: NodeSet,
     /// Its nodes in the present plan.
     pub planned: NodeSet,
     /// An operator's preferred node, and whether that order is still open.
@@ -260,6 +262,23 @@ impl Scene<'_> {
 
     /// Nodes that may run a group, regardless of the other groups.
     fn eligible(&self, group: usize) -> NodeSet {
+        self.permitted(group).minus(self.without_instance(group))
+    }
+
+    /// Nodes that a group avoids because its optional clone has failed there. There are none unless
+    /// the group could go to a running instance.
+    fn without_instance(&self, group: usize) -> NodeSet {
+        let Some(clone) = self.groups[group].optional_clone else { return NodeSet::EMPTY };
+        let clone = &self.states[clone.index()];
+        let served = clone.running.minus(clone.banned).both(self.nodes.reachable);
+        match served.both(self.permitted(group)).is_empty() {
+            true => NodeSet::EMPTY,
+            false => clone.banned,
+        }
+    }
+
+    /// Nodes that neither the file nor the group's own state bars it from.
+    fn permitted(&self, group: usize) -> NodeSet {
         let nodes = &self.nodes;
         let may = |node: &NodeId| self.groups[group].may_run(*node);
         let state = &self.states[group];
@@ -291,6 +310,11 @@ impl Scene<'_> {
             return NodeSet::EMPTY;
         }
         let steady = eligible.both(nodes.found).minus(nodes.unsteady).minus(late);
+        // A group does not leave a running instance of its optional clone for a node without one.
+        let instances =
+            self.groups[group].optional_clone.map(|clone| self.states[clone.index()].running);
+        let steady =
+            instances.filter(|all| all.contains(here)).map_or(steady, |all| all.both(steady));
         let enough = self.worth(group, here) + i64::from(self.groups[group].stickiness);
         let worth = |node: &NodeId| self.worth(group, *node) > enough;
         steady.without(here).iter().filter(worth).collect()

@@ -398,3 +398,35 @@ fn what_must_be_together_moves_together() {
     back.groups[1].failback = Failback::Auto;
     back.check(&[stay(B), stay(B)]);
 }
+
+#[test]
+fn group_follows_its_optional_clone_and_runs_without_it() {
+    let router = Group { optional_clone: Some(GroupId(1)), ..group(&[A, B]) };
+    let groups = [router, Group { clones: Some(2), ..group(&[A, B]) }];
+    let router_with = |holders, standby, clone: State| {
+        let nodes =
+            Nodes { members: BOTH, reachable: BOTH, found: BOTH, standby, ..Nodes::default() };
+        let states =
+            [State { known: BOTH, holders, ..State::default() }, State { known: BOTH, ..clone }];
+        let capacity = &[0; limits::NODES];
+        place(&Scene { groups: &groups, colocations: &[], capacity, nodes, states: &states })[0]
+    };
+    let (none, down) = (NodeSet::EMPTY, State { banned: BOTH, ..State::default() });
+    let starts_on_b = State { banned: ONLY_A, holders: ONLY_B, ..State::default() };
+    let runs_on_b = State { running: ONLY_B, ..starts_on_b };
+    assert_eq!(router_with(ONLY_A, none, runs_on_b), go(B, Cause::Failover));
+    assert_eq!(router_with(ONLY_A, none, starts_on_b), stay(A), "a retry moves nothing");
+    assert_eq!(router_with(ONLY_A, none, down), stay(A));
+    let starts_on_a = State { holders: BOTH, running: ONLY_B, ..State::default() };
+    assert_eq!(
+        router_with(ONLY_B, none, starts_on_a),
+        stay(B),
+        "a failback waits for the instance"
+    );
+    assert_eq!(
+        router_with(ONLY_B, none, State { running: BOTH, ..starts_on_a }),
+        go(A, Cause::Failback)
+    );
+    assert_eq!(router_with(none, none, down), go(A, Cause::Failover));
+    assert_eq!(router_with(ONLY_B, ONLY_B, runs_on_b), go(A, Cause::Move));
+}

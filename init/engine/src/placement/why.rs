@@ -62,7 +62,7 @@ pub fn verdict(scene: &Scene<'_>, placed: &[Placed], group: usize, node: NodeId)
     let sets = [
         (nodes.leaving, Verdict::Leaving),
         (nodes.standby, Verdict::Standby),
-        (state.banned, Verdict::Banned),
+        (state.banned.union(scene.without_instance(group)), Verdict::Banned),
         (state.unwell, Verdict::Unwell),
         (state.unfit, Verdict::Unfit),
     ];

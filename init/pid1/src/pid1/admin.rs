@@ -19,6 +19,9 @@ impl Pid1 {
             ToNode::File { token, operator, stage } => {
                 self.read_update(Asked::by_operator(token, operator, stage), memory);
             }
+            ToNode::ImageFile { token, operator } => {
+                self.read_update(Asked::of_image(token, operator), memory);
+            }
             ToNode::Image { token, step } => self.image(token, step, memory.as_ref()),
             ToNode::Volume { token, operator, order } => {
                 self.volume_order(token, &operator, &order);

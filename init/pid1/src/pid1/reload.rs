@@ -89,6 +89,8 @@ impl Question {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Compare,
+    /// Compare it, although it may need a new image.
+    CompareImage,
     /// Pass it to the files helper, which then accepts its content.
     Announce,
     Stage,
@@ -104,6 +106,11 @@ impl Asked {
     /// By an operator who will send the content of its files next.
     pub(super) fn announced(token: Token, by: Name) -> Asked {
         Asked::Question(Question::new(token, by, false, Step::Announce))
+    }
+
+    /// By an operator who is about to install an image with this configuration.
+    pub(super) fn of_image(token: Token, by: Name) -> Asked {
+        Asked::Question(Question::new(token, by, false, Step::CompareImage))
     }
 
     /// By another node, because this one missed the update.
@@ -181,6 +188,7 @@ impl Pid1 {
     /// Lets a reader read an update.
     pub(super) fn read_update(&mut self, asked: Asked, sealed: Option<OwnedFd>) {
         let source = match &asked {
+            Asked::Question(question) if question.step == Step::CompareImage => Source::Image,
             Asked::Question(question) if !question.kept => Source::Operator,
             // The stored update may revoke the keys of the image.
             Asked::Question(question) if self.awaits_stored_update() => {
@@ -232,6 +240,10 @@ impl Pid1 {
         };
         let (read, running) = match (answer, memory) {
             (FromReader::Read(read), Some(running)) => (*read, running),
+            (FromReader::Compared(hash, changes), _) if let Asked::Question(question) = &asked => {
+                let read = FileRead { hash, changes, staged: false, key_step: None };
+                return self.reply_file(question.token, Ok(read));
+            }
             (FromReader::Refused(why), _) => return self.refuse(asked, FileRefused::Wrong(why)),
             _ => return self.refuse(asked, FileRefused::Unread),
         };

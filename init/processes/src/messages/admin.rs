@@ -29,7 +29,14 @@ pub enum ToNode {
         /// Stage the file. Otherwise only compare it with the running one.
         stage: bool,
     },
-    /// The same, from an operator who will send the content of its files next.
+    /// The same with the configuration of an image, to compare it with the active one.
+    ImageFile {
+        /// Returned with the answer.
+        token: Token,
+        /// Name of the operator, for the log.
+        operator: Name,
+    },
+    /// A sealed cluster file from an operator who will send the content of its files next.
     Offer {
         /// Returned with the answer.
         token: Token,

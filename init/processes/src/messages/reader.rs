@@ -24,6 +24,8 @@ pub enum ToReader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Source {
     Operator,
+    /// From an operator too: the configuration of an image, which is only compared.
+    Image,
     /// This node's state partition.
     Disk,
     /// A host at the address of another node.
@@ -46,6 +48,8 @@ pub enum FromReader {
     Part(Part),
     /// The update was refused, and why.
     Refused(String),
+    /// The hash of an image's cluster file, and the applied settings that the image would replace.
+    Compared(u64, Vec<String>),
     /// This node can run the file. The data that the node must keep of it is attached.
     Read(Box<Read>),
 }

@@ -1,6 +1,6 @@
 //! The files that this node adds to the generated ones of one HAProxy, and their reload.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -10,9 +10,7 @@ use std::time::Duration;
 
 use kodo_config::secrets::{hex, sha256};
 use kodo_processes::proxy::{Instance, Wish};
-use kodo_settings::haproxy::{
-    LOCAL, LOCAL_CONFIGURATION, STATISTICS, THUMBPRINT, certificate_variable, drain_variable,
-};
+use kodo_settings::haproxy::{LOCAL, LOCAL_CONFIGURATION, LocalState, STATISTICS};
 use kodo_sys::Result;
 
 /// Time for a reload. It doubles with each attempt: HAProxy ignores the signal during another reload.
@@ -22,8 +20,7 @@ const ATTEMPTS: u32 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Local {
-    /// The values of the variables, and the certificates by file name.
-    written: [BTreeMap<String, String>; 2],
+    written: LocalState,
     /// All variables ever set. The master process keeps its environment through a reload.
     known: BTreeSet<String>,
     /// The digest of the files, until a worker has reported it.
@@ -63,33 +60,22 @@ fn has_loaded(port: u16, digest: &str) -> Result<bool> {
 impl Local {
     /// Writes the files, if they have changed.
     pub(super) fn write(&mut self, instance: &Instance, marks: &[u32], wish: &Wish) -> Result<()> {
-        let [mut variables, mut files] = [BTreeMap::new(), BTreeMap::new()];
-        let drained = instance.servers.iter().filter(|it| it.is_drained(marks));
-        variables.extend(drained.map(|it| (drain_variable(*it), "disabled".to_owned())));
-        // The acme process is less trusted than this one, and must not write HAProxy's configuration.
-        let is_base64 = wish.thumbprint.len() == 43
-            && wish.thumbprint.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
+        let mut new = LocalState::default();
+        let drained = instance.servers.iter().filter(|server| server.is_drained(marks));
+        drained.for_each(|server| new.drain(*server));
         for proxy in &instance.ordering {
-            variables.extend(is_base64.then(|| (THUMBPRINT.to_owned(), wish.thumbprint.clone())));
+            new.set_account(&wish.thumbprint);
             if let Some(pem) = wish.certificates.get(proxy) {
-                variables.insert(certificate_variable(proxy), format!("{LOCAL}/{proxy}.pem"));
-                files.insert(format!("{proxy}.pem"), pem.clone());
+                new.set_certificate(proxy, pem);
             }
         }
-        let new = [variables, files];
         if new == self.written {
             return Ok(());
         }
-        let (digest, [variables, files]) = (hex(&sha256(&format!("{new:?}"))), &new);
-        self.known.extend(variables.keys().cloned());
-        let line = |name| {
-            variables.get(name).map_or(format!("  unsetenv {name}\n"), |value| {
-                format!("  setenv {name} {value}\n")
-            })
-        };
-        let text =
-            format!("global\n  node {digest}\n{}", String::from_iter(self.known.iter().map(line)));
-        for (name, content) in files.iter().chain([(&LOCAL_CONFIGURATION.to_owned(), &text)]) {
+        let digest = hex(&sha256(&format!("{new:?}")));
+        self.known.extend(new.variables.keys().cloned());
+        let text = new.configuration(&digest, &self.known);
+        for (name, content) in new.files.iter().chain([(&LOCAL_CONFIGURATION.to_owned(), &text)]) {
             replace(Path::new(&format!("/srv/{}{LOCAL}/{name}", instance.service)), content)?;
         }
         (self.written, self.unconfirmed, self.attempts, self.retry_at) =

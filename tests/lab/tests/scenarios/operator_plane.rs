@@ -151,7 +151,8 @@ fn with_tls_required_no_token_is_on_the_wire() {
 #[test]
 #[ignore = "long"]
 fn the_command_of_the_previous_release_operates_these_nodes() {
-    let tree = released("96f91c0").ancestors().nth(3).map(PathBuf::from).expect("its checkout");
+    let tree =
+        released("96f91c0", PAIR).ancestors().nth(3).map(PathBuf::from).expect("its checkout");
     let mut build = kodo_program::cargo();
     // With the settings of `released`, most crates are compiled already.
     build.env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_DEBUG", "false");

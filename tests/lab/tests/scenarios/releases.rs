@@ -2,18 +2,23 @@
 //! releases in one cluster.
 
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use kodo_qemu::Mark;
-use kodo_tests_lab::{Cluster, Desk, GROUP, PAIR, Story, Variant, disk, released};
+use kodo_tests_lab::{
+    BOOKWORM, Cluster, DATABASE, Desk, GROUP, PAIR, Story, Variant, disk, released,
+};
+
+use crate::sql::{self, Client};
 
 const TAKEOVER: Duration = Duration::from_secs(15);
 /// The first release. Its nodes have no slots, so each is updated by a new kernel and initramfs.
 const FIRST: &str = "c6712c7";
 /// The first release with A/B slots.
 const FIRST_WITH_SLOTS: &str = "96f91c0";
-/// 0.2.0.
-const PREVIOUS: &str = "873a59a6";
+/// 0.3.0.
+const PREVIOUS: &str = "5f774f8c";
 const SATA: &str = "ide-hd";
 const USB: &str = "usb-storage";
 const REPORTED: Duration = Duration::from_secs(30);
@@ -94,7 +99,7 @@ fn a_pair_is_updated_from_the_previous_release_without_a_failed_request() {
     if !kodo_tests_lab::has_commit(PREVIOUS) {
         return kodo_tests_skip::skip("this clone lacks the commit of the previous release");
     }
-    let (old, new) = (released(PREVIOUS).with_file_name("kodo.img"), disk(PAIR, "new"));
+    let (old, new) = (released(PREVIOUS, PAIR).with_file_name("kodo.img"), disk(PAIR, "new"));
     let story = pair(PAIR, &old, SATA);
     let before = story.now();
     simulate_turns(&story);
@@ -106,7 +111,8 @@ fn a_pair_is_updated_from_the_previous_release_without_a_failed_request() {
 #[test]
 #[ignore = "long"]
 fn a_pair_goes_from_the_first_release_with_slots_to_this_one_and_back() {
-    let (old, new) = (released(FIRST_WITH_SLOTS).with_file_name("kodo.img"), disk(PAIR, "new"));
+    let (old, new) =
+        (released(FIRST_WITH_SLOTS, PAIR).with_file_name("kodo.img"), disk(PAIR, "new"));
     let story = pair(PAIR, &old, SATA);
     let before = story.now();
     for (image, warnings) in [(&new, 2), (&old, 0)] {
@@ -120,7 +126,7 @@ fn a_pair_goes_from_the_first_release_with_slots_to_this_one_and_back() {
 #[test]
 #[ignore = "long"]
 fn each_release_takes_over_from_the_other() {
-    let story = Story::beside(&released(FIRST));
+    let story = Story::beside(&released(FIRST, PAIR));
     story.settled();
     for _ in story.nodes() {
         let (active, standby) = story.roles(TAKEOVER);
@@ -134,4 +140,52 @@ fn each_release_takes_over_from_the_other() {
         story.settled();
     }
     story.end();
+}
+
+/// The file has no `suite` and names no version of PostgreSQL. Then it gets `suite = "trixie"`, and loses it.
+#[test]
+#[ignore = "long"]
+fn database_of_the_previous_release_keeps_its_rows_on_both_suites() {
+    const VERSION_15: (&str, &str) = ("\ndebian = [\"postgresql-17\"]", "\n#");
+    const UNCHANGED: Cluster = DATABASE.with(&[BOOKWORM, VERSION_15]);
+    let old = released(PREVIOUS, UNCHANGED).with_file_name("kodo.img");
+    let [bookworm, trixie] =
+        [(UNCHANGED, "database-12"), (DATABASE.with(&[VERSION_15]), "database-13")]
+            .map(|(cluster, name)| disk(cluster, name));
+    let story = Story::dark_on(UNCHANGED, |options| {
+        sql::machines(options);
+        options.disk_image = Some(old);
+    });
+    for node in story.nodes() {
+        let disk = story.lab.disk(&node).expect("a disk");
+        let file = std::fs::File::options().write(true).open(disk).expect("its file");
+        file.metadata().and_then(|known| file.set_len(known.len() + (300 << 20))).expect("room");
+        let added =
+            Command::new("sgdisk").args(["-e", "-n0:0:+256M", "-c0:data"]).arg(disk).status();
+        assert!(added.expect("sgdisk").success());
+    }
+    story.lab.power_on_all().expect("power");
+    let mut client = Client::start(&story);
+    story.settled();
+    for (image, what) in [(&bookworm, "this release"), (&trixie, "trixie"), (&bookworm, "bookworm")]
+    {
+        simulate_turns(&story);
+        assert!(!update(&story, image).contains("note:"));
+        client.has_lost_nothing(&story, what);
+        let version =
+            story.waits("the version", sql::SLOW, |_| client.server.sql("show server_version"));
+        assert!(version.starts_with("15."), "{version}");
+    }
+    // What the image has can be removed and added again, a volume too.
+    story.agree();
+    let desk = Desk::new("database-again", UNCHANGED);
+    let whole = desk.file(&[BOOKWORM, VERSION_15], "");
+    let text = std::fs::read_to_string(&whole).expect("the file");
+    let pages = "[[service]]\nname = \"web\"\nkind = \"builtin\"\n[[group]]\nname = \"www\"\nmembers = [\"web\"]\n";
+    desk.write("bare.toml", &[text.split("[[volume]]").next().expect("its head"), pages].concat());
+    for file in [whole.with_file_name("bare.toml"), whole] {
+        assert_eq!(Desk::kodo(&story, &["apply", "--yes"], &file).code, 0);
+    }
+    client.has_lost_nothing(&story, "the volume is back");
+    story.measured();
 }

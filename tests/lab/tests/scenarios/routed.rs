@@ -170,6 +170,7 @@ group = [{ name = "directors", members = ["front"], clones = "all" }]
 
 [cluster]
 name = "directors"
+suite = "trixie"
 key = "6578616d706c6521206e6576657220757365206f7574736964652061206c6162"
 profile = "lab"
 split_brain = "quorum"

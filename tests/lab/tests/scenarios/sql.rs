@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
+use kodo_qemu::Options;
 use kodo_tests_lab::{Cluster, Story};
 
 /// Time for an empty database, a copy, or a boot, under emulation.
@@ -52,10 +53,13 @@ pub(crate) fn start(cluster: Cluster) -> (Story, Client) {
 
 /// A cluster with all machines off.
 pub(crate) fn dark(cluster: Cluster) -> Story {
-    Story::dark_on(cluster, |machines| {
-        machines.memory_mb = MEMORY_MB;
-        machines.probe.connect_only();
-    })
+    Story::dark_on(cluster, machines)
+}
+
+/// Fits the machines and the lab's client to a database.
+pub(crate) fn machines(options: &mut Options) {
+    options.memory_mb = MEMORY_MB;
+    options.probe.connect_only();
 }
 
 impl Client {

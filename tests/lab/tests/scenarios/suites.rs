@@ -1,4 +1,5 @@
-//! Images from Debian 13, whatever this host runs. All other scenarios use the default suite.
+//! Images from Debian 12, the default of a file without `suite`. The examples, and so all other
+//! scenarios, use Debian 13.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -10,13 +11,12 @@ use kodo_image::cache::Cache;
 use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
 use kodo_image::{Request, plan};
-use kodo_tests_lab::{PAIR, Story, Variant, brought, command};
+use kodo_tests_lab::{BOOKWORM, PAIR, Story, Variant, brought, command};
 
 use crate::firmware::Firmware;
 use crate::media::{DISK, Place};
 
 const SOON: Duration = Duration::from_secs(15);
-const TRIXIE: (&str, &str) = ("[cluster]\n", "[cluster]\nsuite = \"trixie\"\n");
 
 /// Builds without compiling the node's program. Returns the lock file's text.
 fn build(file: &Path, text: String, out: &Path, lock: Option<Lock>) -> String {
@@ -54,15 +54,18 @@ fn home() -> tempfile::TempDir {
 
 #[test]
 #[ignore = "long"]
-fn every_example_builds_from_trixie() {
+fn every_example_builds_from_both_suites() {
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../image/examples");
-    for entry in std::fs::read_dir(examples).expect("the examples") {
-        let example = entry.expect("an example").path();
-        let mut text = std::fs::read_to_string(&example).expect("text").replace(TRIXIE.0, TRIXIE.1);
-        text = text.replace(
-            "\nrecipe = \"postgresql",
-            "\ndebian = [\"postgresql-17\"]\nrecipe = \"postgresql",
-        );
+    let examples = std::fs::read_dir(examples).expect("the examples");
+    let examples = examples.map(|entry| entry.expect("an example").path());
+    for (example, suite) in examples.flat_map(|path| [(path.clone(), "trixie"), (path, "bookworm")])
+    {
+        let mut text = std::fs::read_to_string(&example).expect("text");
+        if suite == "bookworm" {
+            text = text
+                .replace(BOOKWORM.0, BOOKWORM.1)
+                .replace("\ndebian = [\"postgresql-17\"]", "\n#");
+        }
         let home = home();
         let file = home.path().join(example.file_name().expect("a name"));
         if text.contains("\ntls = \"required\"") {
@@ -71,7 +74,9 @@ fn every_example_builds_from_trixie() {
         }
         let lock = build(&file, text, &home.path().join("out"), None);
         assert!(
-            lock.contains("\"trixie\"") && !lock.contains("\"bookworm\""),
+            ["trixie", "bookworm"]
+                .iter()
+                .all(|name| lock.contains(&format!("{name:?}")) == (*name == suite)),
             "{}",
             file.display()
         );
@@ -80,7 +85,7 @@ fn every_example_builds_from_trixie() {
 
 #[test]
 #[ignore = "long"]
-fn every_recipe_of_an_agent_builds_from_trixie() {
+fn every_recipe_of_an_agent_builds_from_bookworm() {
     let home = tempfile::tempdir().expect("a directory");
     for service in [
         "recipe = \"ocf-dummy\"\n",
@@ -89,7 +94,7 @@ fn every_recipe_of_an_agent_builds_from_trixie() {
         "recipe = \"resource-d\"\nresource_d = \"Delay\"\n",
     ] {
         let file = brought::pair_with(home.path(), service);
-        let text = std::fs::read_to_string(&file).expect("text").replace(TRIXIE.0, TRIXIE.1);
+        let text = std::fs::read_to_string(&file).expect("text").replace(BOOKWORM.0, BOOKWORM.1);
         build(&file, text.replace("\npath = ", "\n# path = "), &home.path().join("out"), None);
     }
 }
@@ -99,7 +104,7 @@ fn every_recipe_of_an_agent_builds_from_trixie() {
 fn build_from_a_lock_file_is_identical() {
     let home = tempfile::tempdir().expect("a directory");
     let file = brought::pair_with(home.path(), "recipe = \"nginx\"\n");
-    let text = std::fs::read_to_string(&file).expect("text").replace(TRIXIE.0, TRIXIE.1);
+    let text = std::fs::read_to_string(&file).expect("text");
     let [first, second] = ["first", "second"].map(|name| home.path().join(name));
     let written = build(&file, text.clone(), &first, None);
     let lock = Lock::read(&first.join("kodo.lock")).expect("a lock file");
@@ -111,9 +116,10 @@ fn build_from_a_lock_file_is_identical() {
 /// The lab finds the console by `boot.json`, and reads the nodes' logs from it.
 #[test]
 #[ignore = "long"]
-fn nginx_from_trixie_fails_over_with_the_console_on_the_second_port() {
+fn nginx_from_bookworm_fails_over_with_the_console_on_the_second_port() {
     const NGINX: Variant = &[
-        ("[cluster]\n", "[cluster]\nsuite = \"trixie\"\nconsole = \"ttyS1\"\n"),
+        BOOKWORM,
+        ("[cluster]\n", "[cluster]\nconsole = \"ttyS1\"\n"),
         ("device = \"ttyS1\"", "device = \"ttyS0\""),
         ("kind = \"builtin\"", "recipe = \"nginx\""),
     ];
@@ -126,14 +132,22 @@ fn nginx_from_trixie_fails_over_with_the_console_on_the_second_port() {
 
 #[test]
 #[ignore = "long"]
-fn disk_from_trixie_with_microcode_boots_by_bios_and_with_secure_boot() {
-    const WORDS: Variant =
-        &[("[cluster]\n", "[cluster]\nsuite = \"trixie\"\nmicrocode = \"amd\"\n")];
-    let image = kodo_tests_lab::disk(PAIR.with(WORDS), "trixie");
+fn disk_from_bookworm_with_microcode_boots_by_bios_and_with_secure_boot() {
+    const WORDS: Variant = &[BOOKWORM, ("[cluster]\n", "[cluster]\nmicrocode = \"amd\"\n")];
+    let image = kodo_tests_lab::disk(PAIR.with(WORDS), "bookworm");
+    // shim refuses a GRUB of an earlier generation, once a machine has booted a current shim.
+    let start = &std::fs::read(&image).expect("the image")[..16 << 20];
+    let entry =
+        start.windows(9).find(|bytes| bytes.starts_with(b"\ngrub,") && bytes[6].is_ascii_digit());
+    let generation = String::from_utf8_lossy(&entry.expect("GRUB's SBAT entry")[6..]).into_owned();
+    assert!(
+        generation.split(',').next().and_then(|number| number.parse().ok()) >= Some(7),
+        "{generation}"
+    );
     let initramfs = std::fs::read(image.with_file_name("initramfs.cpio.zst")).expect("a file");
     let start = String::from_utf8_lossy(&initramfs[..1024]);
     assert!(start.starts_with("070701") && start.contains("kernel/x86/microcode/AuthenticAMD.bin"));
     for firmware in [Firmware::Bios, Firmware::SecureBoot] {
-        Place::of(&image, "trixie-machine").serves(firmware, DISK);
+        Place::of(&image, "bookworm-machine").serves(firmware, DISK);
     }
 }

@@ -6,7 +6,9 @@
 use core::fmt::Write as _;
 use core::net::{IpAddr, SocketAddr};
 
-use kodo_settings::haproxy::{THUMBPRINT, certificate_variable, drain_variable};
+use kodo_settings::haproxy::{
+    LOCAL, LOCAL_CONFIGURATION, THUMBPRINT, certificate_variable, drain_variable,
+};
 
 use super::Proxy;
 use super::acme::CHALLENGES;
@@ -139,10 +141,21 @@ pub fn configuration(cluster: &Cluster, service: &Service) -> String {
     out
 }
 
-/// The arguments that open the master's command socket, for the service with this port.
+/// Adds what a node needs to the command of the service with this port: its own configuration, which
+/// is read first, and the master's command socket. Neither enters the file's hash.
+pub(crate) fn complete_command(command: &mut Vec<String>, port: u16) {
+    command.splice(1..1, ["-f".to_owned(), format!("{LOCAL}/{LOCAL_CONFIGURATION}")]);
+    command.extend(["-S".to_owned(), format!("ipv4@{MASTER}:{port},level,user")]);
+}
+
+/// The name of the proxy for which a line of a configuration was generated, counted from 1.
 #[must_use]
-pub fn master_arguments(port: u16) -> [String; 2] {
-    ["-S".to_owned(), format!("ipv4@{MASTER}:{port},level,user")]
+pub fn proxy_of_line(configuration: &str, line: usize) -> Option<&str> {
+    fn section(text: &str) -> Option<&str> {
+        text.strip_prefix("frontend ").or_else(|| text.strip_prefix("backend "))
+    }
+    let name = configuration.lines().take(line).filter_map(section).last()?;
+    name.rsplit(':').next()?.split('.').next()
 }
 
 /// Adds the digest of all generated files to a configuration. A worker reports it once it runs.
@@ -213,8 +226,9 @@ fn challenges(out: &mut String, proxies: &[&Proxy]) -> Vec<IpAddr> {
 
 /// The answer to HTTP-01 is the token and the account's thumbprint, so it needs no state of the order.
 fn answer_challenges(out: &mut String) {
+    // There is no account at first. HAProxy 3.0 drops a word that ends with an unset variable.
     let (answer, path) = (
-        format!("\"%[path,field(4,/)].${{{THUMBPRINT}}}\""),
+        format!("\"%[path,field(4,/)].${{{THUMBPRINT}-none}}\""),
         "'^/[.]well-known/acme-challenge/[-_a-zA-Z0-9]+$'",
     );
     line!(

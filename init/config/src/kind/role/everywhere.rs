@@ -2,7 +2,8 @@
 //!
 //! Turns such services into a clone: a group of their own, with the name of the first such service.
 //! The group that the file has them in then promotes that clone: it goes to a node with a healthy
-//! instance. All later checks see only these two groups.
+//! instance. With `requires_services = false` it only prefers such a node. All later checks see only
+//! these two groups.
 
 use kodo_engine::limits;
 use kodo_engine::operator::tag;
@@ -31,6 +32,7 @@ pub(crate) fn split(
     let written = groups.list.len();
     for at in 0..written {
         let services: Vec<usize> = groups.list[at].members.iter().filter_map(everywhere).collect();
+        refuse_required_service(sink, resources, groups, at);
         let Some(first) = services.first() else {
             continue;
         };
@@ -43,12 +45,16 @@ pub(crate) fn split(
         let members = group.members.iter().copied();
         let (all, one) = members.partition(|member| everywhere(member).is_some());
         group.members = one;
-        group.promotes = Some(own);
+        let is_required = group.requires_services;
+        (group.promotes, group.optional_clone) =
+            (is_required.then_some(own), (!is_required).then_some(own));
         let clone = Group {
             name: name.clone(),
             members: all,
             clones: Some(clones::wanted(Clones::All)),
             promotes: None,
+            requires_services: true,
+            optional_clone: None,
             // The capacity of a node is taken by the group that has the clients.
             weight: 0,
             stickiness: 0,
@@ -64,15 +70,34 @@ pub(crate) fn split(
             weight: None,
             clones: Some(place.clone()),
             failure_timeout: None,
+            requires_services: None,
             never: of.never.clone(),
         };
         groups.places.push(places);
-        promotes.push((at, Spanned::new(place, own)));
+        promotes.extend(is_required.then(|| (at, Spanned::new(place, own))));
     }
     if groups.list.len() > written {
         let spans: Vec<_> = groups.places.iter().map(|of| of.name.clone()).collect();
         let what = "groups, including those of services that run everywhere";
         too_many(sink, what, &spans, limits::GROUPS);
+    }
+}
+
+/// Refuses `requires_services = false` for a group with a service that starts and stops with it.
+fn refuse_required_service(sink: &mut Sink<'_>, resources: &Resources, groups: &Groups, at: usize) {
+    let (group, place) = (&groups.list[at], &groups.places[at].requires_services);
+    let mut services = group.members.iter().filter_map(|member| member.service());
+    if let Some(place) = place.as_ref().filter(|_| !group.requires_services)
+        && let Some(service) = services.find(|at| !resources.services[*at].everywhere)
+    {
+        let name = resources.name(Member::Service(service));
+        sink.error(place, format!("`{}` cannot run without `{}`", group.name, name.get_ref()))
+            .see(name, "this starts and stops with the group")
+            .because(
+                "only a hot standby can fail apart from its group. A group that is guarded, is a \
+                 clone, promotes or has a volume cannot have one",
+            )
+            .help("write `mode = \"everywhere\"` in each service of the group, or move the service to another group");
     }
 }
 

@@ -15,6 +15,11 @@ impl Named for Service {
         format!("{} on port {}", kind(&self.kind), self.port)
     }
 
+    /// Only an image can bring a root file system.
+    fn added(&self) -> Takes {
+        if self.kind.root().is_some() { Takes::Images } else { Takes::Nothing }
+    }
+
     fn rows(&self, old: Option<&Self>) -> Vec<Row> {
         let Service {
             name: _,

@@ -13,7 +13,7 @@ use super::root::{Origin, Seccomp};
 use super::words::{self, Words};
 use crate::diagnostic::{Severity, Sink};
 use crate::read;
-use crate::secrets::{self, Loader, Secret};
+use crate::secrets::{Loader, Secret};
 use crate::value::{nearest, one_of};
 
 /// The recipe of a service.
@@ -193,11 +193,4 @@ pub(crate) fn follow(
         words,
         probe: probe.map(|entry| entry.value),
     })
-}
-
-/// The name of a recipe in an image. `path` is that with which the cluster file's loader was
-/// called.
-#[must_use]
-pub fn carried(path: &str) -> String {
-    format!("recipe-{}.toml", &secrets::hex(&secrets::sha256(path))[..16])
 }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 pub use kodo_settings::image::{BOOT, COMMON_FILTER};
 pub use kodo_settings::service::Identity;
 
+use super::Service;
 pub use super::place::may_be;
 use super::root::{Provider, Root, Seccomp};
 use kodo_sealed::bundle::{encoded, whole};
@@ -151,5 +152,31 @@ impl Root {
             ));
         }
         Ok(launch)
+    }
+}
+
+impl Service {
+    /// How a service with a root is started.
+    ///
+    /// # Errors
+    /// As [`Root::launch`], and if it has no root.
+    pub fn launch(&self, start: &Start) -> Result<Launch, String> {
+        let mut launch = self.kind.root().ok_or("the service is built in")?.launch(start)?;
+        if self.proxies_of.is_some() {
+            crate::kind::proxy::haproxy::complete_command(&mut launch.arguments, self.port);
+        }
+        Ok(launch)
+    }
+
+    /// The command that tests its files, if it has one: its own, with `check_arguments` appended.
+    /// `kodo image` runs it on the build host, and `kodo apply` on a node.
+    ///
+    /// # Errors
+    /// As [`Service::launch`].
+    pub fn check_command(&self, start: &Start) -> Result<Option<Launch>, String> {
+        let Some(root) = self.kind.root().filter(|_| self.has_check()) else { return Ok(None) };
+        let mut launch = self.launch(start)?;
+        launch.arguments.extend(root.check_arguments.iter().flatten().cloned());
+        Ok(Some(launch))
     }
 }

@@ -1,0 +1,141 @@
+//! Reports which configuration the nodes run after an update: the image's, or the applied one.
+//!
+//! A stored update belongs to the cluster file and `files` of the image on which it was applied. It
+//! wins on every image that has those, and any other image replaces it.
+
+use std::collections::BTreeMap;
+
+use kodo_api::{self as api, Active, FileRead, Status};
+use kodo_config::files::{self, Listing, is_certificate};
+use kodo_config::words::and;
+use kodo_config::{Bundle, Cluster, Secret, secrets};
+use kodo_engine::Key;
+use kodo_sealed::manifest::{AnyUpdate, Manifest};
+use kodo_tls::Validity;
+
+use super::image::{CLUSTER_FILE, Files};
+use crate::client::Client;
+use crate::offline::random;
+
+/// The cluster file and the services' files of an image.
+pub(super) struct Configuration {
+    bundle: Bundle,
+    listings: BTreeMap<String, Listing>,
+    /// What a node reports that runs it.
+    active: Active,
+}
+
+impl Configuration {
+    /// `None` if this release cannot read the image's cluster file.
+    pub(super) fn of(image: &Files, keys: &[Key]) -> Option<Configuration> {
+        let load = |secret, path: &str| {
+            let name = format!("etc/kodo/{}", secrets::carried(secret, path));
+            let bytes = image.get(&name).ok_or("it is not in the image")?.clone();
+            match secret {
+                Secret::Sealed => kodo_sealed::open_secret(keys, bytes).ok_or("another key".into()),
+                _ => kodo_config::text::decode(bytes),
+            }
+        };
+        let text = str::from_utf8(image.get(CLUSTER_FILE)?).ok()?;
+        let (bundle, cluster) = Cluster::gather(CLUSTER_FILE, text, &load).ok()?;
+        let listing = |name: &String| {
+            let bytes = image.get(&format!("{}/{name}", &files::DIRECTORY[1..]))?;
+            Some((name.clone(), Listing::from_bytes(bytes)?))
+        };
+        let listings: BTreeMap<String, Listing> =
+            cluster.services.iter().filter_map(|service| listing(&service.name)).collect();
+        let digests: files::Digests =
+            listings.iter().map(|(name, listing)| (name.clone(), listing.digest)).collect();
+        let active = Active {
+            file: api::hash(cluster.file_hash()),
+            image: api::hash(files::image(cluster.file_hash(), &digests)),
+            number: 0,
+            files: digests.into_iter().map(|(name, digest)| (name, api::hash(digest))).collect(),
+            applied: None,
+        };
+        Some(Configuration { bundle, listings, active })
+    }
+
+    /// A note if an applied configuration wins over this one on some of these nodes.
+    pub(super) fn overridden(&self, statuses: &[&Status], is_installed: bool) -> String {
+        let wins = |status: &&&Status| {
+            applied(status).is_some_and(|active| {
+                active.image == self.active.image
+                    && (&active.file, &active.files) != (&self.active.file, &self.active.files)
+            })
+        };
+        let nodes = Vec::from_iter(statuses.iter().filter(wins));
+        let Some(file) = nodes.first().map(|status| &status.file) else { return String::new() };
+        let names = and(&Vec::from_iter(nodes.iter().map(|status| &status.node)));
+        let (verb, when) =
+            if is_installed { ("is", "") } else { ("will be", " after this update") };
+        format!(
+            "note: the image's configuration {verb} overridden on {names} by the last `kodo apply` \
+             (file {file}), which was made on an image with the same cluster file and `files`\n  \
+             try: to run the image's cluster file, `kodo apply` it{when}\n"
+        )
+    }
+
+    /// A note on the applied settings that this configuration replaces on a node.
+    pub(super) fn replaces(&self, client: &Client, status: &Status, key: &Key) -> Option<String> {
+        let active = applied(status).filter(|active| active.image != self.active.image)?;
+        let changes = match self.compare(client, active, key) {
+            Some(changes) => changes,
+            // An older node cannot compare.
+            None if active.file != self.active.file => vec![format!(
+                "the cluster file, with its tokens and certificates: {} -> {}",
+                active.file, self.active.file
+            )],
+            None if active.files != self.active.files => vec!["the services' files".to_owned()],
+            None => Vec::new(),
+        };
+        let lines: String = changes.iter().map(|change| format!("  {change}\n")).collect();
+        (!changes.is_empty()).then(|| {
+            format!(
+                "note: the image replaces what `kodo apply` gave the nodes. This changes:\n{lines}  \
+                 try: if that is not meant, press Ctrl-C, and build the image from the current files; \
+                 for a rollback, with --lock and the old kodo.lock\n"
+            )
+        })
+    }
+
+    fn compare(&self, client: &Client, active: &Active, key: &Key) -> Option<Vec<String>> {
+        let update = AnyUpdate::Listed(Manifest {
+            number: active.number,
+            bundle: self.bundle.clone(),
+            key: Key(random().ok()?),
+            listings: self.listings.clone(),
+        });
+        let running = u64::from_str_radix(&active.file, 16).ok()?;
+        let sealed = update.seal(key, &[running], random().ok()?).ok()?;
+        client.post::<FileRead>(api::IMAGE_DIFF, &sealed).ok().map(|read| read.changes)
+    }
+}
+
+/// A node's configuration, if it comes from `kodo apply`.
+fn applied(status: &Status) -> Option<&Active> {
+    status.active.as_ref().filter(|active| active.number > 0)
+}
+
+/// A warning for each certificate among an image's applicable files that has expired or expires soon.
+pub(super) fn expiring(image: &Files) -> String {
+    let listed = image.iter().filter_map(|(path, bytes)| {
+        let service = path.strip_prefix(&files::DIRECTORY[1..])?.strip_prefix('/')?;
+        Some((service, Listing::from_bytes(bytes)?))
+    });
+    let mut warnings = String::new();
+    for (service, listing) in listed {
+        for entry in listing.entries.iter().filter(|entry| is_certificate(&entry.path)) {
+            let (root, end) = (format!("srv/{service}/"), format!("/{}", entry.path));
+            let file =
+                image.iter().find(|(path, _)| path.starts_with(&root) && path.ends_with(&end));
+            let validity =
+                file.and_then(|(_, pem)| Validity::of_pem(&String::from_utf8_lossy(pem)));
+            let name = format!("{} of service {service} in the image", entry.path);
+            let warning =
+                validity.and_then(|validity| kodo_image::certificates::expiry(&name, validity));
+            warnings.extend(warning.map(|warning| format!("warning: {warning}\n")));
+        }
+    }
+    warnings
+}

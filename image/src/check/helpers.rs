@@ -1,0 +1,109 @@
+//! Tests each node's generated files for nftables and BIRD.
+
+use kodo_config::bgp::bird;
+use kodo_config::filter::script;
+use kodo_config::start::Launch;
+use kodo_settings::filter::Ruleset;
+
+use super::sandbox::Command;
+use super::{Failure, Verdict, generator_fault, places};
+use crate::archive::Tree;
+use crate::plan::Plan;
+use crate::tools::DIRECTORY;
+
+/// The path of the tested file in the root.
+const FILE: &str = "/generated";
+/// With these words, nft passes on an answer of this host's kernel, which is not the nodes' kernel.
+const OF_THE_KERNEL: [&str; 2] = ["Could not process rule", "etlink"];
+
+/// A root with the helpers' programs of an image, and their files.
+pub(super) fn root(tools: &Tree) -> Tree {
+    let mut root = Tree::default();
+    for (path, entry) in tools.entries().filter(|(path, _)| !DIRECTORY.starts_with(path)) {
+        let inside = path.strip_prefix(DIRECTORY).unwrap_or(path);
+        root.insert(inside.trim_start_matches('/'), entry.clone());
+    }
+    for mount_point in ["dev", "proc"] {
+        root.directory(mount_point, 0o755);
+    }
+    root
+}
+
+/// Runs a program on a node's file. Returns its output if it fails.
+fn failure(
+    root: &Tree,
+    node: &str,
+    words: [&str; 3],
+    text: &str,
+) -> Result<Option<String>, Failure> {
+    let mut root = root.clone();
+    root.file(&FILE[1..], 0o644, text.into(), "kodo");
+    let launch = Launch {
+        command: words[0].to_owned(),
+        arguments: words.into_iter().chain([FILE]).map(str::to_owned).collect(),
+        environment: Vec::new(),
+        directory: "/".into(),
+        identity: None,
+    };
+    Command { launch: &launch, node, writable: &[], low_ports: false, network_admin: true }
+        .failure(&root)
+}
+
+pub(super) fn check_filter(plan: &Plan, root: &Tree) -> Verdict {
+    let mut untested = None;
+    for node in &plan.source.nodes {
+        if let Some(ruleset) = plan.source.ruleset(node) {
+            untested = check_ruleset(plan, root, &node.name, &ruleset)?.or(untested);
+        }
+    }
+    Ok(untested)
+}
+
+/// Tests the rules in force, those during a boot, and those on trial.
+pub(super) fn check_ruleset(plan: &Plan, root: &Tree, node: &str, ruleset: &Ruleset) -> Verdict {
+    let mut untested = None;
+    let rules = &ruleset.rules;
+    let at_boot = Vec::from_iter(rules.iter().filter(|rule| !rule.is_public).cloned());
+    let trial_time = std::time::Duration::from_secs(1);
+    let trial = ruleset.admin_port.map(|port| script::trial(rules, port, trial_time));
+    for text in [script::script(rules), script::script(&at_boot)].into_iter().chain(trial) {
+        let Some(output) = failure(root, node, ["/usr/sbin/nft", "-c", "-f"], &text)? else {
+            continue;
+        };
+        let mut errors = output.lines().filter(|line| line.contains("Error"));
+        let is_of_the_kernel = |line: &str| OF_THE_KERNEL.iter().any(|words| line.contains(words));
+        let Some(error) = errors.find(|line| !is_of_the_kernel(line)) else {
+            let answer = output.lines().next().unwrap_or_default();
+            let answer = answer.rsplit("Error: ").next().unwrap_or(answer);
+            untested = Some(format!("what needs nftables in this host's kernel: {answer}"));
+            continue;
+        };
+        let refused = places::mentioned(error).find_map(|(_, line)| text.lines().nth(line - 1));
+        let cause = rules.iter().filter(|rule| {
+            refused
+                .is_some_and(|line| line.starts_with(&rule.matches) && line.ends_with(&rule.action))
+        });
+        let line = cause.max_by_key(|rule| rule.matches.len()).map(|rule| rule.line as usize);
+        let place = places::in_cluster_file(plan, line);
+        return Err(generator_fault(&format!("nft on {node}"), &output, &place));
+    }
+    Ok(untested)
+}
+
+pub(super) fn check_bgp(plan: &Plan, root: &Tree) -> Verdict {
+    let cluster = &plan.source;
+    let routed = cluster.vips.iter().filter(|vip| vip.routed).flat_map(|vip| &vip.addresses);
+    let routes = Vec::from_iter(routed.map(|cidr| (cidr.address, 1)));
+    for (position, node) in cluster.nodes.iter().enumerate() {
+        let Some(speaker) = cluster.speaker(node) else { continue };
+        for announced in [&[][..], &routes] {
+            let text = bird::configuration(speaker, announced);
+            if let Some(output) = failure(root, &node.name, ["/usr/sbin/bird", "-p", "-c"], &text)?
+            {
+                let place = places::of_table(plan, "node", position);
+                return Err(generator_fault(&format!("BIRD on {}", node.name), &output, &place));
+            }
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,90 @@
+//! Translates the paths and lines in a program's message to those of the user's files.
+
+use std::sync::LazyLock;
+
+use kodo_config::cluster::Service;
+use kodo_config::haproxy;
+use regex_lite::Regex;
+
+use crate::archive::Tree;
+use crate::plan::Plan;
+
+/// Lines of a message, and places, that are shown.
+const SHOWN: usize = 12;
+/// Lines with these words are not about the failure.
+const CHATTER: [&str; 4] = ["[NOTICE]", "[WARNING]", "[warn]", "warning:"];
+
+/// The lines of an output that concern the failure.
+fn errors(output: &str) -> impl Iterator<Item = &str> {
+    // Some warnings are fatal, and then there is no other line.
+    let is_error = |line: &str| !CHATTER.iter().any(|words| line.contains(words));
+    let has_error = output.lines().any(is_error);
+    output.lines().filter(move |line| !line.trim().is_empty() && (!has_error || is_error(line)))
+}
+
+/// A program's message as a block. It may quote the user's files, so control characters are removed.
+pub(super) fn indented(output: &str) -> String {
+    let shown = |line: &str| format!("    {}\n", line.replace(char::is_control, " ").trim_end());
+    errors(output).take(SHOWN).map(shown).collect()
+}
+
+/// The paths in a message, each with its line from 1.
+pub(super) fn mentioned(output: &str) -> impl Iterator<Item = (&str, usize)> {
+    static PLACE: LazyLock<Regex> = LazyLock::new(|| {
+        let path = r#"/[^\s:\[\]"']+"#;
+        Regex::new(&format!(r"({path}):(\d+)|line (\d+) of ({path})")).expect("a valid expression")
+    });
+    errors(output).flat_map(|line| PLACE.captures_iter(line)).filter_map(|found| {
+        let (path, line) = (found.get(1).or(found.get(4))?, found.get(2).or(found.get(3))?);
+        Some((path.as_str(), line.as_str().parse().ok().filter(|line| *line > 0)?))
+    })
+}
+
+fn quoted(file: &str, line: usize, text: &[u8]) -> String {
+    let text = String::from_utf8_lossy(text);
+    let text = text.lines().nth(line - 1).unwrap_or_default().replace(char::is_control, " ");
+    format!("  --> {file}:{line}: {:.160}\n", text.trim())
+}
+
+/// The user's files and lines that a message names by their paths in the root.
+pub(super) fn in_files(plan: &Plan, root: &Tree, output: &str) -> String {
+    let mut places: Vec<String> = Vec::new();
+    for (path, line) in mentioned(output) {
+        let Some(((_, entry), text)) = root.find(path).zip(root.content(path)) else { continue };
+        let own = plan.path.with_file_name("").join(&entry.origin);
+        let file = match own.is_file() {
+            true => own.display().to_string(),
+            false => format!("{path} of {}", entry.origin),
+        };
+        let place = quoted(&file, line, text);
+        if !places.contains(&place) && places.len() < SHOWN {
+            places.push(place);
+        }
+    }
+    places.concat()
+}
+
+/// A line of the cluster file, or the whole file.
+pub(super) fn in_cluster_file(plan: &Plan, line: Option<usize>) -> String {
+    let file = plan.path.display().to_string();
+    match line.filter(|line| *line > 0) {
+        Some(line) => quoted(&file, line, plan.text()),
+        None => format!("  --> {file}\n"),
+    }
+}
+
+/// The table of the cluster file at this position of an array of tables.
+pub(super) fn of_table(plan: &Plan, array: &str, position: usize) -> String {
+    let text = String::from_utf8_lossy(plan.text());
+    in_cluster_file(plan, kodo_config::text::line_of_table(&text, array, position))
+}
+
+/// The `[[proxy]]` for which the refused line was generated, or else the service's first one.
+pub(super) fn of_proxy(plan: &Plan, service: &Service, root: &Tree, output: &str) -> String {
+    let position = |name: &str| plan.source.proxies.iter().position(|proxy| proxy.name == name);
+    let refused = mentioned(output).find_map(|(path, line)| {
+        position(haproxy::proxy_of_line(&String::from_utf8_lossy(root.content(path)?), line)?)
+    });
+    let first = plan.source.proxies_of(service).find_map(|proxy| position(&proxy.name));
+    of_table(plan, "proxy", refused.or(first).unwrap_or(0))
+}

@@ -1,0 +1,57 @@
+//! The states into which a node brings the HAProxy of a group's proxies while it runs.
+
+use std::collections::BTreeSet;
+
+use kodo_config::cluster::{Cluster, Proxy, Service};
+use kodo_settings::haproxy::{LOCAL, LOCAL_CONFIGURATION, LocalState};
+
+use super::Failure;
+use crate::archive::Tree;
+
+/// Any thumbprint of an ACME account has this form.
+const THUMBPRINT: &str = "-_0123456789abcdefghijklmnopqrstuvwxyzABCDE";
+
+/// Each state after the one at boot, with the words for a message and the root in that state. A
+/// service that runs no proxies has none.
+pub(super) fn states(
+    cluster: &Cluster,
+    service: &Service,
+    root: &Tree,
+) -> Result<Vec<(String, Tree)>, Failure> {
+    let proxies = Vec::from_iter(cluster.proxies_of(service));
+    if proxies.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (mut states, mut state) = (Vec::new(), LocalState::default());
+    let mut reach = |words: String, state: &LocalState| states.push((words, with(root, state)));
+    let ordering = Vec::from_iter(proxies.iter().filter(|proxy| !proxy.acme.is_empty()));
+    if !ordering.is_empty() {
+        state.set_account(THUMBPRINT);
+        reach("before its first certificate".into(), &state);
+    }
+    for proxy in ordering {
+        state.set_certificate(&proxy.name, &certificate(proxy)?);
+        reach(format!("with the certificate of {}", proxy.name), &state);
+    }
+    let servers = proxies.iter().flat_map(|proxy| &proxy.routes).flat_map(|route| &route.servers);
+    servers.for_each(|server| state.drain(server.address.into()));
+    reach("with drained servers".into(), &state);
+    Ok(states)
+}
+
+fn with(root: &Tree, state: &LocalState) -> Tree {
+    let mut root = root.clone();
+    let configuration = state.configuration("0123456789abcdef", &BTreeSet::new());
+    for (name, text) in state.files.iter().chain([(&LOCAL_CONFIGURATION.into(), &configuration)]) {
+        let path = format!("{}/{name}", LOCAL.trim_start_matches('/'));
+        root.file(&path, 0o644, text.clone().into_bytes(), "the node");
+    }
+    root
+}
+
+/// A certificate with its key, in the place of the one that a node would order.
+fn certificate(proxy: &Proxy) -> Result<String, Failure> {
+    let made = rcgen::generate_simple_self_signed(proxy.acme.clone())
+        .map_err(|error| Failure::Untested(format!("cannot make a certificate: {error}")))?;
+    Ok(made.cert.pem() + &made.signing_key.serialize_pem())
+}

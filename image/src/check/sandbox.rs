@@ -1,0 +1,154 @@
+//! Runs one test command in a root, isolated from the host.
+
+use std::time::Duration;
+
+use kodo_config::seccomp;
+use kodo_config::start::{Identity, Launch};
+use kodo_sys::isolated::{Content, Entry, Isolated, Outcome};
+use kodo_sys::process::Ended;
+use kodo_sys::seccomp::Filter;
+
+use super::Failure;
+use crate::archive::{self, Node, Tree};
+
+/// The same as for `kodo apply` on a node.
+const TIME_LIMIT: Duration = Duration::from_secs(30);
+/// Stands for the user that a node gives a service without `user`.
+const OWN_USER: u32 = 200;
+
+/// A command, and what it has on a node beside its root.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Command<'a> {
+    pub(super) launch: &'a Launch,
+    pub(super) node: &'a str,
+    pub(super) writable: &'a [String],
+    pub(super) low_ports: bool,
+    pub(super) network_admin: bool,
+}
+
+impl Command<'_> {
+    /// Runs the command until it exits, or kills it after this time.
+    pub(super) fn run(&self, root: &Tree, time_limit: Duration) -> Result<Outcome, Failure> {
+        let identity = self.launch.identity.clone().unwrap_or(Identity::alone(OWN_USER));
+        let entries = root.entries().filter_map(|(path, entry)| seen_by(&identity, path, entry));
+        let mut environment = self.launch.environment.clone();
+        environment.push(format!("KODO_NODE={}", self.node));
+        let common = seccomp::compile(seccomp::COMMON).map_err(Failure::Untested)?;
+        let run = |filter: Filter| {
+            Isolated {
+                entries: &Vec::from_iter(entries),
+                writable: self.writable,
+                command: &self.launch.arguments,
+                environment: &environment,
+                directory: &self.launch.directory,
+                host_name: self.node,
+                identity: (identity.user, identity.group),
+                low_ports: self.low_ports,
+                network_admin: self.network_admin,
+                filter: &filter,
+                time_limit,
+            }
+            .run()
+        };
+        let program = &self.launch.command;
+        Filter::from_bytes(&common.program).and_then(run).map_err(|error| {
+            Failure::Untested(format!(
+                "this host cannot run {program} in a user namespace: {error}; see docs/configuration-test.md"
+            ))
+        })
+    }
+
+    /// Runs a check command. Returns its output if it fails.
+    pub(super) fn failure(&self, root: &Tree) -> Result<Option<String>, Failure> {
+        let (program, outcome) = (&self.launch.command, self.run(root, TIME_LIMIT)?);
+        match outcome.ended {
+            Some(Ended::Code(0)) => Ok(None),
+            Some(Ended::Code(code)) if outcome.output.trim().is_empty() => {
+                Ok(Some(format!("{program} exited with status {code}")))
+            }
+            Some(Ended::Code(_)) => Ok(Some(outcome.output)),
+            // This host may lack the memory, or be of another architecture.
+            Some(Ended::Signal(signal)) => {
+                Err(Failure::Untested(format!("{program} was killed by signal {signal}")))
+            }
+            None => Err(Failure::Untested(format!(
+                "{program} did not exit within {} s",
+                TIME_LIMIT.as_secs()
+            ))),
+        }
+    }
+}
+
+/// In the sandbox the user owns all entries. So each gets the permissions that the user has on a node.
+fn seen_by<'a>(user: &Identity, path: &'a str, entry: &'a archive::Entry) -> Option<Entry<'a>> {
+    let (owner, group) = entry.owner;
+    let permissions = if owner == user.user {
+        entry.mode >> 6
+    } else if group == user.group || user.groups.contains(&group) {
+        entry.mode >> 3
+    } else {
+        entry.mode
+    };
+    let content = match &entry.node {
+        Node::Directory => Content::Directory,
+        Node::File(bytes) => Content::File(bytes),
+        Node::Symlink(target) => Content::Link(target),
+        Node::Fifo | Node::CharDevice { .. } => return None,
+    };
+    Some(Entry { path, mode: (permissions & 0o7) << 6 | entry.mode & 0o077, content })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a script in this host's shell.
+    fn shell(script: &str) -> Result<Option<String>, Failure> {
+        let (mut root, command, _) =
+            crate::root::host::root("/bin/sh".as_ref(), "sh", &[]).expect("a shell");
+        for directory in ["dev", "proc", "run"] {
+            root.directory(directory, 0o755);
+        }
+        root.file("secret", 0o600, b"root's\n".into(), "test");
+        root.file("public", 0o644, b"text\n".into(), "test");
+        let launch = Launch {
+            arguments: vec![command.clone(), "-c".into(), script.into()],
+            command,
+            environment: Vec::new(),
+            directory: "/".into(),
+            identity: None,
+        };
+        let writable = &["/run".to_owned()];
+        Command { launch: &launch, node: "node7", writable, low_ports: false, network_admin: false }
+            .failure(&root)
+    }
+
+    #[test]
+    fn command_sees_a_node_and_cannot_reach_the_host() {
+        if let Err(Failure::Untested(why)) = shell(":") {
+            return kodo_tests_skip::skip(&why);
+        }
+        let host = tempfile::tempdir().expect("a directory");
+        let on_host = host.path().join("written");
+        for allowed in [
+            "read -r line < /public",
+            "echo text > /run/file && echo text > /dev/null && echo text > /dev/stderr",
+            "read -r name < /proc/sys/kernel/hostname; [ $name$KODO_NODE = node7node7 ]",
+            // Without a route, no packet leaves.
+            "{ read -r head; ! read -r route; } < /proc/net/route",
+        ] {
+            assert_eq!(shell(allowed).expect("runs"), None, "{allowed}");
+        }
+        for forbidden in [
+            "read -r line < /secret",
+            "read -r line < /etc/passwd",
+            "echo text > /new",
+            "echo node8 > /proc/sys/kernel/hostname",
+            &format!("echo text > {}", on_host.display()),
+            &format!("echo text > /proc/1/root/..{}", on_host.display()),
+        ] {
+            assert!(shell(forbidden).expect("runs").is_some(), "{forbidden}");
+        }
+        assert!(!on_host.exists());
+    }
+}

@@ -1,0 +1,39 @@
+//! Debian's programs in an image: the services' roots and the helpers' tools, with tested
+//! configurations.
+
+use crate::apt::Repository;
+use crate::archive::Tree;
+use crate::assemble::Request;
+use crate::error::Result;
+use crate::progress::Progress;
+use crate::source::Source;
+use crate::{check, kernel, root, tools};
+
+/// The part of an image that is neither the kernel nor kodo.
+#[derive(Debug)]
+pub struct Userland {
+    pub(crate) roots: Vec<root::Built>,
+    pub(crate) tools: Option<(Tree, Vec<Source>)>,
+    /// A sentence for each configuration, or part of one, that this host could not test.
+    pub untested: Vec<String>,
+}
+
+impl Userland {
+    /// Builds it, and refuses a request whose nodes could not start what the cluster file names.
+    pub fn build(
+        request: &Request,
+        repository: &Repository,
+        progress: &mut dyn Progress,
+    ) -> Result<Userland> {
+        let plan = &request.plan;
+        kernel::require_features(&request.kernel, &plan.source)?;
+        let roots = plan.roots.iter().map(|wanted| root::build(wanted, repository, progress));
+        let roots = roots.collect::<Result<Vec<_>>>()?;
+        let tools = tools::tree(plan, repository, progress)?;
+        let untested = match request.checks {
+            true => check::run(plan, &roots, tools.as_ref().map(|(tree, _)| tree), progress)?,
+            false => vec!["no configuration was tested".to_owned()],
+        };
+        Ok(Userland { roots, tools, untested })
+    }
+}

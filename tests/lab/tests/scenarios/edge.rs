@@ -1,0 +1,170 @@
+//! A gateway with a filter, NAT, IPv6, a TCP proxy and ACME at once.
+
+use std::path::Path;
+
+use kodo_tests_lab::hosts::{self, Daemon, Host};
+use kodo_tests_lab::traffic::{Running, connect, echo_server, line, web_server};
+use kodo_tests_lab::{Cluster, Desk, Story, disk};
+
+use crate::pebble::{self, AUTHORITY, Authority, SOON};
+
+const MEMORY_MB: u32 = 256;
+/// Parts of the image that `edge.toml` does not use.
+const MORE: &str = r#"
+[[balancer]]
+name = "echo"
+vip = "outside"
+port = 7000
+probe = { kind = "tcp" }
+server = [{ address = "10.1.0.21:7" }]
+
+[[syslog]]
+address = "192.168.0.50"
+"#;
+
+fn text() -> String {
+    format!("{}ca_file = \"{AUTHORITY}\"\n", include_str!("edge.toml"))
+}
+
+fn cluster(text: &str) -> Cluster {
+    Cluster::from_text(text.to_owned()).serving(&[])
+}
+
+struct Office {
+    story: Story,
+    authority: Authority,
+    inside: Host,
+    outside: Host,
+    _servers: ([Running; 3], Daemon),
+}
+
+impl Office {
+    /// Boots the pair, from disks with the image of this name if there is one.
+    fn start(text: impl FnOnce() -> String, image: Option<&'static str>) -> Option<Office> {
+        if let Some(reason) = hosts::obstacle() {
+            kodo_tests_skip::skip(reason);
+            return None;
+        }
+        let (site, cluster) = (pebble::site(), cluster(&text()));
+        let story = Story::dark_on(cluster, |options| {
+            (options.memory_mb, options.disk_image) =
+                (MEMORY_MB, image.map(|name| disk(cluster, name)));
+        });
+        let outside = Host::join(&story.lab, "lan", "outside", &["192.168.0.50/24", "fd00::50/64"]);
+        let inside = Host::join(&story.lab, "lan2", "inside", &["10.1.0.21/24", "fd01::21/64"]);
+        inside.ip("route add default via 10.1.0.1");
+        inside.ip("route add default via fd01::1");
+        outside.ip("route add fd01::/64 via fd00::33");
+        let authority = Authority::join(&story, site);
+        let servers = [
+            echo_server(&inside, 7, "in"),
+            echo_server(&outside, 7, "out"),
+            web_server(&inside, 80, "shop"),
+        ];
+        let pebble = authority.start(&story, 90 * 86_400);
+        story.lab.power_on_all().expect("power");
+        Some(Office { story, authority, inside, outside, _servers: (servers, pebble) })
+    }
+
+    /// Waits until the server of this name greets a client.
+    fn reaches(&self, client: &Host, address: &str, server: &str) {
+        self.story.waits(address, SOON, |_| {
+            let mut stream = client.enter(|| connect(address.parse().expect("an address"))).ok()?;
+            line(&mut stream).ok()?.starts_with(server).then_some(())
+        });
+    }
+
+    fn routes(&self) {
+        self.reaches(&self.inside, "192.168.0.50:7", "out");
+        self.reaches(&self.inside, "[fd00::50]:7", "out");
+        self.reaches(&self.outside, "192.168.0.33:2222", "in");
+    }
+
+    fn serves(&self) {
+        self.routes();
+        self.reaches(&self.outside, "192.168.0.33:143", "in");
+        self.reaches(&self.outside, "[fd00::33]:143", "in");
+        self.authority.has_certified(&self.story, "shop.test");
+        self.story.settled();
+    }
+
+    fn apply(&self, text: &str) {
+        let file = self.authority.site.write("cluster.toml", text);
+        assert_eq!(Desk::kodo(&self.story, &["apply", "--yes"], &file).code, 0);
+    }
+
+    fn update(&self, image: &Path) -> String {
+        let told = Desk::kodo(&self.story, &["update"], image);
+        assert_eq!(told.code, 0);
+        told.text
+    }
+}
+
+#[test]
+fn gateway_with_proxies_serves_and_gets_its_certificate() {
+    let Some(office) = Office::start(text, None) else { return };
+    office.serves();
+    assert_eq!(office.authority.orders(), 1);
+    office.story.measured();
+}
+
+#[test]
+#[ignore = "long"]
+fn gateway_routes_while_its_services_start_on_no_node() {
+    let broken = "[[service]]\nname = \"broken\"\nprogram = \"/bin/false\"\nport = 81\nmode = \"everywhere\"\n";
+    let text = || text().replace("members = [", "members = [\"broken\", ") + broken;
+    let Some(office @ Office { story, .. }) = &Office::start(text, None) else { return };
+    for node in story.nodes() {
+        story.says(&node, "retry 1", story.began(), SOON);
+    }
+    office.routes();
+    let status = story.admin("node1").status().expect("a status");
+    assert_ne!(status["health"], "healthy");
+    let active = status["groups"][0]["holder"].as_str().expect("a holder");
+    assert!(!story.said(&story.other(active), "router: started", story.began()), "it flaps");
+    story.lab.power_off(active).expect("power");
+    office.routes();
+}
+
+#[test]
+#[ignore = "long"]
+fn removed_features_return_by_apply_and_update_names_the_file_that_runs() {
+    let whole = || text() + MORE;
+    let Some(office @ Office { story, authority, .. }) = &Office::start(whole, Some("edge")) else {
+        return;
+    };
+    let bookworm = whole().replace("trixie", "bookworm");
+    let other_suite = disk(cluster(&bookworm), "edge-12");
+    let other_file = disk(cluster(&bookworm.replace("2222", "2222, 2223")), "edge-older");
+    office.serves();
+
+    let bare = whole().split("[[proxy]]").next().expect("its head").to_owned();
+    office.apply(&bare);
+    office.routes();
+    office.apply(&whole());
+    office.serves();
+    office.reaches(&office.outside, "192.168.0.33:7000", "in");
+
+    let own = rcgen::generate_simple_self_signed(["shop.test".to_owned()]).expect("a certificate");
+    authority.site.write("own.pem", &(own.cert.pem() + &own.signing_key.serialize_pem()));
+    let without_acme = |text: &str| {
+        let head = text.split("acme = ").next().expect("its head");
+        format!("{head}certificates = [\"own.pem\"]\n{MORE}")
+    };
+    office.apply(&without_acme(&whole()));
+    let told = office.update(&other_suite);
+    assert!(
+        told.contains("will be overridden on node1 and node2") && told.contains("is overridden")
+    );
+    office.apply(&bookworm);
+    office.serves();
+
+    let token = format!("token = [{{ name = \"carol\", sha256 = \"{}\" }}, ", "c0ffee12".repeat(8));
+    office.apply(&without_acme(&bookworm).replace("token = [", &token));
+    let told = office.update(&other_file);
+    for undone in ["certificate shop.0.pem: gone", "admin token carol: gone"] {
+        assert!(told.contains(undone), "{told}");
+    }
+    office.serves();
+    story.settled();
+}
