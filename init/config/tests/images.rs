@@ -39,7 +39,7 @@ fn whatever_the_image_has_can_be_removed_and_added_again() {
         ("acme", PROXY, &acme[..]),
         ("service router-proxy", "", PROXY),
         ("service pages", "", NGINX),
-        ("program", "", "[[syslog]]\naddress = \"10.0.0.5\"\n"),
+        ("program", "", "[[syslog]]\nhost = \"10.0.0.5\"\n"),
         ("kernel modules", "", BALANCER),
         ("kernel modules", BALANCER, &BALANCER.replace("25", "[25, 587]")),
         ("kernel modules", BALANCER, &BALANCER.replace("25", "21\nprotocol = \"ftp\"")),

@@ -19,7 +19,7 @@ probe = { kind = "tcp" }
 server = [{ address = "10.1.0.21:7" }]
 
 [[syslog]]
-address = "192.168.0.50"
+host = "192.168.0.50"
 "#;
 
 fn text() -> String {
