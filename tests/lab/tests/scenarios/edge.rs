@@ -14,6 +14,7 @@ const MORE: &str = r#"
 [[balancer]]
 name = "echo"
 vip = "outside"
+address = "192.168.0.33"
 port = 7000
 probe = { kind = "tcp" }
 server = [{ address = "10.1.0.21:7" }]

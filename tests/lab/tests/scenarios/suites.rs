@@ -137,13 +137,13 @@ fn disk_from_bookworm_with_microcode_boots_by_bios_and_with_secure_boot() {
     let image = kodo_tests_lab::disk(PAIR.with(WORDS), "bookworm");
     // shim refuses a GRUB of an earlier generation, once a machine has booted a current shim.
     let start = &std::fs::read(&image).expect("the image")[..16 << 20];
-    let entry =
-        start.windows(9).find(|bytes| bytes.starts_with(b"\ngrub,") && bytes[6].is_ascii_digit());
-    let generation = String::from_utf8_lossy(&entry.expect("GRUB's SBAT entry")[6..]).into_owned();
-    assert!(
-        generation.split(',').next().and_then(|number| number.parse().ok()) >= Some(7),
-        "{generation}"
-    );
+    let text = String::from_utf8_lossy(start);
+    let generation = |line: &str| {
+        let (number, vendor) = line.strip_prefix("grub,")?.split_once(',')?;
+        number.parse::<u32>().ok().filter(|_| vendor.starts_with("Free Software Foundation"))
+    };
+    let generation = text.lines().find_map(generation).expect("GRUB's SBAT entry");
+    assert!(generation >= 7, "{generation}");
     let initramfs = std::fs::read(image.with_file_name("initramfs.cpio.zst")).expect("a file");
     let start = String::from_utf8_lossy(&initramfs[..1024]);
     assert!(start.starts_with("070701") && start.contains("kernel/x86/microcode/AuthenticAMD.bin"));
