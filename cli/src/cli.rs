@@ -252,6 +252,9 @@ pub(crate) enum Command {
     /// Shows each server's state, weight and connections, and why it was removed. A drain survives
     /// a failover, like `standby`.
     Balancer(crate::balancer::Asked),
+    /// Show the certificates from ACME, with their expiry and next order; or renew one now.
+    #[command(alias = "certificates")]
+    Certificate(crate::certificate::Asked),
     /// Clear a group's failure counts and bans, so that all nodes may run it again.
     ///
     /// If the group could not be stopped and the cluster file says `on_stop_failure = "block"`, its

@@ -10,6 +10,7 @@ mod apply;
 mod balancer;
 mod boot_server;
 mod cable;
+mod certificate;
 mod certificates;
 mod cli;
 mod client;

@@ -80,6 +80,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         Command::Reload { group } => reload(access, &group),
         Command::Restart(asked) => crate::restart::run(&asked, access.each()?),
         Command::Balancer(asked) => balancer(access, asked.action),
+        Command::Certificate(asked) => crate::certificate::run(asked, &access.any()?),
         Command::Volume(asked) => volume::run(&asked, access.each()?),
         Command::Drill { kind } => {
             let client = access.one()?;
@@ -181,15 +182,18 @@ fn balancer(access: &Access, action: Option<balancer::Action>) -> Result<(), Err
                 let mut held = status.groups.iter().filter(|it| it.is_on(&status.node));
                 held.any(|group| status.balancers.iter().any(|it| it.group == group.name))
             };
-            if first.balancers.is_empty() {
-                return print("The cluster file has no balancer and no proxy with servers.\n");
-            }
             let active = access
                 .each()?
                 .filter(|_| !holds(&first))
                 .filter_map(|(node, _)| node.status().ok())
                 .find(holds);
             let status = active.unwrap_or(first);
+            if status.balancers.is_empty() {
+                return print(&format!(
+                    "{} runs no balancer and no proxy with servers. If the cluster file has one, `kodo status` says why.\n",
+                    status.node
+                ));
+            }
             return print(&format!("BALANCERS on {}\n{}", status.node, balancer::show(&status)));
         }
     };

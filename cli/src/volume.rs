@@ -196,12 +196,11 @@ pub(crate) fn add_concerns_of_active_nodes<'a>(
     }
     for theirs in nodes.filter_map(|(client, _)| client.status().ok()) {
         if theirs.node != status.node && theirs.volumes.iter().any(|volume| volume.mounted) {
-            let reported = |concern| format!("{} reports: {concern}", theirs.node);
-            status.concerns.extend(theirs.concerns.iter().map(reported));
+            for concern in &theirs.concerns {
+                let text = format!("{} reports: {concern}", theirs.node);
+                status.add_problem(kodo_api::Reason::Reported.of("", text).at(&theirs.node));
+            }
         }
-    }
-    if !status.concerns.is_empty() {
-        status.health = Health::Degraded;
     }
 }
 

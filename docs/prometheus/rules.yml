@@ -37,3 +37,13 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.volume }} is more than 90 % full" }
+      - alert: KodoCertificateEnding
+        expr: min by (job, proxy) (kodo_acme_certificate_expiry_timestamp_seconds) - time() < 24 * 3600
+        for: 10m
+        labels: { severity: critical }
+        annotations: { summary: "{{ $labels.proxy }} has no certificate, or one that expires within a day: see kodo certificate" }
+      - alert: KodoCertificateOrderFails
+        expr: max by (job, proxy) (kodo_acme_failed_orders) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations: { summary: "The certificate of {{ $labels.proxy }} cannot be ordered: see kodo certificate" }

@@ -97,15 +97,17 @@ fn authorities(path: &Path) -> Result<String> {
     Some(kodo_tls::certificates_as_pem(&text)).filter(|it| !it.is_empty()).ok_or_else(refusal)
 }
 
-/// The file that the node's proxy helper replaces.
-pub(crate) fn local() -> crate::file::File {
-    use kodo_settings::haproxy::{LOCAL, LOCAL_CONFIGURATION};
-    crate::file::File {
-        path: format!("{LOCAL}/{LOCAL_CONFIGURATION}"),
-        mode: 0o644,
-        content: b"global\n".into(),
-        origin: "proxies".into(),
-    }
+/// The files that the node's proxy helper replaces.
+pub(crate) fn local() -> [crate::file::File; 2] {
+    use kodo_settings::haproxy::{LOCAL, LOCAL_CONFIGURATION, NO_STATES, SERVER_STATES};
+    [(LOCAL_CONFIGURATION, "global\n"), (SERVER_STATES, NO_STATES)].map(|(name, content)| {
+        crate::file::File {
+            path: format!("{LOCAL}/{name}"),
+            mode: 0o644,
+            content: content.into(),
+            origin: "proxies".into(),
+        }
+    })
 }
 
 /// `/etc/resolv.conf`, if the cluster has name servers.

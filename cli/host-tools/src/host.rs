@@ -12,7 +12,7 @@ use kodo_program::cargo;
 use crate::Result;
 
 const MONITORS: &str = "snmp snmptrapd mrtg smitools rsyslog rsyslog-gnutls python3-aiosmtpd chrony prometheus \
-     prometheus-alertmanager libfaketime dnsmasq-base vsftpd pebble nftables nmap frr";
+     prometheus-alertmanager libfaketime dnsmasq-base vsftpd pebble lego nftables nmap frr";
 
 /// A requirement of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub enum Need {
     Sgdisk,
     /// The programs that create ext4 and XFS.
     Mkfs,
-    /// The clients of PostgreSQL and MariaDB.
+    /// The clients of PostgreSQL and MariaDB, and MariaDB's server.
     SqlClients,
     /// HAProxy, for tests of generated configurations.
     Haproxy,
@@ -88,7 +88,7 @@ impl Need {
             Self::Iscsi => "the driver with which the emulator reaches disks by iSCSI",
             Self::Sgdisk => "sgdisk, which checks a test's partition tables",
             Self::Mkfs => "mke2fs and mkfs.xfs, which format a test's volumes",
-            Self::SqlClients => "psql and mariadb, which write to a test's database",
+            Self::SqlClients => "psql, mariadb and mariadbd, for tests with databases",
             Self::Haproxy => "haproxy, which runs a test's proxy",
             Self::Monitors => "the programs that monitor a test's nodes",
             Self::Browser => "chromium, which shows the web page in tests",
@@ -127,7 +127,10 @@ impl Need {
             Self::Mkfs => {
                 ["mke2fs", "mkfs.xfs"].iter().all(|it| Path::new("/usr/sbin").join(it).exists())
             }
-            Self::SqlClients => ["psql", "mariadb"].iter().all(|it| in_path(it).is_some()),
+            Self::SqlClients => {
+                ["psql", "mariadb"].iter().all(|it| in_path(it).is_some())
+                    && Path::new("/usr/sbin/mariadbd").exists()
+            }
             Self::Haproxy => Path::new("/usr/sbin/haproxy").exists(),
             Self::Monitors => {
                 let listed = output(
@@ -169,7 +172,9 @@ impl Need {
             Self::Iscsi => Remedy::Packages("qemu-block-extra"),
             Self::Sgdisk => Remedy::Packages("gdisk"),
             Self::Mkfs => Remedy::Packages("e2fsprogs xfsprogs"),
-            Self::SqlClients => Remedy::Packages("postgresql-client mariadb-client-core"),
+            Self::SqlClients => {
+                Remedy::Packages("postgresql-client mariadb-client-core mariadb-server-core")
+            }
             Self::Haproxy => Remedy::Packages("haproxy"),
             Self::Monitors => Remedy::Packages(MONITORS),
             Self::Browser => Remedy::Packages("chromium fonts-dejavu-core fonts-noto-cjk"),

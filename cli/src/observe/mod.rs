@@ -63,7 +63,7 @@ fn merge(mut known: Vec<Event>, other: Vec<Event>) -> Vec<Event> {
 }
 
 /// Text from a node or a service, without anything that a terminal would obey.
-fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     let escape = |c: char| match c.is_control() && c != '\t' {
         true => c.escape_default().to_string(),
         false => c.to_string(),

@@ -135,6 +135,9 @@ pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), 
         is_confirmed = true;
         secrets.record(*step).map_err(Error::Refused)?;
     }
+    rotation.await_certificates().map_err(|why| {
+        why.followed_by("The rotation is NOT finished: an old disk has the keys of ACME. Correct this, and run the same command again.")
+    })?;
     secrets.remove().map_err(Error::Refused)?;
     say(&format!("\nReplaced on all nodes: {}.\n", rotation.replaced()));
     if let Some(path) = rotation.own_authority().map(Certificates::authority) {
@@ -157,7 +160,24 @@ impl Rotation<'_> {
     fn replaced(&self) -> String {
         let authority = self.own_authority().map(|_| "the API's authority with its certificates");
         let witness = self.cluster.witness.as_ref().map(|_| "the witness's key");
-        and(&Vec::from_iter(["the cluster key"].into_iter().chain(authority).chain(witness)))
+        let acme =
+            self.cluster.acme.as_ref().map(|_| "the keys of the ACME account and its certificates");
+        and(&Vec::from_iter(
+            ["the cluster key"].into_iter().chain(authority).chain(witness).chain(acme),
+        ))
+    }
+
+    /// The nodes replace the keys of ACME by themselves, once the old cluster key is gone.
+    fn await_certificates(&self) -> Result<(), Error> {
+        if self.cluster.acme.is_none() {
+            return Ok(());
+        }
+        for Node { status, client, .. } in &self.members(&self.login()?)?.found {
+            crate::certificate::wait(client, &Vec::from_iter(&status.acme), |now| {
+                now.serial.is_some()
+            })?;
+        }
+        Ok(())
     }
 
     /// Trusts the authority as it is now, and not a copy that the operator named.
@@ -237,6 +257,12 @@ impl Rotation<'_> {
                 );
                 return refuse(&why, "install this release first, with `kodo update`");
             }
+            if status.acme.iter().any(|certificate| certificate.names.is_empty()) {
+                return refuse(
+                    &format!("{name} runs a release that keeps the keys of ACME"),
+                    "install this release first, with `kodo update`",
+                );
+            }
             if matches!(disk, Some(Disk::None | Disk::Failing)) {
                 return refuse(&format!("{name} has no working state partition"), BY_HAND);
             }
@@ -280,7 +306,13 @@ impl Rotation<'_> {
         let login = self.login()?;
         match step {
             Step::AddKey | Step::SwapKeys | Step::RemoveKey => {
-                apply::store(&self.asked.file, is_confirmed, &self.members(&login)?, &login)
+                let members = self.members(&login)?;
+                if step == Step::SwapKeys {
+                    say(&remaining::exposed_certificates(
+                        members.found.iter().flat_map(|node| &node.status.acme),
+                    ));
+                }
+                apply::store(&self.asked.file, is_confirmed, &members, &login)
             }
             Step::AddWitnessKey | Step::RemoveWitnessKey => {
                 witness::hand_over(self.cluster, secrets, step == Step::AddWitnessKey)?;

@@ -22,8 +22,10 @@ pub(super) fn describe(cluster: &Cluster, named: &Named, has_new_authority: bool
         ),
         ("BMC passwords", files(Secret::Password).collect()),
         (
-            "passwords, communities and URLs for monitoring",
-            files(Secret::Sealed).filter(|it| !is_of_api(it)).collect(),
+            "passwords, communities and URLs for monitoring, and keys for BGP and ACME",
+            files(Secret::Sealed)
+                .filter(|it| !is_of_api(it) && !named.public.contains(it))
+                .collect(),
         ),
         ("the proxies' TLS keys", cluster.proxies.iter().flat_map(|it| &it.certificates).collect()),
         (
@@ -44,4 +46,18 @@ pub(super) fn describe(cluster: &Cluster, named: &Named, has_new_authority: bool
         "{enrol}Only you can change these; run `kodo apply` afterwards:\n{}",
         String::from_iter(rows)
     )
+}
+
+/// Lists the certificates from ACME that the nodes are about to replace.
+pub(super) fn exposed_certificates<'c>(
+    all: impl Iterator<Item = &'c kodo_api::AcmeCertificate>,
+) -> String {
+    let line = |certificate: &kodo_api::AcmeCertificate| {
+        Some(format!(
+            "The old certificate for {} (serial {}) stays valid until it expires. If a disk was lost, have it revoked.\n",
+            certificate.names.join(", "),
+            certificate.serial.as_ref()?
+        ))
+    };
+    all.filter_map(line).unique().collect()
 }

@@ -24,6 +24,8 @@ pub(super) struct Named {
     witness: Option<PathBuf>,
     /// All of them, as they are written there.
     pub(super) all: Vec<(Secret, String)>,
+    /// Those among them that have only certificates.
+    pub(super) public: Vec<String>,
 }
 
 impl Named {
@@ -46,7 +48,11 @@ impl Named {
             })
         };
         let witness = cluster.witness.as_ref().map(|_| path(Secret::Witness, "witness"));
-        Ok(Named { key: path(Secret::Key, "cluster")?, witness: witness.transpose()?, all })
+        let is_public =
+            |text: String| text.contains("BEGIN CERTIFICATE") && !text.contains("PRIVATE KEY");
+        let public = all.iter().filter(|(secret, path)| beside(*secret, path).is_ok_and(is_public));
+        let public = public.map(|(_, path)| path.clone()).collect();
+        Ok(Named { key: path(Secret::Key, "cluster")?, witness: witness.transpose()?, all, public })
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) fn states(
         reach("before its first certificate".into(), &state);
     }
     for proxy in ordering {
-        state.set_certificate(&proxy.name, &certificate(proxy)?);
+        state.set_certificate(&proxy.name, &proxy.acme, &certificate(proxy)?);
         reach(format!("with the certificate of {}", proxy.name), &state);
     }
     let servers = proxies.iter().flat_map(|proxy| &proxy.routes).flat_map(|route| &route.servers);

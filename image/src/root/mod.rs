@@ -75,7 +75,7 @@ pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<Wanted>> {
         let mut generated = Vec::from_iter(served::resolver(cluster));
         let mut files = service.files.as_ref().map(|files| files.get_ref().clone());
         if let Some(at) = root.files_at.as_ref().filter(|_| service.proxies_of.is_some()) {
-            generated.push(served::local());
+            generated.extend(served::local());
             let made = served::files(cluster, service, base)?.unwrap_or_default();
             generated.extend(placed(made, &files.take().unwrap_or_default(), at));
         }

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that panics has failed")]
 
+mod acme;
+mod databases;
 mod site;
 mod tcp;
 

@@ -44,6 +44,8 @@ pub(crate) struct Site {
     pub(crate) net: String,
     /// The servers that fail their health check.
     pub(crate) sick: Arc<Mutex<Vec<char>>>,
+    /// What a node would set for HAProxy.
+    pub(crate) variables: Vec<(String, String)>,
     haproxy: Option<Child>,
 }
 
@@ -77,7 +79,7 @@ impl Site {
                 }
             });
         }
-        Site { home: TempDir::new().unwrap(), net, sick, haproxy: None }
+        Site { home: TempDir::new().unwrap(), net, sick, variables: Vec::new(), haproxy: None }
     }
 
     /// `rest` continues the table of the proxy.
@@ -89,13 +91,19 @@ impl Site {
 
     /// Writes the generated files, or says why kodo refuses.
     pub(crate) fn generate(&self, rest: &str) -> Result<(), String> {
-        let cluster =
-            Cluster::parse("test.toml", &format!("{CLUSTER}{rest}"), &|_, _| Err(String::new()));
+        self.generate_on_port(8000, rest)
+    }
+
+    /// The same with another port in the cluster file. HAProxy still needs no privilege.
+    pub(crate) fn generate_on_port(&self, port: u16, rest: &str) -> Result<(), String> {
+        let text = CLUSTER.replace("8000", &port.to_string()) + rest;
+        let cluster = Cluster::parse("test.toml", &text, &|_, _| Err(String::new()));
         let cluster =
             cluster.map_err(|all| all.iter().map(ToString::to_string).collect::<String>())?;
         let files = kodo_image::served::files(&cluster, &cluster.services[0], self.home.path());
         for file in files.map_err(|why| why.to_string())?.unwrap() {
             let text = String::from_utf8(file.content).unwrap().replace("127.0.0.", LAN);
+            let text = text.replace(".10:80 ", if port == 80 { ".10:8000 " } else { ".10:8080 " });
             fs::write(self.home.path().join(file.path), text.replace(LAN, &self.net)).unwrap();
         }
         let checked = self.haproxy().arg("-c").output().unwrap();
@@ -109,6 +117,7 @@ impl Site {
         let path = self.home.path().join("haproxy.cfg");
         fs::write(&path, fs::read_to_string(&path).unwrap().replace("-20000}", "-200}")).unwrap();
         command.args(["-f", "haproxy.cfg"]).current_dir(&self.home).env("KODO_NODE", "node1");
+        command.envs(self.variables.clone());
         command
     }
 

@@ -1,16 +1,21 @@
 //! Talks to the certificate authority: instant-acme, over the node's own HTTP client.
 
+use std::io::ErrorKind;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime};
 
+use base64::Engine as _;
 use http_body_util::BodyExt as _;
 use instant_acme::{
-    Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, HttpClient,
-    Identifier, Key, NewOrder, OrderStatus, RetryPolicy,
+    Account, AccountBuilder, AuthorizationStatus, BodyWrapper, BytesResponse,
+    CertificateIdentifier, ChallengeType, Error, ExternalAccountKey, HttpClient, Identifier, Key,
+    NewAccount, NewOrder, OrderStatus, Problem, RetryPolicy,
 };
 use kodo_http::{Bytes, End, Request, header};
+use kodo_settings::acme::Setup;
 use kodo_settings::monitoring::Trust;
 use kodo_tls::Identity;
 use rustls::RootCertStore;
@@ -25,6 +30,8 @@ use crate::{Result, now};
 /// Bytes of an answer, and the time for it.
 const ANSWER: usize = 256 << 10;
 const PATIENCE: Duration = Duration::from_secs(30);
+/// The time for a connection to one address.
+const CONNECT: Duration = Duration::from_secs(5);
 /// The time for the authority to verify the names, and again to issue the certificate.
 const POLLING: RetryPolicy =
     RetryPolicy::new().initial_delay(Duration::from_secs(2)).timeout(Duration::from_secs(180));
@@ -36,9 +43,40 @@ pub(crate) struct Client {
     pub(crate) retry_at: Arc<AtomicI64>,
 }
 
-/// A new private key for an account.
-pub(crate) fn new_key() -> Result<Vec<u8>> {
-    Ok(Key::generate_pkcs8()?.1.secret_pkcs8_der().to_vec())
+/// The words of an error, without what would push the cause out of a line of the log.
+pub(crate) fn describe(error: &(dyn std::error::Error + 'static)) -> String {
+    const CHALLENGE: &str = "/.well-known/acme-challenge/";
+    let text = problem(error).map_or_else(
+        || error.to_string(),
+        |problem| {
+            let first = problem.subproblems.first().and_then(|part| part.detail.as_ref());
+            first.or(problem.detail.as_ref()).cloned().unwrap_or_else(|| problem.to_string())
+        },
+    );
+    let mut parts = text.split(CHALLENGE);
+    let head = parts.next().unwrap_or_default().to_owned();
+    let is_token = |character: char| character.is_ascii_alphanumeric() || "-_".contains(character);
+    parts.fold(head, |text, part| text + "/..." + part.trim_start_matches(is_token))
+}
+
+/// The authority's refusal, if that is the error.
+pub(crate) fn problem<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e Problem> {
+    match error.downcast_ref()? {
+        Error::Api(problem) => Some(problem),
+        _ => None,
+    }
+}
+
+/// The first of a host's addresses that accepts. A network may drop all of IPv6.
+async fn connect(host: &str, port: u16) -> std::io::Result<TcpStream> {
+    let mut stream = Err(ErrorKind::AddrNotAvailable.into());
+    for address in tokio::net::lookup_host((host, port)).await? {
+        if stream.is_err() {
+            let attempt = tokio::time::timeout(CONNECT, TcpStream::connect(address));
+            stream = attempt.await.unwrap_or(Err(ErrorKind::TimedOut.into()));
+        }
+    }
+    stream
 }
 
 /// The seconds that a `Retry-After` asks for.
@@ -69,14 +107,80 @@ impl Client {
         Ok(Client { tls: Arc::new(kodo_tls::verified(roots)?).into(), retry_at: Arc::default() })
     }
 
-    /// Finds the account with this key, or creates it.
-    pub(crate) async fn account(&self, directory: &str, key: Vec<u8>) -> Result<Account> {
-        let key = PrivatePkcs8KeyDer::from(key);
+    fn builder(&self) -> AccountBuilder {
+        Account::builder_with_http(Box::new(self.clone()))
+    }
+
+    /// The account with this key, unless the authority does not know it, or has deactivated it.
+    async fn find(&self, setup: &Setup, key: &[u8]) -> Result<Option<Account>> {
+        let key = PrivatePkcs8KeyDer::from(key.to_vec());
         let key = (Key::from_pkcs8_der(key.clone_key())?, key.into());
-        Ok(Account::builder_with_http(Box::new(self.clone()))
-            .create_from_key(key, directory.to_owned())
-            .await?
-            .0)
+        let is_gone = |kind: &String| {
+            kind.ends_with(":accountDoesNotExist") || kind.ends_with(":unauthorized")
+        };
+        match self.builder().from_key(key, setup.authority.directory.clone()).await {
+            Err(Error::Api(problem)) if problem.r#type.as_ref().is_some_and(is_gone) => Ok(None),
+            found => Ok(Some(found?.0)),
+        }
+    }
+
+    /// Finds or creates the account. Also returns its key, if that is a new one.
+    pub(crate) async fn account(
+        &self,
+        setup: &Setup,
+        key: &[u8],
+        is_retired: bool,
+    ) -> Result<(Account, Option<Vec<u8>>)> {
+        let contact =
+            Vec::from_iter(setup.account.contact.iter().map(|address| format!("mailto:{address}")));
+        let contact = Vec::from_iter(contact.iter().map(String::as_str));
+        let found = if key.is_empty() { None } else { self.find(setup, key).await? };
+        if let Some(mut account) = found {
+            if !contact.is_empty() {
+                // A renewal matters more than the address.
+                let _ = account.update_contacts(&contact).await;
+            }
+            if !is_retired {
+                return Ok((account, None));
+            }
+            // A new key keeps the account, which matters if its binding was for one use only.
+            match account.update_key().await {
+                Ok(new) => {
+                    return Ok((account, Some(new.private_key().secret_pkcs8_der().to_vec())));
+                }
+                Err(Error::Str(_unsupported)) => account.deactivate().await?,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let binding = setup.account.binding.as_ref().map(|(id, key)| {
+            let key = base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(&key.0);
+            ExternalAccountKey::new(id.clone(), &key.unwrap_or_default())
+        });
+        let new = NewAccount {
+            contact: &contact,
+            terms_of_service_agreed: true,
+            only_return_existing: false,
+        };
+        let (account, new) = self
+            .builder()
+            .create(&new, setup.authority.directory.clone(), binding.as_ref())
+            .await?;
+        Ok((account, Some(new.private_key().secret_pkcs8_der().to_vec())))
+    }
+
+    /// When the authority wants a certificate replaced (RFC 9773), and when it wants to be asked again.
+    pub(crate) async fn renewal_window(
+        &self,
+        setup: &Setup,
+        pem: &str,
+    ) -> Result<(Range<i64>, Duration)> {
+        // The request is not signed, so any key will do.
+        let (key, directory) = (Key::generate_pkcs8()?.1, setup.authority.directory.clone());
+        let nobody = self.builder().from_parts(String::new(), key, directory).await?;
+        let (info, pause) =
+            nobody.renewal_info(&identifier(pem).ok_or("it has no identifier")?).await?;
+        let window = info.suggested_window;
+        Ok((window.start.unix_timestamp()..window.end.unix_timestamp(), pause))
     }
 
     async fn send(self, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse> {
@@ -86,7 +190,7 @@ impl Client {
         head.headers.insert(header::HOST, server.as_str().parse()?);
         head.headers.insert(header::USER_AGENT, "kodo".parse()?);
         let host = server.host().trim_matches(['[', ']']);
-        let stream = TcpStream::connect((host, server.port_u16().unwrap_or(443))).await?;
+        let stream = connect(host, server.port_u16().unwrap_or(443)).await?;
         let stream = self.tls.connect(host.to_owned().try_into()?, stream).await?;
         let request = Request::from_parts(head, body.collect().await?.to_bytes());
         let answer = kodo_http::send(stream, request, ANSWER).await?;
@@ -118,10 +222,28 @@ impl HttpClient for Client {
     }
 }
 
-/// Orders a certificate with a new key. The proxy must answer challenges for this account.
-pub(crate) async fn order(account: &Account, names: &[String]) -> Result<Identity> {
+fn identifier(pem: &str) -> Option<CertificateIdentifier<'static>> {
+    let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
+    CertificateIdentifier::try_from(&certificate).ok().map(CertificateIdentifier::into_owned)
+}
+
+/// Orders a certificate with a new key, in place of `former`. The proxy must answer challenges for this
+/// account.
+pub(crate) async fn order(
+    account: &Account,
+    names: &[String],
+    former: Option<&str>,
+) -> Result<Identity> {
     let names = Vec::from_iter(names.iter().cloned().map(Identifier::Dns));
-    let mut order = account.new_order(&NewOrder::new(&names)).await?;
+    let mut replacing = None;
+    if let Some(former) = former.and_then(identifier) {
+        // The authority may lack ARI, or know of another replacement (RFC 9773, 5).
+        replacing = account.new_order(&NewOrder::new(&names).replaces(former)).await.ok();
+    }
+    let mut order = match replacing {
+        Some(order) => order,
+        None => account.new_order(&NewOrder::new(&names)).await?,
+    };
     let mut all = order.authorizations();
     while let Some(mut one) = all.next().await.transpose()? {
         if one.status == AuthorizationStatus::Pending {
@@ -137,7 +259,7 @@ pub(crate) async fn order(account: &Account, names: &[String]) -> Result<Identit
             if let Some(problem) =
                 one.refresh().await?.challenges.iter().find_map(|it| it.error.clone())
             {
-                return Err(problem.into());
+                return Err(Error::Api(problem).into());
             }
         }
         return Err("the authority gives no reason".into());
@@ -148,4 +270,26 @@ pub(crate) async fn order(account: &Account, names: &[String]) -> Result<Identit
         return Err(format!("the chain is longer than {PEM} bytes").into());
     }
     Ok(identity)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cause_of_a_failed_challenge_fits_into_an_alert() {
+        let url =
+            format!("http://shop.example.org/.well-known/acme-challenge/{}", "a-_".repeat(14));
+        let detail = Some(format!("203.0.113.80: Fetching {url}: Timeout during connect"));
+        let problem = Problem {
+            r#type: Some("connection".into()),
+            detail,
+            status: None,
+            subproblems: Vec::new(),
+        };
+        assert_eq!(
+            describe(&Error::Api(problem)),
+            "203.0.113.80: Fetching http://shop.example.org/...: Timeout during connect"
+        );
+    }
 }

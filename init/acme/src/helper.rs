@@ -8,6 +8,7 @@ use kodo_channel::{Channel, DATAGRAM, memory};
 use kodo_processes::proxy::{ToAcme, Wish};
 use kodo_settings::acme::Wanted;
 use kodo_tls::Validity;
+use x509_parser::pem::parse_x509_pem;
 
 use crate::state::State;
 use crate::{Known, Node, Result, now};
@@ -36,6 +37,9 @@ pub(crate) async fn talk(node: Arc<Node>, helper: Channel) -> Result<()> {
 }
 
 fn take(node: &Node, message: Option<ToAcme>) {
+    if let Some(ToAcme::Renew(proxy)) = &message {
+        node.force(proxy);
+    }
     node.change(|known| match message {
         Some(ToAcme::State(sealed)) => {
             known.state.merge(State::open(&node.setup.keys, &sealed).unwrap_or_default());
@@ -44,7 +48,7 @@ fn take(node: &Node, message: Option<ToAcme>) {
             known.theirs.retain(|peer, _| facts.peers.contains(peer));
             known.facts = facts;
         }
-        None => {}
+        Some(ToAcme::Renew(_)) | None => {}
     });
 }
 
@@ -69,7 +73,10 @@ fn wish(node: &Node, known: &Known) -> Wish {
 
 fn report(node: &Node, known: &Known, wanted: &Wanted) -> AcmeCertificate {
     let (record, subject) = (known.state.record(&wanted.proxy), node.subject(wanted));
-    let issued = record.issued.as_ref();
+    let (issued, is_due) = (record.issued.as_ref(), node.due_at(known, wanted) <= now());
+    let pem =
+        issued.and_then(|issued| parse_x509_pem(issued.pem.as_bytes()).ok()).map(|(_, pem)| pem);
+    let certificate = pem.as_ref().and_then(|pem| pem.parse_x509().ok());
     let expiry = issued
         .and_then(|it| Validity { from: it.from, until: it.until }.due())
         .map(|days| format!("it {}", kodo_api::expiry(days)));
@@ -77,8 +84,8 @@ fn report(node: &Node, known: &Known, wanted: &Wanted) -> AcmeCertificate {
         .attempt
         .error
         .as_ref()
-        .filter(|_| record.needs_order(now(), subject))
-        .map(|why| format!("ordering has failed, and is tried again: {why}"));
+        .filter(|_| is_due)
+        .map(|why| format!("its order failed: {why}"));
     let problems =
         Vec::from_iter([expiry, failure, known.facts.trouble.clone()].into_iter().flatten());
     let lacks = |peer: &&String| {
@@ -86,10 +93,22 @@ fn report(node: &Node, known: &Known, wanted: &Wanted) -> AcmeCertificate {
     };
     AcmeCertificate {
         proxy: wanted.proxy.clone(),
+        names: wanted.names.clone(),
+        issuer: certificate
+            .as_ref()
+            .map(|certificate| format!("{:.200}", certificate.issuer().to_string())),
+        serial: certificate
+            .as_ref()
+            .map(|certificate| format!("{:.64}", certificate.serial.to_str_radix(16))),
+        next_order: Some(node.next_order(known, wanted)),
         expires: issued.map(|it| it.until),
         failed_orders: record.attempt.failures,
         problem: (!problems.is_empty()).then(|| problems.join("; ")),
         pending: match issued {
+            Some(it) if it.subject == subject && node.due_at(known, wanted) == i64::MIN => Some(
+                "it is being replaced, after a command, a key rotation or the authority's advice"
+                    .to_owned(),
+            ),
             Some(it) if it.subject == subject => node.alive(known).find(lacks).map(|peer| {
                 format!(
                     "{peer} lacks it; if that lasts, open TCP port {} between the nodes",

@@ -3,8 +3,10 @@
 //! It runs on every node, and only a group's active node orders. Two active nodes would only waste an
 //! order.
 
+mod advice;
 mod authority;
 mod helper;
+mod origins;
 mod peers;
 mod state;
 
@@ -42,7 +44,7 @@ struct Known {
     /// What each other node had at the last exchange.
     theirs: BTreeMap<String, State>,
     facts: Facts,
-    /// Of the account with which this node orders.
+    /// Of the account, from the beginning of an order until one has succeeded.
     thumbprint: String,
     /// The number of wishes sent to the helper.
     wishes: u64,
@@ -59,7 +61,11 @@ impl Node {
         self.known.send_if_modified(|known| {
             let before = known.clone();
             change(known);
+            for wanted in &self.setup.wanted {
+                known.state.inherit(now(), &wanted.proxy, self.subject(wanted));
+            }
             known.state.trim(|proxy| self.setup.wanted.iter().any(|it| it.proxy == proxy));
+            known.state.note_origins(&self.setup.keys);
             *known != before
         });
     }
@@ -91,22 +97,47 @@ impl Node {
         self.alive(known).all(|peer| known.theirs.get(peer) == Some(&known.state))
     }
 
+    fn due_at(&self, known: &Known, wanted: &Wanted) -> i64 {
+        known.state.due_at(&wanted.proxy, self.subject(wanted), &self.setup.keys)
+    }
+
+    /// When the next order for a certificate may be placed.
+    fn next_order(&self, known: &Known, wanted: &Wanted) -> i64 {
+        let wait = known.state.record(&wanted.proxy).waits_until(now(), self.subject(wanted));
+        self.due_at(known, wanted).max(wait.unwrap_or(0))
+    }
+
     /// A certificate that this node must order now.
     fn due(&self, known: &Known) -> Option<&Wanted> {
-        self.setup.wanted.iter().find(|it| {
-            known.facts.groups.contains(&it.group)
-                && known.state.record(&it.proxy).may_order(now(), self.subject(it))
-        })
+        let mut own =
+            self.setup.wanted.iter().filter(|wanted| known.facts.groups.contains(&wanted.group));
+        own.find(|wanted| self.next_order(known, wanted) <= now())
+    }
+
+    /// Has a certificate replaced at once, by whichever node is active.
+    fn force(&self, proxy: &str) {
+        let Some(wanted) = self.setup.wanted.iter().find(|wanted| wanted.proxy == proxy) else {
+            return;
+        };
+        self.change(|Known { state, .. }| {
+            let record = state.records.entry(wanted.proxy.clone()).or_default();
+            record.end_wait(self.subject(wanted));
+            record.issued.iter().for_each(|issued| state.origins.retire(issued.pem.as_bytes()));
+        });
     }
 
     async fn order(&self, client: &Client, wanted: &Wanted) -> Result<()> {
-        let mut key = self.known.borrow().state.account.clone();
-        if key.is_empty() {
-            key = authority::new_key()?;
-            self.change(|it| it.state.account.clone_from(&key));
+        let state = self.known.borrow().state.clone();
+        let is_retired = state.origins.is_retired(&state.account, &self.setup.keys);
+        let found = client.account(&self.setup, &state.account, is_retired).await;
+        // An authority that cannot be reached has counted nothing, so the wait does not grow.
+        if found.as_ref().is_err_and(|error| authority::problem(&**error).is_some()) {
+            self.note(wanted, |record, subject| record.begin(now(), subject));
         }
-        // An authority that cannot be reached has counted no order, so the wait does not grow.
-        let account = client.account(&self.setup.authority.directory, key).await?;
+        let (account, new_key) = found?;
+        if let Some(key) = new_key {
+            self.change(|known| known.state.replace_account(key));
+        }
         let before = self.known.borrow().wishes;
         self.change(|it| account.key_thumbprint().clone_into(&mut it.thumbprint));
         self.note(wanted, |record, subject| record.begin(now(), subject));
@@ -114,9 +145,15 @@ impl Node {
             it.wishes > before && it.facts.fulfilled == it.wishes && self.is_shared(it)
         })
         .await;
-        let identity = authority::order(&account, &wanted.names).await?;
+        let record = state.record(&wanted.proxy);
+        let former = record.issued_for(self.subject(wanted)).map(|issued| &*issued.pem);
+        let identity = authority::order(&account, &wanted.names, former).await?;
         let life = (identity.validity().from, identity.validity().until);
         self.note(wanted, |record, subject| record.succeed(now(), subject, life, identity.pem()));
+        // Each change of the thumbprint reloads the proxy.
+        if self.due(&self.known.borrow()).is_none() {
+            self.change(|known| known.thumbprint.clear());
+        }
         Ok(())
     }
 }
@@ -131,7 +168,9 @@ async fn renew(node: Arc<Node>) -> Result<()> {
         let Some(wanted) = node.due(&node.known.borrow()) else { continue };
         if let Err(why) = node.order(&client, wanted).await {
             let earliest = client.retry_at.swap(0, Ordering::Relaxed).max(now() + FIRST_WAIT);
-            node.note(wanted, |record, subject| record.fail(subject, &why.to_string(), earliest));
+            node.note(wanted, |record, subject| {
+                record.fail(subject, &authority::describe(&*why), earliest);
+            });
         }
     }
 }
@@ -154,6 +193,7 @@ fn run() -> Result<()> {
         for peer in node.setup.peers.clone() {
             tasks.spawn(peers::follow(Arc::clone(&node), peer));
         }
+        tasks.spawn(advice::follow(Arc::clone(&node)));
         tasks.spawn(renew(node));
         tasks.join_next().await.transpose()?.unwrap_or(Ok(()))
     })

@@ -6,7 +6,10 @@
 //! ```text
 //! "kodo acme 1\0" | nonce 12 | State (postcard), sealed
 //! ```
+//!
+//! Release 0.3.0 writes a state without [`Origins`], and ignores them.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use kodo_engine::Key;
@@ -14,11 +17,17 @@ use kodo_processes::proxy::STATE;
 use kodo_sealed::cipher::{Cipher, derive};
 use serde::{Deserialize, Serialize};
 
+use crate::origins::Origins;
+
 const FORMAT: &[u8] = b"kodo acme 1\0";
 const NONCE: usize = 12;
 /// The wait after an order. It grows fourfold with each failure: Let's Encrypt allows five an hour.
 pub(crate) const FIRST_WAIT: i64 = 60;
 const LONGEST_WAIT: i64 = 12 * 3600;
+/// The longest wait while there is no valid certificate, and the orders for which that holds: a week's.
+/// Let's Encrypt pauses an account after 1,152 failures in a row.
+const URGENT_WAIT: i64 = 3600;
+const URGENT_ORDERS: u32 = 7 * 24;
 /// The longest `Retry-After` that is obeyed.
 pub(crate) const WEEK: i64 = 7 * 24 * 3600;
 /// Bytes of a chain with its key.
@@ -30,6 +39,9 @@ pub(crate) struct State {
     pub(crate) account: Vec<u8>,
     /// By proxy. One that the file no longer has stays while there is room: the file may be an old one.
     pub(crate) records: BTreeMap<String, Record>,
+    /// It follows the other fields.
+    #[serde(skip)]
+    pub(crate) origins: Origins,
 }
 
 /// Identifies the authority and the names of an order.
@@ -63,36 +75,61 @@ pub(crate) struct Issued {
 }
 
 impl Issued {
-    /// With two fifths of its life left, which is before the status warns of it.
-    fn is_due(&self, now: i64) -> bool {
-        (self.until - now) * 5 < (self.until - self.from) * 2
+    /// When two fifths of its life are left, which is before the status warns of it.
+    pub(crate) fn due_at(&self) -> i64 {
+        self.until - (self.until - self.from) * 2 / 5
+    }
+
+    /// Of two certificates for the same names, the later one, even if its node had begun to count anew.
+    fn newer(self, other: Issued) -> Issued {
+        let serial = self.serial.max(other.serial);
+        match (self.subject == other.subject).then(|| self.from.cmp(&other.from)) {
+            Some(Ordering::Greater) if self.serial <= other.serial => {
+                Issued { serial: serial + 1, ..self }
+            }
+            Some(Ordering::Less) if other.serial <= self.serial => {
+                Issued { serial: serial + 1, ..other }
+            }
+            _ => self.max(other),
+        }
     }
 }
 
 impl Record {
-    pub(crate) fn needs_order(&self, now: i64, subject: Subject) -> bool {
-        self.issued.as_ref().is_none_or(|it| it.subject != subject || it.is_due(now))
+    /// Its certificate, if that is for these names.
+    pub(crate) fn issued_for(&self, subject: Subject) -> Option<&Issued> {
+        self.issued.as_ref().filter(|issued| issued.subject == subject)
     }
 
-    /// A wait of more than a week was set by a wrong clock. Corrected names need not wait.
-    pub(crate) fn may_order(&self, now: i64, subject: Subject) -> bool {
-        self.needs_order(now, subject)
-            && (self.attempt.subject != subject
-                || !(1..=WEEK).contains(&(self.attempt.next_at - now)))
+    /// When the wait after the last order ends. One of more than a week was set by a wrong clock.
+    /// Corrected names need not wait.
+    pub(crate) fn waits_until(&self, now: i64, subject: Subject) -> Option<i64> {
+        let Attempt { next_at, .. } = self.attempt;
+        (self.attempt.subject == subject && (1..=WEEK).contains(&(next_at - now)))
+            .then_some(next_at)
+    }
+
+    /// Allows an order at once.
+    pub(crate) fn end_wait(&mut self, subject: Subject) {
+        self.next(subject).next_at = 0;
     }
 
     fn next(&mut self, subject: Subject) -> &mut Attempt {
         if self.attempt.subject != subject {
             self.attempt = Attempt { serial: self.attempt.serial, subject, ..Attempt::default() };
         }
-        self.attempt.serial += 1;
+        self.attempt.serial =
+            self.attempt.serial.max(self.issued.as_ref().map_or(0, |issued| issued.serial)) + 1;
         &mut self.attempt
     }
 
     /// Counts an order before it is placed, so that a crash or a failover during it causes a wait too.
     pub(crate) fn begin(&mut self, now: i64, subject: Subject) {
+        let is_served = self.issued_for(subject).is_some_and(|issued| now < issued.until);
         let attempt = self.next(subject);
-        attempt.next_at = now + (FIRST_WAIT << (2 * attempt.orders.min(8))).min(LONGEST_WAIT);
+        let longest =
+            if is_served || attempt.orders >= URGENT_ORDERS { LONGEST_WAIT } else { URGENT_WAIT };
+        attempt.next_at = now + (FIRST_WAIT << (2 * attempt.orders.min(8))).min(longest);
         attempt.orders += 1;
     }
 
@@ -112,8 +149,10 @@ impl Record {
         (from, until): (i64, i64),
         pem: String,
     ) {
+        // Otherwise a merge could bring the former certificate back, and cause order after order.
+        let from = self.issued_for(subject).map_or(from, |former| from.max(former.from + 1));
         let serial = self.next(subject).serial;
-        if self.issued.insert(Issued { serial, until, from, subject, pem }).is_due(now) {
+        if self.issued.insert(Issued { serial, until, from, subject, pem }).due_at() < now {
             self.fail(
                 subject,
                 "the new certificate is due for renewal already: check the node's clock",
@@ -130,27 +169,66 @@ impl State {
         self.records.get(proxy).cloned().unwrap_or_default()
     }
 
+    /// When a certificate must be replaced, whatever the wait after a failure. `keys` are the cluster's.
+    pub(crate) fn due_at(&self, proxy: &str, subject: Subject, keys: &[Key]) -> i64 {
+        let issued = self.records.get(proxy).and_then(|record| record.issued_for(subject));
+        issued
+            .filter(|issued| !self.origins.is_retired(issued.pem.as_bytes(), keys))
+            .map_or(i64::MIN, Issued::due_at)
+    }
+
+    pub(crate) fn replace_account(&mut self, key: Vec<u8>) {
+        (self.account, self.origins.accounts) = (key, self.origins.accounts + 1);
+    }
+
+    /// Gives a proxy the latest certificate for its names, if another proxy has that: it was renamed,
+    /// or both have the same names.
+    pub(crate) fn inherit(&mut self, now: i64, proxy: &str, subject: Subject) {
+        let all = self.records.values().filter_map(|record| record.issued_for(subject));
+        let Some(latest) =
+            all.filter(|issued| now < issued.until).max_by_key(|issued| issued.from).cloned()
+        else {
+            return;
+        };
+        let record = self.records.entry(proxy.to_owned()).or_default();
+        if record.issued_for(subject).is_none_or(|own| own.from < latest.from) {
+            let serial = record.next(subject).serial;
+            *record = Record {
+                attempt: Attempt { serial, subject, ..Attempt::default() },
+                issued: Some(Issued { serial, ..latest }),
+            };
+        }
+    }
+
+    /// Notes the present cluster keys as the origin of each new secret, and forgets former secrets.
+    pub(crate) fn note_origins(&mut self, keys: &[Key]) {
+        let certificates =
+            self.records.values().filter_map(|record| Some(record.issued.as_ref()?.pem.as_bytes()));
+        self.origins.follow(
+            certificates.chain([&self.account[..]]).filter(|secret| !secret.is_empty()),
+            keys,
+        );
+    }
+
     pub(crate) fn merge(&mut self, other: State) {
-        self.account = other.account.max(std::mem::take(&mut self.account));
+        let ours = (self.origins.accounts, std::mem::take(&mut self.account));
+        self.account = ours.max((other.origins.accounts, other.account)).1;
+        self.origins.merge(other.origins);
         for (proxy, theirs) in other.records {
             let ours = self.records.remove(&proxy).unwrap_or_default();
-            self.records.insert(
-                proxy,
-                Record {
-                    attempt: ours.attempt.max(theirs.attempt),
-                    issued: ours.issued.max(theirs.issued),
-                },
-            );
+            let issued = ours.issued.into_iter().chain(theirs.issued).reduce(Issued::newer);
+            self.records
+                .insert(proxy, Record { attempt: ours.attempt.max(theirs.attempt), issued });
         }
     }
 
     fn encoded(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("it has no type that postcard refuses")
+        postcard::to_allocvec(&(self, &self.origins)).expect("it has no type that postcard refuses")
     }
 
     /// Drops records of other proxies than the wanted ones, until it fits its place.
     pub(crate) fn trim(&mut self, is_wanted: impl Fn(&str) -> bool) {
-        while self.encoded().len() > STATE - 64
+        while self.encoded().len() > STATE - 1024
             && let Some(name) = self.records.keys().find(|it| !is_wanted(it)).cloned()
         {
             self.records.remove(&name);
@@ -173,7 +251,8 @@ impl State {
         let length = keys
             .iter()
             .find_map(|key| Cipher::new(&key.0, FORMAT).open(*nonce, &[], &mut bytes))?;
-        postcard::from_bytes(&bytes[..length]).ok()
+        let (state, rest) = postcard::take_from_bytes(&bytes[..length]).ok()?;
+        Some(State { origins: postcard::from_bytes(rest).unwrap_or_default(), ..state })
     }
 }
 
@@ -188,7 +267,8 @@ mod tests {
     fn orders(days: i64, end: impl Fn(&mut Record, i64)) -> Vec<i64> {
         let (mut record, mut times) = (Record::default(), Vec::new());
         for now in (0..days * DAY).step_by(60) {
-            if record.may_order(now, SHOP) {
+            let is_due = record.issued_for(SHOP).is_none_or(|issued| issued.due_at() < now);
+            if is_due && record.waits_until(now, SHOP).is_none() {
                 record.begin(now, SHOP);
                 end(&mut record, now);
                 times.push(now);
@@ -199,9 +279,16 @@ mod tests {
 
     #[test]
     fn failed_and_interrupted_orders_wait_ever_longer() {
-        let expected = [0, 1, 5, 21, 85, 341, 1061].map(|minutes| minutes * 60);
-        assert_eq!(orders(1, |it, now| it.fail(SHOP, "refused", now)), expected);
-        assert_eq!(orders(1, |_, _| {}), expected);
+        let failed = orders(9, |it, now| it.fail(SHOP, "refused", now));
+        assert_eq!(failed[..6], [0, 1, 5, 21, 81, 141].map(|minutes| minutes * 60));
+        assert_eq!(failed[failed.len() - 1] - failed[failed.len() - 2], LONGEST_WAIT);
+        assert_eq!(orders(9, |_, _| {}), failed);
+        let renewals = orders(56, |it, now| match now {
+            0 => it.succeed(now, SHOP, (now, now + 90 * DAY), String::new()),
+            _ => it.fail(SHOP, "refused", now),
+        });
+        let minutes = Vec::from_iter(renewals[1..8].iter().map(|at| (at - renewals[1]) / 60));
+        assert_eq!(minutes, [0, 1, 5, 21, 85, 341, 1061]);
         assert_eq!(orders(3, |it, now| it.fail(SHOP, "rate limit", now + 2 * DAY)), [0, 2 * DAY]);
     }
 
@@ -223,7 +310,11 @@ mod tests {
         let (mut record, keys) = (Record::default(), [Key([1; 32]), Key([2; 32])]);
         let [mut old, new] = [90, 6].map(|days| {
             record.succeed(0, SHOP, (0, days * DAY), "secret".into());
-            State { account: vec![7], records: [("shop".into(), record.clone())].into() }
+            State {
+                account: vec![7],
+                records: [("shop".into(), record.clone())].into(),
+                ..State::default()
+            }
         });
         let (sealed, mut merged) = (old.seal(&keys[1]), new.clone());
         assert!(
@@ -235,6 +326,67 @@ mod tests {
         assert_eq!([&merged, &old], [&new; 2]);
     }
 
+    fn with(proxy: &str, from: i64, keys: &[Key]) -> State {
+        let mut state = State { account: vec![7], ..State::default() };
+        state.records.entry(proxy.into()).or_default().succeed(
+            from,
+            SHOP,
+            (from, from + 90 * DAY),
+            from.to_string(),
+        );
+        state.note_origins(keys);
+        state
+    }
+
+    #[test]
+    fn later_certificate_wins_over_a_higher_counter() {
+        let (mut old, mut new) = (with("shop", 0, &[]), with("shop", DAY, &[]));
+        old.records
+            .values_mut()
+            .flat_map(|record| &mut record.issued)
+            .for_each(|issued| issued.serial = 9);
+        let before = new.clone();
+        new.merge(old.clone());
+        old.merge(before);
+        assert_eq!((&old, old.record("shop").issued.unwrap().from), (&new, DAY));
+    }
+
+    #[test]
+    fn renamed_proxy_keeps_its_certificate_unless_that_has_expired() {
+        for (now, due_at) in [(DAY, 54 * DAY), (91 * DAY, i64::MIN)] {
+            let mut state = with("old", 0, &[]);
+            state.inherit(now, "new", SHOP);
+            assert_eq!(state.due_at("new", SHOP, &[]), due_at);
+        }
+    }
+
+    #[test]
+    fn rotation_retires_the_secrets_when_the_old_key_is_gone() {
+        let keys = |bytes: &[u8]| Vec::from_iter(bytes.iter().map(|byte| Key([*byte; 32])));
+        let (mut state, new) = (with("shop", 0, &keys(&[1])), keys(&[2]));
+        let is_due = |bytes: &[u8]| state.due_at("shop", SHOP, &keys(bytes)) < 0;
+        assert_eq!([&[1][..], &[1, 2], &[2, 1], &[2]].map(is_due), [false, false, false, true]);
+        assert!(state.origins.is_retired(&state.account, &new));
+        let mut stale = state.clone();
+        state.replace_account(vec![1]);
+        state.note_origins(&new);
+        stale.merge(state);
+        assert!(stale.account == [1] && !stale.origins.is_retired(&stale.account, &new));
+    }
+
+    /// The format of release 0.3.0 ends after the records.
+    #[test]
+    fn earlier_release_shares_the_format() {
+        let (keys, state) = ([Key([1; 32])], with("shop", 0, &[]));
+        let plain = postcard::to_allocvec(&(&state.account, &state.records)).unwrap();
+        assert!(state.encoded().starts_with(&plain));
+        let mut sealed = [FORMAT, &[0; NONCE], &plain].concat();
+        Cipher::new(&keys[0].0, FORMAT).seal([0; NONCE], &[], &mut sealed, FORMAT.len() + NONCE);
+        let mut opened = State::open(&keys, &sealed).unwrap();
+        opened.note_origins(&keys);
+        assert_eq!((opened.due_at("shop", SHOP, &keys), opened.records), (54 * DAY, state.records));
+    }
+
     #[test]
     fn the_most_and_largest_certificates_fit_beside_those_of_old_files() {
         let mut record = Record::default();
@@ -243,6 +395,7 @@ mod tests {
         let mut state = State {
             account: vec![0; 200],
             records: (0..120).map(|n| (format!("{n:032}"), record.clone())).collect(),
+            ..State::default()
         };
         state.trim(|name| name.parse::<usize>().unwrap() < kodo_settings::acme::CERTIFICATES);
         assert!(

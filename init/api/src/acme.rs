@@ -3,11 +3,23 @@
 use serde::{Deserialize, Serialize};
 
 /// The certificate of a proxy with `acme`, as one node has it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct AcmeCertificate {
     /// The proxy's name.
     pub proxy: String,
+    /// The host names in the cluster file; empty from an older node.
+    #[serde(default)]
+    pub names: Vec<String>,
+    /// The name of the authority that has signed it.
+    #[serde(default)]
+    pub issuer: Option<String>,
+    /// Its serial number, in hexadecimal.
+    #[serde(default)]
+    pub serial: Option<String>,
+    /// When the next order is placed, in seconds since 1970. A past time means at once.
+    #[serde(default)]
+    pub next_order: Option<i64>,
     /// When it expires, in seconds since 1970; null before the first one is issued.
     pub expires: Option<i64>,
     /// The orders that have failed since the last success.
@@ -19,6 +31,12 @@ pub struct AcmeCertificate {
 }
 
 impl AcmeCertificate {
+    /// Whether there is none, or it is in its last days. `now` is in seconds since 1970.
+    #[must_use]
+    pub fn is_critical(&self, now: i64) -> bool {
+        self.expires.is_none_or(|expires| (expires - now).div_euclid(86_400) < crate::CRITICAL_DAYS)
+    }
+
     /// What is wrong with it, if anything.
     #[must_use]
     pub fn concern(&self) -> Option<String> {

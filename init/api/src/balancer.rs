@@ -83,7 +83,7 @@ impl Balancer {
     }
 
     /// What is wrong with it, if anything.
-    pub(crate) fn concerns(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn concerns(&self) -> impl Iterator<Item = crate::Problem> {
         let name = &self.name;
         let is_served = self.servers.iter().any(|it| !it.emergency && it.state == ServerState::Up);
         let unknown =
@@ -91,7 +91,9 @@ impl Balancer {
         let down = self.servers.iter().filter(|server| server.state == ServerState::Down);
         let down =
             down.map(move |it| format!("{name}: server {} is down: {}", it.address, it.reason));
-        self.outage().or_else(unknown).into_iter().chain(down)
+        let outage =
+            self.outage().or_else(unknown).map(|text| crate::Reason::NoServer.of(name, text));
+        outage.into_iter().chain(down.map(|text| crate::Reason::ServerDown.of(name, text)))
     }
 }
 

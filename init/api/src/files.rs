@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::{Problem, Reason};
+
 /// `POST`: announces a sealed update, so that the node accepts the content of its files.
 pub const FILES_OFFER: &str = "/v1/files/offer";
 /// `POST`: a sealed message about the files of the announced or the active update. The answer is
@@ -67,8 +69,8 @@ pub enum Storage {
 
 impl Applied {
     /// What is wrong on the node with this name.
-    pub(crate) fn concerns(&self, node: &str) -> Vec<String> {
-        let mut all = Vec::from_iter(match self.install {
+    pub(crate) fn concerns(&self, node: &str) -> Vec<Problem> {
+        let text = match self.install {
             Install::Done => None,
             Install::Working => Some(format!(
                 "{node} is loading the applied `files` ({} MB so far); its services start afterwards",
@@ -82,18 +84,26 @@ impl Applied {
             Install::Failed => {
                 Some(format!("{node} cannot install the applied `files`: {}", self.install_error))
             }
-        });
+        };
+        let reason = if self.install == Install::Failed {
+            Reason::FilesFailed
+        } else {
+            Reason::FilesLoading
+        };
+        let mut all = Vec::from_iter(text.map(|text| reason.of("", text)));
         if self.storage == Storage::Failed {
             let why = &self.storage_error;
-            all.push(format!(
-                "{node} does not keep the last `kodo apply` through a power loss: {why}"
+            all.push(Reason::FilesFailed.of(
+                "",
+                format!("{node} does not keep the last `kodo apply` through a power loss: {why}"),
             ));
         }
-        all.extend(
-            self.certificates
-                .iter()
-                .map(|(service, days)| certificate_concern(service, node, *days)),
-        );
+        for (service, days) in &self.certificates {
+            all.push(
+                Reason::of_certificate(*days)
+                    .of(service, certificate_concern(service, node, *days)),
+            );
+        }
         all
     }
 }

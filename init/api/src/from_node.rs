@@ -29,6 +29,7 @@ impl From<&status::Status> for Status {
             role: node.role.into(),
             health: Health::Healthy,
             concerns: Vec::new(),
+            problems: Vec::new(),
             notes: Vec::new(),
             staged: node.next.staged.map(super::hash),
             waits_for: names(node, node.next.waits_for),

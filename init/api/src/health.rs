@@ -5,22 +5,24 @@
 
 use crate::{
     AddressConflict, Balancer, BarCause, ClusterRole, Disk, Gate, Group, GroupState, Health, Node,
-    NodeHealth, PathState, Slots, Status, Witness, WitnessWord,
+    NodeHealth, PathState, Problem, Reason, Slots, Status, Witness, WitnessWord,
 };
 
-/// Fills `health`, `concerns` and `notes` from the other fields.
+/// Fills `health`, `concerns`, `problems` and `notes` from the other fields.
 pub fn judge(status: &mut Status) {
     let mut concerns = Vec::new();
     let mut notes = Vec::new();
     let own = &status.node;
     if status.view.is_none() {
-        concerns.push(format!(
-            "{own} is not a cluster member: it has just booted, has no quorum, or was excluded by the others"
-        ));
+        let why = "it has just booted, has no quorum, or was excluded by the others";
+        concerns.push(Reason::NoQuorum.of("", format!("{own} is not a cluster member: {why}")));
     }
     if status.maintenance {
         let what = "nothing is started, stopped, moved or failed over";
-        concerns.push(format!("maintenance is on: {what}, until `kodo maintenance off`"));
+        concerns.push(
+            Reason::Maintenance
+                .of("", format!("maintenance is on: {what}, until `kodo maintenance off`")),
+        );
     }
     for group in &status.groups {
         check_group(status, group, &mut concerns, &mut notes);
@@ -28,33 +30,36 @@ pub fn judge(status: &mut Status) {
     for node in &status.nodes {
         check_node(status, node, &mut concerns);
     }
-    if !status.reachable {
-        concerns.push(format!("{own} does not reach the public network"));
-    }
-    concerns.extend(status.bgp.iter().filter_map(|it| Some(format!("{own}: {}", it.problem()?))));
-    let is_cut_off = |it: &&Node| {
-        it.name != *own
-            && matches!(it.role, ClusterRole::Active | ClusterRole::Standby)
-            && it.placement.is_some_and(|it| !it.reachable)
-    };
-    concerns.extend(
-        status.nodes.iter().filter(|_| !status.bgp.is_empty()).filter(is_cut_off).map(|it| {
-            format!("{} has no BGP session, or does not reach the public network", it.name)
-        }),
-    );
+    check_network(status, &mut concerns);
     if status.watchdog.is_none() {
-        concerns.push(format!("{own} has no watchdog: if it hangs, nothing resets it"));
+        concerns.push(
+            Reason::NoWatchdog
+                .of("", format!("{own} has no watchdog: if it hangs, nothing resets it")),
+        );
     }
-    concerns.extend(status.volumes.iter().filter_map(|volume| volume.concern(own)));
+    for volume in &status.volumes {
+        let group = status
+            .groups
+            .iter()
+            .find(|group| group.members.iter().any(|member| member.name == volume.name));
+        concerns.extend(
+            volume
+                .concern(own)
+                .map(|text| Reason::Replica.of(group.map_or("", |group| &group.name), text)),
+        );
+        concerns
+            .extend(volume.usage_concern().map(|text| Reason::VolumeUsage.of(&volume.name, text)));
+    }
     concerns.extend(status.balancers.iter().flat_map(Balancer::concerns));
-    concerns.extend(load_concerns(status));
-    concerns.extend(status.nodes.iter().filter_map(|it| status.forwarded_gap(&it.name)));
-    concerns
-        .extend(status.filter.iter().flat_map(|it| &it.problem).map(|why| format!("{own}: {why}")));
-    concerns.extend(status.acme.iter().filter_map(crate::AcmeCertificate::concern));
-    if let Some(days) = status.certificate_days.filter(|_| status.certificate_due) {
-        concerns.push(crate::certificate_concern(crate::API_CERTIFICATE, own, days));
+    concerns.extend(load_concerns(status).map(|text| Reason::Overload.of("", text)));
+    for Node { name, .. } in &status.nodes {
+        concerns.extend(
+            status.forwarded_gap(name).map(|text| Reason::ConnectionTable.of("", text).at(name)),
+        );
     }
+    let unfiltered = status.filter.iter().flat_map(|filter| &filter.problem);
+    concerns.extend(unfiltered.map(|why| Reason::Rules.of("filter", format!("{own}: {why}"))));
+    check_certificates(status, &mut concerns);
     notes.extend(status.clock.as_ref().and_then(|clock| {
         match (clock.synchronized?, &clock.problem) {
             (true, None) => None,
@@ -67,7 +72,8 @@ pub fn judge(status: &mut Status) {
     }));
     let applied = status.active.iter().flat_map(|active| &active.applied);
     concerns.extend(applied.flat_map(|applied| applied.concerns(own)));
-    concerns.extend(status.witness.as_ref().and_then(witness));
+    concerns
+        .extend(status.witness.as_ref().and_then(witness).map(|text| Reason::Witness.of("", text)));
     concerns.extend(status.image.iter().flat_map(Slots::concerns));
     if status.gate == Gate::None {
         notes.push(format!(
@@ -88,11 +94,51 @@ pub fn judge(status: &mut Status) {
     ];
     let attacks = attacks.iter().filter(|(count, _)| *count > 0);
     notes.extend(attacks.map(|(count, what)| format!("{own} rejected {count} heartbeats {what}")));
-    status.health = match concerns.is_empty() {
-        true => Health::Healthy,
-        false => Health::Degraded,
+    (status.health, status.concerns, status.problems, status.notes) =
+        (Health::Healthy, Vec::new(), Vec::new(), notes);
+    concerns.into_iter().for_each(|problem| status.add_problem(problem));
+}
+
+fn check_network(status: &Status, concerns: &mut Vec<Problem>) {
+    let own = &status.node;
+    if !status.reachable {
+        concerns
+            .push(Reason::Unreachable.of("", format!("{own} does not reach the public network")));
+    }
+    for peering in &status.bgp {
+        concerns.extend(
+            peering.problem().map(|why| {
+                Reason::PeeringDown.of(&peering.peer.to_string(), format!("{own}: {why}"))
+            }),
+        );
+    }
+    let is_cut_off = |node: &&Node| {
+        node.name != *own
+            && matches!(node.role, ClusterRole::Active | ClusterRole::Standby)
+            && node.placement.is_some_and(|placement| !placement.reachable)
     };
-    (status.concerns, status.notes) = (concerns, notes);
+    for Node { name, .. } in
+        status.nodes.iter().filter(|_| !status.bgp.is_empty()).filter(is_cut_off)
+    {
+        let text = format!("{name} has no BGP session, or does not reach the public network");
+        concerns.push(Reason::Reported.of("", text).at(name));
+    }
+}
+
+fn check_certificates(status: &Status, concerns: &mut Vec<Problem>) {
+    let now = status.clock.as_ref().map_or(0, |clock| (clock.time_ms / 1000).cast_signed());
+    for certificate in &status.acme {
+        let reason = if certificate.is_critical(now) {
+            Reason::CertificateEnding
+        } else {
+            Reason::Certificate
+        };
+        concerns.extend(certificate.concern().map(|text| reason.of(&certificate.proxy, text)));
+    }
+    if let Some(days) = status.certificate_days.filter(|_| status.certificate_due) {
+        let text = crate::certificate_concern(crate::API_CERTIFICATE, &status.node, days);
+        concerns.push(Reason::of_certificate(days).of(crate::API_CERTIFICATE, text));
+    }
 }
 
 /// The busy services of the node that answers, and the limits that it is near.
@@ -128,39 +174,44 @@ fn witness(witness: &Witness) -> Option<String> {
 fn check_group(
     status: &Status,
     group: &Group,
-    concerns: &mut Vec<String>,
+    concerns: &mut Vec<Problem>,
     notes: &mut Vec<String>,
 ) {
     let name = &group.name;
     let conflicts = status.address_conflicts.iter();
     let conflicts = conflicts.filter(|conflict| conflict.group == *name);
-    concerns.extend(conflicts.map(|conflict| address_conflict(status, group, conflict)));
-    concerns.extend(place(status, group));
+    concerns.extend(conflicts.map(|conflict| {
+        Reason::AddressConflict.of(name, address_conflict(status, group, conflict))
+    }));
+    concerns.extend(place(status, group).map(|(reason, text)| reason.of(name, text)));
     if group.state == GroupState::Started {
-        let down = group.members.iter().filter(|member| member.state == GroupState::Starting);
-        concerns.extend(down.map(|member| {
-            format!(
+        for member in group.members.iter().filter(|member| member.state == GroupState::Starting) {
+            let text = format!(
                 "{} is down on {}: it is being restarted, or waits for an export or import",
                 member.name, status.node
-            )
-        }));
+            );
+            concerns.push(Reason::GroupUnsettled.of(name, text));
+        }
     }
     if !group.managed {
-        concerns.push(format!(
-            "{name} is not managed: it is only monitored, and does not fail over, until \
-             `kodo manage {name}`"
-        ));
+        let so = "it is only monitored, and does not fail over";
+        concerns.push(
+            Reason::Unmanaged
+                .of(name, format!("{name} is not managed: {so}, until `kodo manage {name}`")),
+        );
     }
     if let Some(node) = &group.stuck_on {
-        concerns.push(format!(
-            "{name} could not be stopped on {node}: it stays blocked there until \
-             `kodo cleanup {name}`"
-        ));
+        let text = format!(
+            "{name} could not be stopped on {node}: it stays blocked there until `kodo cleanup {name}`"
+        );
+        concerns.push(Reason::GroupStuck.of(name, text));
     }
     let facts = group.placement.iter();
     let banned = facts.flat_map(|facts| &facts.banned);
     let banned = banned.filter(|node| group.stuck_on.as_ref() != Some(*node));
-    concerns.extend(banned.filter_map(|node| barred(status, group, node)));
+    concerns.extend(banned.filter_map(|node| {
+        Some(Reason::GroupBanned.of(name, barred(status, group, node)?).at(node))
+    }));
     if group.failures > 0 {
         let times = if group.failures == 1 { "time" } else { "times" };
         notes.push(format!("{name} failed {} {times} on {}", group.failures, status.node));
@@ -215,7 +266,7 @@ fn barred(status: &Status, group: &Group, node: &str) -> Option<String> {
 }
 
 /// Why a group does not run as it should, if so.
-fn place(status: &Status, group: &Group) -> Option<String> {
+fn place(status: &Status, group: &Group) -> Option<(Reason, String)> {
     let (name, own) = (&group.name, &status.node);
     let waits = group.waits_for.as_ref();
     let waits = waits.map_or(String::new(), |first| format!(": {own} waits for {first}"));
@@ -223,34 +274,52 @@ fn place(status: &Status, group: &Group) -> Option<String> {
         (_, Some(clones)) if !group.nodes.is_empty() => {
             let few = group.nodes.len() < usize::from(clones);
             let nodes = group.nodes.join(", ");
-            few.then(|| format!("{name} runs on {nodes} only, and should on {clones} nodes{waits}"))
+            few.then(|| {
+                (
+                    Reason::TooFewClones,
+                    format!("{name} runs on {nodes} only, and should on {clones} nodes{waits}"),
+                )
+            })
         }
-        (_, Some(_)) | (None, None) => Some(format!("{name} runs nowhere{waits}")),
+        (_, Some(_)) | (None, None) => {
+            Some((Reason::GroupDown, format!("{name} runs nowhere{waits}")))
+        }
         (Some(holder), None) if holder == own => match group.state {
             GroupState::Started => None,
             GroupState::Blocked if group.stuck_on.is_some() => None,
-            state => Some(format!("{name} is {} on {holder}", state.word())),
+            state => {
+                Some((Reason::GroupUnsettled, format!("{name} is {} on {holder}", state.word())))
+            }
         },
         (Some(holder), None) => {
             let mut nodes = status.nodes.iter();
             let dead = nodes.any(|node| node.name == *holder && node.role == ClusterRole::Dead);
-            dead.then(|| format!("{name} was last seen on {holder}, which is silent"))
+            dead.then(|| {
+                (Reason::GroupDown, format!("{name} was last seen on {holder}, which is silent"))
+            })
         }
     }
 }
 
-fn check_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
+fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Problem>) {
     let (name, own) = (&node.name, &status.node);
-    let mut is = |what: &str| concerns.push(format!("{name} {what}"));
+    let mut is = |reason: Reason, what: &str| {
+        concerns.push(reason.of("", format!("{name} {what}")).at(name));
+    };
     match (node.role, node.silent_ms) {
-        (ClusterRole::Dead, None) => is("has sent no heartbeat yet"),
+        (ClusterRole::Dead, None) => is(Reason::NodeAbsent, "has sent no heartbeat yet"),
         (ClusterRole::Dead, Some(silent)) => {
-            is(&format!("is dead: silent for {}", seconds(silent)));
+            is(Reason::NodeAbsent, &format!("is dead: silent for {}", seconds(silent)));
         }
         (ClusterRole::Observer, _) => {
-            is("is not a member: it has just booted, or not every member receives its heartbeats");
+            is(
+                Reason::NodeAbsent,
+                "is not a member: it has just booted, or not every member receives its heartbeats",
+            );
         }
-        (ClusterRole::Refused, _) => is("is refused: another machine has the same identity"),
+        (ClusterRole::Refused, _) => {
+            is(Reason::NodeRefused, "is refused: another machine has the same identity");
+        }
         (ClusterRole::Active | ClusterRole::Standby | ClusterRole::Unknown, _) => {}
     }
     if node.quarantined {
@@ -258,7 +327,10 @@ fn check_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
             true => "runs groups only as long as no other node can,",
             false => "takes nothing",
         };
-        is(&format!("is in quarantine: it failed too often, and {so} until `kodo online {name}`"));
+        is(
+            Reason::Quarantine,
+            &format!("is in quarantine: it failed too often, and {so} until `kodo online {name}`"),
+        );
     }
     // Heartbeats carry only the colour, not the reason.
     let why = match name == own && !status.illness.is_empty() {
@@ -267,41 +339,59 @@ fn check_node(status: &Status, node: &Node, concerns: &mut Vec<String>) {
     };
     match node.health {
         NodeHealth::Green | NodeHealth::Unknown => {}
-        NodeHealth::Yellow => is(&format!("is degraded: {why}")),
-        NodeHealth::Red => is(&format!("is unhealthy: {why}")),
+        NodeHealth::Yellow => is(Reason::Hardware, &format!("is degraded: {why}")),
+        NodeHealth::Red => is(Reason::Hardware, &format!("is unhealthy: {why}")),
     }
+    let mut add =
+        |reason: Reason, subject: &str, text| concerns.push(reason.of(subject, text).at(name));
     if node.disk == Disk::Failing {
-        concerns.push(format!(
-            "{name}'s state partition does not answer: it cannot save operator settings"
-        ));
+        add(
+            Reason::StatePartition,
+            "",
+            format!("{name}'s state partition does not answer: it cannot save operator settings"),
+        );
     }
     if node.standby {
-        concerns.push(format!(
-            "{name} was put on standby and runs no groups until `kodo online {name}`"
-        ));
+        add(
+            Reason::Standby,
+            "",
+            format!("{name} was put on standby and runs no groups until `kodo online {name}`"),
+        );
     }
     if !node.other_files.is_empty() {
         let services = node.other_files.join(", ");
-        concerns.push(format!(
-            "{name} has other `files` for {services} than {own}: `kodo apply` gives both the same"
-        ));
+        add(
+            Reason::OtherFiles,
+            "",
+            format!(
+                "{name} has other `files` for {services} than {own}: `kodo apply` gives both the same"
+            ),
+        );
     }
-    concerns.extend(node.degraded_bonds.iter().map(|bond| bond.concern(name)));
+    for bond in &node.degraded_bonds {
+        add(Reason::Bond, &bond.port, bond.concern(name));
+    }
     if !node.same_file {
-        concerns.push(format!("{name} runs another cluster file: manual moves are refused"));
+        add(
+            Reason::OtherFiles,
+            "",
+            format!("{name} runs another cluster file: manual moves are refused"),
+        );
     }
     if node.role == ClusterRole::Dead {
         return;
     }
-    concerns.extend(status.table_gap(node));
-    if name == own {
-        return;
+    if let Some(text) = status.table_gap(node) {
+        add(Reason::ConnectionTable, "", text);
     }
-    concerns.extend(node.paths.iter().filter_map(|path| match path.state {
-        PathState::Up | PathState::Unknown => None,
-        PathState::OneWay => Some(format!("path {} to {name} works one way only", path.name)),
-        PathState::Down => Some(format!("path {} to {name} is down", path.name)),
-    }));
+    for path in node.paths.iter().filter(|_| name != own) {
+        let state = match path.state {
+            PathState::Up | PathState::Unknown => continue,
+            PathState::OneWay => "works one way only",
+            PathState::Down => "is down",
+        };
+        add(Reason::PathDown, &path.name, format!("path {} to {name} {state}", path.name));
+    }
 }
 
 /// `1500` as `1.5 s`: whole seconds from ten on.

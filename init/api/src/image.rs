@@ -96,12 +96,13 @@ pub struct Rollback {
 
 impl Slots {
     /// One sentence for each rollback.
-    pub fn concerns(&self) -> impl Iterator<Item = String> {
+    pub fn concerns(&self) -> impl Iterator<Item = crate::Problem> {
         self.rollbacks.iter().map(|Rollback { node, image, reason, .. }| {
-            format!(
+            let text = format!(
                 "{node} rolled back from image {image}: {reason}; `kodo update` installs a \
                  corrected image, `kodo update --clear` dismisses this"
-            )
+            );
+            crate::Reason::Rollback.of("", text).at(node)
         })
     }
 }

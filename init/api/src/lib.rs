@@ -20,6 +20,7 @@ mod limit;
 mod net;
 mod order;
 mod overview;
+mod problem;
 mod refusal;
 mod timeouts;
 mod volume;
@@ -49,6 +50,7 @@ pub use overview::{
     Clock, Cpu, HISTORY, History, Interface, MACHINE, METRICS, Machine, MemberInfo, NodeReport,
     OVERVIEW, Overview, Prediction, SIMULATE, Sample, Step,
 };
+pub use problem::{CRITICAL_DAYS, Problem, Reason};
 pub use refusal::{Error, FileRefused};
 pub use timeouts::{MOST_EXTRA_TIME, extra_time, transfer_time};
 pub use volume::{
@@ -111,6 +113,9 @@ pub struct Status {
     pub health: Health,
     /// Everything that keeps the cluster from being healthy, worst first; empty when healthy.
     pub concerns: Vec<String>,
+    /// The same with their reasons; absent from an older node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Problem>,
     /// Remarks that are worth a look, but do not make the cluster unhealthy.
     pub notes: Vec<String>,
     /// Hash of the cluster file that is staged on the node and waits for an operator's order.

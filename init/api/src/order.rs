@@ -43,6 +43,12 @@ pub enum Order {
     Halt { kind: HaltKind },
     /// On: the real server with this address, with or without a port, gets no new clients.
     Drain { server: String, on: bool },
+    /// The group's active node replaces the proxy's certificate from ACME now. The status shows the result.
+    #[serde(rename = "certificate/renew")]
+    Renew {
+        #[cfg_attr(feature = "schema", schemars(with = "String"))]
+        proxy: kodo_node::status::Name,
+    },
     /// All members switch to the cluster file with this hash. Each of them has staged it.
     #[serde(rename = "file/adopt")]
     Adopt { hash: String },
@@ -50,7 +56,7 @@ pub enum Order {
 
 impl Order {
     /// Names of all orders that have a body.
-    pub const NAMES: [&str; 12] = [
+    pub const NAMES: [&str; 13] = [
         "standby",
         "move",
         "maintenance",
@@ -63,6 +69,7 @@ impl Order {
         "drain",
         "file/adopt",
         "shrink",
+        "certificate/renew",
     ];
 }
 

@@ -247,8 +247,7 @@ impl Volume {
     /// Why it needs an operator, or would not survive the next fault. `node` is the one that answers.
     pub(crate) fn concern(&self, node: &str) -> Option<String> {
         let problem = self.problem.as_ref().map(|text| format!("{} on {node}: {text}", self.name));
-        let all = [problem.or_else(|| self.replication_concern(node)), self.usage_concern()];
-        all.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"))
+        problem.or_else(|| self.replication_concern(node))
     }
 
     /// What only the node that has it mounted can know.
@@ -317,7 +316,8 @@ mod tests {
     fn concern(state: io::CopyState, facts: io::VolumeFacts) -> Option<String> {
         let copy = io::CopyStatus { state, asks: false };
         let status = VolumeStatus { name: "data".try_into().unwrap(), copy, mounted: true, facts };
-        Volume::new(&status, Duration::ZERO).concern("node1")
+        let volume = Volume::new(&status, Duration::ZERO);
+        volume.concern("node1").or(volume.usage_concern())
     }
 
     #[test]

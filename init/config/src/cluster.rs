@@ -104,6 +104,9 @@ pub struct Cluster {
     /// The authority of their certificates, if any has `acme`.
     #[serde(skip)]
     pub acme: Option<kodo_settings::acme::Authority>,
+    /// The account there.
+    #[serde(skip)]
+    pub acme_account: kodo_settings::acme::Account,
     /// The packet filter and NAT.
     #[serde(skip)]
     pub filter: Option<crate::filter::Filter>,
@@ -119,6 +122,9 @@ pub struct Cluster {
     /// SNMP, syslog and alerts.
     #[serde(skip)]
     pub monitoring: crate::monitoring::Monitoring,
+    /// The channels that get a periodic message from a healthy cluster, each with its interval.
+    #[serde(skip)]
+    pub all_well: Vec<(String, core::time::Duration)>,
     /// All groups.
     pub groups: Vec<Group>,
     /// Which groups must run together, or apart.

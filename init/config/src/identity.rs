@@ -175,6 +175,11 @@ impl Cluster {
             ("filter", self.filter.as_ref().map(encoded)),
             ("acme", self.acme.as_ref().map(encoded)),
             (
+                "acme account",
+                (self.acme_account != Default::default()).then(|| encoded(&self.acme_account)),
+            ),
+            ("all well", (!self.all_well.is_empty()).then(|| encoded(&self.all_well))),
+            (
                 "balancing",
                 (self.balancing != Balancing::default()).then(|| encoded(&self.balancing)),
             ),

@@ -70,9 +70,9 @@ pub mod ipvs {
 /// The generated files of proxies.
 pub mod haproxy {
     pub use crate::kind::proxy::haproxy::{
-        CONFIGURATION, EXPIRES_FIRST, MASTER, MAX_CONNECTIONS, NODE_LIMIT, OPEN_FILES, STATISTICS,
-        THREADS, authority, certificate, configuration, described, description, proxy_of_line,
-        server_name,
+        CONFIGURATION, EXPIRES_FIRST, Failover, MASTER, MAX_CONNECTIONS, NODE_LIMIT, OPEN_FILES,
+        STATISTICS, THREADS, authority, certificate, configuration, described, description,
+        proxy_of_line, server_name,
     };
 }
 

@@ -91,6 +91,16 @@ pub enum EventKind {
     PeeringDown,
     /// Both are up.
     PeeringUp,
+    /// The node's own process `subject` has died, or hangs.
+    ProcessDown,
+    /// It works again.
+    ProcessUp,
+    /// A problem of the status has lasted, for which there is no other kind. `subject` begins with its reason.
+    Degraded,
+    /// A problem with this `subject` has ended, for whose end there is no other kind.
+    Recovered,
+    /// The periodic message of a healthy cluster. It is only sent, and never logged.
+    AllWell,
     /// Any other line, and kinds that only a newer node knows.
     #[default]
     #[serde(other)]

@@ -124,6 +124,9 @@ impl fmt::Display for Found {
                 write!(f, "is busy: it serves {connections} connections, and new clients wait")
             }
             Finding::Starved => f.write_str("is busy: it gets too little processor time"),
+            Finding::Full { connections: 0 } => {
+                f.write_str("is busy or hangs: it works, and does not answer its health check")
+            }
             Finding::Full { connections } => {
                 write!(f, "is busy or hangs: it holds {connections} connections, and takes no more")
             }

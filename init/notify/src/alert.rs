@@ -1,6 +1,6 @@
 //! An alert: the events of one incident, named after the most important one.
 
-use kodo_api::{Event, EventKind};
+use kodo_api::{Event, EventKind, Level};
 
 use crate::{limits, text};
 
@@ -24,7 +24,7 @@ impl Severity {
 
 /// The kinds of alerts, the most important first, each with the number of its notification in the
 /// MIB.
-pub(crate) const KINDS: [(EventKind, Severity, u32); 22] = [
+pub(crate) const KINDS: [(EventKind, Severity, u32); 27] = [
     (EventKind::SplitBrain, Severity::Critical, 1),
     (EventKind::GroupDown, Severity::Critical, 2),
     (EventKind::Failover, Severity::Critical, 3),
@@ -33,12 +33,14 @@ pub(crate) const KINDS: [(EventKind, Severity, u32); 22] = [
     (EventKind::NodeFenced, Severity::Critical, 6),
     (EventKind::NoServer, Severity::Critical, 17),
     (EventKind::ServiceFailed, Severity::Warning, 7),
+    (EventKind::ProcessDown, Severity::Warning, 23),
     (EventKind::VolumeDegraded, Severity::Warning, 8),
     (EventKind::ServerDown, Severity::Warning, 9),
     (EventKind::Overloaded, Severity::Warning, 18),
     (EventKind::PeeringDown, Severity::Warning, 21),
     (EventKind::PathDown, Severity::Warning, 10),
     (EventKind::CertificateExpiry, Severity::Warning, 20),
+    (EventKind::Degraded, Severity::Warning, 25),
     (EventKind::NodeLeft, Severity::Info, 11),
     (EventKind::NodeUp, Severity::Info, 12),
     (EventKind::ServiceRecovered, Severity::Info, 13),
@@ -46,7 +48,11 @@ pub(crate) const KINDS: [(EventKind, Severity, u32); 22] = [
     (EventKind::LoadNormal, Severity::Info, 19),
     (EventKind::PeeringUp, Severity::Info, 22),
     (EventKind::PathUp, Severity::Info, 15),
+    (EventKind::ProcessUp, Severity::Info, 24),
+    (EventKind::Recovered, Severity::Info, 26),
     (EventKind::AlertTest, Severity::Info, 16),
+    // Only webhooks and mail get it.
+    (EventKind::AllWell, Severity::Info, 0),
 ];
 
 /// The place of a kind in [`KINDS`], if it causes alerts.
@@ -74,6 +80,8 @@ impl Alert {
     /// `None` if `event` is not of a kind that causes alerts.
     pub(crate) fn new(cluster: &str, event: &Event, events: &[Event]) -> Option<Alert> {
         let (_, severity, notification) = KINDS[rank(event.kind)?];
+        let is_outage = event.kind == EventKind::CertificateExpiry && event.level == Level::Alert;
+        let severity = if is_outage { Severity::Critical } else { severity };
         let events = events.iter().take(limits::LISTED).cloned().collect();
         Some(Alert {
             cluster: cluster.into(),

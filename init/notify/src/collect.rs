@@ -54,6 +54,11 @@ impl Collector {
         })
     }
 
+    /// Notes a problem that was sent by itself, so that its end is sent too.
+    pub(crate) fn sent(&mut self, event: &Event) {
+        self.open.insert(problem(event));
+    }
+
     fn has(&self, kind: EventKind) -> bool {
         self.batch.iter().any(|event| event.kind == kind)
     }
@@ -111,7 +116,16 @@ impl Collector {
                 Some(problem) if event.kind == EventKind::ServerUp => self.open.contains(&problem),
                 // Overload is one incident, however many limits it reaches.
                 Some(problem) if event.kind == EventKind::LoadNormal => {
-                    self.open.remove(&problem) && !self.is_overloaded()
+                    // Overload that only the status has shown has no subject.
+                    let unnamed = (problem.0, String::new(), String::new());
+                    (self.open.remove(&problem) | self.open.remove(&unnamed))
+                        && !self.is_overloaded()
+                }
+                None if event.kind == EventKind::Recovered => {
+                    let is_ended = |kind: &EventKind| {
+                        self.open.remove(&(rank(*kind), event.subject.clone(), event.peer.clone()))
+                    };
+                    crate::standing::WITHOUT_END.iter().any(is_ended)
                 }
                 None if event.kind == EventKind::Overloaded => {
                     let is_new = !self.is_overloaded();
@@ -196,26 +210,41 @@ fn problem(event: &Event) -> Problem {
     (rank(event.kind), event.subject.clone(), event.peer.clone())
 }
 
+/// The kinds that end a problem, each with the kind that has begun it.
+pub(crate) const ENDS: [(EventKind, EventKind); 7] = [
+    (EventKind::NodeUp, EventKind::NodeDead),
+    (EventKind::PathUp, EventKind::PathDown),
+    (EventKind::PeeringUp, EventKind::PeeringDown),
+    (EventKind::ProcessUp, EventKind::ProcessDown),
+    (EventKind::ServiceRecovered, EventKind::ServiceFailed),
+    (EventKind::ServerUp, EventKind::ServerDown),
+    (EventKind::LoadNormal, EventKind::Overloaded),
+];
+
 /// The problem that an event ends.
 fn ended_by(event: &Event) -> Option<Problem> {
-    let kind = match event.kind {
-        EventKind::NodeUp => EventKind::NodeDead,
-        EventKind::PathUp => EventKind::PathDown,
-        EventKind::PeeringUp => EventKind::PeeringDown,
-        EventKind::ServiceRecovered => EventKind::ServiceFailed,
-        EventKind::ServerUp => EventKind::ServerDown,
-        EventKind::LoadNormal => EventKind::Overloaded,
-        _ => return None,
-    };
+    let (_, kind) = ENDS.into_iter().find(|(end, _)| *end == event.kind)?;
     Some((rank(kind), event.subject.clone(), event.peer.clone()))
+}
+
+/// The node that sends what all observe.
+pub(crate) fn speaker(status: &Status) -> &String {
+    let mut members = status.view.iter().flat_map(|view| &view.members);
+    members.find(|name| is_alive(status, name)).unwrap_or(&status.node)
+}
+
+/// Whether this node reports the servers of a balancer or route.
+pub(crate) fn speaks_for(balancer: &str, status: &Status) -> bool {
+    let balancer = status.balancers.iter().find(|it| it.name == balancer);
+    let group = balancer.and_then(|it| status.groups.iter().find(|group| group.name == it.group));
+    *group.and_then(|group| group.holder.as_ref()).unwrap_or(speaker(status)) == status.node
 }
 
 /// Whether this node, and no other, sends an event that it has logged.
 fn is_sender(event: &Event, status: &Status, others: &[Event]) -> bool {
     let me = &status.node;
     let node = |name: &String| status.nodes.iter().find(|node| node.name == *name);
-    let mut members = status.view.iter().flat_map(|view| &view.members);
-    let speaker = members.find(|name| is_alive(status, name)).unwrap_or(me);
+    let speaker = speaker(status);
     match event.kind {
         EventKind::NodeDead | EventKind::GroupDown => speaker == me,
         EventKind::PathDown => {
@@ -224,11 +253,7 @@ fn is_sender(event: &Event, status: &Status, others: &[Event]) -> bool {
                 |it: &kodo_api::Node| it.paths.iter().any(|path| path.name == event.subject);
             speaker == me || (!node(speaker).is_some_and(shared) && *me < event.peer)
         }
-        EventKind::ServerDown | EventKind::NoServer => {
-            let balancer = status.balancers.iter().find(|it| it.name == event.subject);
-            let group = balancer.and_then(|it| status.groups.iter().find(|g| g.name == it.group));
-            group.and_then(|group| group.holder.as_ref()).unwrap_or(speaker) == me
-        }
+        EventKind::ServerDown | EventKind::NoServer => speaks_for(&event.subject, status),
         // Sometimes only one of the two nodes notices. Without proof of the other's report, send.
         EventKind::SplitBrain => !others.iter().any(|other| {
             (other.kind, &other.node, &other.subject) == (event.kind, &event.peer, &event.subject)

@@ -24,6 +24,12 @@ pub(crate) const PROBLEM_LOOK: Duration = Duration::from_secs(3);
 /// Between two repetitions of an open problem. Alertmanager forgets it after 5 minutes.
 pub(crate) const REPEAT: Duration = Duration::from_secs(60);
 
+/// Between two looks for problems that no event has reported.
+pub(crate) const STANDING_LOOK: Duration = Duration::from_secs(5);
+/// Such a problem causes an alert after this time; and after this, if planned work causes it too.
+pub(crate) const SOON: Duration = Duration::from_secs(60);
+pub(crate) const LATER: Duration = Duration::from_secs(15 * 60);
+
 /// An alert is sent when no event has joined it for this long.
 pub(crate) const QUIET: Duration = Duration::from_secs(2);
 /// Events that keep coming delay an alert by this at most.

@@ -5,6 +5,7 @@
 //! its own, so a server that hangs delays no other channel.
 
 mod alert;
+mod all_well;
 mod api;
 mod body;
 mod collect;
@@ -15,7 +16,9 @@ mod net;
 mod outbox;
 mod parent;
 mod problems;
+mod reasons;
 mod snmp;
+mod standing;
 mod syslog;
 mod text;
 mod watch;
@@ -28,6 +31,7 @@ use std::sync::Arc;
 use kodo_processes::{Process, spawn};
 use kodo_settings::monitoring::{Setup, WebhookFormat};
 
+use crate::all_well::AllWell;
 use crate::api::Api;
 use crate::outbox::Outbox;
 use crate::parent::Parent;
@@ -55,7 +59,7 @@ fn run() -> Result<(), Box<dyn std::error::Error>> {
     let api = Api::new(&setup);
     let channels = start_channels(&setup, &api, &parent)?;
     if !channels.is_empty() {
-        std::thread::spawn(move || watch::run(&api, &setup, channels));
+        std::thread::spawn(move || watch::run(&api, &setup, &parent, channels));
     }
     pid1.receive::<()>()?;
     Ok(())
@@ -63,9 +67,15 @@ fn run() -> Result<(), Box<dyn std::error::Error>> {
 
 fn start_channels(setup: &Arc<Setup>, api: &Api, parent: &Parent) -> Result<Channels, String> {
     let mut channels = Channels::default();
+    let all_well = |name: &str, outbox: &Outbox<_>| {
+        let (_, interval) = setup.all_well.iter().find(|(channel, _)| channel == name)?;
+        Some(AllWell::new(name, outbox.clone(), *interval))
+    };
     for hook in setup.monitoring.webhooks.clone() {
-        let (reporter, format) = (parent.reporter(&hook.name), hook.format);
-        let outbox = Outbox::start(Some(reporter), move |it| webhook::send(&hook, it));
+        let (name, format) = (hook.name.clone(), hook.format);
+        let outbox =
+            Outbox::start(Some(parent.reporter(&name)), move |it| webhook::send(&hook, it));
+        channels.all_well.extend(all_well(&name, &outbox));
         match format {
             WebhookFormat::PagerDuty => channels.problems.receivers.push((outbox, false)),
             WebhookFormat::Alertmanager => channels.problems.receivers.push((outbox, true)),
@@ -73,8 +83,10 @@ fn start_channels(setup: &Arc<Setup>, api: &Api, parent: &Parent) -> Result<Chan
         }
     }
     for mail in setup.monitoring.mail.clone() {
-        let reporter = parent.reporter(&mail.name);
-        channels.alerts.push(Outbox::start(Some(reporter), move |it| mail::send(&mail, it)));
+        let name = mail.name.clone();
+        let outbox = Outbox::start(Some(parent.reporter(&name)), move |it| mail::send(&mail, it));
+        channels.all_well.extend(all_well(&name, &outbox));
+        channels.alerts.push(outbox);
     }
     for server in &setup.monitoring.syslog {
         channels.syslog.push(syslog::start(server, setup, api, parent.reporter(&server.name)));

@@ -1,11 +1,13 @@
 //! The queue of one channel, and the thread that delivers from it in order, with retries.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::fmt::Display;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use kodo_api::EventKind;
+use kodo_processes::notify::Outcome;
 use kodo_settings::monitoring::Server;
 
 use crate::alert::Alert;
@@ -46,6 +48,9 @@ impl Failure {
     }
 }
 
+/// The name of a periodic message in reports. Its success is reported only after a failure.
+const ROUTINE: &str = "all-well message";
+
 struct Waiting<T> {
     /// Its name in reports. A repetition has none, and is tried once.
     what: Option<String>,
@@ -79,7 +84,20 @@ impl<T> Queue<T> {
 
 pub(crate) struct Outbox<T>(Arc<(Mutex<Queue<T>>, Condvar)>);
 
+impl<T> Clone for Outbox<T> {
+    fn clone(&self) -> Self {
+        Outbox(Arc::clone(&self.0))
+    }
+}
+
 impl Outbox<Alert> {
+    /// Sends a periodic message, unless others are still waiting.
+    pub(crate) fn routine(&self, alert: Alert) {
+        if self.lock().waiting.is_empty() {
+            self.push(ROUTINE, alert);
+        }
+    }
+
     /// A test is sent ahead of the queue, once: an operator waits for the result.
     pub(crate) fn alert(&self, alert: &Alert) {
         if alert.event.kind != EventKind::AlertTest {
@@ -99,7 +117,7 @@ impl<T: Send + 'static> Outbox<T> {
         let shared = Arc::new((Mutex::new(queue), Condvar::new()));
         let worker = Outbox(shared.clone());
         let report =
-            move |sent, text: String| reporter.iter().for_each(|it| it.report(sent, &text));
+            move |outcome, text: String| reporter.iter().for_each(|it| it.report(outcome, &text));
         std::thread::spawn(move || worker.deliver(send, report));
         Outbox(shared)
     }
@@ -140,15 +158,27 @@ impl<T: Send + 'static> Outbox<T> {
     fn deliver(
         &self,
         send: impl Fn(&mut T) -> Result<Sent, Failure>,
-        report: impl Fn(bool, String),
+        report: impl Fn(Outcome, String),
     ) {
+        // PID 1 may know of a failure from before this process.
+        let last = Cell::new(Outcome::Lost);
+        let report = |outcome, text: String| {
+            if last.replace(outcome) != Outcome::Sent
+                || outcome != Outcome::Sent
+                || !text.starts_with(ROUTINE)
+            {
+                report(outcome, text);
+            }
+        };
         loop {
             let mut queue = self.lock();
             if let Some(mut test) = queue.test.take() {
                 drop(queue);
                 match send(&mut test) {
-                    Ok(sent) => report(true, sent.describe("test alert")),
-                    Err(failure) => report(false, format!("test alert failed: {}", failure.why)),
+                    Ok(sent) => report(Outcome::Sent, sent.describe("test alert")),
+                    Err(failure) => {
+                        report(Outcome::Lost, format!("test alert failed: {}", failure.why));
+                    }
                 }
                 continue;
             }
@@ -162,21 +192,27 @@ impl<T: Send + 'static> Outbox<T> {
             let dropped = std::mem::take(&mut queue.dropped);
             drop(queue);
             if dropped > 0 {
-                report(false, format!("dropped {dropped} alerts: {} were waiting", limits::QUEUE));
+                report(
+                    Outcome::Retried,
+                    format!("dropped {dropped} alerts: {} were waiting", limits::QUEUE),
+                );
             }
             let result = send(&mut waiting.message);
             let Some(what) = &waiting.what else { continue };
             match result {
-                Ok(sent) => report(true, sent.describe(what)),
+                Ok(sent) => report(Outcome::Sent, sent.describe(what)),
                 Err(failure)
                     if failure.retry == Retry::Never
                         || waiting.queued_at.elapsed() > limits::GIVE_UP =>
                 {
-                    report(false, format!("{what} failed, giving up: {}", failure.why));
+                    report(Outcome::Lost, format!("{what} failed, giving up: {}", failure.why));
                 }
                 Err(failure) => {
                     if waiting.tries == 0 {
-                        report(false, format!("{what} failed, will retry: {}", failure.why));
+                        report(
+                            Outcome::Retried,
+                            format!("{what} failed, will retry: {}", failure.why),
+                        );
                     }
                     let pause =
                         limits::FIRST_RETRY.saturating_mul(2u32.saturating_pow(waiting.tries));

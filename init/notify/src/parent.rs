@@ -1,9 +1,9 @@
-//! Reports of deliveries to PID 1.
+//! Messages to PID 1.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use kodo_channel::Link;
-use kodo_settings::monitoring::Delivery;
+use kodo_processes::notify::{Delivery, FromNotify, Outcome};
 
 use crate::{limits, text};
 
@@ -14,6 +14,11 @@ pub(crate) struct Parent(Arc<Mutex<Link>>);
 impl Parent {
     pub(crate) fn new(link: Link) -> Parent {
         Parent(Arc::new(Mutex::new(link)))
+    }
+
+    pub(crate) fn send(&self, message: &FromNotify) {
+        // If PID 1 is gone, the main thread ends the process.
+        let _ = self.0.lock().unwrap_or_else(PoisonError::into_inner).send(message);
     }
 
     pub(crate) fn reporter(&self, channel: &str) -> Reporter {
@@ -29,10 +34,12 @@ pub(crate) struct Reporter {
 }
 
 impl Reporter {
-    pub(crate) fn report(&self, sent: bool, what: &str) {
+    pub(crate) fn report(&self, outcome: Outcome, what: &str) {
         let text = text::cut(&text::line(what), limits::REPORT).to_owned();
-        let delivery = Delivery { channel: self.channel.clone(), sent, text };
-        // If PID 1 is gone, the main thread ends the process.
-        let _ = self.parent.0.lock().unwrap_or_else(PoisonError::into_inner).send(&delivery);
+        self.parent.send(&FromNotify::Delivery(Delivery {
+            channel: self.channel.clone(),
+            outcome,
+            text,
+        }));
     }
 }

@@ -5,10 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use kodo_api::{
-    API_CERTIFICATE, ClusterRole, CopyState, Event, EventKind, Group, GroupState, PathState,
-    ServerState, Status,
-};
+use kodo_api::{ClusterRole, Event, EventKind, Group, GroupState, PathState, Status};
 
 use crate::alert::{Alert, Severity};
 use crate::api::Api;
@@ -63,8 +60,11 @@ impl Problems {
 }
 
 fn lasts(Event { kind, subject, peer, .. }: &Event, status: &Status) -> bool {
+    let mut facts = status.problems.iter().filter_map(crate::reasons::fact);
+    if facts.any(|fact| (fact.kind, &*fact.subject, &*fact.peer) == (*kind, subject, peer)) {
+        return true;
+    }
     let mut peer = status.nodes.iter().filter(|node| node.name == *peer);
-    let mut balancer = status.balancers.iter().filter(|it| it.name == *subject);
     let is_subject =
         |it: &&Group| it.name == *subject || it.members.iter().any(|it| it.name == *subject);
     let mut group = status.groups.iter().filter(is_subject);
@@ -77,33 +77,11 @@ fn lasts(Event { kind, subject, peer, .. }: &Event, status: &Status) -> bool {
                 .any(|it| matches!(it.state, GroupState::Starting | GroupState::Blocked))
     };
     match kind {
-        EventKind::NoQuorum => status.view.is_none(),
-        EventKind::PeeringDown => status.bgp.iter().any(|it| it.problem().is_some()),
-        EventKind::NoServer => balancer.any(|it| it.outage().is_some()),
-        EventKind::ServerDown => {
-            balancer.flat_map(|it| &it.servers).any(|it| it.state == ServerState::Down)
-        }
-        EventKind::VolumeDegraded => {
-            let mut own = group
-                .flat_map(|it| &it.members)
-                .filter_map(|member| status.volumes.iter().find(|it| it.name == member.name));
-            own.any(|it| it.copy != CopyState::InSync)
-        }
         EventKind::Overloaded => kodo_api::load_concerns(status).next().is_some(),
+        // The status has no problem for the paths to a node that is dead.
         EventKind::PathDown => {
             peer.flat_map(|it| &it.paths).any(|it| it.name == *subject && it.state != PathState::Up)
         }
-        EventKind::CertificateExpiry if subject == API_CERTIFICATE => status.certificate_due,
-        EventKind::CertificateExpiry
-            if status.acme.iter().any(|it| it.proxy == *subject && it.concern().is_some()) =>
-        {
-            true
-        }
-        EventKind::CertificateExpiry => status
-            .active
-            .iter()
-            .flat_map(|it| &it.applied)
-            .any(|it| it.certificates.contains_key(subject)),
         EventKind::SplitBrain
         | EventKind::GroupDown
         | EventKind::Failover

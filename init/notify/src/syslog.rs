@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use kodo_api::Level;
+use kodo_processes::notify::Outcome;
 use kodo_settings::monitoring::{Setup, Syslog, SyslogTransport};
 
 use crate::api::Api;
@@ -77,7 +78,7 @@ impl Sender {
                 Ok(()) => {
                     if is_test {
                         let sent = Sent::Unconfirmed(self.config.server.clone());
-                        reporter.report(true, &sent.describe("test alert"));
+                        reporter.report(Outcome::Sent, &sent.describe("test alert"));
                     }
                     std::thread::sleep(limits::POLL);
                 }
@@ -86,7 +87,8 @@ impl Sender {
                     {
                         reported_at = Some(Instant::now());
                         let why = net::describe(&self.config.server, &error);
-                        reporter.report(false, &format!("syslog failed, will retry: {why}"));
+                        reporter
+                            .report(Outcome::Retried, &format!("syslog failed, will retry: {why}"));
                     }
                     self.link = None;
                     (self.next_event, self.next_line) = self.confirmed;

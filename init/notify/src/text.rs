@@ -2,8 +2,6 @@
 
 use std::time::SystemTime;
 
-use kodo_api::EventKind;
-
 /// One line: control characters and line separators are written as escapes.
 pub(crate) fn line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
@@ -21,8 +19,8 @@ pub(crate) fn cut(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
 }
 
-/// The API's word for a kind.
-pub(crate) fn word(kind: EventKind) -> String {
+/// The API's word for a kind or a reason.
+pub(crate) fn word(kind: impl serde::Serialize) -> String {
     serde_json::to_value(kind).ok().and_then(|it| Some(it.as_str()?.to_owned())).unwrap_or_default()
 }
 

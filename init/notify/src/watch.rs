@@ -5,20 +5,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use kodo_api::EventKind;
+use kodo_processes::notify::FromNotify;
 use kodo_settings::monitoring::Setup;
 
 use crate::alert::Alert;
+use crate::all_well::AllWell;
 use crate::api::Api;
 use crate::collect::Collector;
 use crate::outbox::Outbox;
+use crate::parent::Parent;
 use crate::problems::Problems;
 use crate::snmp::{Notification, linux_ha};
+use crate::standing::Standing;
 use crate::{limits, text};
 
 #[derive(Default)]
 pub(crate) struct Channels {
     pub(crate) alerts: Vec<Outbox<Alert>>,
     pub(crate) problems: Problems,
+    pub(crate) all_well: Vec<AllWell>,
     /// Receivers of LINUX-HA-MIB's traps.
     pub(crate) linux_ha: Vec<Outbox<Notification>>,
     /// Set to make the sender to a syslog server report its next try.
@@ -46,9 +51,10 @@ impl Channels {
     }
 }
 
-pub(crate) fn run(api: &Api, setup: &Setup, mut channels: Channels) -> ! {
+pub(crate) fn run(api: &Api, setup: &Setup, parent: &Parent, mut channels: Channels) -> ! {
     let started = Instant::now();
     let (mut next, mut collector) = (0, Collector::default());
+    let (mut standing, mut look_at) = (Standing::default(), started);
     // The API may need several pages for the events from before this process.
     let mut is_past = true;
     channels.trap(&linux_ha::agent_online(&setup.node));
@@ -61,6 +67,7 @@ pub(crate) fn run(api: &Api, setup: &Setup, mut channels: Channels) -> ! {
                 continue;
             }
             linux_ha::traps(&event).iter().for_each(|trap| channels.trap(trap));
+            standing.observe(&event, Instant::now());
             match event.kind {
                 // No incident may hide these.
                 EventKind::AlertTest | EventKind::CertificateExpiry => {
@@ -71,11 +78,23 @@ pub(crate) fn run(api: &Api, setup: &Setup, mut channels: Channels) -> ! {
                     ));
                     if event.kind == EventKind::AlertTest {
                         channels.syslog.iter().for_each(|test| test.store(true, Ordering::Relaxed));
+                    } else {
+                        collector.sent(&event);
                     }
                 }
                 _ if !channels.takes_alerts() => {}
                 _ => collector.add(event, Instant::now()),
             }
+        }
+        let now = Instant::now();
+        if now >= look_at
+            && let Some(status) = api.status()
+        {
+            look_at = now + limits::STANDING_LOOK;
+            for (level, fact, text) in standing.look(&status, now) {
+                parent.send(&FromNotify::Log(level, fact, text));
+            }
+            channels.all_well.iter_mut().for_each(|channel| channel.follow(&status, now));
         }
         channels.alert(due(&mut collector, api));
         channels.problems.follow(api);

@@ -42,7 +42,8 @@ fn post(hook: &Webhook, body: &str) -> io::Result<u16> {
         .header(header::CONNECTION, "close")
         .header(header::CONTENT_TYPE, "application/json");
     if let Some(token) = token {
-        request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.0));
+        let scheme = if token.0.starts_with("Basic ") { "" } else { "Bearer " };
+        request = request.header(header::AUTHORIZATION, format!("{scheme}{}", token.0));
     }
     let request = request.body(body.to_owned()).map_err(io::Error::other)?;
     let answer = http::within(limits::NETWORK_TIMEOUT, async {

@@ -1,5 +1,6 @@
 //! Which node sends which alert, and the channels webhook and mail.
 
+use kodo_processes::notify::Outcome;
 use kodo_tests_receivers::{SMTP_LOGIN, Server, Site};
 use serde_json::{Value, json};
 
@@ -141,7 +142,9 @@ fn webhook_is_retried_with_the_same_id_and_text_stays_text() {
     node.log("service-failed", "web", "", AWKWARD);
     let (first, second) = (node.delivery(), node.delivery());
     assert!(
-        !first.sent && first.text.contains("will retry") && second.sent,
+        first.outcome == Outcome::Retried
+            && first.text.contains("will retry")
+            && second.outcome == Outcome::Sent,
         "{first:?} {second:?}"
     );
     assert!(!first.text.contains("s3cret"));
@@ -167,7 +170,10 @@ fn slack_gets_no_mention_and_an_unknown_authority_nothing() {
     let node =
         Node::start("b", &site, &format!("{HOOK}ca_file = 'ca.pem'\nformat = 'slack'\n{HOOK}"));
     let results = node.test_alert();
-    assert!(results[0].sent && results[1].text.contains("UnknownIssuer"), "{results:?}");
+    assert!(
+        results[0].outcome == Outcome::Sent && results[1].text.contains("UnknownIssuer"),
+        "{results:?}"
+    );
     node.log("node-left", "", "", AWKWARD);
     assert!(server.wait("node-left", 1)[0].contains("&lt;!here&gt;"));
     assert_eq!(server.lines("").len(), 2);
@@ -209,7 +215,7 @@ fn mail_arrives_with_each_kind_of_tls_or_is_reported() {
         + &mail(implicit, "implicit", &login("right"));
     let results = Node::start("b", &site, &tables).test_alert();
     for (result, why) in results.iter().zip(["STARTTLS", "535", "UnknownIssuer"]) {
-        assert!(!result.sent && result.text.contains(why), "{result:?}");
+        assert!(result.outcome == Outcome::Lost && result.text.contains(why), "{result:?}");
     }
     assert!(servers.iter().all(|server| server.lines("").len() == 1));
 }
@@ -238,7 +244,7 @@ fn slow_relay_gets_one_copy() {
     let server = site.smtp(site.free_port(), "none");
     let node = Node::start("b", &site, &mail(&server, "none", "").replace("ops@", "scanned@"));
     node.log("certificate-expiry", "web", "", "it expires");
-    assert!(node.delivery().sent);
+    assert_eq!(node.delivery().outcome, Outcome::Sent);
     assert_eq!(server.lines("] certificate-expiry (").len(), 1);
 }
 
@@ -297,4 +303,45 @@ fn return_of_the_node_resolves_its_failover_at_alertmanager_and_pagerduty() {
     node.state().status["nodes"][0]["paths"][0]["state"] = json!("up");
     assert_eq!(pager.json("resolve")["body"]["dedup_key"], trigger["body"]["dedup_key"]);
     assert_eq!(receiver.json("resolved")["body"]["commonLabels"], firing["body"]["commonLabels"]);
+}
+
+#[test]
+fn missing_process_stays_open_and_an_expired_certificate_is_critical() {
+    let Some(site) = site() else { return };
+    let pager = web(&site, "http", &[]);
+    site.write("key", "integration");
+    let node = Node::start("a", &site, &format!("{HOOK}format = 'pagerduty'\ntoken_file = 'key'"));
+    node.state().status["problems"] =
+        json!([{ "reason": "process", "subject": "filter", "peer": "", "text": "" }]);
+    node.log("alert-sent", "", "", "an event of the present");
+    node.polled(2);
+    let mut died = node.state().events[0].clone();
+    // It has lasted long enough to end at once.
+    (died["seq"], died["time_ms"], died["kind"], died["subject"]) =
+        (1.into(), 1.into(), "process-down".into(), "filter".into());
+    node.state().events.push(died);
+    assert_eq!(pager.json("trigger")["body"]["payload"]["severity"], "warning");
+    node.decided();
+    assert_eq!(pager.lines("").len(), 1);
+    node.state().status["problems"] = json!([]);
+    pager.wait("resolve", 1);
+    node.log("certificate-expiry", "shop", "", "it has expired");
+    assert_eq!(pager.json("has expired")["body"]["payload"]["severity"], "critical");
+}
+
+#[test]
+fn all_well_message_comes_from_one_node_and_only_while_it_is_true() {
+    let Some(site) = site() else { return };
+    let server = web(&site, "https", &[]);
+    site.write("url", &format!("https://kodo:s%40me@127.0.0.1:{}/hook", server.port));
+    site.write("authority.pem", &site.authority);
+    let tables = format!("{HOOK}ca_file = 'authority.pem'\nall_well_interval = '10s'");
+    let [a, _b] = ["a", "b"].map(|name| Node::start(name, &site, &tables));
+    assert_eq!(server.json("")["authorization"], "Basic a29kbzpzQG1l");
+    a.state().status["problems"] =
+        json!([{ "reason": "standby", "subject": "", "peer": "b", "text": "" }]);
+    (0..3).for_each(|_| a.polled(10));
+    assert_eq!(alerts(&server, 1), ["a all-well"]);
+    a.state().status["problems"] = json!([]);
+    assert_eq!(alerts(&server, 2), ["a all-well"; 2]);
 }

@@ -6,8 +6,9 @@ use std::process::{Child, Command};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
-use kodo_config::monitoring::{Delivery, Setup};
+use kodo_config::monitoring::Setup;
 use kodo_config::{Cluster, Secret};
+use kodo_processes::notify::{Delivery, FromNotify};
 use kodo_tests_mock::{self as mock, Response};
 use kodo_tests_receivers::{Site, until};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
@@ -55,7 +56,8 @@ impl Node {
             std::fs::read_to_string(site.path().join(path)).map_err(|error| error.to_string())
         };
         let cluster = Cluster::parse("test.toml", &format!("{BASE}\n{tables}"), &load);
-        let monitoring = cluster.unwrap_or_else(|errors| panic!("{}", errors[0])).monitoring;
+        let Cluster { monitoring, all_well, .. } =
+            cluster.unwrap_or_else(|errors| panic!("{}", errors[0]));
         let state = Arc::new(Mutex::new(State {
             status: status(name),
             events: Vec::new(),
@@ -75,6 +77,7 @@ impl Node {
             token: TOKEN.into(),
             clock_set_back: Duration::ZERO,
             monitoring,
+            all_well,
         };
         let (child, channel) = spawn(&setup);
         let node = Node { setup, state, child, channel };
@@ -137,7 +140,10 @@ impl Node {
     pub(crate) fn delivery(&self) -> Delivery {
         let mut buffer = [0; 1024];
         let length = self.channel.recv(&mut buffer).expect("a report");
-        kodo_channel::decode(&buffer[..length]).expect("a delivery")
+        match kodo_channel::decode(&buffer[..length]).expect("a message") {
+            FromNotify::Delivery(delivery) => delivery,
+            other => panic!("{other:?}"),
+        }
     }
 
     /// Does what `kodo alert test` does. The results are sorted by channel.

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use kodo_processes::notify::Outcome;
 use kodo_tests_receivers::{Site, has, listens, until};
 
 use crate::node::{Node, site};
@@ -168,7 +169,10 @@ fn every_version_gets_one_notification_and_heartbeats_traps() {
         assert_eq!(receiver.wait(&trap, 1).len(), 1);
     }
     let reports = [(); 4].map(|()| node.delivery());
-    assert!(reports.iter().all(|it| it.sent == (it.channel != "trap-4")), "{reports:?}");
+    assert!(
+        reports.iter().all(|it| (it.outcome == Outcome::Sent) == (it.channel != "trap-4")),
+        "{reports:?}"
+    );
     assert_eq!(receiver.lines(KODO).len(), 3);
 }
 

@@ -1,5 +1,6 @@
 //! Events and services' output, as rsyslog parses them.
 
+use kodo_processes::notify::Outcome;
 use kodo_tests_receivers::Server;
 use serde_json::json;
 
@@ -39,7 +40,7 @@ fn each_transport_carries_events_and_output() {
         server.wait("\u{e9}\u{e9}", 1);
         assert_eq!(server.lines("").len(), 4);
     }
-    assert!(node.test_alert().iter().all(|result| result.sent));
+    assert!(node.test_alert().iter().all(|result| result.outcome == Outcome::Sent));
 
     node.state().status["clock"] = json!({ "time_ms": 0, "synchronized": false });
     node.restart();
@@ -64,7 +65,7 @@ fn events_wait_for_a_server_that_is_down() {
     node.log("view", "", "", "during the outage");
     for _ in ports {
         let report = node.delivery();
-        assert!(!report.sent && report.text.contains("refused"), "{report:?}");
+        assert!(report.outcome != Outcome::Sent && report.text.contains("refused"), "{report:?}");
     }
     for server in start() {
         server.wait("during", 1);

@@ -10,9 +10,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// Bytes of an answer: thousands of servers.
-const ANSWER: u64 = 4 << 20;
-/// Type 4 selects the servers.
-const SERVERS: &str = "show stat -1 4 -1";
+pub const ANSWER: u64 = 4 << 20;
+/// The command for the table of [`Servers`].
+pub const SERVERS: &str = "show stat -1 4 -1";
 
 async fn ask(address: Ipv4Addr, port: u16, command: &str) -> io::Result<String> {
     let mut stream = TcpStream::connect(SocketAddr::from((address, port))).await?;
@@ -92,6 +92,18 @@ impl<'t> Row<'t> {
     }
 }
 
+/// The process ids of the workers from before a reload, in the master's answer to `show proc`.
+pub fn old_workers(processes: &str) -> impl Iterator<Item = u32> + Send {
+    let old = processes.lines().skip_while(|line| *line != "# old workers");
+    old.filter_map(|line| line.split(' ').next()?.parse().ok())
+}
+
+impl From<String> for Servers {
+    fn from(answer: String) -> Servers {
+        Servers(answer)
+    }
+}
+
 impl Servers {
     /// Those of the newest worker.
     ///
@@ -104,9 +116,8 @@ impl Servers {
     /// Those of the workers that still finish their connections after a reload.
     pub async fn of_old_workers(port: u16) -> Vec<Servers> {
         let processes = ask(MASTER, port, "show proc").await.unwrap_or_default();
-        let old = processes.lines().skip_while(|line| *line != "# old workers");
         let mut all = Vec::new();
-        for pid in old.filter_map(|line| line.split(' ').next()?.parse::<u32>().ok()) {
+        for pid in old_workers(&processes) {
             // It may have ended meanwhile.
             all.extend(ask(MASTER, port, &format!("@!{pid} {SERVERS}")).await.map(Servers));
         }

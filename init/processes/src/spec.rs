@@ -26,7 +26,7 @@ pub struct Spec {
 /// Who starts a process. PID 1 does not fork after the boot, because a fork may wait for memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// PID 1, during the boot.
+    /// PID 1 during the boot, and the svc helper after a death.
     AtBoot,
     /// The svc helper, whenever PID 1 has settings for it.
     WithSettings,
@@ -128,15 +128,19 @@ pub enum Hang {
 pub enum Death {
     /// The node resets: it could not stop its resources any more.
     Reset,
-    /// The node goes on without it, and raises an alert.
-    Alert,
-    /// It is restarted.
+    /// It is restarted, and gets its settings again. It adopts what its predecessor has left.
     Restart,
     /// Its task fails. The next task gets a new process.
     TaskFails,
 }
 
 impl Spec {
+    /// Whether it is a privileged helper. PID 1 trusts those, and never kills them.
+    #[must_use]
+    pub const fn is_helper(&self) -> bool {
+        matches!(self.privileges, Privileges::Root)
+    }
+
     /// The limits of its cgroup, if it has one.
     #[must_use]
     pub const fn limits(&self) -> Option<Limits> {

@@ -172,7 +172,7 @@ const fn helper(name: &'static str, job: &'static str) -> Spec {
         privileges: Privileges::Root,
         share: Share::Normal,
         hang: ping(10, 30),
-        death: Death::Alert,
+        death: Death::Restart,
     }
 }
 
@@ -183,7 +183,6 @@ const fn child(name: &'static str, job: &'static str) -> Spec {
         privileges: Privileges::User(Network::Ports, Reads::Nothing),
         share: Share::Favoured(USUAL),
         hang: ping(10, 3),
-        death: Death::Restart,
         ..helper(name, job)
     }
 }

@@ -54,11 +54,10 @@ fn deaths_and_hangs_are_documented() {
     assert_table(include_str!("../../../docs/watching.md"), |spec| {
         let death = match spec.death {
             Death::Reset => "reset",
-            Death::Alert => "alert",
             Death::Restart => "restart",
             Death::TaskFails => "its task fails",
         };
-        let result = if spec.privileges == Privileges::Root { "alert" } else { death };
+        let result = if spec.is_helper() { "alert" } else { death };
         let hang = match spec.hang {
             Hang::Ping { silence, patience } => {
                 format!("{result} after {} s", (silence + patience).as_secs())

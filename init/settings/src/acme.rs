@@ -5,7 +5,7 @@ use core::net::IpAddr;
 use kodo_engine::Key;
 use serde::{Deserialize, Serialize};
 
-use crate::monitoring::Trust;
+use crate::monitoring::{Hidden, Trust};
 
 /// The TCP port on which nodes exchange their certificates.
 pub const PORT: u16 = 5583;
@@ -19,6 +19,15 @@ pub struct Authority {
     pub directory: String,
     /// Who certifies that server.
     pub trust: Trust,
+}
+
+/// What the authority is told about the account.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Account {
+    /// Mail addresses of its owners.
+    pub contact: Vec<String>,
+    /// The id and the key of an external account binding. The key is in base64url, without padding.
+    pub binding: Option<(String, Hidden)>,
 }
 
 /// The certificate of one proxy.
@@ -37,6 +46,8 @@ pub struct Wanted {
 pub struct Setup {
     /// Where it orders.
     pub authority: Authority,
+    /// As whom it orders.
+    pub account: Account,
     /// What it orders.
     pub wanted: Vec<Wanted>,
     /// The other nodes, with their addresses.

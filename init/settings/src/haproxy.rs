@@ -16,26 +16,39 @@ pub const MAX_CONNECTIONS: u32 = 500_000;
 pub const LOCAL: &str = "/var/lib/haproxy";
 /// The configuration there, which HAProxy reads first. It sets the variables below.
 pub const LOCAL_CONFIGURATION: &str = "local.cfg";
+/// The file there with the servers' states, which a new worker takes over.
+pub const SERVER_STATES: &str = "servers.state";
+/// Its content without servers: the version of its format.
+pub const NO_STATES: &str = "1\n";
+/// The master's command socket for changes. Outside the service's root, only root can reach it.
+pub const CONTROL: &str = "/dev/shm/master";
 /// The variable with the thumbprint of the ACME account's key.
 pub const THUMBPRINT: &str = "KODO_ACME_THUMBPRINT";
+
+/// The beginning of each [`drain_variable`].
+pub const DRAIN: &str = "KODO_SERVER_";
 
 /// The variable that is `disabled` while a server is drained.
 #[must_use]
 pub fn drain_variable(server: crate::balancer::Endpoint) -> String {
-    format!("KODO_SERVER_{:08x}", server.mark())
+    format!("{DRAIN}{:08x}", server.mark())
 }
 
-/// The variable with the path of a proxy's certificate from ACME, once there is one.
+/// The variables with the path of a proxy's certificate from ACME, once there is one. The second one
+/// stays the same when the proxy is renamed. Release 0.3.0 knows only the first.
 #[must_use]
-pub fn certificate_variable(proxy: &str) -> String {
-    format!("KODO_CERTIFICATE_{:08x}", kodo_engine::operator::tag(proxy))
+pub fn certificate_variables(proxy: &str, names: &[String]) -> [String; 2] {
+    [proxy, &format!(" {}", names.join(" "))]
+        .map(|key| format!("KODO_CERTIFICATE_{:08x}", kodo_engine::operator::tag(key)))
 }
 
 /// What a node adds to the generated files of one HAProxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocalState {
-    /// The values of the variables.
+    /// The values of the variables that only a reload changes.
     pub variables: BTreeMap<String, String>,
+    /// The variables of the drained servers. A worker that runs gets drains by commands.
+    pub drains: BTreeSet<String>,
     /// The certificates, by their file names in [`LOCAL`].
     pub files: BTreeMap<String, String>,
 }
@@ -43,7 +56,7 @@ pub struct LocalState {
 impl LocalState {
     /// Takes a server out of service.
     pub fn drain(&mut self, server: crate::balancer::Endpoint) {
-        self.variables.insert(drain_variable(server), "disabled".to_owned());
+        self.drains.insert(drain_variable(server));
     }
 
     /// Lets HAProxy answer the challenges of an ACME account. Ignores text that is not a thumbprint: it
@@ -56,8 +69,9 @@ impl LocalState {
     }
 
     /// Gives a proxy its certificate from ACME.
-    pub fn set_certificate(&mut self, proxy: &str, pem: &str) {
-        self.variables.insert(certificate_variable(proxy), format!("{LOCAL}/{proxy}.pem"));
+    pub fn set_certificate(&mut self, proxy: &str, names: &[String], pem: &str) {
+        let path = format!("{LOCAL}/{proxy}.pem");
+        self.variables.extend(certificate_variables(proxy, names).map(|name| (name, path.clone())));
         self.files.insert(format!("{proxy}.pem"), pem.to_owned());
     }
 
@@ -65,12 +79,15 @@ impl LocalState {
     /// were set before: the master process keeps its environment through a reload.
     #[must_use]
     pub fn configuration(&self, digest: &str, earlier: &BTreeSet<String>) -> String {
-        let gone = earlier.iter().filter(|name| !self.variables.contains_key(*name));
+        let gone = earlier
+            .iter()
+            .filter(|name| !self.variables.contains_key(*name) && !self.drains.contains(*name));
         let mut text = format!("global\n  node {digest}\n");
         text.extend(gone.map(|name| format!("  unsetenv {name}\n")));
         text.extend(
             self.variables.iter().map(|(name, value)| format!("  setenv {name} {value}\n")),
         );
+        text.extend(self.drains.iter().map(|name| format!("  setenv {name} disabled\n")));
         text
     }
 }

@@ -70,17 +70,8 @@ pub struct Setup {
     pub clock_set_back: core::time::Duration,
     /// The settings.
     pub monitoring: Monitoring,
-}
-
-/// From the notify process: the result of sending an alert.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Delivery {
-    /// One of [`Monitoring::channels`], or `snmp` for the agent.
-    pub channel: String,
-    /// Whether it was sent.
-    pub sent: bool,
-    /// A line for the log.
-    pub text: String,
+    /// The channels that get a periodic message from a healthy cluster, each with its interval.
+    pub all_well: Vec<(String, core::time::Duration)>,
 }
 
 /// Where a channel sends to.
@@ -177,7 +168,7 @@ pub struct Webhook {
     pub tls: Option<Trust>,
     /// The URL's path and query: printable ASCII without spaces.
     pub path: Hidden,
-    /// A bearer token, of the same characters.
+    /// A bearer token, of the same characters; or `Basic`, a space and the credentials.
     pub token: Option<Hidden>,
     /// The form of the body.
     pub format: WebhookFormat,

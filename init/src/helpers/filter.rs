@@ -19,6 +19,8 @@ use super::{Index, tools};
 /// Interval at which the counters are read.
 const TICK: Duration = Duration::from_secs(2);
 const SCRIPT: &str = "/run/filter.nft";
+/// The script whose rules are in force. A restarted helper leaves them and their counters alone.
+const IN_FORCE: &str = "/run/filter.in-force.nft";
 
 /// Runs a script with these options. Returns why that failed.
 fn nft(options: &str, script: &str) -> Option<String> {
@@ -95,12 +97,18 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
 impl Helper {
     fn load(&mut self, Ruleset { file, mut rules, .. }: Ruleset, is_open: bool) {
         rules.retain(|it| is_open || !it.is_public);
-        match nft("-f", &script(&rules)) {
+        let script = script(&rules);
+        let is_adopted = self.rules.is_empty()
+            && std::fs::read_to_string(IN_FORCE).is_ok_and(|in_force| in_force == script);
+        // Without that file, the next helper loads the rules again.
+        let _ = std::fs::remove_file(IN_FORCE);
+        match (!is_adopted).then(|| nft("-f", &script)).flatten() {
             Some(why) => {
                 self.summary.problem =
                     Some(format!("the packet filter lacks the rules of the cluster file: {why}"));
             }
             None => {
+                let _ = std::fs::write(IN_FORCE, script);
                 (self.summary, self.rules) = (
                     FilterSummary { file: kodo_api::hash(file), ..FilterSummary::default() },
                     rules.into_iter().map(shown).collect(),

@@ -19,6 +19,9 @@ pub(crate) mod volume;
 
 pub(crate) use index::Index;
 
+use std::fs::{File, Permissions};
+use std::io::Write as _;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use kodo_node::io::Exit;
@@ -32,6 +35,15 @@ pub(crate) static REAPING: std::sync::Mutex<()> = std::sync::Mutex::new(());
 fn children(directory: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory).into_iter().flatten();
     entries.filter_map(|entry| Some(entry.ok()?.path())).collect()
+}
+
+/// Replaces a file at one instant.
+fn replace(path: &Path, content: &[u8], mode: u32) -> std::io::Result<()> {
+    let new = path.with_added_extension("new");
+    let mut file = File::options().write(true).create(true).truncate(true).mode(mode).open(&new)?;
+    file.set_permissions(Permissions::from_mode(mode))?;
+    file.write_all(content)?;
+    std::fs::rename(new, path)
 }
 
 /// This program.

@@ -74,6 +74,7 @@ pub(crate) fn notify(cluster: &Cluster, node: &Node) -> Option<monitoring::Setup
         api_port: admin.port,
         token: local_token(cluster.keys.first()?),
         monitoring: cluster.monitoring.clone(),
+        all_well: cluster.all_well.clone(),
         // It comes in PID 1's second message.
         clock_set_back: std::time::Duration::ZERO,
     })

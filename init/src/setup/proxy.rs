@@ -17,22 +17,31 @@ pub(super) fn service(mut setup: ServiceSetup) -> ServiceSetup {
     setup
 }
 
+fn instance(cluster: &Cluster, service: &Service) -> Instance {
+    let mut instance =
+        Instance { service: service.name.clone(), port: service.port, ..Instance::default() };
+    for proxy in cluster.proxies_of(service) {
+        if !proxy.acme.is_empty() {
+            instance.ordering.push((proxy.name.clone(), proxy.acme.clone()));
+        }
+        for (number, route) in (1..).zip(&proxy.routes) {
+            let (name, failover) = (format!("{}.{number}", proxy.name), proxy.failover(route));
+            for server in &route.servers {
+                match server.emergency {
+                    true => instance.emergency.insert((name.clone(), server.address.into())),
+                    false => instance.servers.insert(server.address.into()),
+                };
+            }
+            if failover != haproxy::Failover::Keep {
+                instance.exclusive.insert(name, failover == haproxy::Failover::Stay);
+            }
+        }
+    }
+    instance
+}
+
 pub(crate) fn helper(cluster: &Cluster, node: &Node) -> Option<Vec<Instance>> {
-    let instance = |service: &Service| Instance {
-        service: service.name.clone(),
-        port: service.port,
-        servers: cluster
-            .proxies_of(service)
-            .flat_map(|it| &it.routes)
-            .flat_map(|it| &it.servers)
-            .map(|it| it.address.into())
-            .collect(),
-        ordering: cluster
-            .proxies_of(service)
-            .filter(|it| !it.acme.is_empty())
-            .map(|it| it.name.clone())
-            .collect(),
-    };
+    let instance = |service: &Service| instance(cluster, service);
     let all =
         Vec::from_iter(cluster.services.iter().filter(|it| it.proxies_of.is_some()).map(instance));
     (!node.voter && !all.is_empty()).then_some(all)
@@ -43,6 +52,7 @@ pub(crate) fn acme(cluster: &Cluster, node: &Node) -> Option<Setup> {
     let peers = cluster.runners().filter(|it| it.name != node.name);
     Some(Setup {
         authority: cluster.acme.clone().filter(|_| !node.voter)?,
+        account: cluster.acme_account.clone(),
         wanted: proxies
             .map(|it| Wanted {
                 proxy: it.name.clone(),

@@ -19,6 +19,8 @@ const SMALL: i64 = SECOND / 8;
 const ROUNDS: u8 = 3;
 /// Until this uptime, one round is enough: services have hardly begun.
 const BOOTING: Duration = Duration::from_secs(60);
+/// A server that is silent for this long no longer counts when a majority is needed.
+const ABSENT: Duration = Duration::from_secs(180);
 /// The shortest (RFC 4330, section 10), the usual and the longest time between two rounds.
 const SHORTEST: Duration = Duration::from_secs(16);
 pub(super) const POLL: Duration = Duration::from_secs(64);
@@ -27,6 +29,8 @@ const LONGEST: Duration = Duration::from_secs(2048);
 #[derive(Debug, Default)]
 pub(super) struct Selector {
     was_synchronized: bool,
+    /// By server: the uptime since which it has given no time.
+    silent_since: Vec<Option<Duration>>,
     /// The offset of a step that awaits confirmation, and the rounds that found it.
     pending: Option<(i64, u8)>,
     /// Whether the last round corrected the clock.
@@ -65,15 +69,14 @@ impl Selector {
             }
         }
         offsets.sort_unstable();
+        let servers = self.count_present(uptime, round);
         let pending = self.pending.take();
         let correction = (!offsets.is_empty()).then(|| {
-            let found = majority(&offsets, round.len(), &mut problems);
-            found.and_then(|it| self.correct(uptime, it, round.len(), pending)).unwrap_or_else(
-                |why| {
-                    problems.insert(0, why);
-                    Correction::Unknown
-                },
-            )
+            let found = majority(&offsets, servers, &mut problems);
+            found.and_then(|it| self.correct(uptime, it, servers, pending)).unwrap_or_else(|why| {
+                problems.insert(0, why);
+                Correction::Unknown
+            })
         });
         let corrects = matches!(correction, Some(Correction::Slew(_) | Correction::Step(_)));
         let corrected = std::mem::replace(&mut self.corrected, corrects);
@@ -87,6 +90,17 @@ impl Selector {
         }
         .clamp(SHORTEST, LONGEST);
         Report { correction, problem: (!problems.is_empty()).then(|| problems.join("; ")) }
+    }
+
+    fn count_present(&mut self, uptime: Duration, round: &[(&str, Answer)]) -> usize {
+        self.silent_since.resize(round.len(), None);
+        for (since, (_, answer)) in self.silent_since.iter_mut().zip(round) {
+            *since = (!matches!(answer, Answer::Offset(_))).then(|| since.unwrap_or(uptime));
+        }
+        self.silent_since
+            .iter()
+            .filter(|since| since.is_none_or(|since| uptime < since + ABSENT))
+            .count()
     }
 
     /// The time until the next round.
@@ -167,6 +181,16 @@ mod tests {
             uptime,
             &Vec::from_iter(["a", "b", "c"].into_iter().zip(answers.iter().copied())),
         )
+    }
+
+    #[test]
+    fn last_server_of_two_sets_the_clock_once_the_other_is_absent() {
+        let (mut selector, mut uptime) = (Selector::default(), Duration::from_secs(10));
+        while round(&mut selector, uptime, &[AHEAD, Answer::None]).correction != Some(Step(HOUR)) {
+            uptime += selector.pause();
+            assert!(uptime < 2 * ABSENT);
+        }
+        assert!(uptime > ABSENT);
     }
 
     /// The corrections of a node that has run for a while.

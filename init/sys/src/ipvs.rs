@@ -34,7 +34,8 @@ enum Command {
     NewService = 1,
     SetService,
     DeleteService,
-    NewDestination = 5,
+    GetServices,
+    NewDestination,
     SetDestination,
     DeleteDestination,
     GetDestinations,
@@ -113,6 +114,13 @@ fn padded(address: IpAddr) -> [u8; 16] {
         IpAddr::V4(address) => (u128::from(address.to_bits()) << 96).to_be_bytes(),
         IpAddr::V6(address) => address.octets(),
     }
+}
+
+fn unpadded(bytes: &[u8], ipv6: bool) -> Option<IpAddr> {
+    Some(match ipv6 {
+        true => IpAddr::from(*bytes.first_chunk::<16>()?),
+        false => IpAddr::from(*bytes.first_chunk::<4>()?),
+    })
 }
 
 fn name(text: &str) -> Vec<u8> {
@@ -216,14 +224,29 @@ impl Ipvs {
         }
     }
 
+    /// All virtual services.
+    pub fn services(&mut self) -> Result<Vec<Match>> {
+        let read = |payload: &[u8]| {
+            let service = find(payload.get(HEADER..)?, SERVICE)?;
+            let ipv6 = *find(service, 1)?.first_chunk()? == family(true);
+            if let Some(mark) = number(service, 5) {
+                return Some(Match::Mark(mark, ipv6));
+            }
+            let protocol = u16::from_ne_bytes(*find(service, 2)?.first_chunk()?);
+            let port = u16::from_be_bytes(*find(service, 4)?.first_chunk()?);
+            let address = unpadded(find(service, 3)?, ipv6)?;
+            Some(Match::Port(protocol.try_into().ok()?, SocketAddr::new(address, port)))
+        };
+        let (mut all, request) = (Vec::new(), message(Command::GetServices, &[]));
+        self.socket.dump(self.family, &request, |payload| all.extend(read(payload)))?;
+        Ok(all)
+    }
+
     /// The real servers of a virtual service.
     pub fn servers(&mut self, service: Match) -> Result<Vec<Load>> {
         let read = |payload: &[u8]| {
             let server = find(payload.get(HEADER..)?, DESTINATION)?;
-            let address = match service.is_ipv6() {
-                true => IpAddr::from(*find(server, 1)?.first_chunk::<16>()?),
-                false => IpAddr::from(*find(server, 1)?.first_chunk::<4>()?),
-            };
+            let address = unpadded(find(server, 1)?, service.is_ipv6())?;
             let port = u16::from_be_bytes(*find(server, 2)?.first_chunk()?);
             let [active, inactive, sticky] =
                 [number(server, 7)?, number(server, 8)?, number(server, 9)?];

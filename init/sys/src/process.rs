@@ -4,7 +4,7 @@
 //! the child only makes system calls and allocates nothing. So locks that other threads of its
 //! parent held do not matter.
 
-use std::ffi::{CString, OsStr};
+use std::ffi::{CStr, CString, OsStr};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -84,20 +84,26 @@ impl Child {
 struct First(OwnedFd);
 
 impl First {
-    fn start(cgroup: Option<BorrowedFd<'_>>) -> Result<First> {
+    /// Its name in `/proc`, and that of one that outlives its parent.
+    const NAME: &CStr = c"pid-namespace";
+    const LASTING: &CStr = c"lasting-root";
+
+    fn start(cgroup: Option<BorrowedFd<'_>>, die_with_parent: bool) -> Result<First> {
         match clone_with(cgroup, libc::CLONE_NEWPID)? {
             Some(first) => Ok(First(first.pidfd)),
-            None => First::rest(),
+            None => First::rest(die_with_parent),
         }
     }
 
-    fn rest() -> ! {
+    fn rest(die_with_parent: bool) -> ! {
         // SAFETY: this child uses no descriptor ever after.
         unsafe { libc::close_range(0, u32::MAX, 0) };
         // SAFETY: sets no function of this program. So the kernel reaps orphans by itself.
         unsafe { libc::signal(libc::SIGCHLD, libc::SIG_IGN) };
-        // Fails only for an invalid signal.
-        let _ = set_parent_process_death_signal(Some(Signal::KILL));
+        // These fail only for an invalid name or signal.
+        let _ =
+            rustix::thread::set_name(if die_with_parent { First::NAME } else { First::LASTING });
+        let _ = set_parent_process_death_signal(die_with_parent.then_some(Signal::KILL));
         loop {
             // SAFETY: waits for a signal, which ends this process.
             unsafe { libc::pause() };
@@ -110,6 +116,22 @@ impl Drop for First {
         // Fails only if the process is gone.
         let _ = signal(&self.0, Send::Kill);
     }
+}
+
+/// Kills all processes in roots of their own that were started without `die_with_parent`.
+pub fn kill_lasting_roots() -> Result<()> {
+    use std::os::unix::fs::MetadataExt as _;
+    for entry in std::fs::read_dir("/proc")?.flatten() {
+        let name = std::fs::read(entry.path().join("comm")).unwrap_or_default();
+        let is_first = name.trim_ascii_end() == First::LASTING.to_bytes()
+            && entry.metadata().is_ok_and(|owner| owner.uid() == 0);
+        let pid = entry.file_name().to_str().and_then(|pid| pid.parse().ok());
+        if let Some(pid) = pid.and_then(rustix::process::Pid::from_raw).filter(|_| is_first) {
+            // Fails only if the process is gone.
+            let _ = rustix::process::kill_process(pid, Signal::KILL);
+        }
+    }
+    Ok(())
 }
 
 /// The exit status of a process.
@@ -179,7 +201,7 @@ impl Spawn<'_> {
         let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
 
         let namespaces = namespaces | if root.is_some() { root::NAMESPACES } else { 0 };
-        let first = root.is_some().then(|| First::start(self.cgroup));
+        let first = root.is_some().then(|| First::start(self.cgroup, self.die_with_parent));
         let first = first.transpose()?;
         let numbered = match (&first, self.home) {
             (Some(First(pidfd)), _) => Some(root::Numbered::with(pidfd.as_fd())?),

@@ -152,6 +152,12 @@ impl Cluster {
     pub const fn with(self, words: Variant) -> Self {
         Self { words, ..self }
     }
+
+    /// The same cluster, whose changes so far outlast another [`Cluster::with`].
+    #[must_use]
+    pub fn changed(self) -> Self {
+        Self::from_text(text(self)).serving(self.ports)
+    }
 }
 
 /// The root of the source tree.

@@ -22,7 +22,7 @@ static int find(const char *wanted) {
         FILE *file = fopen(all.gl_pathv[at], "r");
         if (file == NULL)
             continue;
-        /* The first process of a service's namespace has the name of the helper, which is older. */
+        /* A child has its parent's name until it executes its program. */
         if (fscanf(file, "%d (%31[^)]) %c", &found, name, &state) == 3 && state != 'Z'
             && strcmp(name, wanted) == 0 && (pid == 0 || found < pid))
             pid = found;

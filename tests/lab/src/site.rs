@@ -72,6 +72,13 @@ impl Monitor {
         problems.map(|alert| alert["kind"].as_str().expect("a kind").to_owned()).collect()
     }
 
+    /// The kinds of all events that the alerts so far have listed.
+    pub fn kinds(&self) -> Vec<String> {
+        let all = self.alerts.lock().expect("no panic");
+        let events = all.iter().flat_map(|alert| alert["events"].as_array().expect("a list"));
+        events.map(|event| event["kind"].as_str().expect("a kind").to_owned()).collect()
+    }
+
     /// All metrics of a node of the examples.
     pub fn scrape(&self, node: &str) -> String {
         let last = if node == "node1" { 18 } else { 19 };

@@ -113,6 +113,7 @@ impl App {
         let (mut status, config) = (self.bare_status().await?, self.config());
         self.heard.add_releases(&mut status, &config.release);
         let told = self.node.told().clone();
+        let own_problems = told.problems(&config.node);
         if let Some(active) = told.active {
             self.heard.complete(&mut status, active);
         }
@@ -122,7 +123,6 @@ impl App {
         (status.image, status.devices, status.acme) = (told.slots, told.devices, told.acme);
         (status.filter, status.forwarded) = (told.filter.summary.clone(), told.forwarded);
         status.bgp = told.bgp;
-        let failure = told.balancing.failure.clone();
         told.balancing.complete(&mut status);
         for proxy in &config.proxies {
             let (routes, info) = tokio::join!(proxies::routes(proxy), proxies::info(proxy));
@@ -144,10 +144,8 @@ impl App {
         status.certificate_days = validity.map(Validity::days_left);
         status.certificate_due = validity.and_then(Validity::due).is_some();
         api::judge(&mut status);
-        status.concerns.extend(failure.map(|why| format!("{}: {why}", config.node)));
-        status.concerns.extend(lock(&self.reports).concerns());
-        if !status.concerns.is_empty() {
-            status.health = api::Health::Degraded;
+        for problem in own_problems.into_iter().chain(lock(&self.reports).concerns()) {
+            status.add_problem(problem);
         }
         Ok(status)
     }

@@ -22,7 +22,8 @@ pub(super) async fn watch(app: Arc<App>) {
         due.extend(own.map(|days| (API_CERTIFICATE.to_owned(), days)));
         for (name, days) in due.iter().filter(|(name, days)| logged.get(*name) != Some(*days)) {
             let text = certificate_concern(name, &app.config().node, *days);
-            app.node.note(Level::Warn, Fact::of(EventKind::CertificateExpiry, name), &text).await;
+            let level = if *days < kodo_api::CRITICAL_DAYS { Level::Alert } else { Level::Warn };
+            app.node.note(level, Fact::of(EventKind::CertificateExpiry, name), &text).await;
         }
         logged = due;
     }

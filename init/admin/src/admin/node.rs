@@ -61,6 +61,30 @@ pub(super) struct Told {
     pub(super) filter: std::sync::Arc<api::Filter>,
     pub(super) bgp: Vec<api::Peering>,
     pub(super) forwarded: Option<api::ForwardedTable>,
+    missing: Vec<kodo_processes::Process>,
+    /// Each with the reason.
+    failed_channels: Vec<(String, String)>,
+}
+
+impl Told {
+    /// The problems of this node that only these facts show.
+    pub(super) fn problems(&self, node: &str) -> Vec<api::Problem> {
+        let missing = self.missing.iter().map(|process| {
+            let kodo_processes::spec::Spec { name, job, .. } = process.spec();
+            let text = format!("{node} cannot {job}: its {name} process has died or hangs; see `kodo log --warnings`");
+            api::Reason::Process.of(name, text)
+        });
+        let channels = self.failed_channels.iter().map(|(channel, why)| {
+            let text = format!("{node} cannot send alerts to {channel}; correct that, then `kodo alert test`: {why}");
+            api::Reason::Channel.of(channel, text)
+        });
+        let rules = self
+            .balancing
+            .failure
+            .iter()
+            .map(|why| api::Reason::Rules.of("balancers", format!("{node}: {why}")));
+        missing.chain(rules).chain(channels).collect()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -220,6 +244,14 @@ impl Node {
                 }
                 FromNode::Certificates(all) => {
                     self.told().acme.clone_from(all);
+                    continue;
+                }
+                FromNode::Missing(processes) => {
+                    self.told().missing.clone_from(processes);
+                    continue;
+                }
+                FromNode::FailedChannels(channels) => {
+                    self.told().failed_channels.clone_from(channels);
                     continue;
                 }
                 FromNode::Bonds(bonds) => {

@@ -46,12 +46,18 @@ struct Report {
     past: Vec<Run>,
     #[serde(default)]
     used: Used,
+    /// Those of `Told::problems`.
+    #[serde(default)]
+    problems: Vec<api::Problem>,
 }
 
 /// By node: its newest report, this node's uptime then, and how far its clock is ahead; and the
-/// use of its proxies.
+/// use of its proxies, and its own problems.
 #[derive(Debug, Default)]
-pub(super) struct Reports(BTreeMap<String, (NodeReport, u64, i64)>, BTreeMap<String, Used>);
+pub(super) struct Reports(
+    BTreeMap<String, (NodeReport, u64, i64)>,
+    BTreeMap<String, (Used, Vec<api::Problem>)>,
+);
 
 impl Reports {
     pub(super) fn all(&self) -> impl Iterator<Item = (String, NodeReport)> {
@@ -60,15 +66,26 @@ impl Reports {
         })
     }
 
-    /// The overload of other nodes, and the troubles of volumes that they have mounted.
-    pub(super) fn concerns(&self) -> Vec<String> {
-        let fresh = self.0.iter().filter(|(_, (_, at, _))| uptime_ms() < at + limits::FRESH_MS);
-        let volumes =
-            fresh.clone().flat_map(|(node, (it, ..))| it.volumes.iter().map(move |it| (node, it)));
-        volumes
-            .filter_map(|(node, it)| Some(format!("{node} reports: {}", it.usage_concern()?)))
-            .chain(fresh.flat_map(|(_, (it, ..))| it.overload.clone()))
-            .collect()
+    /// The overload and the own problems of other nodes, and the troubles of volumes that they have mounted.
+    pub(super) fn concerns(&self) -> Vec<api::Problem> {
+        let mut all = Vec::new();
+        for (node, (report, ..)) in
+            self.0.iter().filter(|(_, (_, at, _))| uptime_ms() < at + limits::FRESH_MS)
+        {
+            let volumes = report
+                .volumes
+                .iter()
+                .filter_map(|volume| Some(format!("{node} reports: {}", volume.usage_concern()?)));
+            let texts = volumes.chain(report.overload.iter().cloned());
+            all.extend(texts.map(|text| api::Reason::Reported.of("", text).at(node)));
+            let own = self.1[node].1.iter().cloned();
+            all.extend(
+                own.map(|problem| {
+                    api::Problem { reason: api::Reason::Reported, ..problem }.at(node)
+                }),
+            );
+        }
+        all
     }
 
     /// Adds the other nodes' clocks, degraded bonds, rollbacks and proxied connections to a status.
@@ -83,7 +100,7 @@ impl Reports {
                 for route in
                     status.balancers.iter_mut().filter(|it| it.proxy && is_there(&it.group))
                 {
-                    proxies::add_use(route, &self.1[&node.name]);
+                    proxies::add_use(route, &self.1[&node.name].0);
                 }
                 node.degraded_bonds.clone_from(&report.degraded_bonds);
                 if let Some(slots) = &mut status.image {
@@ -134,6 +151,7 @@ pub(super) async fn answer(
         own: journal.own().part(|it| it.seq >= after),
         past,
         used: lock(&app.used).clone(),
+        problems: app.node.told().problems(&config.node),
     };
     let seal = || {
         let json = serde_json::to_string(&report).ok()?;
@@ -192,7 +210,7 @@ pub(super) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
                 lock(&app.history).add(&name, *sample, ahead);
                 sample.time_ms = sample.time_ms.saturating_add_signed(ahead.saturating_neg());
             }
-            lock(&app.reports).1.insert(name.to_string(), report.used);
+            lock(&app.reports).1.insert(name.to_string(), (report.used, report.problems));
             lock(&app.reports).0.insert(name.to_string(), (report.state, arrived, ahead));
         }
     }

@@ -56,6 +56,7 @@ impl App {
             Order::Restart { service } => {
                 return self.ask(Ask::Restart { service, operator }, "").await;
             }
+            Order::Renew { proxy } => return self.renew(proxy, &operator).await,
             Order::Drill { kind } => {
                 let drill = kind.into();
                 return self.ask(Ask::Drill { drill, operator }, "").await;
@@ -79,6 +80,27 @@ impl App {
             false => "",
         };
         self.ask(Ask::Command { command, operator }, forgotten_by).await
+    }
+
+    async fn renew(&self, proxy: Name, operator: &str) -> Answer<api::Done> {
+        if self.node.told().acme.iter().all(|certificate| certificate.proxy != *proxy) {
+            let text = format!("no proxy {proxy:?} has `acme` on this node");
+            return Err(Failure::new(StatusCode::NOT_FOUND, text, "`kodo certificate` lists them"));
+        }
+        let text = format!("operator {operator}: renew the certificate of {proxy}");
+        self.node.note(Level::Info, Fact::of(api::EventKind::Command, ""), &text).await;
+        let Json(()) = done(
+            self.node.have_done(|token| ToNode::Renew { token, proxy }, None).await?,
+            "see `kodo log --warnings`",
+        )?;
+        let of = u8::try_from(self.config().nodes.len()).unwrap_or(u8::MAX);
+        Ok(Json(api::Done {
+            nodes: 1,
+            of,
+            forgotten_by: String::new(),
+            warning: String::new(),
+            kept_on: Vec::new(),
+        }))
     }
 
     async fn ask(&self, request: Ask, forgotten_by: &str) -> Answer<api::Done> {

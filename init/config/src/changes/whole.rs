@@ -51,6 +51,8 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
         balancing: _,
         proxies: _,
         acme: _,
+        acme_account: _,
+        all_well: _,
         filter: _,
         bgp: _,
         ntp: _,
@@ -125,6 +127,20 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
     });
     // The image has the program only where it is used.
     list.push("acme".to_owned(), was, becomes, if old.acme.is_some() { live } else { images });
+    let account = |Cluster { acme_account: account, .. }: &Cluster| {
+        let id = account
+            .binding
+            .as_ref()
+            .map(|binding| format!("{} ({:08x})", binding.0, crate::identity::spec_hash(binding)));
+        vec![("contact", live, each(&account.contact)), ("eab_key_id", live, each(id))]
+    };
+    list.rows("acme", both.map(account));
+    let all_well = |it: &Cluster| {
+        let channels =
+            it.all_well.iter().map(|(channel, interval)| format!("{channel} {}", time(*interval)));
+        vec![("all_well_interval", live, each(channels))]
+    };
+    list.rows("monitoring", both.map(all_well));
     filter(list, both);
     for node in &new.nodes {
         let [was, is] = both.map(|it| it.speaker(node));

@@ -114,6 +114,8 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
         balancing: balancer::timeouts::read(sink, file.balancing),
         proxies: Vec::new(),
         acme: None,
+        acme_account: Default::default(),
+        all_well: Vec::new(),
         filter: None,
         bgp: Vec::new(),
         resizing: None,
@@ -130,8 +132,13 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
     cluster.balancers = balancer::read(sink, file.balancers, &cluster);
     let ordering = Vec::from_iter(file.proxies.iter().filter_map(|(it, _)| it.place("acme")));
     cluster.proxies = proxy::read(sink, file.proxies, &cluster);
-    cluster.acme = proxy::acme::read(sink, file.acme, &ordering, &cluster, load);
-    cluster.monitoring = monitoring::read(sink, &file.monitoring, &cluster, load);
+    if let Some((authority, account)) =
+        proxy::acme::read(sink, file.acme, &ordering, &cluster, load)
+    {
+        (cluster.acme, cluster.acme_account) = (Some(authority), account);
+    }
+    (cluster.monitoring, cluster.all_well) =
+        monitoring::read(sink, &file.monitoring, &cluster, load);
     if let Some(admin) = &mut cluster.admin {
         admin.tls.load(sink, &cluster.nodes, load);
     }

@@ -30,10 +30,11 @@ pub(super) struct Table {
     password_file: Option<Spanned<String>>,
     from: Text<Address>,
     to: Spanned<Vec<Text<Address>>>,
+    all_well_interval: Option<Text<core::time::Duration>>,
 }
 
 #[derive(Clone, Debug)]
-struct Address(String);
+pub(crate) struct Address(pub(crate) String);
 
 impl Parse for Address {
     const WHAT: &'static str = "a mail address in quotes";
@@ -61,6 +62,7 @@ impl Parse for Address {
 pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<Mail> {
     let table = &entry.value;
     let name = reader.channel(&entry.span, &table.name);
+    reader.all_well(&name, &table.all_well_interval);
     let tls = value(reader.sink, table.tls.clone()).unwrap_or(MailTls::StartTls);
     let standard = match tls {
         MailTls::StartTls => 587,

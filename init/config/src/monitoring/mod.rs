@@ -12,6 +12,7 @@ mod tests;
 mod webhook;
 
 pub(crate) use changes::rows;
+pub(crate) use mail::Address;
 pub(crate) use reader::Reader;
 
 pub(crate) use webhook::https_server;
@@ -59,18 +60,19 @@ pub(crate) fn tables(sink: &mut Sink<'_>, root: &mut Table<'_>) -> Tables {
     }
 }
 
-/// Checks the tables against the rest of the file.
+/// Checks the tables against the rest of the file. Also returns each channel's `all_well_interval`.
 pub(crate) fn read(
     sink: &mut Sink<'_>,
     tables: &Tables,
     cluster: &Cluster,
     load: Loader<'_>,
-) -> Monitoring {
+) -> (Monitoring, Vec<(String, core::time::Duration)>) {
     let mut reader = Reader::new(sink, cluster, load);
-    Monitoring {
+    let monitoring = Monitoring {
         snmp: tables.snmp.as_ref().map(|tables| snmp::read(&mut reader, tables)),
         syslog: reader.each("syslog", &tables.syslog, syslog::read),
         webhooks: reader.each("webhook", &tables.webhooks, webhook::read),
         mail: reader.each("mail", &tables.mail, mail::read),
-    }
+    };
+    (monitoring, reader.all_well)
 }

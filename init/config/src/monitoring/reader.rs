@@ -1,6 +1,7 @@
 //! The checks that the tables of this directory share: names, servers, secrets and authorities.
 
 use core::ops::{Range, RangeInclusive};
+use core::time::Duration;
 
 use toml::Spanned;
 
@@ -18,6 +19,8 @@ use crate::value::{Name, Text};
 const TABLES: usize = 4;
 /// Bytes of all `ca_file`s together. A node passes all settings on in one message of 96 KiB.
 const AUTHORITIES: usize = 32 * 1024;
+/// The shortest time between two periodic messages.
+const ALL_WELL: Duration = Duration::from_secs(10);
 /// Bytes of a password.
 pub(super) const PASSWORD: usize = 255;
 
@@ -29,11 +32,20 @@ pub(crate) struct Reader<'r, 's> {
     default_name: String,
     names: Vec<Spanned<String>>,
     authorities: usize,
+    pub(super) all_well: Vec<(String, Duration)>,
 }
 
 impl<'r, 's> Reader<'r, 's> {
     pub(crate) fn new(sink: &'r mut Sink<'s>, cluster: &'r Cluster, load: Loader<'r>) -> Self {
-        Self { sink, cluster, load, default_name: String::new(), names: Vec::new(), authorities: 0 }
+        Self {
+            sink,
+            cluster,
+            load,
+            default_name: String::new(),
+            names: Vec::new(),
+            authorities: 0,
+            all_well: Vec::new(),
+        }
     }
 
     /// Reads the tables of one kind.
@@ -80,6 +92,18 @@ impl<'r, 's> Reader<'r, 's> {
         }
         self.names.push(name.clone());
         name.into_inner()
+    }
+
+    pub(super) fn all_well(&mut self, channel: &str, interval: &Option<Text<Duration>>) {
+        let Some(interval) = interval.clone().and_then(|interval| take(self.sink, interval)) else {
+            return;
+        };
+        if *interval.get_ref() < ALL_WELL {
+            self.sink
+                .error(&interval, "this interval is too short")
+                .help("write \"10s\" or more, such as \"5min\" or \"24h\"");
+        }
+        self.all_well.push((channel.to_owned(), interval.into_inner()));
     }
 
     pub(super) fn server(

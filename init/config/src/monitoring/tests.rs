@@ -51,7 +51,7 @@ fn mistakes_are_explained_without_the_secret() {
     for (tables, secret, message) in [
         (hook(), "ftp://192.0.2.1/s3cret", "does not begin with"),
         (hook(), "http://192.0.2.1/s3cret HTTP/1.1", "contains a space"),
-        (hook(), "http://u:s3cret@192.0.2.1/", "user name"),
+        (hook(), "http://u:s3cret@192.0.2.1/", "in clear text"),
         (hook(), "http://192.0.2.1:s3cret/", "its port"),
         (hook(), "http://192.0.2.256/s3cret", "its host"),
         (hook(), "http://hooks.example.org/s3cret", "cannot resolve"),

@@ -1,6 +1,7 @@
 //! `[[webhook]]`: a URL that gets alerts. It is read from a file, because its path is often the
 //! only credential.
 
+use base64::Engine as _;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -34,6 +35,7 @@ pub(super) struct Table {
     token_file: Option<Spanned<String>>,
     ca_file: Option<Spanned<String>>,
     format: Option<Text<WebhookFormat>>,
+    all_well_interval: Option<Text<core::time::Duration>>,
 }
 
 pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<Webhook> {
@@ -54,6 +56,14 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<
             .error(&entry.span, "PagerDuty needs an integration key")
             .help("write the key into a file, and name that in `token_file`");
     }
+    reader.all_well(&name, &table.all_well_interval);
+    if let Some(key) =
+        table.all_well_interval.as_ref().filter(|_| format == WebhookFormat::PagerDuty)
+    {
+        reader.sink.error(key, "each such message would open an incident at PagerDuty").help(
+            "send it to a service that expects periodic messages, with a `[[webhook]]` of its own",
+        );
+    }
     let file = &table.url_file;
     let url = parse(&reader.secret(file, "a URL", 1..=TEXT)?.0).map_err(|why| {
         reader
@@ -61,7 +71,19 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<
             .error(file, format!("{:?} does not contain a URL: {why}", file.get_ref()))
             .help("write `https://HOST[:PORT]/PATH`; a credential for the header goes into `token_file`");
     });
-    let Url { has_tls, host, port, path } = url.ok()?;
+    let Url { has_tls, login, host, port, path } = url.ok()?;
+    if login.is_some() && token.is_some() {
+        reader
+            .sink
+            .error(file, "this webhook has both a user in its URL and a `token_file`")
+            .help("remove one of them");
+    } else if login.is_some() && !has_tls {
+        reader
+            .sink
+            .error(file, "the password in this URL would cross the network in clear text")
+            .help("use `https://`");
+    }
+    let token = token.or(login);
     if format == WebhookFormat::Alertmanager && !path.0.contains("/api/v2/alerts") {
         reader
             .sink
@@ -83,7 +105,9 @@ pub(crate) fn https_server(
     ca_file: &Option<Spanned<String>>,
 ) -> Option<super::Trust> {
     let mut reader = Reader::new(sink, cluster, load);
-    match parse(url.get_ref()).and_then(|it| it.has_tls.then_some(it).ok_or("it has no TLS")) {
+    let secure =
+        parse(url.get_ref()).and_then(|it| it.has_tls.then_some(it).ok_or("it has no TLS"));
+    match secure.and_then(|it| it.login.is_none().then_some(it).ok_or("it has a user name")) {
         Ok(it) => reader.resolvable(url.span(), &it.host),
         Err(why) => {
             reader
@@ -101,9 +125,25 @@ fn is_printable(text: &str) -> bool {
 
 struct Url {
     has_tls: bool,
+    /// The value of the header for basic authentication.
+    login: Option<Hidden>,
     host: Host,
     port: u16,
     path: Hidden,
+}
+
+/// Turns the `USER:PASSWORD` of a URL into a header's value (RFC 7617).
+fn basic(login: &str) -> Option<Hidden> {
+    let mut parts = login.split('%');
+    let mut bytes = Vec::from(parts.next()?);
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        bytes.extend(rest.bytes());
+    }
+    login.contains(':').then(|| {
+        Hidden(format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(bytes)))
+    })
 }
 
 /// An error never quotes the text.
@@ -119,9 +159,13 @@ fn parse(text: &str) -> Result<Url, &'static str> {
     };
     let rest = rest.split('#').next().unwrap_or_default();
     let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    if authority.contains('@') {
-        return Err("a user name in it is not supported");
-    }
+    let (login, authority) = match authority.rsplit_once('@') {
+        Some((login, server)) => (
+            Some(basic(login).ok_or("its user must be written as USER:PASSWORD, with %25 for %")?),
+            server,
+        ),
+        None => (None, authority),
+    };
     let (host, port) = match authority.rsplit_once(':').filter(|(_, port)| !port.contains(']')) {
         Some((host, port)) => (host, port.parse().ok().filter(|port| *port != 0)),
         None => (authority, Some(if has_tls { 443 } else { 80 })),
@@ -132,6 +176,7 @@ fn parse(text: &str) -> Result<Url, &'static str> {
     }
     Ok(Url {
         has_tls,
+        login,
         host: Host::parse(bare.unwrap_or(host)).map_err(|_| "its host is not valid")?,
         port: port.ok_or("its port is not a number from 1 to 65535")?,
         path: Hidden(format!("/{}", path.strip_prefix('/').unwrap_or(path))),

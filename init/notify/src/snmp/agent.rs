@@ -41,7 +41,10 @@ pub(super) async fn serve(
         if let Err(why) = result {
             failures = failures.saturating_add(1);
             if failures == limits::SILENT_BINDS {
-                reporter.report(false, &format!("cannot listen on {address}, will retry: {why}"));
+                reporter.report(
+                    kodo_processes::notify::Outcome::Retried,
+                    &format!("cannot listen on {address}, will retry: {why}"),
+                );
             }
             tokio::time::sleep(limits::REBIND).await;
         }

@@ -31,6 +31,7 @@ impl Pid1 {
             }
             ToNode::Note(level, fact, text) => self.give(Input::Event(level, &fact, &text)),
             ToNode::Journal => self.journal_changed(memory),
+            ToNode::Renew { token, proxy } => self.renew_certificate(token, proxy.as_str().into()),
             ToNode::Enrol(token) => self.enrol(token),
             ToNode::Offer { token, operator } => {
                 self.read_update(Asked::announced(token, operator), memory);

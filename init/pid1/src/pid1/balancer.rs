@@ -3,13 +3,11 @@
 //! Owns the wait of a node that boots: it joins the cluster when it has the connection table and the
 //! servers' states, or when these make no progress.
 
-use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use kodo_node::io::{Input, Port, Token, VipIndex};
 use kodo_node::status::Status;
 use kodo_processes::Process;
-use kodo_processes::admin::{Balancing, FromNode};
 use kodo_processes::balancer::{BalancerSetup, FromBalancer, Situation, ToBalancer};
 use kodo_processes::checker::targets;
 use kodo_sys::clock;
@@ -24,12 +22,14 @@ pub(super) struct Balancers {
     /// Until when the node waits before it joins.
     joins_at: Option<Duration>,
     told: Situation,
+    /// The link index of the crossover that carries the table.
+    crossover: Option<u32>,
 }
 
 impl Balancers {
     pub(super) fn new() -> Balancers {
         let joins_at = Some(clock::boottime() + JOIN);
-        Balancers { joins_at, told: Situation::default() }
+        Balancers { joins_at, told: Situation::default(), crossover: None }
     }
 
     pub(super) fn delays_join(&self) -> bool {
@@ -53,7 +53,8 @@ impl Pid1 {
             return;
         }
         let same_checks = targets(&setup.balancers) == targets(&old.balancers);
-        if !self.tell_balancer(&ToBalancer::Setup(setup)) {
+        if !self.tell_balancer(&ToBalancer::Setup(setup)) && self.processes.runs(Process::Balancer)
+        {
             self.note(
                 Level::Alert,
                 "the balancer helper hangs, and keeps the old rules: reboot this node",
@@ -65,8 +66,9 @@ impl Pid1 {
     }
 
     /// A port works, with this link index.
-    pub(super) fn balancer_port(&self, port: Port, index: u32) {
+    pub(super) fn balancer_port(&mut self, port: Port, index: u32) {
         if self.plan.crossover == Some(port) && !self.plan.duties.balancers.peers.is_empty() {
+            self.balancers.iter_mut().for_each(|balancers| balancers.crossover = Some(index));
             self.tell_balancer(&ToBalancer::Crossover(index));
         }
     }
@@ -132,17 +134,17 @@ impl Pid1 {
         }
     }
 
-    /// Has the status show a helper that has died. The kernel goes on forwarding without it.
-    pub(super) fn tell_dead_balancer(&self) {
-        let report = || Balancing {
-            failure: Some(super::supervise::obituary(Process::Balancer)),
-            ..Balancing::default()
-        };
-        if self.processes.is_dead(Process::Balancer)
-            && let Ok(memory) = kodo_channel::memory::encode(&report())
-        {
-            self.processes.tell_with(Process::Admin, &FromNode::Balancing, Some(memory.as_fd()));
+    /// Sets up a restarted helper. The kernel has gone on forwarding without one.
+    pub(super) fn resume_balancer(&mut self) {
+        let Some(Balancers { told, crossover, .. }) = &self.balancers else { return };
+        // First, so that no drained server gets clients for a moment.
+        self.tell_balancer(&ToBalancer::Cluster(told.clone()));
+        self.tell_balancer(&ToBalancer::Setup(self.plan.duties.balancers.clone()));
+        if let Some(index) = crossover {
+            self.tell_balancer(&ToBalancer::Crossover(*index));
         }
+        self.show_to(Process::Admin, Process::Balancer);
+        self.restart(Process::Checker);
     }
 
     pub(super) fn balancer_event(&mut self) {

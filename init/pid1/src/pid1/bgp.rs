@@ -17,13 +17,17 @@ use super::{Level, Pid1};
 
 /// Time for BIRD to take a change of the routes.
 const OVERDUE: Duration = Duration::from_secs(2);
+/// Time for a restarted helper to adopt BIRD, which goes on without one.
+const ADOPTION: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Bgp {
     /// The routes that the helper has, with the settings of the active file.
     told: Option<Vec<(VipIndex, u64)>>,
-    /// Since when it has not answered that.
-    asked_at: Option<Duration>,
+    /// Whether its answer to them is awaited.
+    is_asked: bool,
+    /// When BIRD counts as out of control, unless it has the present routes by then.
+    overdue_at: Option<Duration>,
     peerings: Vec<Peering>,
     /// The engine's knowledge.
     is_peered: Option<bool>,
@@ -35,17 +39,17 @@ impl Pid1 {
         let Some(speaker) = self.plan.duties.settings.get(&Process::Bgp) else { return };
         let is_known =
             self.bgp.told.as_ref().is_some_and(|it| it.iter().copied().eq(self.node.routes()));
-        if is_known || self.bgp.asked_at.is_some() {
+        if is_known || self.bgp.is_asked {
             return;
         }
+        self.bgp.overdue_at.get_or_insert(clock::boottime() + OVERDUE);
         let routes = self
             .node
             .routes()
             .flat_map(|(vip, epoch)| self.addresses(vip).map(move |it| (it, epoch)))
             .collect();
         if self.processes.tell(Process::Bgp, &ToBgp { speaker: speaker.clone(), routes }) {
-            (self.bgp.told, self.bgp.asked_at) =
-                (Some(self.node.routes().collect()), Some(clock::boottime()));
+            (self.bgp.told, self.bgp.is_asked) = (Some(self.node.routes().collect()), true);
         }
     }
 
@@ -65,7 +69,7 @@ impl Pid1 {
         }
         self.tell_routes();
         let now = clock::boottime();
-        let follows = self.bgp.asked_at.is_none_or(|at| now < at + OVERDUE);
+        let follows = self.bgp.overdue_at.is_none_or(|at| now < at);
         if follows {
             self.gate.pass_peerings(self.node.dead_at());
         }
@@ -85,15 +89,9 @@ impl Pid1 {
         }
     }
 
-    /// BIRD ends with its helper.
     pub(super) fn bgp_ended(&mut self) {
-        let down = |it: &Peering| Peering {
-            established: false,
-            bfd: false,
-            state: "the bgp helper died".into(),
-            ..*it
-        };
-        self.take_peerings(self.bgp.peerings.iter().map(down).collect());
+        (self.bgp.told, self.bgp.is_asked) = (None, false);
+        self.bgp.overdue_at.get_or_insert(clock::boottime() + ADOPTION);
     }
 
     fn take_peerings(&mut self, peerings: Vec<Peering>) {
@@ -118,7 +116,7 @@ impl Pid1 {
     pub(super) fn bgp_event(&mut self) {
         match self.hear(Process::Bgp) {
             Some((FromBgp::Done, _)) => {
-                self.bgp.asked_at = None;
+                (self.bgp.is_asked, self.bgp.overdue_at) = (false, None);
                 self.tell_routes();
             }
             Some((FromBgp::Peerings(all), _)) => self.take_peerings(all),

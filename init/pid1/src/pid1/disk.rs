@@ -69,7 +69,7 @@ impl Pid1 {
     /// Whether an update may be about to come from the state partition.
     pub(super) fn awaits_stored_update(&self) -> bool {
         let Partition { found, overdue, .. } = self.reload.partition;
-        self.reload.reads_disk() || (self.processes.runs(Process::Disk) && !found && !overdue)
+        self.reload.reads_disk() || (self.plan.state_partition.is_some() && !found && !overdue)
     }
 
     /// Gives up waiting for a partition that the cluster file does not name: a `kodo.img` on a CD

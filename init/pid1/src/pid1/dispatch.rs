@@ -7,6 +7,7 @@ use kodo_node::io::Input;
 use kodo_processes::Process;
 use kodo_processes::balancer::ToBalancer;
 use kodo_processes::fence::ToFence;
+use kodo_processes::filter::ToFilter;
 use kodo_processes::probe::{FromProbe, ToProbe};
 use kodo_processes::proxy::ToProxy;
 use kodo_processes::spawn::BOOTED;
@@ -28,6 +29,8 @@ impl Pid1 {
         Some(match process {
             _ if boots_others && !Path::new(BOOTED).exists() => return None,
             Process::Console => Ok(()),
+            // It gets several messages, in `after_start`.
+            _ if process.spec().is_helper() => Ok(()),
             Process::Admin => send(to, &self.admin_config()?, None),
             Process::Probe => send(to, &ToProbe::Setup(duties.probe.clone()), None),
             Process::Fence if duties.can_fence() => {
@@ -46,6 +49,7 @@ impl Pid1 {
                     )?;
                     send(to, &duties.balancers.balancers, Some(checker.as_fd()))
                 }),
+            Process::Acme if !self.processes.runs(Process::Proxy) => return None,
             Process::Acme => {
                 let settings = duties.settings.get(&process)?;
                 seqpacket::pair().and_then(|(helper, acme)| {
@@ -68,31 +72,51 @@ impl Pid1 {
         })
     }
 
+    /// Gives a process all that it must know, which a predecessor may have known.
     pub(super) fn after_start(&mut self, process: Process) {
-        let end = self.processes.channel(process).map(AsFd::as_fd);
-        if matches!(process, Process::Console | Process::Admin) {
-            self.processes.tell_with(Process::Svc, &ToSvc::Observer(process), end);
-        }
-        if process == Process::Admin {
-            self.processes.tell_with(Process::Balancer, &ToBalancer::Observer, end);
-            self.processes.tell_with(Process::Proxy, &ToProxy::Observer, end);
-            if self.processes.tell_with(
-                Process::Filter,
-                &kodo_processes::filter::ToFilter::Observer,
-                end,
-            ) {
-                self.tell_forwarded();
+        match process {
+            Process::Balancer => self.resume_balancer(),
+            Process::Disk if self.has_drivers => self.find_state(),
+            Process::Slots if self.has_drivers => self.find_slots(),
+            Process::Files => self.resume_files(),
+            Process::Proxy => self.resume_proxies(),
+            Process::Filter => self.resume_filter(),
+            Process::Bgp => self.tell_routes(),
+            Process::Console => self.show_to(Process::Console, Process::Svc),
+            Process::Admin => {
+                for helper in [Process::Svc, Process::Balancer, Process::Proxy, Process::Filter] {
+                    self.show_to(Process::Admin, helper);
+                }
+                if self.processes.runs(Process::Filter) {
+                    self.tell_forwarded();
+                }
+                self.tell_active();
+                self.tell_slots();
+                self.tell_devices();
+                self.tell_bonds();
+                self.tell_peerings();
+                if !self.missing.is_empty() {
+                    self.tell_missing();
+                }
+                self.tell_setup();
+                self.tell_journal();
+                self.tell_clock();
+                self.tell_failed_channels();
             }
-            self.tell_active();
-            self.tell_slots();
-            self.tell_devices();
-            self.tell_bonds();
-            self.tell_peerings();
-            self.tell_dead_balancer();
-            self.tell_setup();
-            self.tell_journal();
-            self.tell_clock();
+            _ => {}
         }
+    }
+
+    /// Lets a helper send its reports directly to an observer, if both run.
+    pub(super) fn show_to(&self, observer: Process, helper: Process) {
+        let Some(end) = self.processes.channel(observer).map(AsFd::as_fd) else { return };
+        let (processes, end) = (&self.processes, Some(end));
+        match helper {
+            Process::Balancer => processes.tell_with(helper, &ToBalancer::Observer, end),
+            Process::Proxy => processes.tell_with(helper, &ToProxy::Observer, end),
+            Process::Filter => processes.tell_with(helper, &ToFilter::Observer, end),
+            _ => processes.tell_with(helper, &ToSvc::Observer(observer), end),
+        };
     }
 
     /// Handles a message of a process.
@@ -143,8 +167,6 @@ impl Pid1 {
     pub(super) fn after_end(&mut self, process: Process, channel: Option<Channel>, why: &str) {
         match process {
             Process::Disk => self.partition_gone(),
-            Process::Slots => self.slots = None,
-            Process::Balancer => self.tell_dead_balancer(),
             Process::Files => self.files_lost(),
             Process::Bgp => self.bgp_ended(),
             Process::Reader => {

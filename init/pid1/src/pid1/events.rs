@@ -91,6 +91,10 @@ impl Pid1 {
             FromSvc::Examined(service, finding) => self.give(Input::Examined(service, finding)),
             FromSvc::Late { child, starved } => self.examined(child, starved),
             FromSvc::Exited(service, exit) => self.give(Input::Exited(service, exit)),
+            // Its channel shows the end of a helper, whoever has started it.
+            FromSvc::ChildEnded(child, why) if child.spec().is_helper() => {
+                self.note(Level::Info, &format!("{} process: {why}", child.name()));
+            }
             FromSvc::ChildEnded(child, why) => self.ended(child, &why),
             FromSvc::LastOutput(lines) => {
                 if let Some(disk) = &mut self.slots {
@@ -173,6 +177,7 @@ impl Pid1 {
                 );
                 self.note(Level::Info, &text);
                 self.missing_nics();
+                self.has_drivers = true;
                 self.find_state();
                 self.find_slots();
                 self.find_volumes();

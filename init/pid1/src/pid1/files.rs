@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use kodo_api::{Applied, Install};
+use kodo_api::{Applied, Install, Storage};
 use kodo_node::io::{Action, Input, ServiceId, Token};
 use kodo_processes::Process;
 use kodo_processes::files::{DISK_TIMEOUT, FromFiles, Report, ToFiles};
@@ -18,7 +18,6 @@ use kodo_processes::svc::ToSvc;
 use kodo_settings::image::Digests;
 use kodo_sys::{AsFd, clock, seqpacket};
 
-use super::supervise::obituary;
 use super::{Level, Pid1};
 
 /// Time without progress after which the helper is not waited for. It reports a hanging disk first.
@@ -30,6 +29,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct Files {
     /// Counts the updates that became active.
     serial: u64,
+    /// The plan of the active update, for a restarted helper, and the device that it was read from.
+    plan: Option<(OwnedFd, Option<String>)>,
     /// The services that have files in the active update.
     wanted: Digests,
     /// Whether the helper needs the results of health checks.
@@ -90,9 +91,6 @@ impl Pid1 {
         request: &ToFiles,
         memory: Option<&OwnedFd>,
     ) -> Result<(), String> {
-        if self.processes.is_dead(Process::Files) {
-            return Err(obituary(Process::Files));
-        }
         if !self.processes.runs(Process::Files) {
             let started = seqpacket::pair().and_then(|pair| self.launch(Process::Files, pair));
             started.map_err(|error| format!("the files helper does not start: {error}"))?;
@@ -104,15 +102,17 @@ impl Pid1 {
     /// Hands the plan of an update that has become active to the helper, if there is a plan.
     pub(super) fn activate_files(
         &mut self,
-        plan: Option<&OwnedFd>,
+        plan: Option<OwnedFd>,
         wanted: Digests,
         stored_on: Option<String>,
     ) {
-        self.reload.files.wanted = wanted;
+        (self.reload.files.wanted, self.reload.files.plan) = (wanted, None);
         self.reload.files.serial += 1;
-        let request = ToFiles::Activate { serial: self.reload.files.serial, stored_on };
-        let (install, install_error) = match plan.map(|plan| self.tell_files(&request, Some(plan)))
-        {
+        let request =
+            ToFiles::Activate { serial: self.reload.files.serial, stored_on: stored_on.clone() };
+        let sent = plan.as_ref().map(|plan| self.tell_files(&request, Some(plan)));
+        self.reload.files.plan = plan.map(|plan| (plan, stored_on));
+        let (install, install_error) = match sent {
             None => (Install::Done, String::new()),
             Some(Ok(())) => (Install::Working, String::new()),
             Some(Err(why)) => (Install::Failed, why),
@@ -151,8 +151,17 @@ impl Pid1 {
 
     pub(super) fn files_lost(&mut self) {
         self.reload.files.watching = false;
-        let (install, install_error) = (Install::Failed, obituary(Process::Files));
-        self.set_applied(Applied { install, install_error, ..Applied::default() }, true);
+    }
+
+    /// Gives a restarted helper the active update. It has undone any trial by then.
+    pub(super) fn resume_files(&mut self) {
+        let Some((plan, read_from)) = &self.reload.files.plan else { return };
+        let is_stored = self.reload.active.applied.storage == Storage::Stored;
+        let device = self.reload.partition.device.clone();
+        let stored_on = device.filter(|_| is_stored || read_from.is_some());
+        let request = ToFiles::Activate { serial: self.reload.files.serial, stored_on };
+        self.processes.tell_with(Process::Files, &request, Some(plan.as_fd()));
+        self.tell_partition();
     }
 
     fn files_reported(&mut self, report: Report) {

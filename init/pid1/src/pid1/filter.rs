@@ -49,6 +49,13 @@ impl Pid1 {
         }
     }
 
+    /// Sets up a restarted helper. The kernel has kept the rules.
+    pub(super) fn resume_filter(&mut self) {
+        self.filter.is_behind = true;
+        self.renew_filter();
+        self.show_to(Process::Admin, Process::Filter);
+    }
+
     /// Called regularly.
     pub(super) fn watch_filter(&mut self, now: Duration) {
         self.renew_filter();

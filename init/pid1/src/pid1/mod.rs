@@ -21,6 +21,7 @@ mod gate;
 mod key;
 mod lease;
 mod lines;
+mod missing;
 mod nics;
 mod observers;
 mod panel;
@@ -104,12 +105,15 @@ pub(crate) struct Pid1 {
     slots: Option<slots::Disk>,
     /// The state of the image as the admin child knows it.
     told_slots: Option<kodo_api::Slots>,
-    told_proxies: kodo_processes::proxy::Situation,
+    told_proxies: Option<kodo_processes::proxy::Situation>,
     volumes: Option<volume::Volumes>,
     balancers: Option<balancer::Balancers>,
     served: Option<String>,
     observers: observers::Observers,
     processes: Processes,
+    missing: Vec<Process>,
+    /// Whether all drivers are loaded, so that helpers may look for their disks.
+    has_drivers: bool,
     /// Devices of this machine.
     devices: Vec<Device>,
     /// Nodes with a controller that failed its last check.
@@ -158,12 +162,14 @@ impl Pid1 {
             links,
             slots: parts.image.map(slots::Disk::new),
             told_slots: None,
-            told_proxies: Default::default(),
+            told_proxies: None,
             volumes: parts.processes.runs(Process::Volume).then(volume::Volumes::default),
             balancers: parts.processes.runs(Process::Balancer).then(balancer::Balancers::new),
             served: parts.served,
             observers: observers::Observers::default(),
             processes: parts.processes,
+            missing: Vec::new(),
+            has_drivers: false,
             devices: Vec::new(),
             unfenceable: NodeSet::EMPTY,
             reload: Reload::new(parts.active, parts.running),
@@ -233,6 +239,7 @@ impl Pid1 {
         if now >= self.checks_due {
             self.checks_due = now + CHECKS;
             self.ping(now);
+            self.watch_missing(now);
             self.watch_bonds(now);
             self.watch_partition(now);
             self.watch_files(now);

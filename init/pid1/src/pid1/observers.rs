@@ -12,8 +12,8 @@ use kodo_processes::admin::FromNode;
 use kodo_processes::admin_setup::AdminConfig;
 use kodo_processes::dev::ToDev;
 use kodo_processes::disk::ToDisk;
+use kodo_processes::notify::{Delivery, FromNotify, Outcome};
 use kodo_processes::time::{Correction, Report};
-use kodo_settings::monitoring::Delivery;
 use kodo_sys::clock;
 
 use super::{Level, Pid1};
@@ -23,8 +23,13 @@ const _: () = assert!(
     "slewing uses at most a twentieth of the 1 % by which the clocks of a lease may differ"
 );
 
+/// More channels than a cluster file can have.
+const CHANNELS: usize = 32;
+
 #[derive(Debug, Default)]
 pub(super) struct Observers {
+    /// The channels whose last delivery has failed for good, each with the reason.
+    failed_channels: Vec<(String, String)>,
     /// Whether the state partition was read, and the newest events for it or from it.
     journal: Option<Option<OwnedFd>>,
     /// Whether those are still to be written.
@@ -130,20 +135,53 @@ impl Pid1 {
         }
     }
 
-    /// Logs the result of an alert.
+    /// Logs the result of an alert, or a problem that has lasted or ended.
     pub(super) fn notify_event(&mut self) {
-        if let Some((Delivery { channel, sent, text }, _)) = self.hear(Process::Notify) {
-            let (level, kind) = if sent {
-                (Level::Info, EventKind::AlertSent)
-            } else {
-                (Level::Warn, EventKind::AlertFailed)
-            };
-            // It may quote a remote server.
-            self.give(Input::Event(
-                level,
-                &Fact::of(kind, &channel),
-                &text.replace(char::is_control, " "),
+        let (level, fact, text) = match self.hear(Process::Notify) {
+            Some((FromNotify::Log(level, fact, text), _)) => (level, fact, text),
+            Some((FromNotify::Delivery(Delivery { channel, outcome, text }), _)) => {
+                self.delivered(&channel, outcome, &text);
+                match outcome {
+                    Outcome::Sent => (Level::Info, Fact::of(EventKind::AlertSent, &channel), text),
+                    _ => (Level::Warn, Fact::of(EventKind::AlertFailed, &channel), text),
+                }
+            }
+            None => return,
+        };
+        // It may quote a remote server.
+        self.give(Input::Event(level, &fact, &text.replace(char::is_control, " ")));
+    }
+
+    fn delivered(&mut self, channel: &str, outcome: Outcome, text: &str) {
+        if outcome == Outcome::Retried {
+            return;
+        }
+        let failed = &mut self.observers.failed_channels;
+        let before = failed.len();
+        failed.retain(|(name, _)| name != channel);
+        if outcome == Outcome::Lost && failed.len() < CHANNELS {
+            failed.push((
+                format!("{channel:.32}"),
+                format!("{text:.200}").replace(char::is_control, " "),
             ));
         }
+        if before + failed.len() > 0 {
+            self.processes.tell(Process::Admin, &FromNode::FailedChannels(failed.clone()));
+        }
+    }
+
+    pub(super) fn tell_failed_channels(&self) {
+        let failed = &self.observers.failed_channels;
+        if !failed.is_empty() {
+            self.processes.tell(Process::Admin, &FromNode::FailedChannels(failed.clone()));
+        }
+    }
+
+    /// Starts the notify process with other channels. Their failures are not known yet.
+    pub(super) fn renew_channels(&mut self) {
+        if !core::mem::take(&mut self.observers.failed_channels).is_empty() {
+            self.processes.tell(Process::Admin, &FromNode::FailedChannels(Vec::new()));
+        }
+        self.restart(Process::Notify);
     }
 }

@@ -64,7 +64,7 @@ pub(super) enum Phase {
     Renewed {
         _channel: Option<Channel>,
     },
-    /// It has died, and is not restarted.
+    /// It has died, and the node resets.
     Dead,
 }
 
@@ -109,10 +109,6 @@ impl Processes {
 
     pub(super) fn has_run_for(&self, process: Process, time: Duration) -> bool {
         self.runs(process) && clock::boottime() >= self.all[process as usize].started_at + time
-    }
-
-    pub(super) fn is_dead(&self, process: Process) -> bool {
-        matches!(self.all[process as usize].phase, Phase::Dead)
     }
 
     /// Whether a process has taken all requests. Optional ones must not pile up before it.

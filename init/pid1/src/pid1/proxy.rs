@@ -1,6 +1,6 @@
 //! PID 1's side of the proxy helper.
 
-use kodo_node::io::{Input, ServiceId};
+use kodo_node::io::{Input, ServiceId, Token};
 use kodo_node::status::{DiskStatus, GroupState, NodeRole, Status};
 use kodo_processes::Process;
 use kodo_processes::proxy::{FromProxy, Situation, ToProxy};
@@ -13,6 +13,22 @@ impl Pid1 {
     pub(super) fn set_up_proxies(&self) {
         let settings = self.plan.duties.settings.get(&Process::Proxy).cloned();
         self.processes.tell(Process::Proxy, &ToProxy::Setup(settings.unwrap_or_default()));
+    }
+
+    /// Sets up a restarted helper. The acme process has ended with its predecessor.
+    pub(super) fn resume_proxies(&mut self) {
+        self.told_proxies = None;
+        self.set_up_proxies();
+        self.show_to(Process::Admin, Process::Proxy);
+        self.restart(Process::Acme);
+    }
+
+    /// Passes on an operator's command to replace a certificate.
+    pub(super) fn renew_certificate(&self, token: Token, proxy: String) {
+        let is_sent = self.processes.runs(Process::Acme)
+            && self.processes.tell(Process::Proxy, &ToProxy::Renew(proxy));
+        let refusal = || "the acme process does not run on this node".to_owned();
+        self.answer_done(token, is_sent.then_some(()).ok_or_else(refusal));
     }
 
     /// Passes on changes of the cluster's state. Called regularly.
@@ -33,10 +49,10 @@ impl Pid1 {
             }
         }
         situation.partition = self.reload.partition.device.clone().map(|it| (it, is_own));
-        if situation != self.told_proxies
+        if self.told_proxies.as_ref() != Some(&situation)
             && self.processes.tell(Process::Proxy, &ToProxy::Cluster(situation.clone()))
         {
-            self.told_proxies = situation;
+            self.told_proxies = Some(situation);
         }
     }
 

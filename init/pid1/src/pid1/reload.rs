@@ -432,6 +432,7 @@ impl Pid1 {
                 Process::Proxy => self.set_up_proxies(),
                 Process::Filter => self.filter.is_behind = true,
                 Process::Bgp => {}
+                Process::Notify => self.renew_channels(),
                 _ => self.restart(process),
             }
         }
@@ -461,7 +462,7 @@ impl Pid1 {
             self.plan.duties.services.iter().flatten().any(|setup| setup.name == *service)
         });
         (reload.running, reload.for_nodes) = (Ok(staged.running), staged.parts.nodes);
-        self.activate_files(staged.parts.files.as_ref(), files, staged.stored_on);
+        self.activate_files(staged.parts.files, files, staged.stored_on);
     }
 
     /// Tells the admin child what is active, because other nodes ask for it over the API.

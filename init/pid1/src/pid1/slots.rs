@@ -26,13 +26,15 @@ pub(super) struct Disk {
     state: State,
     /// Present during the trial and the probation of the running image.
     judge: Option<Judge>,
+    /// The verdict on the image, until the helper has carried it out.
+    verdict: Option<ToSlots>,
     /// The last distinct lines that services printed.
     pub(super) output: Vec<String>,
 }
 
 impl Disk {
     pub(super) fn new(image: String) -> Disk {
-        Disk { image, state: State::default(), judge: None, output: Vec::new() }
+        Disk { image, state: State::default(), judge: None, verdict: None, output: Vec::new() }
     }
 }
 
@@ -43,6 +45,9 @@ impl Pid1 {
             // If this fails, updates are impossible, and an operator who sends one gets that
             // answer.
             let _ = self.processes.send(Process::Slots, &ToSlots::Find(disk.image.clone()));
+            if let Some(verdict) = &disk.verdict {
+                self.processes.tell(Process::Slots, verdict);
+            }
         }
     }
 
@@ -65,6 +70,9 @@ impl Pid1 {
             return;
         };
         let before = core::mem::replace(&mut disk.state, state.clone());
+        disk.verdict.take_if(|verdict| {
+            matches!(verdict, ToSlots::Confirm) && state.trial != Trial::Running
+        });
         let (found, image) = (before.slot.is_empty(), &disk.image);
         let line = match (state.trial, state.failed) {
             (Trial::Running, _) if found => {
@@ -80,7 +88,7 @@ impl Pid1 {
             }
             (Trial::Next, _) => {
                 // The image to roll back to was overwritten.
-                disk.judge = None;
+                (disk.judge, disk.verdict) = (None, None);
                 None
             }
             _ => None,
@@ -197,7 +205,7 @@ impl Pid1 {
             Some(Verdict::Confirm) => {
                 // The old image counts votes without the new node, so there is no later rollback.
                 disk.judge.take_if(|_| self.node.is_resizing());
-                let _ = self.processes.send(Process::Slots, &ToSlots::Confirm);
+                let _ = self.processes.send(Process::Slots, disk.verdict.insert(ToSlots::Confirm));
             }
             Some(Verdict::Keep) => disk.judge = None,
             Some(Verdict::RollBack(defect)) => {
@@ -207,7 +215,8 @@ impl Pid1 {
                 }
                 let text = format!("rolling back to the previous image: {defect}");
                 disk.judge = None;
-                let _ = self.processes.send(Process::Slots, &ToSlots::RollBack(reason));
+                let verdict = disk.verdict.insert(ToSlots::RollBack(reason));
+                let _ = self.processes.send(Process::Slots, verdict);
                 self.note(Level::Alert, &text);
             }
         }

@@ -7,10 +7,9 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use kodo_channel::PING;
-use kodo_node::fact::{EventKind, Fact};
 use kodo_node::io::Input;
 use kodo_processes::Process;
-use kodo_processes::spec::{Death, Hang, Privileges, Spec, Start};
+use kodo_processes::spec::{Death, Hang, Spec, Start};
 use kodo_processes::svc::ToSvc;
 use kodo_sys::poll::Interest;
 use kodo_sys::seqpacket::{self, Channel};
@@ -32,12 +31,6 @@ pub(super) const PAUSE: Duration = Duration::from_millis(5);
 pub(super) const STARTING: Duration = Duration::from_secs(10);
 /// Time for a process to exit after it closed its channel.
 const EXIT: Duration = Duration::from_secs(1);
-
-/// The alert for a helper that is not restarted.
-pub(super) fn obituary(process: Process) -> String {
-    let Spec { name, job, .. } = process.spec();
-    format!("the {name} helper died: this node cannot {job} until it is rebooted")
-}
 
 impl Pid1 {
     pub(super) fn start_processes(&mut self) {
@@ -140,7 +133,7 @@ impl Pid1 {
 
     /// If the svc helper takes no requests, its own hang is reported.
     fn end_phase(&mut self, process: Process) {
-        let (Spec { name, job, death, .. }, phase) =
+        let (spec @ Spec { name, job, .. }, phase) =
             (process.spec(), &mut self.processes.state(process).phase);
         match core::mem::replace(phase, Phase::Late(None)) {
             Phase::Backoff(_) => self.start(process),
@@ -148,7 +141,7 @@ impl Pid1 {
                 *phase = Phase::Ending(None);
                 self.processes.tell(Process::Svc, &ToSvc::Kill(process));
             }
-            before if *death == Death::Restart => {
+            before if !spec.is_helper() => {
                 let first = matches!(before, Phase::Pinged { .. });
                 self.processes.tell(Process::Svc, &ToSvc::Overdue { child: process, first });
             }
@@ -157,7 +150,7 @@ impl Pid1 {
                 let text = format!(
                     "the {name} helper hangs: this node cannot {job}. If that lasts, reboot it"
                 );
-                self.note(Level::Alert, &text);
+                self.lose(process, Level::Alert, &text);
             }
         }
     }
@@ -183,10 +176,6 @@ impl Pid1 {
         match (spec.death, core::mem::replace(&mut state.phase, Phase::Dead)) {
             (_, Phase::Dead) => return,
             (Death::Reset, _) => self.give(Input::HelperLost(spec.name)),
-            (Death::Alert, _) => {
-                let fact = Fact::of(EventKind::ServiceFailed, spec.name);
-                self.give(Input::Event(Level::Alert, &fact, &obituary(process)));
-            }
             (Death::TaskFails, _) => state.phase = Phase::Down,
             (Death::Restart, Phase::Renewed { .. }) => {
                 (state.phase, state.backoff) = (Phase::Backoff(now), Duration::ZERO);
@@ -205,7 +194,7 @@ impl Pid1 {
                     spec.name,
                     pause.as_millis()
                 );
-                self.note(Level::Warn, &text);
+                self.lose(process, Level::Warn, &text);
             }
         }
         self.after_end(process, channel, why);
@@ -216,7 +205,7 @@ impl Pid1 {
         &mut self,
         process: Process,
     ) -> Option<(T, Option<OwnedFd>)> {
-        let is_helper = process.spec().privileges == Privileges::Root;
+        let is_helper = process.spec().is_helper();
         match processes::receive(self.processes.channel(process)?) {
             Heard::Message(message, attached) => {
                 self.heard(process, is_helper);
@@ -230,7 +219,7 @@ impl Pid1 {
             }
             Heard::Ping | Heard::Nonsense => self.heard(process, is_helper),
             Heard::Nothing => {}
-            Heard::Gone if is_helper => self.ended(process, ""),
+            Heard::Gone if is_helper => self.ended(process, "it has died"),
             // It is probably exiting, and the svc helper reports why.
             Heard::Gone => {
                 self.disconnect(process);
@@ -242,16 +231,13 @@ impl Pid1 {
 
     fn heard(&mut self, process: Process, is_helper: bool) {
         let state = self.processes.state(process);
-        let was_late = matches!(state.phase, Phase::Late(_));
-        if was_late || matches!(state.phase, Phase::Pinged { .. }) {
+        if matches!(state.phase, Phase::Late(_) | Phase::Pinged { .. }) {
             state.phase = Phase::Runs;
         }
         state.heard_at = clock::boottime();
         if !is_helper {
             state.listens_at = Some(state.heard_at + PAUSE);
             self.set_interest(process, Interest::Nothing);
-        } else if was_late {
-            self.note(Level::Info, &format!("the {} helper works again", process.name()));
         }
     }
 }

@@ -347,7 +347,7 @@ fn ports_without_a_nic_are_named_once_drivers_are_loaded() {
 }
 
 #[test]
-fn the_disk_helper_may_die_and_only_the_disk_is_lost() {
+fn disk_helper_that_dies_is_restarted_and_finds_its_partition_again() {
     let (mut bench, disk) = Bench::with_disk();
     assert!(next::<ToDisk>(&disk).is_none(), "not before other drivers");
     bench.settle();
@@ -369,19 +369,30 @@ fn the_disk_helper_may_die_and_only_the_disk_is_lost() {
     let lines = bench.lines();
     let said = |text: &str| lines.iter().filter(|line| line.contains(text)).count();
     assert_eq!(said("state partition kept: it is vda1"), 1, "{lines:?}");
-    assert_eq!(said("the disk helper died"), 1, "{lines:?}");
+    assert_eq!(said("disk process: it has died; restarting it"), 1, "{lines:?}");
     assert_eq!(said("resets itself"), 0, "{lines:?}");
+    bench.turn_until("a restart", |bench| bench.pid1.processes.runs(Process::Disk).then_some(()));
+    assert!(matches!(next(&bench.child(Process::Disk)), Some((ToDisk::Find(_), None))));
 }
 
 #[test]
-fn the_balancer_helper_may_die_and_the_node_goes_on() {
+fn process_that_dies_again_and_again_stays_missing() {
     let mut bench = Bench::new();
-    let (ours, _theirs) = seqpacket::pair().unwrap();
-    bench.pid1.processes.began(Process::Balancer, ours);
-    bench.pid1.ended(Process::Balancer, "");
-    let lines = bench.lines();
-    let said = |text: &str| lines.iter().filter(|line| line.contains(text)).count();
-    assert_eq!([said("the balancer helper died"), said("resets itself")], [1, 0], "{lines:?}");
+    let admin = bench.admin();
+    let missing = |bench: &mut Bench, after: u64| {
+        bench.pid1.watch_missing(clock::boottime() + Duration::from_secs(after));
+        let all = std::iter::from_fn(|| next(&admin)).filter_map(|(message, _)| match message {
+            relay::FromNode::Missing(processes) => Some(processes),
+            _ => None,
+        });
+        Vec::from_iter(all)
+    };
+    for _ in 0..7 {
+        bench.pid1.ended(Process::Probe, "exit status 1");
+        bench.pid1.processes.began(Process::Probe, seqpacket::pair().unwrap().0);
+    }
+    assert_eq!(missing(&mut bench, 3), [[Process::Probe]]);
+    assert_eq!(missing(&mut bench, 30), [[]]);
 }
 
 #[test]
@@ -418,7 +429,8 @@ fn a_helper_that_hangs_while_nothing_is_asked_of_it_is_told_once() {
     assert!(told(&mut bench, HELPER * 2).is_empty());
     bench.svc.send(PING, None).unwrap();
     bench.turn();
-    assert_eq!(told(&mut bench, Duration::ZERO), ["the svc helper works again"]);
+    bench.pid1.watch_missing(ask);
+    assert!(lines(&console).contains(&"the svc process works again".to_owned()));
 }
 
 #[test]

@@ -61,6 +61,13 @@ pub enum ToNode {
         /// The step.
         step: ImageStep,
     },
+    /// Replace a certificate from ACME now.
+    Renew {
+        /// Returned with the answer.
+        token: Token,
+        /// The proxy that has it.
+        proxy: Name,
+    },
     /// Store the cluster's keys in this machine.
     Enrol(Token),
     /// An order for a volume.
@@ -174,6 +181,10 @@ pub enum FromNode {
     },
     /// The use of the services' limits.
     Limits(Vec<kodo_api::Limit>),
+    /// New list of the processes that have died or hang.
+    Missing(Vec<crate::Process>),
+    /// New list of the channels whose last delivery has failed for good, each with the reason.
+    FailedChannels(Vec<(String, String)>),
 }
 
 /// The child's settings, and the engine's configuration without its keys.

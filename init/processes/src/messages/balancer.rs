@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ToBalancer {
-    /// The first message. Sent again when the cluster file changes.
+    /// The first message, unless `Cluster` precedes it. Sent again when the cluster file changes.
     Setup(BalancerSetup),
     /// The first crossover has this link index.
     Crossover(u32),

@@ -17,6 +17,7 @@ pub mod files;
 pub mod filter;
 pub mod loader;
 pub mod net;
+pub mod notify;
 pub mod plan;
 pub mod probe;
 pub mod proxy;

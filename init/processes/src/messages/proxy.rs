@@ -12,13 +12,17 @@ use serde::{Deserialize, Serialize};
 pub const STATE: usize = 112 << 10;
 
 /// One HAProxy. The helper's settings are a list of them.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Instance {
     pub service: String,
     pub port: u16,
     pub servers: BTreeSet<Endpoint>,
-    /// Its proxies with `acme`.
-    pub ordering: Vec<String>,
+    /// The emergency servers, each with its route's name. No drain applies to them.
+    pub emergency: BTreeSet<(String, Endpoint)>,
+    /// The routes that use one server at a time, and whether each stays on a backup server.
+    pub exclusive: BTreeMap<String, bool>,
+    /// Its proxies with `acme`, each with its host names.
+    pub ordering: Vec<(String, Vec<String>)>,
 }
 
 /// What the helper needs of the node's status.
@@ -42,6 +46,8 @@ pub enum ToProxy {
     Acme,
     /// One to a new admin process is attached.
     Observer,
+    /// An operator wants the certificate of this proxy replaced.
+    Renew(String),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -67,6 +73,8 @@ pub enum ToAcme {
     /// A sealed state from the partition, or from the process before this one.
     State(Vec<u8>),
     Facts(Facts),
+    /// As in [`ToProxy`].
+    Renew(String),
 }
 
 /// What the acme process must know before it orders.

@@ -2,9 +2,10 @@
 //! health, and gives other nodes the whole connection table.
 //!
 //! Every node has all rules, whether it holds a VIP or not. The checker process, which is
-//! unprivileged, talks to the servers.
+//! unprivileged, talks to the servers. A restarted helper adopts the kernel's rules and connections.
 
 mod kernel;
+mod listing;
 mod peers;
 mod relay;
 mod report;
@@ -55,9 +56,19 @@ fn owns(balancer: &Balancer, service: table::Service) -> bool {
 }
 
 pub(crate) fn run(mut pid1: Link) -> Result<()> {
-    let Some((ToBalancer::Setup(setup), _)) = pid1.receive()? else { return Ok(()) };
+    let mut situation = Situation::default();
+    let setup = loop {
+        match pid1.receive()? {
+            Some((ToBalancer::Cluster(known), _)) => situation = known,
+            Some((ToBalancer::Setup(setup), _)) => break setup,
+            _ => return Ok(()),
+        }
+    };
     kernel::load(&setup.balancers)?;
     let (poller, mut ipvs) = (Poller::new()?, Ipvs::open(PATIENCE)?);
+    let (rules, health) = Rules::adopt(&mut ipvs, &setup.balancers)?;
+    // A takeover may have happened while no helper ran.
+    kernel::adopt_unknown(true)?;
     let id = setup.cluster.to_le_bytes()[0].max(1);
     let relay = (!setup.peers.is_empty()).then(|| Relay::start(&mut ipvs, &poller, id));
     let mut helper = Helper {
@@ -68,17 +79,17 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         ipvs,
         targets: targets(&setup.balancers),
         setup,
-        situation: Situation::default(),
-        health: Health::new(),
-        rules: Rules::default(),
+        situation,
+        health,
+        rules,
         failure: None,
         peers: Peers::new(kodo_sys::machine::unique()?),
         relay: relay.transpose()?,
         connected_at: None,
         flushes: Vec::new(),
         flush_at: None,
-        taken_over_at: Duration::ZERO,
-        adopts: false,
+        taken_over_at: clock::boottime(),
+        adopts: true,
         is_full: false,
         connections: 0,
         unserved: BTreeSet::new(),
@@ -214,7 +225,10 @@ impl Helper {
         let news = relay.exchange(now, self.peers.request);
         news.reports.into_iter().for_each(|it| self.peers.receive(now, &self.setup, it));
         relay.transfer.take_if(|it| self.peers.waiting(now).all(|wanted| wanted != it.request));
-        if relay.transfer.is_none() {
+        relay.listing.take_if(|listing| {
+            listing.advance(seconds(now), &self.setup.balancers, &mut relay.table)
+        });
+        if relay.transfer.is_none() && relay.listing.is_none() {
             relay.transfer = self.peers.waiting(now).next().map(Transfer::new);
         }
         let held = |it: &&Balancer| self.situation.groups.contains(&it.group);

@@ -5,7 +5,7 @@
 //! crossover itself, beside this process.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use kodo_processes::sizes::Sizes;
@@ -16,6 +16,7 @@ use kodo_sys::{Result, inventory};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::listing::Listing;
 use super::peers::Report;
 use super::rules::UDP;
 use super::table::{self, Service, Table};
@@ -36,6 +37,8 @@ const LOOK: Duration = Duration::from_millis(5);
 /// The address of a virtual service whose connections push all others out of the sending daemon,
 /// which holds them back for up to three seconds until a datagram is full.
 const FILLER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 4);
+pub(super) const FILLER_SERVICE: Match =
+    Match::Port(UDP, SocketAddr::new(IpAddr::V4(FILLER), OWN_PORT));
 /// More of them than fit into a datagram.
 const FILLERS: usize = 40;
 
@@ -52,6 +55,8 @@ pub(super) struct Relay {
     own: UdpSocket,
     crossover: Option<Crossover>,
     pub(super) table: Table,
+    /// The kernel's connections, while the table still lacks those from before this helper.
+    pub(super) listing: Option<Listing>,
     /// The transfer to another node.
     pub(super) transfer: Option<Transfer>,
     /// The datagrams of parts that have arrived, by their tags.
@@ -103,7 +108,7 @@ impl Relay {
         let own = multicast(LOOPBACK, OWN_PORT)?;
         poller.add(&own, KEY_PEERS, Interest::Read)?;
         ipvs.start_daemon(Daemon::Sender, "lo", OWN_PORT, id)?;
-        let (filler, scheduler) = (Match::Port(UDP, (FILLER, OWN_PORT).into()), "rr".to_owned());
+        let (filler, scheduler) = (FILLER_SERVICE, "rr".to_owned());
         ipvs.set_service(filler, Some(&ipvs::Service { scheduler, persistence: 0 }))?;
         let itself = Destination { method: Method::Route, weight: 1, limit: 0 };
         ipvs.set_server(filler, (FILLER, OWN_PORT).into(), Some(itself))?;
@@ -114,6 +119,7 @@ impl Relay {
             own,
             crossover: None,
             table: Table::new(id, limit.try_into().unwrap_or(usize::MAX)),
+            listing: Some(Listing::open()?),
             transfer: None,
             arrived: BTreeMap::new(),
             answer: None,
@@ -150,7 +156,13 @@ impl Relay {
 
     /// When [`Relay::exchange`] or [`Relay::send_part`] has work, even without a datagram.
     pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
-        self.transfer.iter().map(|it| it.due).chain(self.answer.map(|_| now + LOOK)).min()
+        let reads = self.listing.as_ref().map(|_| now);
+        self.transfer
+            .iter()
+            .map(|it| it.due)
+            .chain(self.answer.map(|_| now + LOOK))
+            .chain(reads)
+            .min()
     }
 
     /// Reads all sockets. `request` is this node's request for the table.

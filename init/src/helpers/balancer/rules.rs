@@ -16,7 +16,7 @@ pub(super) const UDP: u8 = 17;
 pub(super) type Health = BTreeMap<Target, std::result::Result<(), Failure>>;
 type Servers = BTreeMap<SocketAddr, Destination>;
 
-fn protocol(balancer: &Balancer) -> u8 {
+pub(super) fn protocol(balancer: &Balancer) -> u8 {
     if balancer.protocol == Protocol::Udp { UDP } else { TCP }
 }
 
@@ -28,12 +28,16 @@ pub(super) fn key(balancer: &Balancer) -> Match {
 }
 
 /// How packets reach a server. The node's own service is reached by NAT, whatever the others use.
-fn method(balancer: &Balancer, server: SocketAddr) -> Method {
+pub(super) fn method(balancer: &Balancer, server: SocketAddr) -> Method {
     match balancer.forward {
         Forward::Direct if server.ip() != balancer.address => Method::Route,
         Forward::Tunnel if server.ip() != balancer.address => Method::Tunnel,
         _ => Method::Masquerade,
     }
+}
+
+fn in_kernel(server: Endpoint) -> SocketAddr {
+    SocketAddr::new(server.address, server.port.unwrap_or(0))
 }
 
 /// A balancer's servers with their states, and their addresses in the kernel.
@@ -45,7 +49,7 @@ pub(super) fn servers(
     let entry = |endpoint: Endpoint, state, weight: u16, reason| {
         let (address, weight) = (endpoint.to_string(), weight.into());
         let server = Server { address, state, emergency: false, weight, connections: 0, reason };
-        (SocketAddr::new(endpoint.address, endpoint.port.unwrap_or(0)), server)
+        (in_kernel(endpoint), server)
     };
     let mut all = Vec::new();
     for server in &balancer.servers {
@@ -83,6 +87,29 @@ pub(super) struct Rules {
 }
 
 impl Rules {
+    /// Takes over the rules of an earlier helper. Their servers count as healthy until they are checked.
+    pub(super) fn adopt(ipvs: &mut Ipvs, balancers: &[Balancer]) -> Result<(Rules, Health)> {
+        let (mut rules, mut health) = (Rules::default(), Health::new());
+        // These differ from all real settings, so the next update sets or removes each.
+        let unknown = Service { scheduler: String::new(), persistence: 0 };
+        let unset = Destination { method: Method::Route, weight: u32::MAX, limit: 0 };
+        for service in
+            ipvs.services()?.into_iter().filter(|service| *service != super::relay::FILLER_SERVICE)
+        {
+            let present =
+                Servers::from_iter(ipvs.servers(service)?.iter().map(|load| (load.address, unset)));
+            for balancer in balancers.iter().filter(|balancer| key(balancer) == service) {
+                let servers = balancer
+                    .servers
+                    .iter()
+                    .filter(|server| present.contains_key(&in_kernel(server.endpoint)));
+                health.extend(servers.map(|server| (target(balancer, server), Ok(()))));
+            }
+            rules.services.insert(service, (unknown.clone(), present));
+        }
+        Ok((rules, health))
+    }
+
     /// Changes what differs, and nothing else. While the table `is_full`, no server gets new
     /// connections. After an error, the next call goes on where this one ended.
     pub(super) fn update(

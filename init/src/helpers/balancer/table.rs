@@ -5,7 +5,7 @@
 //! with the square of its length. So a node that boots gets the table from this copy.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::Bound::{Excluded, Unbounded};
 
 use kodo_sys::ipvs::DATAGRAM;
@@ -22,7 +22,7 @@ const TAG: usize = HEADER + 4;
 pub(super) const FIRST_TAG: u16 = 2;
 /// The flags that are kept: forwarding method, no output, inactive, template.
 const FLAGS: u16 = 0x7 | 0x80 | 0x100 | TEMPLATE;
-const TEMPLATE: u16 = 0x1000;
+pub(super) const TEMPLATE: u16 = 0x1000;
 /// The states of a TCP connection that may still carry data: established, and half closed.
 const OPEN: [u8; 3] = [1, 4, 7];
 /// Expired entries are removed in this many steps.
@@ -37,7 +37,21 @@ pub(super) struct Service {
     /// The VIP. A sticky client of a balancer with several ports has the mark here too.
     pub(super) address: IpAddr,
     pub(super) mark: u32,
-    protocol: u8,
+    pub(super) protocol: u8,
+}
+
+/// A connection, or a sticky client.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Connection {
+    pub(super) service: Service,
+    pub(super) client: SocketAddr,
+    /// The port at the VIP.
+    pub(super) port: u16,
+    pub(super) server: SocketAddr,
+    pub(super) flags: u16,
+    pub(super) state: u8,
+    /// In seconds.
+    pub(super) timeout: u32,
 }
 
 /// Identifies a connection, or a sticky client. `service` is a number of [`Table::services`].
@@ -163,6 +177,20 @@ impl Table {
             self.entries.insert(key, Entry { expires, timeout, server, flags, state });
         }
         Some(())
+    }
+
+    /// Adds a connection from before this table, unless a message about it has arrived since.
+    pub(super) fn adopt(&mut self, now: u32, connection: &Connection) -> Option<()> {
+        let Connection { service, client, port, server, flags, state, timeout } = *connection;
+        let (ports, service) =
+            (u32::from(client.port()) << 16 | u32::from(port), self.services.number(service)?);
+        let server = [self.servers.number(server.ip())?, server.port()];
+        let entry = Entry { expires: now.saturating_add(timeout), timeout, server, flags, state };
+        (self.entries.len() < self.limit).then(|| {
+            self.entries
+                .entry(Key { ports, service, client: mapped(client.ip()) })
+                .or_insert(entry);
+        })
     }
 
     /// Removes a part of the expired entries. Called every second.

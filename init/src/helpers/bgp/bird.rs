@@ -1,4 +1,6 @@
 //! BIRD's process and its control socket. It is confined like a service, so it cannot change the node's routes.
+//!
+//! It outlives this helper, so that the sessions stay up until the next helper adopts it.
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Error, Read as _, Write as _};
@@ -28,12 +30,16 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Bytes of an answer.
 const ANSWER: u64 = 16 * 1024;
 
-/// Dropping it kills the process.
+/// Dropping it kills the process. `None` stands for that of an earlier helper.
 struct Process(Option<Child>);
 
 impl Drop for Process {
     fn drop(&mut self) {
-        self.0.take().into_iter().for_each(Child::end);
+        match self.0.take() {
+            Some(child) => child.end(),
+            // If this fails, the next start finds the control socket in use, and tries again.
+            None => drop(kodo_sys::process::kill_lasting_roots()),
+        }
     }
 }
 
@@ -75,13 +81,21 @@ fn spawn() -> Result<Child> {
         home: Home::Own(&root),
         confinement: Some(confinement),
         oom_score: -500,
+        die_with_parent: false,
         ..privileged(&arguments, &[give(2, &log)])
     }
     .start()
 }
 
 impl Bird {
+    /// Adopts the BIRD that runs, or starts one.
     pub(super) fn start(configuration: &str) -> Result<Bird> {
+        let earlier = Process(None);
+        if let Ok(control) = UnixStream::connect(SOCKET) {
+            let mut bird = Bird::greet(earlier, control)?;
+            return bird.configure(configuration).map(|()| bird);
+        }
+        drop(earlier);
         fs::create_dir_all(OWN).and_then(|()| write(""))?;
         for (path, mode) in [(HOME, 0o750), (FILE, 0o640), (OWN, 0o770)] {
             chown(path, None, Some(USER))
@@ -96,6 +110,10 @@ impl Bird {
                 Err(_) => return Err(Error::other("it did not start: see `kodo log --kernel`")),
             }
         };
+        Bird::greet(process, control)
+    }
+
+    fn greet(process: Process, control: UnixStream) -> Result<Bird> {
         control.set_read_timeout(Some(PATIENCE))?;
         let mut bird = Bird { _process: process, control: BufReader::new(control) };
         bird.answer().map(|_greeting| bird)

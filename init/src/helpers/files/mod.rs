@@ -2,7 +2,7 @@
 //!
 //! It starts with the first update that needs it. The reader has authenticated and parsed each
 //! update; of outside input, this process only opens messages that are sealed with an update's key.
-//! Nothing else waits for it, and its end is an alert.
+//! Nothing else waits for it. After a restart it adopts the files, and undoes a trial.
 
 mod keeper;
 mod offer;
@@ -137,11 +137,11 @@ fn serve(pid1: Link, host: Host) -> Result<()> {
     let store = Store::new(host.work.join("store"))?;
     let mut helper = Helper {
         keeper: Keeper::start(store.directory().to_owned(), host.open, events.clone())?,
+        sites: Site::all_saved(&host.work),
         pid1,
         host,
         events,
         store,
-        sites: BTreeMap::new(),
         offer: None,
         active: None,
         serial: 0,
@@ -155,6 +155,9 @@ fn serve(pid1: Link, host: Host) -> Result<()> {
         checking: false,
         reported: Report::default(),
     };
+    for service in Vec::from_iter(helper.sites.keys().cloned()) {
+        helper.restore(&service);
+    }
     loop {
         let has_deadline = helper.offer.is_some() || helper.awaits_disk();
         match queue.recv_timeout(if has_deadline { TICK } else { Duration::MAX }) {
@@ -275,13 +278,12 @@ impl Helper {
         Ok((Update { plan: Arc::new(plan), wanted }, opened))
     }
 
-    fn open_site(&mut self, Delivery { service, at, .. }: &Delivery) -> Result<()> {
+    fn open_site(&mut self, delivery @ Delivery { service, .. }: &Delivery) -> Result<()> {
         if !self.sites.contains_key(service) {
             let image = fs::read(self.host.listings.join(service)).ok();
             let image = image.and_then(|bytes| Listing::from_bytes(&bytes)).unwrap_or_default();
-            let originals = self.host.work.join("originals").join(service);
-            let site =
-                Site::open(self.host.roots.join(service), at, originals, image, &mut self.store)?;
+            let root = self.host.roots.join(service);
+            let site = Site::open(root, &self.host.work, delivery, image, &mut self.store)?;
             self.sites.insert(service.clone(), site);
         }
         Ok(())
@@ -396,12 +398,14 @@ impl Helper {
         self.applied.install = Install::Done;
         for delivery in &plan.services {
             let (service, Some(listing)) = (&delivery.service, &delivery.listing) else { continue };
-            if let Err(error) = self.install(delivery, Some(listing)) {
+            if let Err(error) = self.install(service, Some(listing)) {
                 self.install_failed(format!("{service}: {error}"));
             } else if let Some(site) =
                 self.sites.get_mut(service).filter(|it| it.active != *listing)
             {
                 site.active = listing.clone();
+                // Without this, a restarted helper installs the former files for a moment.
+                let _ = site.save();
                 let count = listing.entries.len();
                 self.log(format!("service {service}: new files installed ({count} in all)"), false);
             }
@@ -413,12 +417,12 @@ impl Helper {
     }
 
     /// Installs these files, or else those of the active update. Returns whether anything changed.
-    fn install(&mut self, delivery: &Delivery, listing: Option<&Listing>) -> Result<bool> {
-        let Some(site) = self.sites.get_mut(&delivery.service) else { return Ok(false) };
+    fn install(&mut self, service: &str, listing: Option<&Listing>) -> Result<bool> {
+        let Some(site) = self.sites.get_mut(service) else { return Ok(false) };
         let listing = listing.unwrap_or(&site.active).clone();
         let changed = site.install(&listing, &self.store)?;
         if changed {
-            self.pid1.send(&FromFiles::Reload(delivery.id))?;
+            self.pid1.send(&FromFiles::Reload(site.id))?;
         }
         Ok(changed)
     }

@@ -173,7 +173,7 @@ impl Helper {
             Verdict::Healthy => Ok(passed(true)),
             Verdict::Unhealthy(why) => Err(format!("with the new files {why}")),
             Verdict::Install => {
-                let installed = self.install(delivery, delivery.listing.as_ref());
+                let installed = self.install(&delivery.service, delivery.listing.as_ref());
                 watch.handle_installed(clock::boottime());
                 installed.map(|_| Phase::Watching(watch)).map_err(|error| error.to_string())
             }
@@ -189,13 +189,15 @@ impl Helper {
 
     /// Gives services the files of the active update again.
     pub(super) fn roll_back(&mut self, services: &[Delivery]) {
-        for delivery in services {
-            let service = &delivery.service;
-            match self.install(delivery, None) {
-                Ok(false) => {}
-                Ok(true) => self.log(format!("service {service}: previous files restored"), true),
-                Err(error) => self.install_failed(format!("rolling back {service}: {error}")),
-            }
+        services.iter().for_each(|delivery| self.restore(&delivery.service));
+    }
+
+    /// Gives a service the files of the active update again.
+    pub(super) fn restore(&mut self, service: &str) {
+        match self.install(service, None) {
+            Ok(false) => {}
+            Ok(true) => self.log(format!("service {service}: previous files restored"), true),
+            Err(error) => self.install_failed(format!("rolling back {service}: {error}")),
         }
     }
 

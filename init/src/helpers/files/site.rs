@@ -2,6 +2,8 @@
 //!
 //! Replaces each changed file atomically, and only below that root. A file of a package or a
 //! recipe that one of them replaced comes back when it is removed.
+//!
+//! Its state is saved around each change, for a restarted helper.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,13 +13,22 @@ use std::path::{Path, PathBuf};
 
 use kodo_config::files::{Id, Listing};
 use kodo_config::secrets::{hex, sha256};
+use kodo_node::io::ServiceId;
 use kodo_sys::Result;
 use kodo_sys::beneath::Beneath;
+use serde::{Deserialize, Serialize};
 
+use super::plan::Delivery;
 use super::store::Store;
 
-#[derive(Clone)]
+/// Stands for a file that is being changed.
+const UNCERTAIN: Id = [0; 32];
+
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Site {
+    pub(super) id: ServiceId,
+    /// The file with this state.
+    saved: PathBuf,
     root: PathBuf,
     /// The directory of the files, relative to the root.
     at: PathBuf,
@@ -35,22 +46,62 @@ impl Site {
     /// Takes over the files of the image, and adds them to the store.
     pub(super) fn open(
         root: PathBuf,
-        at: &str,
-        originals: PathBuf,
+        work: &Path,
+        delivery: &Delivery,
         image: Listing,
         store: &mut Store,
     ) -> Result<Site> {
+        let [originals, saved] =
+            ["originals", "sites"].map(|name| work.join(name).join(&delivery.service));
         fs::create_dir_all(&originals)?;
-        let (beneath, at) = (Beneath::open(&root)?, PathBuf::from(at));
+        fs::create_dir_all(work.join("sites"))?;
+        let (beneath, at) = (Beneath::open(&root)?, PathBuf::from(&delivery.at));
         for entry in &image.entries {
             store.adopt(entry.id, &beneath, &at.join(&entry.path))?;
         }
         let installed = image.entries.iter().map(|it| (it.path.clone(), it.id)).collect();
-        Ok(Site { root, at, originals, installed, active: image.clone(), image })
+        Ok(Site {
+            id: delivery.id,
+            saved,
+            root,
+            at,
+            originals,
+            installed,
+            active: image.clone(),
+            image,
+        })
+    }
+
+    /// The sites that an earlier helper has changed, by their services.
+    pub(super) fn all_saved(work: &Path) -> BTreeMap<String, Site> {
+        let read = |path: PathBuf| {
+            let site: Site = kodo_channel::decode(&fs::read(&path).ok()?).ok()?;
+            (site.saved == path).then_some((path.file_name()?.to_str()?.to_owned(), site))
+        };
+        crate::helpers::children(&work.join("sites")).into_iter().filter_map(read).collect()
+    }
+
+    pub(super) fn save(&self) -> Result<()> {
+        crate::helpers::replace(
+            &self.saved,
+            &postcard::to_allocvec(self).map_err(Error::other)?,
+            0o600,
+        )
     }
 
     /// Installs files that the store has. Returns whether anything changed.
     pub(super) fn install(&mut self, listing: &Listing, store: &Store) -> Result<bool> {
+        let mut changing = self.clone();
+        changing.installed.values_mut().for_each(|id| *id = UNCERTAIN);
+        changing
+            .installed
+            .extend(listing.entries.iter().map(|entry| (entry.path.clone(), UNCERTAIN)));
+        changing.save()?;
+        let changed = self.change(listing, store);
+        self.save().and(changed)
+    }
+
+    fn change(&mut self, listing: &Listing, store: &Store) -> Result<bool> {
         let root = Beneath::open(&self.root)?;
         let new: BTreeMap<&str, Id> = listing.entries.iter().map(|it| (&*it.path, it.id)).collect();
         // Old files go last, because old pages may refer to them, unless they are in the way.
@@ -108,7 +159,7 @@ impl Site {
     pub(super) fn stage(&self, directory: &Path, listing: &Listing, store: &Store) -> Result<()> {
         discard(directory)?;
         mirror(&self.root, directory)?;
-        Site { root: directory.to_owned(), ..self.clone() }.install(listing, store).map(drop)
+        Site { root: directory.to_owned(), ..self.clone() }.change(listing, store).map(drop)
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs::{self, File, OpenOptions, Permissions};
-use std::io::{Error, ErrorKind, Write as _};
+use std::io::{Error, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -26,9 +26,17 @@ pub(super) struct Store {
 }
 
 impl Store {
+    /// Keeps the complete files of an earlier helper.
     pub(super) fn new(directory: PathBuf) -> Result<Store> {
         fs::create_dir_all(&directory)?;
-        Ok(Store { directory, complete: HashSet::new(), partial: HashMap::new() })
+        let mut store = Store { directory, complete: HashSet::new(), partial: HashMap::new() };
+        for path in crate::helpers::children(&store.directory) {
+            match identify(&path).ok().filter(|id| store.path(id) == path) {
+                Some(id) => _ = store.complete.insert(id),
+                None => fs::remove_file(path)?,
+            }
+        }
+        Ok(store)
     }
 
     pub(super) fn directory(&self) -> &Path {
@@ -108,6 +116,17 @@ impl Store {
         match fs::remove_file(self.path(id)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             result => result,
+        }
+    }
+}
+
+fn identify(path: &Path) -> Result<Id> {
+    let (mut file, mut buffer) = (File::open(path)?, vec![0; 64 << 10]);
+    let mut hash = IdHasher::new(file.metadata()?.permissions().mode() & 0o777);
+    loop {
+        match file.read(&mut buffer)? {
+            0 => return Ok(hash.finish()),
+            length => hash.update(&buffer[..length]),
         }
     }
 }

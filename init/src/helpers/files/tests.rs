@@ -72,6 +72,20 @@ fn plan(key: u8, site: &[Content]) -> Plan {
     }
 }
 
+fn start(
+    directory: &Path,
+    devices: &Path,
+    open: fn(&Path) -> Result<Disk>,
+    disk_timeout: Duration,
+) -> Link {
+    let [roots, listings, work] = ["roots", "listings", "work"].map(|it| directory.join(it));
+    let host =
+        Host { roots, listings, work, devices: devices.to_owned(), open, disk_timeout, check };
+    let (ours, theirs) = seqpacket::pair().unwrap();
+    std::thread::spawn(move || serve(Link::new(theirs), host));
+    Link::new(ours)
+}
+
 /// A node that has just booted from the image.
 struct Node {
     directory: tempfile::TempDir,
@@ -98,13 +112,8 @@ impl Node {
         image()
             .iter()
             .for_each(|file| write(&format!("roots/web/srv/{}", file.path), &file.content));
-        let [roots, listings, work] =
-            ["roots", "listings", "work"].map(|it| directory.path().join(it));
-        let host =
-            Host { roots, listings, work, devices: devices.to_owned(), open, disk_timeout, check };
-        let (ours, theirs) = seqpacket::pair().unwrap();
-        std::thread::spawn(move || serve(Link::new(theirs), host));
-        Node { directory, helper: Link::new(ours), report: Report::default(), reloads: 0 }
+        let helper = start(directory.path(), devices, open, disk_timeout);
+        Node { directory, helper, report: Report::default(), reloads: 0 }
     }
 
     fn file(&self, path: &str) -> Option<Vec<u8>> {
@@ -335,4 +344,26 @@ fn inline_update_swaps_files_and_directories_and_stays_inside_the_root() {
         assert_eq!(node.file(path).is_some(), is_inside, "{path}");
     }
     assert!(node.file("web.conf").is_some() && node.file("html/index.html").is_none());
+}
+
+#[test]
+fn restarted_helper_keeps_the_applied_files_and_undoes_a_trial() {
+    let mut node = Node::boot(Path::new(""));
+    let (applied, _) = node.upload(1, &changed(&[("html/index.html", b"second")]));
+    node.activate(&applied, None);
+    let digests = node.report.digests.clone();
+    let (tried, _) = node.upload(2, &changed(&[("html/index.html", b"third"), ("new", b"")]));
+    assert_eq!(node.trial(&tried), Trial::Passed { checked: true, probed: true });
+    // A trial costs a reload, and a restart without one does not.
+    for reloads in [1, 0] {
+        node.helper = start(node.directory.path(), Path::new(""), Disk::open, DISK_TIMEOUT);
+        node.reloads = 0;
+        node.activate(&applied, None);
+        assert_eq!((node.report.applied.install, node.reloads), (Install::Done, reloads));
+        assert_eq!(
+            (node.file("html/index.html").unwrap(), node.file("new")),
+            (b"second".into(), None)
+        );
+        assert_eq!(node.report.digests, digests);
+    }
 }

@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
 use kodo_config::secrets::{hex, sha256};
 use kodo_processes::proxy::{Instance, Wish};
-use kodo_settings::haproxy::{LOCAL, LOCAL_CONFIGURATION, LocalState, STATISTICS};
+use kodo_settings::haproxy::{DRAIN, LOCAL_CONFIGURATION, LocalState, STATISTICS};
 use kodo_sys::Result;
+
+use crate::helpers::replace;
 
 /// Time for a reload. It doubles with each attempt: HAProxy ignores the signal during another reload.
 const RELOAD: Duration = Duration::from_secs(4);
@@ -20,11 +21,11 @@ const ATTEMPTS: u32 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Local {
-    written: LocalState,
-    /// All variables ever set. The master process keeps its environment through a reload.
-    known: BTreeSet<String>,
-    /// The digest of the files, until a worker has reported it.
-    unconfirmed: Option<String>,
+    written: Option<LocalState>,
+    /// The digest of what only a reload changes.
+    digest: String,
+    /// Whether no worker has reported it yet.
+    is_unconfirmed: bool,
     attempts: u32,
     retry_at: Duration,
 }
@@ -39,13 +40,6 @@ pub(super) enum Progress {
     Refused,
 }
 
-fn replace(path: &Path, content: &str) -> Result<()> {
-    let new = path.with_extension("new");
-    fs::write(&new, content)?;
-    fs::set_permissions(&new, fs::Permissions::from_mode(0o644))?;
-    fs::rename(new, path)
-}
-
 /// Whether the newest worker has the files with this digest.
 fn has_loaded(port: u16, digest: &str) -> Result<bool> {
     let patience = Duration::from_secs(1);
@@ -58,36 +52,56 @@ fn has_loaded(port: u16, digest: &str) -> Result<bool> {
 }
 
 impl Local {
-    /// Writes the files, if they have changed.
-    pub(super) fn write(&mut self, instance: &Instance, marks: &[u32], wish: &Wish) -> Result<()> {
+    /// Writes the files into their directory, if they have changed.
+    pub(super) fn write(
+        &mut self,
+        directory: &Path,
+        instance: &Instance,
+        marks: &[u32],
+        wish: &Wish,
+    ) -> Result<()> {
         let mut new = LocalState::default();
         let drained = instance.servers.iter().filter(|server| server.is_drained(marks));
         drained.for_each(|server| new.drain(*server));
-        for proxy in &instance.ordering {
+        for (proxy, names) in &instance.ordering {
             new.set_account(&wish.thumbprint);
-            if let Some(pem) = wish.certificates.get(proxy) {
-                new.set_certificate(proxy, pem);
+            // The acme process may not know yet that the proxy was renamed.
+            let alike =
+                wish.report.iter().filter(|other| other.names == *names).map(|other| &other.proxy);
+            if let Some(pem) = alike.chain([proxy]).find_map(|name| wish.certificates.get(name)) {
+                new.set_certificate(proxy, names, pem);
             }
         }
-        if new == self.written {
+        if self.written.as_ref() == Some(&new) {
             return Ok(());
         }
-        let digest = hex(&sha256(&format!("{new:?}")));
-        self.known.extend(new.variables.keys().cloned());
-        let text = new.configuration(&digest, &self.known);
+        // The master process keeps its environment through a reload, so each variable stays in the file.
+        let old = fs::read_to_string(directory.join(LOCAL_CONFIGURATION))?;
+        let words = old
+            .lines()
+            .filter(|line| line.contains("setenv "))
+            .filter_map(|line| line.split_whitespace().nth(1));
+        let earlier = BTreeSet::from_iter(words.map(str::to_owned));
+        let digest = hex(&sha256(&format!("{:?}", (&new.variables, &new.files))));
+        let text = new.configuration(&digest, &earlier);
         for (name, content) in new.files.iter().chain([(&LOCAL_CONFIGURATION.to_owned(), &text)]) {
-            replace(Path::new(&format!("/srv/{}{LOCAL}/{name}", instance.service)), content)?;
+            replace(&directory.join(name), content.as_bytes(), 0o644)?;
         }
-        (self.written, self.unconfirmed, self.attempts, self.retry_at) =
-            (new, Some(digest), 0, Duration::ZERO);
+        if digest != self.digest {
+            // Without a certificate, a worker that began with the image's file is up to date.
+            let is_needed =
+                !new.variables.is_empty() || earlier.iter().any(|name| !name.starts_with(DRAIN));
+            *self = Local { digest, is_unconfirmed: is_needed, ..Local::default() };
+        }
+        self.written = Some(new);
         Ok(())
     }
 
     /// Asks the HAProxy with this port how far it is.
     pub(super) fn progress(&mut self, now: Duration, port: u16) -> Progress {
-        match self.unconfirmed.as_ref().map_or(Ok(true), |digest| has_loaded(port, digest)) {
+        match if self.is_unconfirmed { has_loaded(port, &self.digest) } else { Ok(true) } {
             Ok(true) => {
-                self.unconfirmed = None;
+                self.is_unconfirmed = false;
                 Progress::Loaded
             }
             _ if now < self.retry_at => Progress::Reloading,

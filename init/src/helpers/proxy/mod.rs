@@ -1,14 +1,16 @@
 //! The proxy helper: gives each HAProxy what is not in the cluster file, the operators' drains and the
 //! certificates from ACME.
 //!
-//! Both are files, and take effect by a reload. So they outlast other reloads and restarts, and
-//! HAProxy needs no socket for changes, which every service could reach.
+//! Both are files, so they outlast reloads and restarts. A certificate takes effect by a reload, and a
+//! drain by a command.
 
 mod local;
+mod servers;
 mod store;
 
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kodo_api::AcmeCertificate;
@@ -17,15 +19,19 @@ use kodo_engine::surface::Level;
 use kodo_node::fact::{EventKind, Fact};
 use kodo_processes::admin::FromNode;
 use kodo_processes::proxy::{Facts, FromProxy, Instance, STATE, Situation, ToAcme, ToProxy, Wish};
+use kodo_settings::haproxy::LOCAL;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::{Result, clock};
 
 use self::local::{Local, Progress};
+use self::servers::Master;
 use self::store::Store;
 
 /// Interval of looks at a reload or a disk that is awaited.
 const LOOK: Duration = Duration::from_millis(500);
+/// The newest wish. With it, a restarted helper leaves the certificates in place.
+const WISH: &str = "/run/proxy.wish";
 const KEY_PID1: u64 = 0;
 const KEY_ACME: u64 = 1;
 
@@ -55,7 +61,8 @@ impl Acme {
 struct Helper {
     instances: Vec<Instance>,
     locals: BTreeMap<String, Local>,
-    situation: Situation,
+    /// Nothing is written before this is known: it has the drains.
+    situation: Option<Situation>,
     wish: Wish,
     store: Store,
     trouble: Option<String>,
@@ -67,9 +74,14 @@ struct Helper {
 pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let (poller, mut ready, mut helper) = (Poller::new()?, Ready::new(), Helper::default());
     poller.add(&pid1, KEY_PID1, Interest::Read)?;
+    helper.wish = std::fs::read(WISH)
+        .ok()
+        .and_then(|bytes| kodo_channel::decode(&bytes).ok())
+        .unwrap_or_default();
     loop {
+        let pause = helper.follow_servers();
         let is_done = helper.advance(&mut pid1)? & helper.report();
-        poller.wait(&mut ready, (!is_done).then_some(LOOK))?;
+        poller.wait(&mut ready, pause.into_iter().chain((!is_done).then_some(LOOK)).min())?;
         if ready.iter().any(|it| it.key == KEY_ACME) {
             match helper.acme.as_mut().and_then(Acme::hear) {
                 Some(wish) => helper.take(wish, &mut pid1)?,
@@ -87,7 +99,25 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     }
 }
 
+fn directory(instance: &Instance) -> PathBuf {
+    format!("/srv/{}{LOCAL}", instance.service).into()
+}
+
 impl Helper {
+    /// Returns the time until this is needed again.
+    fn follow_servers(&self) -> Option<Duration> {
+        let marks = &self.situation.as_ref()?.marks;
+        let follow = |instance: &Instance| {
+            servers::follow(
+                Master::of(&instance.service).as_ref(),
+                &directory(instance),
+                instance,
+                marks,
+            )
+        };
+        self.instances.iter().filter(|instance| !instance.servers.is_empty()).map(follow).min()
+    }
+
     fn request(
         &mut self,
         request: ToProxy,
@@ -98,7 +128,11 @@ impl Helper {
             ToProxy::Setup(bytes) => {
                 self.instances = kodo_channel::decode(&bytes).unwrap_or_default();
             }
-            ToProxy::Cluster(situation) => self.situation = situation,
+            ToProxy::Cluster(situation) => self.situation = Some(situation),
+            // The operator's command sees in the status whether this has arrived.
+            ToProxy::Renew(proxy) => {
+                self.acme.as_ref().map(|acme| acme.tell(&ToAcme::Renew(proxy)));
+            }
             ToProxy::Observer => self.admin = attached.map(|it| (it.into(), Vec::new())),
             ToProxy::Acme => {
                 self.acme = attached.map(|it| Acme {
@@ -121,32 +155,38 @@ impl Helper {
     fn take(&mut self, wish: Wish, pid1: &mut Link) -> Result<()> {
         for new in wish.report.iter().take(kodo_settings::acme::CERTIFICATES) {
             let old = self.wish.report.iter().find(|it| it.proxy == new.proxy);
-            if new.expires != old.and_then(|it| it.expires) {
-                pid1.send(&FromProxy::Log(
-                    Level::Info,
-                    Fact::default(),
-                    format!("certificate of {:.32}: received", new.proxy),
-                ))?;
+            let now = kodo_sys::time_of_day::now().as_secs().cast_signed();
+            if let Some(expires) =
+                new.expires.filter(|_| new.serial != old.and_then(|old| old.serial.clone()))
+            {
+                let days = (expires - now).div_euclid(86_400);
+                let text = format!(
+                    "certificate of {:.32}: in use; it {}",
+                    new.proxy,
+                    kodo_api::expiry(days)
+                );
+                pid1.send(&FromProxy::Log(Level::Info, Fact::default(), text))?;
             }
-            if let Some(text) = new.concern().filter(|_| {
-                new.problem.is_some()
-                    && new.problem.as_ref() != old.and_then(|it| it.problem.as_ref())
-            }) {
-                pid1.send(&FromProxy::Log(
-                    Level::Warn,
-                    Fact::of(EventKind::CertificateExpiry, &new.proxy),
-                    format!("{text:.200}"),
-                ))?;
+            let is_news = new.problem.is_some()
+                && new.problem.as_ref() != old.and_then(|old| old.problem.as_ref());
+            if let Some(text) = new.concern().filter(|_| is_news) {
+                let level = if new.is_critical(now) { Level::Alert } else { Level::Warn };
+                let fact = Fact::of(EventKind::CertificateExpiry, &new.proxy);
+                pid1.send(&FromProxy::Log(level, fact, format!("{text:.200}")))?;
             }
         }
+        // Without the file, a restarted helper waits for the partition or another node.
+        let _ = postcard::to_allocvec(&wish)
+            .map(|bytes| super::replace(Path::new(WISH), &bytes, 0o600));
         self.wish = wish;
         Ok(())
     }
 
     /// Brings the partition and each HAProxy up to date. Returns whether they are.
     fn advance(&mut self, pid1: &mut Link) -> Result<bool> {
+        let Some(situation) = &self.situation else { return Ok(true) };
         let (now, mut is_stored, mut is_read) = (clock::boottime(), true, true);
-        match (&self.situation.partition, &self.acme) {
+        match (&situation.partition, &self.acme) {
             (Some((device, is_own)), Some(acme)) => {
                 let (was_read, state) = (
                     self.store.content.is_some(),
@@ -167,16 +207,15 @@ impl Helper {
         for instance @ Instance { service, port, .. } in &self.instances {
             let local = self.locals.entry(service.clone()).or_default();
             let progress = local
-                .write(instance, &self.situation.marks, &self.wish)
+                .write(&directory(instance), instance, &situation.marks, &self.wish)
                 .map(|()| local.progress(now, *port));
             is_loaded &= matches!(progress, Ok(Progress::Loaded));
             waits |= matches!(progress, Ok(Progress::NeedsReload | Progress::Reloading));
             match progress {
                 Ok(Progress::NeedsReload) => pid1.send(&FromProxy::Reload(service.clone()))?,
                 Ok(Progress::Refused) => {
-                    trouble = Some(format!(
-                        "{service} does not load its drains and certificates: see its output"
-                    ));
+                    trouble =
+                        Some(format!("{service} does not load its certificates: see its output"));
                 }
                 Err(error) => {
                     trouble = Some(format!(
@@ -192,8 +231,8 @@ impl Helper {
         self.trouble.clone_from(&trouble);
         let Some(acme) = &mut self.acme else { return Ok(is_loaded) };
         let facts = Facts {
-            groups: if is_read { self.situation.groups.clone() } else { Vec::new() },
-            peers: self.situation.peers.clone(),
+            groups: if is_read { situation.groups.clone() } else { Vec::new() },
+            peers: situation.peers.clone(),
             fulfilled: if waits { acme.told.fulfilled } else { acme.wishes },
             trouble,
         };
@@ -212,13 +251,12 @@ impl Helper {
             }
             _ => Some("the acme process does not run"),
         };
-        let entry = |proxy: &String| {
+        let entry = |(proxy, names): &(String, Vec<String>)| {
             let unknown = AcmeCertificate {
                 proxy: proxy.clone(),
-                expires: None,
-                failed_orders: 0,
-                problem: None,
+                names: names.clone(),
                 pending: Some("none yet".into()),
+                ..AcmeCertificate::default()
             };
             let it =
                 self.wish.report.iter().find(|it| it.proxy == *proxy).map_or(unknown, Clone::clone);

@@ -19,7 +19,7 @@ use super::cgroup::figure;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// With fewer connections, a service that turns a client away is not full.
 const CROWD: u32 = 8;
-/// Datagrams a second that show a busy UDP service. The node's other processes send far fewer.
+/// Datagrams a second that show a busy UDP service, unless another process sends them.
 const DATAGRAMS: u64 = 100;
 /// Processor time without a byte for any client, after which even a starved service spins.
 const SPIN: Duration = Duration::from_secs(2);
@@ -171,7 +171,8 @@ pub(super) fn judge(
         Symptom::Closed | Symptom::Unavailable => full,
         Symptom::Silent if count.written + count.passed > 0 => serving,
         _ if any(Doing::Stopped) => Finding::Stopped,
-        _ if answers => serving,
+        // Other processes may have sent these datagrams, so `busy_timeout` must apply.
+        _ if answers => full,
         // Closing thousands of connections takes seconds.
         _ if count.closed >= CROWD => full,
         _ if running.max(started) >= CROWD as usize && fruitless < CROWD_SPIN => Finding::Starved,

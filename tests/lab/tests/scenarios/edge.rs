@@ -10,7 +10,7 @@ use crate::pebble::{self, AUTHORITY, Authority, SOON};
 
 const MEMORY_MB: u32 = 256;
 /// Parts of the image that `edge.toml` does not use.
-const MORE: &str = r#"
+pub(crate) const MORE: &str = r#"
 [[balancer]]
 name = "echo"
 vip = "outside"
@@ -23,7 +23,7 @@ server = [{ address = "10.1.0.21:7" }]
 host = "192.168.0.50"
 "#;
 
-fn text() -> String {
+pub(crate) fn text() -> String {
     format!("{}ca_file = \"{AUTHORITY}\"\n", include_str!("edge.toml"))
 }
 
@@ -131,9 +131,8 @@ fn gateway_routes_while_its_services_start_on_no_node() {
 #[ignore = "long"]
 fn removed_features_return_by_apply_and_update_names_the_file_that_runs() {
     let whole = || text() + MORE;
-    let Some(office @ Office { story, authority, .. }) = &Office::start(whole, Some("edge")) else {
-        return;
-    };
+    let Some(office) = Office::start(whole, Some("edge")) else { return };
+    let authority = &office.authority;
     let bookworm = whole().replace("trixie", "bookworm");
     let other_suite = disk(cluster(&bookworm), "edge-12");
     let other_file = disk(cluster(&bookworm.replace("2222", "2222, 2223")), "edge-older");
@@ -167,5 +166,5 @@ fn removed_features_return_by_apply_and_update_names_the_file_that_runs() {
         assert!(told.contains(undone), "{told}");
     }
     office.serves();
-    story.settled();
+    office.story.measured();
 }

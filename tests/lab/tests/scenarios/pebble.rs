@@ -1,9 +1,16 @@
 //! Debian's pebble as a certificate authority. Its log counts the orders.
 
 use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Duration;
 
+use kodo_config::image::Suite;
+use kodo_image::apt::Repository;
+use kodo_image::archive::Tree;
+use kodo_image::cache::Cache;
+use kodo_image::progress::Silent;
+use kodo_image::root::{Patterns, debian};
 use kodo_tests_lab::Story;
 use kodo_tests_lab::hosts::{Daemon, Host};
 use kodo_tests_lab::site::curl;
@@ -14,6 +21,10 @@ use serde_json::json;
 pub(crate) const SOON: Duration = Duration::from_secs(150);
 /// The `ca_file` of cluster files.
 pub(crate) const AUTHORITY: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/acme.pem");
+
+/// The id and the key of an external account.
+pub(crate) const BINDING: (&str, &str) =
+    ("lab", "YW4gZXhhbXBsZSBrZXkgZm9yIHRoZSBsYWIncyBhY2NvdW50");
 
 /// The files of the authority's own server. Images that trust it must be built afterwards.
 pub(crate) fn site() -> Site {
@@ -39,20 +50,42 @@ impl Authority {
 
     /// Starts pebble, with a new root, for certificates of so many seconds.
     pub(crate) fn start(&self, story: &Story, life: u32) -> Daemon {
+        self.start_program(story, Command::new("pebble").env("PEBBLE_AUTHZREUSE", "0"), life, false)
+    }
+
+    /// Starts the pebble of Debian 13, which has ARI. Like a public authority, it remembers an account's
+    /// proofs. It requires the external account [`BINDING`].
+    pub(crate) fn start_with_ari(&self, story: &Story) -> Daemon {
+        let fetch = || -> kodo_image::Result<Tree> {
+            let (packages, keep, overlay) =
+                (&["pebble".to_owned()], &Patterns::new(&[])?, &Tree::default());
+            let wanted = debian::Wanted { packages, keep, command: "/usr/bin/pebble", overlay };
+            let repository = Repository::new(&Cache::user()?, Some(Suite::NEWEST), None);
+            Ok(debian::root(&wanted, &repository, &mut Silent)?.0)
+        };
+        let (root, program) = (fetch().expect("the package"), self.site.path().join("pebble"));
+        fs::write(&program, &**root.content("usr/bin/pebble").expect("the program"))
+            .expect("written");
+        fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("a mode");
+        self.start_program(
+            story,
+            Command::new(program).env("PEBBLE_AUTHZREUSE", "100"),
+            90 * 86_400,
+            true,
+        )
+    }
+
+    fn start_program(&self, story: &Story, pebble: &mut Command, life: u32, binds: bool) -> Daemon {
         let settings = json!({ "pebble": {
+            "externalAccountBindingRequired": binds, "externalAccountMACKeys": { BINDING.0: BINDING.1 },
             "listenAddress": ":14000", "managementListenAddress": ":15000", "httpPort": 80,
             "certificate": "server.pem", "privateKey": "server.key", "certificateValidityPeriod": life,
         }});
         let log = File::options().create(true).append(true).open(self.site.path().join("log"));
-        let mut pebble = Command::new("pebble");
         pebble
             .args(["-dnsserver", "127.0.0.1:53", "-config"])
             .arg(self.site.write("pebble.json", &settings.to_string()));
-        pebble.envs([
-            ("PEBBLE_VA_NOSLEEP", "1"),
-            ("PEBBLE_WFE_NONCEREJECT", "0"),
-            ("PEBBLE_AUTHZREUSE", "0"),
-        ]);
+        pebble.envs([("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "0")]);
         let pebble =
             self.host.start(pebble.current_dir(self.site.path()).stdout(log.expect("a file")));
         self.succeeds(story, "-o root.pem https://127.0.0.1:15000/roots/0");

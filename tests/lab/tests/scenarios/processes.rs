@@ -1,19 +1,27 @@
 //! Walks the table of processes: kills each one, stops each one, and sees the declared result.
 
-use std::time::Duration;
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 use kodo_processes::Process;
-use kodo_processes::spec::{Death, Hang, Privileges};
+use kodo_processes::spec::{Death, Hang};
 use kodo_qemu::{Mark, Watchdog};
+use kodo_tests_lab::hosts::Host;
 use kodo_tests_lab::records::{SOON, cluster};
-use kodo_tests_lab::site::WEBHOOK;
+use kodo_tests_lab::router::{self, Router, VIP};
+use kodo_tests_lab::site::{Monitor, WEBHOOK};
+use kodo_tests_lab::traffic::{Echo, Running, echo_server, web_server};
 use kodo_tests_lab::{Cluster, Story, sabotage};
+
+use crate::pebble::{self, Authority};
 
 const KILL: u8 = 9;
 const CONTINUE: u8 = 18;
 const STOP: u8 = 19;
 /// Added to the table's times: PID 1 pings at whole seconds, and not in a process's first ten.
 const SLACK: Duration = Duration::from_secs(15);
+/// Time in which a node is healthy again after the death of a process.
+const RECOVERY: Duration = Duration::from_secs(10);
 const ACTIVE: &str = "node1";
 const STANDBY: &str = "node2";
 
@@ -122,11 +130,7 @@ fn declared(death: Death) -> impl Iterator<Item = Process> {
 }
 
 fn restarts(story: &Story) {
-    for process in declared(Death::Restart) {
-        let (name, killed) = (process.name(), signal(story, ACTIVE, KILL, process));
-        story.says(ACTIVE, &format!("{name} process: signal 9"), killed, SLACK);
-    }
-    for process in declared(Death::Restart) {
+    for process in declared(Death::Restart).filter(|process| !process.spec().is_helper()) {
         let (name, stopped) = (process.name(), signal(story, ACTIVE, STOP, process));
         if process.spec().hang == Hang::Tolerated {
             story.watch(SLACK);
@@ -183,24 +187,18 @@ fn tasks(story: &Story) {
 }
 
 fn alerts(story: &Story) {
-    let is_pinged = |it: &Process| {
-        it.spec().privileges == Privileges::Root && matches!(it.spec().hang, Hang::Ping { .. })
-    };
+    let is_pinged =
+        |it: &Process| it.spec().is_helper() && matches!(it.spec().hang, Hang::Ping { .. });
     let helpers = Vec::from_iter(Process::ALL.into_iter().filter(is_pinged));
-    let dispensable = Vec::from_iter(declared(Death::Alert));
     let before = story.now();
-    for (number, victims, result) in [
-        (STOP, &helpers, "hangs"),
-        (CONTINUE, &helpers, "works again"),
-        (KILL, &dispensable, "died"),
-    ] {
-        for process in victims {
+    for (number, result) in [(STOP, "helper hangs"), (CONTINUE, "process works again")] {
+        for process in &helpers {
             signal(story, STANDBY, number, *process);
         }
-        for process in victims {
+        for process in &helpers {
             story.says(
                 STANDBY,
-                &format!("the {} helper {result}", process.name()),
+                &format!("the {} {result}", process.name()),
                 before,
                 noticed_within(*process),
             );
@@ -237,6 +235,130 @@ fn each_process_dies_and_hangs_as_the_table_declares() {
     story.undisturbed(ACTIVE, before);
     resets(&story);
     assert_eq!(story.takeovers(before), [""; 0]);
+    story.measured();
+}
+
+/// The gateway of `edge.toml`, with all that can be restarted.
+fn gateway() -> String {
+    let mut text =
+        crate::edge::text() + crate::edge::MORE + WEBHOOK.1.trim_end_matches("[watchdog]");
+    text += &format!(
+        r#"
+[bgp]
+asn = 65001
+bfd = "1s"
+
+[[vip]]
+name = "routed"
+address = "{VIP}/32"
+routed = true
+
+[[proxy]]
+name = "far"
+vip = "routed"
+protocol = "tcp"
+port = 7
+route = [{{ server = [{{ address = "10.1.0.21:7" }}] }}]
+"#
+    );
+    let node = "state_partition = \"kodo-state\"\nbgp = [{ peer = \"192.168.0.254\", asn = 65000 }]\nnic = [";
+    let bmc = BMC.replace("bgp =", "# bgp =");
+    let dhcp = "01:03\" },\n{ role = \"management\", order = 4, address = \"dhcp\" },";
+    [
+        ("[cluster]\n", SETTINGS),
+        ("name = \"node2\"", &bmc),
+        ("nic = [", node),
+        ("01:03\" },", dhcp),
+        ("\"inside\"]", "\"inside\", \"routed\"]\nprefer = [\"node1\", \"node2\"]"),
+        ("[[syslog]]\nhost = \"192.168.0.50\"", ""),
+    ]
+    .iter()
+    .fold(text, |text, (old, new)| text.replace(old, new))
+}
+
+#[test]
+#[ignore = "long"]
+fn each_killed_process_comes_back_and_no_connection_is_lost() {
+    if let Some(reason) = router::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    let (site, cluster) = (pebble::site(), Cluster::from_text(gateway()).serving(&[]));
+    let mut boot = sabotage::with_signaller(cluster);
+    boot.nodes
+        .values_mut()
+        .for_each(|node| node.append += " kodo.image=0123456789abcdef retain_initrd");
+    let story = Story::dark_from(cluster, boot, |options| options.memory_mb = 512);
+    let (lab, monitor, mut router) = (&story.lab, Monitor::join(&story), Router::join(&story.lab));
+    let inside = Host::join(lab, "lan2", "inside", &["10.1.0.21/24"]);
+    inside.ip("route add default via 10.1.0.1");
+    let authority = Authority::join(&story, site);
+    let _servers = (
+        echo_server(&inside, 7, "in"),
+        echo_server(&router.host, 7, "out"),
+        web_server(&inside, 80, "shop"),
+    );
+    let _pebble = authority.start(&story, 90 * 86_400);
+    router.start(lab, "");
+    lab.power_on_all().expect("power");
+    story.settled();
+    // This starts the files helper.
+    let changed =
+        authority.site.write("cluster.toml", &gateway().replace("port = 143", "port = 144"));
+    assert_eq!(story.kodo(&["apply", "--yes", &changed.to_string_lossy()]).code, 0);
+    story.settled();
+
+    let routed = format!("{VIP}:7");
+    let paths = [
+        (&router.host, "192.168.0.33:7000"),
+        (&router.host, "192.168.0.33:2222"),
+        (&inside, "192.168.0.254:7"),
+        (&router.host, &routed),
+    ];
+    let open =
+        |(client, to): &(&Host, &str)| Echo::open(client, to.parse().expect("an address"), 10);
+    let mut idle = Vec::from_iter(paths[..3].iter().flat_map(open));
+    let (tell, results) = mpsc::channel();
+    let clients = paths.map(|path @ (client, to)| {
+        let (tell, mut echoes, to) = (tell.clone(), open(&path), to.parse().expect("an address"));
+        Running::on(client, move || {
+            let used = echoes.iter_mut().try_for_each(|echo| echo.exchange(1000));
+            let opened = kodo_tests_lab::traffic::connect(to)
+                .and_then(|mut new| kodo_tests_lab::traffic::line(&mut new));
+            tell.send(used.and(opened).map_err(|error| format!("{to}: {error}")))
+                .expect("a receiver");
+            std::thread::sleep(Duration::from_millis(200));
+        })
+    });
+    let before = story.now();
+    for process in declared(Death::Restart) {
+        let (name, begun, killed) =
+            (process.name(), Instant::now(), signal(&story, ACTIVE, KILL, process));
+        story.says(ACTIVE, &format!("the {name} process works again"), killed, RECOVERY);
+        story.status(ACTIVE, "health", RECOVERY.saturating_sub(begun.elapsed()), |status| {
+            (status["health"] == "healthy").then_some(())
+        });
+        println!("{name}: healthy after {:.1?}", begun.elapsed());
+    }
+    drop(clients);
+    let (served, lost): (Vec<_>, Vec<_>) = results.try_iter().partition(Result::is_ok);
+    println!("{} rounds, each with 10 open connections and a new one", served.len());
+    assert!(served.len() > 100 && lost.is_empty(), "{lost:?}");
+    for sign in ["router: stopped", "is down, and gets no clients", "BGP with", "New worker"] {
+        assert!(!story.said(ACTIVE, sign, before), "{sign}");
+    }
+    authority.has_certified(&story, "shop.test");
+    assert_eq!((authority.orders(), story.takeovers(before)), (1, Vec::new()));
+    assert!(monitor.problems().contains(&"process-down".to_owned()));
+
+    // The standby gets the idle connections from the restarted processes.
+    lab.power_off(STANDBY).expect("power");
+    story.says(ACTIVE, "node2 is dead", before, SOON);
+    lab.power_on(STANDBY).expect("power");
+    story.settled();
+    let failed = story.now();
+    lab.power_off(ACTIVE).expect("power");
+    story.says(STANDBY, "router: started", failed, SOON);
+    assert_eq!(Echo::working(&mut idle), 30);
     story.measured();
 }
 

@@ -22,14 +22,23 @@ pub(crate) const WITNESS_KEY: &str =
     "6578616d706c6521207769746e657373206b657920666f7220746865206c6162";
 
 /// A pair, its operator, and a machine with a copy of node2's first disk.
-struct Site {
-    story: Story,
+pub(crate) struct Site {
+    pub(crate) story: Story,
     operator: Host,
     directory: PathBuf,
 }
 
 impl Site {
     fn new(name: &'static str, cluster: Cluster) -> Site {
+        Site::beside(name, cluster, |_| ()).0
+    }
+
+    /// The same with other hosts, which join before the nodes boot.
+    pub(crate) fn beside<T>(
+        name: &'static str,
+        cluster: Cluster,
+        join: impl FnOnce(&Story) -> T,
+    ) -> (Site, T) {
         let desk = Desk::new(name, cluster);
         let directory = desk.file(&[], "").with_file_name("");
         let at = |key: &str, file: &str| &*format!("{key} = {:?}", directory.join(file)).leak();
@@ -51,21 +60,22 @@ impl Site {
             options.memory_mb = 256;
             options.probe.every *= 2;
         });
+        let others = join(&story);
         story.nodes().iter().for_each(|node| story.lab.power_on(node).expect("power"));
         let operator = Host::join(&story.lab, "lan", "operator", &["192.168.0.50/24"]);
         let site = Site { story, operator, directory };
         site.healthy(NODES);
         site.story.serving(BOOT);
-        site
+        (site, others)
     }
 
-    fn kodo(&self, words: &str) -> Told {
+    pub(crate) fn kodo(&self, words: &str) -> Told {
         let mut kodo = kodo(&self.directory, words);
         let done = self.operator.run(&mut kodo);
         self.story.note_kodo(&kodo, done)
     }
 
-    fn read(&self, file: &str) -> String {
+    pub(crate) fn read(&self, file: &str) -> String {
         std::fs::read_to_string(self.directory.join(file)).expect("a file")
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use kodo_tests_lab::hosts::Host;
 use kodo_tests_lab::resizing::Resizing;
 use kodo_tests_lab::router::{self, ROUTED, Router, VIP};
+use kodo_tests_lab::site::{Monitor, WEBHOOK};
 use kodo_tests_lab::traffic::{Echo, Running, echo_server, hide_vip};
 use kodo_tests_lab::{Cluster, GROUP, PAIR, Story, Variant, sabotage};
 
@@ -130,7 +131,8 @@ fn vip_fails_over_between_racks() {
                 router.start(lab, "");
             }
             _ => {
-                signal("9 kodo-bgp\n");
+                // The wait before each restart grows, until BIRD is out of control for too long.
+                signal(&"9 kodo-bgp\n".repeat(7));
                 story.served_by(&standby, 2 * SOON);
                 story.status(&standby, "the concern", SOON, |it| {
                     it["concerns"].to_string().contains("has no BGP session").then_some(())
@@ -147,6 +149,26 @@ fn vip_fails_over_between_racks() {
     }
     assert!(lab.wire().tenures(story.vip()).len() >= 6, "the judge sees both LANs");
     assert_eq!(story.two_owners(), Duration::ZERO);
+    story.measured();
+}
+
+#[test]
+#[ignore = "long"]
+fn session_that_never_comes_up_causes_an_alert_and_so_does_its_return() {
+    if let Some(reason) = router::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    let cluster = PAIR.with([ROUTED, &[WEBHOOK]].concat().leak());
+    let story = Story::dark_on(cluster, |options| options.memory_mb = 160);
+    let (monitor, mut router) = (Monitor::join(&story), Router::join(&story.lab));
+    story.lab.power_on("node1").expect("power");
+    story.waits("an alert", 3 * SOON, |_| {
+        monitor.kinds().contains(&"peering-down".to_owned()).then_some(())
+    });
+    router.start(&story.lab, "");
+    story.waits("its end", SOON, |_| {
+        monitor.kinds().contains(&"peering-up".to_owned()).then_some(())
+    });
     story.measured();
 }
 

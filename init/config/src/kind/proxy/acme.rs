@@ -3,19 +3,39 @@
 use core::net::IpAddr;
 use core::ops::Range;
 
-use kodo_settings::acme::{Authority, CERTIFICATES, PORT};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kodo_settings::acme::{Account, Authority, CERTIFICATES, PORT};
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::{LIST, user_of_port};
+use crate::check::take_all;
 use crate::cluster::Cluster;
 use crate::diagnostic::Sink;
 use crate::entry::Entry;
 use crate::kind::balancer::check::host_name;
 use crate::lists::too_many;
+use crate::monitoring::{Address, Hidden, Reader};
 use crate::secrets::Loader;
+use crate::value::Text;
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+/// Top-level domains that are reserved, or common in private networks.
+const PRIVATE: [&str; 11] = [
+    "arpa",
+    "corp",
+    "example",
+    "home",
+    "internal",
+    "intranet",
+    "invalid",
+    "lan",
+    "local",
+    "localhost",
+    "test",
+];
+const CONTACTS: usize = 4;
 /// The port of HTTP-01 challenges (RFC 8555, 8.3).
 pub(crate) const CHALLENGES: u16 = 80;
 
@@ -23,6 +43,9 @@ pub(crate) const CHALLENGES: u16 = 80;
 pub(crate) struct Table {
     directory: Option<Spanned<String>>,
     ca_file: Option<Spanned<String>>,
+    contact: Option<Vec<Text<Address>>>,
+    eab_key_id: Option<Spanned<String>>,
+    eab_key_file: Option<Spanned<String>>,
 }
 
 /// The names of one certificate. Their order and spelling cause no new order.
@@ -40,14 +63,14 @@ pub(super) fn names(sink: &mut Sink<'_>, written: Vec<Spanned<String>>) -> Vec<S
     names
 }
 
-/// The authority, if a proxy needs one. `places` are those of the key `acme`.
+/// The authority and the account, if a proxy needs one. `places` are those of the key `acme`.
 pub(crate) fn read(
     sink: &mut Sink<'_>,
     table: Option<Entry<Table>>,
     places: &[Range<usize>],
     cluster: &Cluster,
     load: Loader<'_>,
-) -> Option<Authority> {
+) -> Option<(Authority, Account)> {
     let proxies = || cluster.proxies.iter().filter(|it| !it.acme.is_empty());
     let (_, first) = proxies().zip(places).next()?;
     too_many(sink, "proxies with `acme`", places, CERTIFICATES);
@@ -81,12 +104,70 @@ pub(crate) fn read(
         .because("authorities issue only a few certificates a week for the same names")
         .help("write `state_partition = \"kodo-state\"` in each `[[node]]`");
     }
-    let Table { directory, ca_file } = table.map(|it| it.value).unwrap_or_default();
+    let Table { directory, ca_file, contact, eab_key_id, eab_key_file } =
+        table.map(|it| it.value).unwrap_or_default();
+    let contact = take_all(sink, contact);
+    too_many(sink, "contact addresses", &contact, CONTACTS);
+    let account = Account {
+        contact: contact.into_iter().map(|address| address.into_inner().0).collect(),
+        binding: binding(sink, cluster, load, eab_key_id, eab_key_file),
+    };
     let directory = directory.unwrap_or_else(|| {
+        proxies().zip(places).for_each(|(proxy, place)| check_public(sink, &proxy.acme, place));
+        if cluster
+            .runners()
+            .any(|node| node.nics.iter().all(|nic| nic.gateways.is_empty() && !nic.dhcp))
+        {
+            sink.warning(first, "a node without a gateway cannot reach Let's Encrypt")
+                .help("write `gateway` at each node's LAN port");
+        }
         sink.note(first, "the nodes order from Let's Encrypt, and accept its terms of service")
             .help("for another authority, write its `directory` in `[acme]`");
         Spanned::new(first.clone(), LETS_ENCRYPT.to_owned())
     });
     let trust = crate::monitoring::https_server(sink, cluster, load, &directory, &ca_file)?;
-    Some(Authority { directory: directory.into_inner(), trust })
+    Some((Authority { directory: directory.into_inner(), trust }, account))
+}
+
+fn check_public(sink: &mut Sink<'_>, names: &[String], place: &Range<usize>) {
+    let is_private = |name: &&String| {
+        name.contains('_') || name.rsplit_once('.').is_none_or(|(_, top)| PRIVATE.contains(&top))
+    };
+    if let Some(name) = names.iter().find(is_private) {
+        sink.warning(place, format!("Let's Encrypt issues no certificate for {name}"))
+            .because(
+                "it refuses private names and names with `_`, and the other names fail with them",
+            )
+            .help("remove this name, or write the `directory` of your own authority in `[acme]`");
+    }
+}
+
+fn binding(
+    sink: &mut Sink<'_>,
+    cluster: &Cluster,
+    load: Loader<'_>,
+    id: Option<Spanned<String>>,
+    file: Option<Spanned<String>>,
+) -> Option<(String, Hidden)> {
+    let (id, file) = match (id, file) {
+        (Some(id), Some(file)) => (id, file),
+        (Some(key), None) | (None, Some(key)) => {
+            sink.error(key, "an external account binding needs `eab_key_id` and `eab_key_file`")
+                .help("write both; the authority calls them key id and HMAC key");
+            return None;
+        }
+        (None, None) => return None,
+    };
+    if !(1..=255).contains(&id.get_ref().len())
+        || !id.get_ref().bytes().all(|byte| byte.is_ascii_graphic())
+    {
+        sink.error(&id, "this is not a key id").help("copy it from the authority, without spaces");
+    }
+    let key = Reader::new(sink, cluster, load).secret(&file, "an HMAC key", 1..=1024)?;
+    let key = key.0.trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
+    if URL_SAFE_NO_PAD.decode(&key).is_err() {
+        sink.error(&file, format!("{:?} does not contain a key in base64", file.get_ref()))
+            .help("copy the HMAC key from the authority as it is shown there");
+    }
+    Some((id.into_inner(), Hidden(key)))
 }

@@ -7,7 +7,8 @@ use core::fmt::Write as _;
 use core::net::{IpAddr, SocketAddr};
 
 use kodo_settings::haproxy::{
-    LOCAL, LOCAL_CONFIGURATION, THUMBPRINT, certificate_variable, drain_variable,
+    CONTROL, LOCAL, LOCAL_CONFIGURATION, SERVER_STATES, THUMBPRINT, certificate_variables,
+    drain_variable,
 };
 
 use super::Proxy;
@@ -16,6 +17,7 @@ use super::route::{Affinity, Backend, ProxyRoute, ProxyVersion, Schedule};
 use crate::cluster::{Cluster, NicRole, Node, Service};
 use crate::kind::balancer::check::{Check, CheckKind};
 
+pub use super::route::Failover;
 pub use kodo_settings::haproxy::{MASTER, MAX_CONNECTIONS, STATISTICS};
 
 /// The directory of the generated files in the service's root, and its working directory.
@@ -48,6 +50,9 @@ defaults
   timeout client 30s
   timeout tunnel 1h
 ";
+
+/// Only for servers with health checks. Any other server would stay down for ever.
+const KEEP_STATES: &str = "  load-server-state-from-file global";
 
 /// The action that stores the request's host name, without a port.
 const SET_NAME: &str = "set-var(txn.name) var(txn.host),field(1,:),lower";
@@ -96,6 +101,7 @@ pub fn configuration(cluster: &Cluster, service: &Service) -> String {
     line!(out, "  mworker-max-reloads {RELOADS}");
     line!(out, "  localpeer \"${{KODO_NODE}}\"");
     line!(out, "  stats socket ipv4@{STATISTICS}:{port} level user");
+    line!(out, "  server-state-file {LOCAL}/{SERVER_STATES}");
     line!(out, "  ssl-default-bind-options ssl-min-ver TLSv1.2");
     out += DEFAULTS;
     let secure = proxies.iter().any(|proxy| !proxy.certificates.is_empty());
@@ -104,14 +110,16 @@ pub fn configuration(cluster: &Cluster, service: &Service) -> String {
         out,
         "frontend kodo:health\n  bind 127.0.0.1:{port}{tls}\n  http-request return status 200"
     );
-    if proxies.iter().flat_map(|proxy| &proxy.routes).any(|route| route.sticky.is_some()) {
+    let remembers =
+        |route: &ProxyRoute| route.sticky.is_some() || route.failover == Some(Failover::Stay);
+    if proxies.iter().flat_map(|proxy| &proxy.routes).any(remembers) {
         peers(&mut out, cluster, port + 1);
     }
-    let challenged = challenges(&mut out, &proxies);
+    challenges(&mut out, &proxies);
     for proxy in &proxies {
         listener(&mut out, proxy);
-        if proxy.port == CHALLENGES && proxy.addresses.iter().any(|it| challenged.contains(it)) {
-            answer_challenges(&mut out);
+        if proxy.port == CHALLENGES {
+            answer_challenges(&mut out, proxy, &proxies);
         }
         if proxy.tcp {
             tcp_rules(&mut out, proxy);
@@ -142,10 +150,11 @@ pub fn configuration(cluster: &Cluster, service: &Service) -> String {
 }
 
 /// Adds what a node needs to the command of the service with this port: its own configuration, which
-/// is read first, and the master's command socket. Neither enters the file's hash.
+/// is read first, and the master's command sockets. They do not enter the file's hash.
 pub(crate) fn complete_command(command: &mut Vec<String>, port: u16) {
     command.splice(1..1, ["-f".to_owned(), format!("{LOCAL}/{LOCAL_CONFIGURATION}")]);
     command.extend(["-S".to_owned(), format!("ipv4@{MASTER}:{port},level,user")]);
+    command.extend(["-S".to_owned(), format!("{CONTROL},level,admin")]);
 }
 
 /// The name of the proxy for which a line of a configuration was generated, counted from 1.
@@ -193,8 +202,8 @@ fn socket(address: IpAddr, port: u16) -> String {
     format!("{}@{address}:{port}", if address.is_ipv4() { "ipv4" } else { "ipv6" })
 }
 
-/// The addresses that must answer ACME's challenges. Those without a proxy on that port get a listener.
-fn challenges(out: &mut String, proxies: &[&Proxy]) -> Vec<IpAddr> {
+/// Adds a listener to the addresses that must answer ACME's challenges, and have no proxy on that port.
+fn challenges(out: &mut String, proxies: &[&Proxy]) {
     let mut all = Vec::new();
     for proxy in proxies.iter().filter(|it| !it.acme.is_empty()) {
         let is_taken = |at: &IpAddr| {
@@ -211,7 +220,7 @@ fn challenges(out: &mut String, proxies: &[&Proxy]) -> Vec<IpAddr> {
                 "frontend kodo:acme:{}\n  no log\n  timeout http-request 10s{binds}",
                 proxy.name
             );
-            answer_challenges(out);
+            answer_challenges(out, proxy, proxies);
             if !proxy.tcp {
                 line!(
                     out,
@@ -221,19 +230,30 @@ fn challenges(out: &mut String, proxies: &[&Proxy]) -> Vec<IpAddr> {
             }
         }
     }
-    all
 }
 
 /// The answer to HTTP-01 is the token and the account's thumbprint, so it needs no state of the order.
-fn answer_challenges(out: &mut String) {
-    // There is no account at first. HAProxy 3.0 drops a word that ends with an unset variable.
+/// Challenges for other names, and all of them while no order is under way, belong to other clients.
+fn answer_challenges(out: &mut String, listener: &Proxy, proxies: &[&Proxy]) {
+    let beside = proxies
+        .iter()
+        .filter(|proxy| proxy.addresses.iter().any(|at| listener.addresses.contains(at)));
+    let names = Vec::from_iter(beside.flat_map(|proxy| &proxy.acme).map(|name| word(name)));
+    if names.is_empty() {
+        return;
+    }
+    // A line has at most 64 words.
+    for names in names.chunks(32) {
+        line!(out, "  acl kodo.ordered req.hdr(host),field(1,:) -m str -i -- {}", names.join(" "));
+    }
+    // HAProxy 3.0 drops a word that ends with an unset variable.
     let (answer, path) = (
         format!("\"%[path,field(4,/)].${{{THUMBPRINT}-none}}\""),
         "'^/[.]well-known/acme-challenge/[-_a-zA-Z0-9]+$'",
     );
     line!(
         out,
-        "  http-request return status 200 content-type text/plain lf-string {answer} if {{ path -m reg {path} }}"
+        "  http-request return status 200 content-type text/plain lf-string {answer} if {{ path -m reg {path} }} kodo.ordered {{ env({THUMBPRINT}) -m found }}"
     );
 }
 
@@ -241,32 +261,37 @@ fn listener(out: &mut String, proxy: &Proxy) {
     let name = &proxy.name;
     // With a log, HAProxy formats a line for each request, even if its level is then dropped.
     line!(out, "frontend {name}\n  no log");
-    let mut tls = String::from(match proxy.scheme() {
+    let tls = match proxy.scheme() {
         "https" => " ssl alpn h2,http/1.1",
         "tls" => " ssl",
         _ => "",
-    });
-    if !proxy.certificates.is_empty() {
-        let _ = write!(tls, " crt-list {name}.list");
-    }
-    // A standby does not have the address yet.
-    let binds = |more: &str| -> String {
-        proxy
-            .addresses
-            .iter()
-            .map(|at| format!("  bind {} transparent{tls}{more}\n", socket(*at, proxy.port)))
-            .collect()
+    };
+    let own = if proxy.certificates.is_empty() {
+        String::new()
+    } else {
+        format!(" crt-list {name}.list")
+    };
+    // A standby does not have the address yet. Of two certificates for a name, the first one is served.
+    let binds = |first: &str| -> String {
+        let bind = |at: &IpAddr| {
+            format!("  bind {} transparent{tls}{first}{own}\n", socket(*at, proxy.port))
+        };
+        proxy.addresses.iter().map(bind).collect()
     };
     if proxy.acme.is_empty() {
         *out += &binds("");
     } else {
-        let variable = certificate_variable(name);
+        for (word, variable) in
+            [".if", ".elif"].iter().zip(certificate_variables(name, &proxy.acme))
+        {
+            let _ = write!(
+                out,
+                "{word} defined({variable})\n{}",
+                binds(&format!(" crt \"${{{variable}}}\""))
+            );
+        }
         // Only with `strict-sni` does HAProxy start without any certificate.
-        let (issued, pending) = (
-            binds(&format!(" crt \"${{{variable}}}\"")),
-            binds(if proxy.certificates.is_empty() { " strict-sni" } else { "" }),
-        );
-        line!(out, ".if defined({variable})\n{issued}.else\n{pending}.endif");
+        line!(out, ".else\n{}.endif", binds(if own.is_empty() { " strict-sni" } else { "" }));
     }
     line!(out, "  timeout client {}ms", proxy.client_timeout.as_millis());
     if !proxy.accept_proxy.is_empty() {
@@ -406,6 +431,22 @@ fn backend(out: &mut String, proxy: &Proxy, n: u32, route: &ProxyRoute) {
         location(out, proxy, &route.servers);
     }
     let check = health(out, &route.check);
+    let (switch, spare) = match proxy.failover(route) {
+        Failover::Keep => ("", " backup non-stick"),
+        Failover::Disconnect => (
+            " on-marked-down shutdown-sessions on-marked-up shutdown-backup-sessions",
+            " backup non-stick",
+        ),
+        Failover::Stay => {
+            // One entry stands for all clients, but each that connects needs room for another. A refused
+            // connection must not change it.
+            line!(
+                out,
+                "  stick-table type integer size 1m nopurge peers kodo:nodes\n  stick on int(1)\n  no option redispatch"
+            );
+            (" on-marked-down shutdown-sessions", " backup")
+        }
+    };
     let header = match route.send_proxy {
         None => "",
         Some((ProxyVersion::V1, _)) => " send-proxy",
@@ -424,10 +465,10 @@ fn backend(out: &mut String, proxy: &Proxy, n: u32, route: &ProxyRoute) {
             (false, None) => "verify none".to_owned(),
         };
         let (name, at) = (server_name(*address), socket(address.ip(), address.port()));
-        let server = format!("  server {name} {at} weight {weight}{header}");
+        let server = format!("  server {name} {at} weight {weight}{header}{switch}");
         if !emergency {
             let (role, state) =
-                (if *backup { " backup non-stick" } else { "" }, drain_variable((*address).into()));
+                (if *backup { spare } else { "" }, drain_variable((*address).into()));
             line!(out, "{server}{check}{checked}{role} {tls} \"${{{state}-enabled}}\"");
         } else if check.is_empty() {
             line!(out, "{server} backup non-stick");
@@ -436,7 +477,11 @@ fn backend(out: &mut String, proxy: &Proxy, n: u32, route: &ProxyRoute) {
             let checker = format!("kodo:emergency:{}.{n}", proxy.name);
             line!(out, "{server} backup non-stick track {checker}/{name}");
             let Check { interval, timeout, rise, fall, .. } = &route.check;
-            line!(out, "backend {checker}\n  timeout server {}ms", timeout.as_millis());
+            line!(
+                out,
+                "backend {checker}\n{KEEP_STATES}\n  timeout server {}ms",
+                timeout.as_millis()
+            );
             line!(out, "{server} check inter {}ms rise {rise} fall {fall}", interval.as_millis());
         }
     }
@@ -477,7 +522,7 @@ fn health(out: &mut String, check: &Check) -> String {
     if *kind == CheckKind::None {
         return String::new();
     }
-    line!(out, "  timeout check {}ms", timeout.as_millis());
+    line!(out, "{KEEP_STATES}\n  timeout check {}ms", timeout.as_millis());
     let mut options = format!(" check inter {}ms rise {rise} fall {fall}", interval.as_millis());
     options.extend(port.map(|port| format!(" port {port}")));
     if let CheckKind::Http { secure, path, status, body } = kind {
@@ -494,6 +539,17 @@ fn health(out: &mut String, check: &Check) -> String {
         }
     }
     options
+}
+
+impl Proxy {
+    /// What happens to the open connections of one of its routes when that changes its server.
+    #[must_use]
+    pub fn failover(&self, route: &ProxyRoute) -> Failover {
+        match self.tcp && route.servers.iter().any(|server| server.backup) {
+            true => route.failover.unwrap_or(Failover::Disconnect),
+            false => Failover::Keep,
+        }
+    }
 }
 
 impl Cluster {

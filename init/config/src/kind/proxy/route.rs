@@ -35,6 +35,7 @@ pub(crate) struct Table {
     emergency: Option<Text<Endpoint>>,
     send_proxy: Option<Text<ProxyVersion>>,
     probe_send_proxy: Option<Spanned<bool>>,
+    failover: Option<Text<Failover>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -82,6 +83,25 @@ pub struct ProxyRoute {
     /// The PROXY protocol towards them, and whether a health check on another port uses it too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) send_proxy: Option<(ProxyVersion, bool)>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) failover: Option<Failover>,
+}
+
+/// What a TCP route with a backup server does when a server fails or returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum Failover {
+    /// It ends the connections to the former server.
+    Disconnect,
+    /// The same, but clients stay on a backup server until that fails.
+    Stay,
+    /// Open connections stay where they are.
+    Keep,
+}
+
+impl Choice for Failover {
+    const WHAT: &'static str = "a way to change the server";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("disconnect", Self::Disconnect), ("stay", Self::Stay), ("keep", Self::Keep)];
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -218,7 +238,22 @@ pub(super) fn read(
         sink.error(key, "`probe_send_proxy` has no effect without `send_proxy`")
             .help("add `send_proxy = \"v2\"`");
     }
+    let failover = raw.failover.and_then(|key| take(sink, key));
+    let regular =
+        all.iter().filter(|server| !server.get_ref().backup && !server.get_ref().emergency).count();
+    match &failover {
+        Some(key) if !tcp || all.iter().all(|server| !server.get_ref().backup) => {
+            sink.error(key, "`failover` has an effect only in a TCP route with a backup server")
+                .help("write `backup = true` at a server, or remove `failover`");
+        }
+        Some(key) if *key.get_ref() == Failover::Stay && (regular > 1 || sticky.is_some()) => {
+            sink.error(key, "with \"stay\", all clients use one server")
+                .help("make all servers but one backup servers, and remove `sticky`");
+        }
+        _ => {}
+    }
     Some(ProxyRoute {
+        failover: failover.map(Spanned::into_inner),
         send_proxy: value(sink, raw.send_proxy)
             .map(|it| (it, raw.probe_send_proxy.is_some_and(Spanned::into_inner))),
         hosts: hosts.into_iter().map(|host| host_name(sink, host)).collect(),

@@ -1,0 +1,57 @@
+//! Asks the authority when it wants each certificate replaced (ARI, RFC 9773). That is how it announces
+//! a revocation.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::authority::Client;
+use crate::state::{FIRST_WAIT, Issued};
+use crate::{LOOK, Node, Result, now};
+
+/// The longest time between two questions.
+const LONGEST: i64 = 6 * 3600;
+
+#[derive(Clone, Copy)]
+struct Advice {
+    ask_at: i64,
+    replace_at: i64,
+}
+
+async fn ask(node: &Node, client: &Client, issued: &Issued, last: Advice) -> Advice {
+    // Without an answer, the certificate is renewed at its usual time.
+    let Ok((window, pause)) = client.renewal_window(&node.setup, &issued.pem).await else {
+        return Advice { ask_at: now() + LONGEST, ..last };
+    };
+    // The time of issue spreads the clients over the window, and is the same on all nodes.
+    let replace_at = window.start + issued.from.rem_euclid((window.end - window.start).max(1));
+    Advice { ask_at: now() + pause.as_secs().cast_signed().clamp(FIRST_WAIT, LONGEST), replace_at }
+}
+
+/// Retires the certificates of this node's groups when the authority says so, for ever.
+pub(crate) async fn follow(node: Arc<Node>) -> Result<()> {
+    let client = Client::new(&node.setup.authority.trust)?;
+    let mut known = BTreeMap::<&str, (String, Advice)>::new();
+    loop {
+        for wanted in &node.setup.wanted {
+            let record = node.known.borrow().state.record(&wanted.proxy);
+            let is_here = node.known.borrow().facts.groups.contains(&wanted.group);
+            let Some(issued) = record.issued_for(node.subject(wanted)).filter(|_| is_here) else {
+                continue;
+            };
+            let mut advice = match known.get(&*wanted.proxy) {
+                Some((pem, advice)) if *pem == issued.pem => *advice,
+                // An authority that rejects each new certificate must not cause a flood of orders.
+                Some(_) => Advice { ask_at: now() + LONGEST, replace_at: i64::MAX },
+                None => Advice { ask_at: 0, replace_at: i64::MAX },
+            };
+            if !(1..=LONGEST).contains(&(advice.ask_at - now())) {
+                advice = ask(&node, &client, issued, advice).await;
+            }
+            if now() >= advice.replace_at {
+                node.change(|known| known.state.origins.retire(issued.pem.as_bytes()));
+            }
+            known.insert(&wanted.proxy, (issued.pem.clone(), advice));
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}

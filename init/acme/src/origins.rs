@@ -1,0 +1,62 @@
+//! Which secrets must be replaced early: the account's key, and the certificates with theirs. No I/O.
+//!
+//! Whoever has a cluster key and a disk can read the secrets of that time. So each is noted with the
+//! cluster keys under which it was made, and retired when a rotation has ended.
+
+use std::collections::BTreeMap;
+
+use kodo_engine::Key;
+use kodo_sealed::cipher::derive;
+use serde::{Deserialize, Serialize};
+
+type Digest = [u8; 8];
+
+/// The origin of a secret that is retired for another reason. It is the lowest, so it wins a merge.
+const RETIRED: Digest = [0; 8];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Origins {
+    /// Counts the account's keys.
+    pub(crate) accounts: u32,
+    /// By secret: the cluster keys.
+    made_under: BTreeMap<Digest, Digest>,
+}
+
+fn digest(bytes: &[u8]) -> Digest {
+    let whole = derive(&Key([0; 32]), bytes);
+    std::array::from_fn(|at| whole[at])
+}
+
+fn of_keys(keys: &[Key]) -> Digest {
+    digest(&Vec::from_iter(keys.iter().flat_map(|key| key.0)))
+}
+
+impl Origins {
+    /// While the cluster has two keys, a new secret would be as exposed as the old one.
+    pub(crate) fn is_retired(&self, secret: &[u8], keys: &[Key]) -> bool {
+        let origin = self.made_under.get(&digest(secret));
+        origin.is_some_and(|origin| {
+            *origin == RETIRED || (keys.len() == 1 && *origin != of_keys(keys))
+        })
+    }
+
+    pub(crate) fn retire(&mut self, secret: &[u8]) {
+        self.made_under.insert(digest(secret), RETIRED);
+    }
+
+    /// Keeps an origin for just these secrets.
+    pub(crate) fn follow<'s>(&mut self, secrets: impl Iterator<Item = &'s [u8]>, keys: &[Key]) {
+        let origin = |secret| {
+            (secret, self.made_under.get(&secret).copied().unwrap_or_else(|| of_keys(keys)))
+        };
+        self.made_under = secrets.map(digest).map(origin).collect();
+    }
+
+    pub(crate) fn merge(&mut self, other: Origins) {
+        self.accounts = self.accounts.max(other.accounts);
+        for (secret, theirs) in other.made_under {
+            let ours = self.made_under.entry(secret).or_insert(theirs);
+            *ours = theirs.min(*ours);
+        }
+    }
+}

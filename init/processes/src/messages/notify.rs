@@ -1,0 +1,31 @@
+//! Messages from the notify process to PID 1.
+
+use kodo_engine::surface::Level;
+use kodo_node::fact::Fact;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FromNotify {
+    Delivery(Delivery),
+    /// An event for a problem that has lasted, or for its end.
+    Log(Level, Fact, String),
+}
+
+/// The result of sending an alert.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delivery {
+    /// The channel's name, or `snmp` for the agent.
+    pub channel: String,
+    pub outcome: Outcome,
+    /// A line for the log.
+    pub text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    Sent,
+    /// It has failed, and is tried again.
+    Retried,
+    /// It has failed for good.
+    Lost,
+}

@@ -1,0 +1,208 @@
+//! Follows the servers of one HAProxy through its master's command socket: drains them, saves their
+//! states for the next worker, and ends the connections to a route's former server.
+//!
+//! HAProxy ends most of those connections itself. But a worker from before a reload checks no server
+//! any more, and nothing happens when one backup server takes over from another.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, SocketAddr};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use kodo_probe::haproxy::{ANSWER, Row, SERVERS, Servers, old_workers};
+use kodo_processes::proxy::Instance;
+use kodo_settings::balancer::Endpoint;
+use kodo_settings::haproxy::{CONTROL, NO_STATES, SERVER_STATES};
+use kodo_sys::Result;
+
+use crate::helpers::replace;
+
+const PATIENCE: Duration = Duration::from_secs(2);
+/// The time between two looks, and the same while only this process could end some connections.
+const USUAL: Duration = Duration::from_secs(1);
+const CLOSE: Duration = Duration::from_millis(100);
+/// The prefix of a command for the newest worker.
+const NEWEST: &str = "@1";
+/// The columns of `show servers state` that are saved. Later ones would override a changed health check.
+const SAVED: usize = 20;
+/// The columns of the operational state, and of the last health check with its value before the first one.
+const OPERATIONAL: usize = 5;
+const CHECK: usize = 10;
+const UNCHECKED: &str = "1";
+/// The column of the administrative state, and its bit for a drain.
+const ADMINISTRATIVE: usize = 6;
+const MAINTENANCE: u8 = 1;
+
+/// The path of a master's command socket.
+pub(super) struct Master(PathBuf);
+
+impl Master {
+    /// That of a service, if it runs.
+    pub(super) fn of(service: &str) -> Option<Master> {
+        let processes =
+            fs::read_to_string(format!("/sys/fs/cgroup/services/{service}/cgroup.procs")).ok()?;
+        let mut paths =
+            processes.lines().map(|pid| PathBuf::from(format!("/proc/{pid}/root{CONTROL}")));
+        paths.find(|path| path.exists()).map(Master)
+    }
+
+    fn ask(&self, command: &str) -> Result<String> {
+        let (mut stream, mut answer) = (UnixStream::connect(&self.0)?, String::new());
+        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.write_all(format!("{command}\n").as_bytes())?;
+        stream.shutdown(Shutdown::Write)?;
+        stream.take(ANSWER).read_to_string(&mut answer).map(|_| answer)
+    }
+
+    fn servers(&self, worker: &str) -> Result<Servers> {
+        self.ask(&format!("{worker} {SERVERS}")).map(Servers::from)
+    }
+
+    /// For each route that stays on a server: that server, if it takes clients.
+    fn chosen<'i>(&self, instance: &'i Instance) -> Result<BTreeMap<&'i str, String>> {
+        let mut chosen = BTreeMap::new();
+        for (route, _) in instance.exclusive.iter().filter(|(_, stays)| **stays) {
+            let (table, servers) =
+                (self.ask(&format!("{NEWEST} show table {route}"))?, self.servers(NEWEST)?);
+            let id = table.split_whitespace().find_map(|word| word.strip_prefix("server_id="));
+            let mut rows = servers.rows().filter(|(names, row)| names.0 == route && !is_out(*row));
+            let found = rows.find(|(_, row)| Some(row.get("sid")) == id);
+            chosen.extend(found.map(|((_, name), _)| (route.as_str(), name.to_owned())));
+        }
+        Ok(chosen)
+    }
+
+    /// Brings the drains up to date. Returns the states of the other servers, as a file.
+    fn drain(&self, instance: &Instance, marks: &[u32]) -> Result<String> {
+        let answer = self.ask(&format!("{NEWEST} show servers state"))?;
+        let lines = answer.strip_prefix(NO_STATES).ok_or(std::io::ErrorKind::InvalidData)?.lines();
+        let (mut states, chosen) = (NO_STATES.to_owned(), self.chosen(instance)?);
+        let mut passed = BTreeSet::new();
+        for line in lines.filter(|line| !line.starts_with('#')) {
+            let mut columns = Vec::from_iter(line.split(' ').take(SAVED));
+            let [_, route, _, name, _, _, administrative, ..] = columns[..] else { continue };
+            let is_drained = administrative.parse::<u8>().is_ok_and(|bits| bits & MAINTENANCE != 0);
+            // A backend with a colon in its name checks an emergency server.
+            let is_regular = |server: &Endpoint| {
+                !route.contains(':') && !instance.emergency.contains(&(route.to_owned(), *server))
+            };
+            let is_wanted =
+                endpoint(name).filter(is_regular).is_some_and(|server| server.is_drained(marks));
+            if is_wanted != is_drained {
+                let state = if is_wanted { "maint" } else { "ready" };
+                self.ask(&format!("{NEWEST} set server {route}/{name} state {state}"))?;
+            } else if !is_drained
+                && columns.get(CHECK) != Some(&UNCHECKED)
+                && (route.contains(':') || endpoint(name).as_ref().is_some_and(is_regular))
+            {
+                // A new worker takes clients before it has learned the chosen server. So the servers
+                // that it would prefer must first pass their checks.
+                match chosen.get(route) {
+                    Some(server) if server == name => _ = passed.insert(route),
+                    Some(_) if !passed.contains(route) => columns[OPERATIONAL] = "0",
+                    _ => {}
+                }
+                // Only the configuration decides which servers a new worker drains.
+                columns[ADMINISTRATIVE] = "0";
+                states.extend([&columns.join(" "), "\n"]);
+            }
+        }
+        Ok(states)
+    }
+
+    /// Ends the connections to former servers. Returns whether others may need that later.
+    fn disconnect(&self, instance: &Instance) -> Result<bool> {
+        let (newest, mut is_needed) = (self.servers(NEWEST)?, false);
+        let (mut former, mut served) = (BTreeSet::new(), BTreeSet::new());
+        let chosen = self.chosen(instance)?;
+        let is_backup = |row: Row<'_>| row.get("bck") == "1";
+        for (names @ (route, _), row) in newest.rows() {
+            let Some(&stays) = instance.exclusive.get(route) else { continue };
+            let is_passed_over = match stays {
+                true => chosen.get(route).is_some_and(|server| server != names.1),
+                false => is_backup(row) && served.contains(route),
+            };
+            if is_out(row) || is_passed_over {
+                former.insert(names);
+            } else if !row.is_drained() {
+                served.insert(route);
+            }
+        }
+        let old =
+            Vec::from_iter(old_workers(&self.ask("show proc")?).map(|pid| format!("@!{pid}")));
+        for worker in old.iter().map(String::as_str).chain([NEWEST]) {
+            let servers = if worker == NEWEST { newest.clone() } else { self.servers(worker)? };
+            let used = servers.rows().filter(|((route, _), row)| {
+                instance.exclusive.contains_key(*route) && row.get("scur") != "0"
+            });
+            for (names @ (route, name), row) in used {
+                is_needed |= worker != NEWEST || is_backup(row);
+                if former.contains(&names) {
+                    self.end_sessions(worker, route, name)?;
+                }
+            }
+        }
+        Ok(is_needed)
+    }
+
+    fn end_sessions(&self, worker: &str, route: &str, server: &str) -> Result<()> {
+        if worker == NEWEST {
+            return self
+                .ask(&format!("{NEWEST} shutdown sessions server {route}/{server}"))
+                .map(drop);
+        }
+        // An old worker refuses that command, because its proxies are stopped.
+        let (sessions, words) =
+            (self.ask(&format!("{worker} show sess"))?, format!(" be={route} srv={server} "));
+        for (id, _) in sessions
+            .lines()
+            .filter(|line| line.contains(&words))
+            .filter_map(|line| line.split_once(':'))
+        {
+            self.ask(&format!("{worker} shutdown session {id}"))?;
+        }
+        Ok(())
+    }
+}
+
+fn is_out(server: Row<'_>) -> bool {
+    server.is_down() || server.get("status").starts_with("MAINT")
+}
+
+/// The inverse of [`kodo_config::haproxy::server_name`].
+fn endpoint(name: &str) -> Option<Endpoint> {
+    let (address, port) = name.rsplit_once(':')?;
+    Some(SocketAddr::new(address.parse().ok()?, port.parse().ok()?).into())
+}
+
+/// Takes one look at an HAProxy, whose local files are in `directory`. Returns the time until the next.
+pub(super) fn follow(
+    master: Option<&Master>,
+    directory: &Path,
+    instance: &Instance,
+    marks: &[u32],
+) -> Duration {
+    // A master that reloads does not answer, and the saved states are for just that moment.
+    let states = master.map_or(Ok(NO_STATES.to_owned()), |master| master.drain(instance, marks));
+    let path = directory.join(SERVER_STATES);
+    if let Ok(states) = states
+        && fs::read_to_string(&path).ok().as_ref() != Some(&states)
+    {
+        // Without the file, the next worker checks each server anew.
+        let _ = replace(&path, states.as_bytes(), 0o644);
+    }
+    match master
+        .filter(|_| !instance.exclusive.is_empty())
+        .map(|master| master.disconnect(instance))
+    {
+        Some(Ok(true) | Err(_)) => CLOSE,
+        Some(Ok(false)) | None => USUAL,
+    }
+}
+
+#[cfg(test)]
+mod tests;
