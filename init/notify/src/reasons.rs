@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kodo_api::{EventKind, Problem, Reason};
-use kodo_node::fact::Fact;
+use kodo_processes::notify::Fact;
 
 use crate::{limits, text};
 

@@ -4,8 +4,7 @@
 use std::time::Instant;
 
 use kodo_api::{Event, EventKind, Problem, Reason, Status};
-use kodo_engine::surface::Level;
-use kodo_node::fact::Fact;
+use kodo_processes::notify::{Fact, Level};
 
 use crate::collect::{speaker, speaks_for};
 use crate::{limits, reasons};

@@ -25,13 +25,19 @@ pub const CONTROL: &str = "/dev/shm/master";
 /// The variable with the thumbprint of the ACME account's key.
 pub const THUMBPRINT: &str = "KODO_ACME_THUMBPRINT";
 
-/// The beginning of each [`drain_variable`].
-pub const DRAIN: &str = "KODO_SERVER_";
+/// The beginning of each [`drain_variable`] and [`choice_variable`].
+pub const LIVE: &str = "KODO_SERVER_";
 
 /// The variable that is `disabled` while a server is drained.
 #[must_use]
 pub fn drain_variable(server: crate::balancer::Endpoint) -> String {
-    format!("{DRAIN}{:08x}", server.mark())
+    format!("{LIVE}{:08x}", server.mark())
+}
+
+/// The variable with the name of the server on which a route stays.
+#[must_use]
+pub fn choice_variable(route: &str) -> String {
+    format!("{LIVE}OF_{:08x}", kodo_engine::operator::tag(route))
 }
 
 /// The variables with the path of a proxy's certificate from ACME, once there is one. The second one
@@ -47,8 +53,8 @@ pub fn certificate_variables(proxy: &str, names: &[String]) -> [String; 2] {
 pub struct LocalState {
     /// The values of the variables that only a reload changes.
     pub variables: BTreeMap<String, String>,
-    /// The variables of the drained servers. A worker that runs gets drains by commands.
-    pub drains: BTreeSet<String>,
+    /// The values of those that only a new worker needs. One that runs knows them in another way.
+    pub live: BTreeMap<String, String>,
     /// The certificates, by their file names in [`LOCAL`].
     pub files: BTreeMap<String, String>,
 }
@@ -56,7 +62,16 @@ pub struct LocalState {
 impl LocalState {
     /// Takes a server out of service.
     pub fn drain(&mut self, server: crate::balancer::Endpoint) {
-        self.drains.insert(drain_variable(server));
+        self.live.insert(drain_variable(server), "disabled".to_owned());
+    }
+
+    /// Notes the server on which a route stays. Ignores text that is not a server's name.
+    pub fn choose(&mut self, route: &str, server: &str) {
+        if !server.is_empty()
+            && server.bytes().all(|byte| byte.is_ascii_hexdigit() || b".:".contains(&byte))
+        {
+            self.live.insert(choice_variable(route), server.to_owned());
+        }
     }
 
     /// Lets HAProxy answer the challenges of an ACME account. Ignores text that is not a thumbprint: it
@@ -81,13 +96,15 @@ impl LocalState {
     pub fn configuration(&self, digest: &str, earlier: &BTreeSet<String>) -> String {
         let gone = earlier
             .iter()
-            .filter(|name| !self.variables.contains_key(*name) && !self.drains.contains(*name));
+            .filter(|name| !self.variables.contains_key(*name) && !self.live.contains_key(*name));
         let mut text = format!("global\n  node {digest}\n");
         text.extend(gone.map(|name| format!("  unsetenv {name}\n")));
         text.extend(
-            self.variables.iter().map(|(name, value)| format!("  setenv {name} {value}\n")),
+            self.variables
+                .iter()
+                .chain(&self.live)
+                .map(|(name, value)| format!("  setenv {name} {value}\n")),
         );
-        text.extend(self.drains.iter().map(|name| format!("  setenv {name} disabled\n")));
         text
     }
 }

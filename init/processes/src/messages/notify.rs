@@ -1,7 +1,7 @@
 //! Messages from the notify process to PID 1.
 
-use kodo_engine::surface::Level;
-use kodo_node::fact::Fact;
+pub use kodo_engine::surface::Level;
+pub use kodo_node::fact::Fact;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! The files that this node adds to the generated ones of one HAProxy, and their reload.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kodo_config::secrets::{hex, sha256};
 use kodo_processes::proxy::{Instance, Wish};
-use kodo_settings::haproxy::{DRAIN, LOCAL_CONFIGURATION, LocalState, STATISTICS};
+use kodo_settings::haproxy::{LIVE, LOCAL_CONFIGURATION, LocalState, STATISTICS};
 use kodo_sys::Result;
 
 use crate::helpers::replace;
@@ -22,6 +22,8 @@ const ATTEMPTS: u32 = 4;
 #[derive(Debug, Default)]
 pub(super) struct Local {
     written: Option<LocalState>,
+    /// The last server of each route that stays on its server.
+    pub(super) chosen: BTreeMap<String, String>,
     /// The digest of what only a reload changes.
     digest: String,
     /// Whether no worker has reported it yet.
@@ -63,6 +65,8 @@ impl Local {
         let mut new = LocalState::default();
         let drained = instance.servers.iter().filter(|server| server.is_drained(marks));
         drained.for_each(|server| new.drain(*server));
+        self.chosen.retain(|route, _| instance.exclusive.get(route) == Some(&true));
+        self.chosen.iter().for_each(|(route, server)| new.choose(route, server));
         for (proxy, names) in &instance.ordering {
             new.set_account(&wish.thumbprint);
             // The acme process may not know yet that the proxy was renamed.
@@ -90,8 +94,9 @@ impl Local {
         if digest != self.digest {
             // Without a certificate, a worker that began with the image's file is up to date.
             let is_needed =
-                !new.variables.is_empty() || earlier.iter().any(|name| !name.starts_with(DRAIN));
-            *self = Local { digest, is_unconfirmed: is_needed, ..Local::default() };
+                !new.variables.is_empty() || earlier.iter().any(|name| !name.starts_with(LIVE));
+            (self.digest, self.is_unconfirmed, self.attempts, self.retry_at) =
+                (digest, is_needed, 0, Duration::ZERO);
         }
         self.written = Some(new);
         Ok(())

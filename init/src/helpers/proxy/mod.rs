@@ -105,15 +105,15 @@ fn directory(instance: &Instance) -> PathBuf {
 
 impl Helper {
     /// Returns the time until this is needed again.
-    fn follow_servers(&self) -> Option<Duration> {
+    fn follow_servers(&mut self) -> Option<Duration> {
         let marks = &self.situation.as_ref()?.marks;
         let follow = |instance: &Instance| {
-            servers::follow(
-                Master::of(&instance.service).as_ref(),
-                &directory(instance),
-                instance,
-                marks,
-            )
+            let (master, local) = (
+                Master::of(&instance.service),
+                self.locals.entry(instance.service.clone()).or_default(),
+            );
+            local.chosen.extend(master.iter().flat_map(|master| master.chosen(instance)).flatten());
+            servers::follow(master.as_ref(), &directory(instance), instance, marks)
         };
         self.instances.iter().filter(|instance| !instance.servers.is_empty()).map(follow).min()
     }

@@ -28,8 +28,7 @@ const CLOSE: Duration = Duration::from_millis(100);
 const NEWEST: &str = "@1";
 /// The columns of `show servers state` that are saved. Later ones would override a changed health check.
 const SAVED: usize = 20;
-/// The columns of the operational state, and of the last health check with its value before the first one.
-const OPERATIONAL: usize = 5;
+/// The column of the last health check, and its value before the first one.
 const CHECK: usize = 10;
 const UNCHECKED: &str = "1";
 /// The column of the administrative state, and its bit for a drain.
@@ -63,7 +62,7 @@ impl Master {
     }
 
     /// For each route that stays on a server: that server, if it takes clients.
-    fn chosen<'i>(&self, instance: &'i Instance) -> Result<BTreeMap<&'i str, String>> {
+    pub(super) fn chosen(&self, instance: &Instance) -> Result<BTreeMap<String, String>> {
         let mut chosen = BTreeMap::new();
         for (route, _) in instance.exclusive.iter().filter(|(_, stays)| **stays) {
             let (table, servers) =
@@ -71,7 +70,7 @@ impl Master {
             let id = table.split_whitespace().find_map(|word| word.strip_prefix("server_id="));
             let mut rows = servers.rows().filter(|(names, row)| names.0 == route && !is_out(*row));
             let found = rows.find(|(_, row)| Some(row.get("sid")) == id);
-            chosen.extend(found.map(|((_, name), _)| (route.as_str(), name.to_owned())));
+            chosen.extend(found.map(|((_, name), _)| (route.clone(), name.to_owned())));
         }
         Ok(chosen)
     }
@@ -80,8 +79,7 @@ impl Master {
     fn drain(&self, instance: &Instance, marks: &[u32]) -> Result<String> {
         let answer = self.ask(&format!("{NEWEST} show servers state"))?;
         let lines = answer.strip_prefix(NO_STATES).ok_or(std::io::ErrorKind::InvalidData)?.lines();
-        let (mut states, chosen) = (NO_STATES.to_owned(), self.chosen(instance)?);
-        let mut passed = BTreeSet::new();
+        let mut states = NO_STATES.to_owned();
         for line in lines.filter(|line| !line.starts_with('#')) {
             let mut columns = Vec::from_iter(line.split(' ').take(SAVED));
             let [_, route, _, name, _, _, administrative, ..] = columns[..] else { continue };
@@ -99,13 +97,6 @@ impl Master {
                 && columns.get(CHECK) != Some(&UNCHECKED)
                 && (route.contains(':') || endpoint(name).as_ref().is_some_and(is_regular))
             {
-                // A new worker takes clients before it has learned the chosen server. So the servers
-                // that it would prefer must first pass their checks.
-                match chosen.get(route) {
-                    Some(server) if server == name => _ = passed.insert(route),
-                    Some(_) if !passed.contains(route) => columns[OPERATIONAL] = "0",
-                    _ => {}
-                }
                 // Only the configuration decides which servers a new worker drains.
                 columns[ADMINISTRATIVE] = "0";
                 states.extend([&columns.join(" "), "\n"]);

@@ -240,8 +240,9 @@ fn each_process_dies_and_hangs_as_the_table_declares() {
 
 /// The gateway of `edge.toml`, with all that can be restarted.
 fn gateway() -> String {
-    let mut text =
-        crate::edge::text() + crate::edge::MORE + WEBHOOK.1.trim_end_matches("[watchdog]");
+    // IPVS would take the answers for a forwarded port to the same socket for its own.
+    let balancer = crate::edge::MORE.replace(".21:7", ".21:8");
+    let mut text = crate::edge::text() + &balancer + WEBHOOK.1.trim_end_matches("[watchdog]");
     text += &format!(
         r#"
 [bgp]
@@ -289,11 +290,12 @@ fn each_killed_process_comes_back_and_no_connection_is_lost() {
         .for_each(|node| node.append += " kodo.image=0123456789abcdef retain_initrd");
     let story = Story::dark_from(cluster, boot, |options| options.memory_mb = 512);
     let (lab, monitor, mut router) = (&story.lab, Monitor::join(&story), Router::join(&story.lab));
-    let inside = Host::join(lab, "lan2", "inside", &["10.1.0.21/24"]);
+    let inside = Host::join(lab, "lan2", "inside", &["10.1.0.21/24", "fd01::21/64"]);
     inside.ip("route add default via 10.1.0.1");
     let authority = Authority::join(&story, site);
     let _servers = (
         echo_server(&inside, 7, "in"),
+        echo_server(&inside, 8, "balanced"),
         echo_server(&router.host, 7, "out"),
         web_server(&inside, 80, "shop"),
     );

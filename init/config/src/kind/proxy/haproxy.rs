@@ -8,7 +8,7 @@ use core::net::{IpAddr, SocketAddr};
 
 use kodo_settings::haproxy::{
     CONTROL, LOCAL, LOCAL_CONFIGURATION, SERVER_STATES, THUMBPRINT, certificate_variables,
-    drain_variable,
+    choice_variable, drain_variable,
 };
 
 use super::Proxy;
@@ -444,6 +444,9 @@ fn backend(out: &mut String, proxy: &Proxy, n: u32, route: &ProxyRoute) {
                 out,
                 "  stick-table type integer size 1m nopurge peers kodo:nodes\n  stick on int(1)\n  no option redispatch"
             );
+            // A new worker takes clients before it has learned that entry.
+            let chosen = choice_variable(&format!("{}.{n}", proxy.name));
+            line!(out, "  use-server %[env({chosen})] unless {{ int(1),in_table }}");
             (" on-marked-down shutdown-sessions", " backup")
         }
     };

@@ -107,6 +107,7 @@ server = [{{ address = "10.9.9.1:3306" }}, {{ address = "10.9.9.2:3306", backup 
     fn until<T>(&mut self, mut seen: impl FnMut(&Site) -> Option<T>) -> T {
         let begun = Instant::now();
         loop {
+            self.local.chosen.extend(self.master().chosen(&self.instance).unwrap_or_default());
             self.local
                 .write(self.home.path(), &self.instance, &self.marks, &Wish::default())
                 .unwrap();
