@@ -20,9 +20,11 @@ pub const VOLUME: &str = "[[volume]]\nname = \"data\"\npartition = \"data\"";
 
 const SERVICE: Variant = &[
     (
-        "recipe = \"postgresql-volume\"\nport = 5432",
+        "recipe = \"postgresql-volume\"",
         "program = \"../records\"\nuser = \"1000\"\nprobe = { kind = \"tcp\" }",
     ),
+    ("debian = [\"postgresql-17\"]", "#"),
+    ("port = 5432\n", ""),
     ("\"postgresql\"", "\"web\""),
     ("\"database\"", "\"www\""),
 ];
