@@ -7,6 +7,8 @@
 
 use super::closure::{self, Closure, Files};
 use super::unpack::{Room, Rules, Unpacker};
+use kodo_config::image::Suite;
+
 use super::{Patterns, merged, postgresql};
 use crate::apt::{Package, Packages, Repository};
 use crate::archive::{Node, Tree};
@@ -34,14 +36,24 @@ pub struct Wanted<'a> {
     pub overlay: &'a Tree,
 }
 
+const OLD_ZONES: &str = "tzdata-legacy";
+
 /// Builds the root. Also returns the packages whose files it contains.
 pub fn root(
     wanted: &Wanted<'_>,
     repository: &Repository,
     progress: &mut dyn Progress,
 ) -> Result<(Tree, Vec<Source>)> {
-    let (packages, suite) = postgresql::choose(wanted.packages);
-    let offers = repository.with_dependencies(&packages, suite, progress)?;
+    let (mut packages, suite) = postgresql::choose(wanted.packages);
+    let mut offers = repository.with_dependencies(&packages, suite, progress)?;
+    if suite == Some(Suite::Trixie) && packages.iter().any(|name| name == "tzdata") {
+        // Clients ask for time zones such as US/Eastern. An older lock file lacks their package.
+        let more = [&packages[..], &[OLD_ZONES.to_owned()]].concat();
+        let found = repository.with_dependencies(&more, suite, progress).ok();
+        if let Some(found) = found.filter(|found| found.get(OLD_ZONES).is_some()) {
+            (packages, offers) = (more, found);
+        }
+    }
     from_offers(&Wanted { packages: &packages, ..*wanted }, &offers, repository, progress)
 }
 

@@ -74,7 +74,10 @@ fn mariadb_changes_the_password_and_never_replaces_a_database() {
     stop(&mut node);
 
     let cases = [
-        ("printf 5.5.68-MariaDB > /data/mariadb/mysql_upgrade_info", "is of MariaDB 5.5"),
+        (
+            "/bin/rm /data/mariadb/*_upgrade_info && printf 5.5.68-MariaDB > /data/mariadb/mysql_upgrade_info",
+            "is of MariaDB 5.5",
+        ),
         ("/bin/rm /data/mariadb/*_upgrade_info", "is damaged"),
         ("/bin/mv /data/mariadb /data/lost", "has had a database"),
     ];

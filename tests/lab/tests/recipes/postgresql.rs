@@ -222,9 +222,9 @@ fn volume_recipe_takes_an_ordinary_database() {
         psql.env("PGCLIENTENCODING", encoding).env("PGTZ", zone).env("PGSSLMODE", "require");
         assert_eq!(run_sql(psql, &["show data_checksums"]).as_deref(), Ok("on"));
     }
-    let mut backup = client("pg_basebackup", host);
-    backup.args(["-cfast", "-N", "-Ft", "-D"]).arg(node.home.path().join("backup"));
-    assert!(backup.status().expect("pg_basebackup").success());
+    let mut replica = client("psql", host);
+    replica.arg("-dreplication=true");
+    run_sql(replica, &["IDENTIFY_SYSTEM"]).unwrap();
 
     let crowd = Crowd::at(host);
     assert_eq!(node.run("/usr/bin/check-database").0, "0", "overloaded is not dead");
@@ -233,7 +233,8 @@ fn volume_recipe_takes_an_ordinary_database() {
     assert_eq!(node.run("/usr/bin/check-database").0, "1");
 }
 
-/// The dump is of one server, made by a Shift-JIS client, and goes to a second, new one.
+/// The dump is of PostgreSQL 15, made by a Shift-JIS client, and goes to a new server with version 17.
+/// The clients of Debian 12 cannot back up a newer server.
 #[test]
 fn volume_recipe_restores_a_real_dump() {
     /// In Shift-JIS its first character ends with the byte of a backslash.
@@ -244,8 +245,14 @@ fn volume_recipe_restores_a_real_dump() {
         psql.arg("-dshop").env("PGCLIENTENCODING", "UTF8");
         run_sql(psql, statements).unwrap()
     };
-    let mut old = Node::start(&root, &[], |_| {});
-    serve(&mut old, &root.1, "");
+    let (file, text) = (
+        tempfile::NamedTempFile::new().unwrap(),
+        include_str!("../../../../image/examples/database.toml"),
+    );
+    std::fs::write(&file, text.replace("debian = [\"postgresql-17\"]", "")).unwrap();
+    let former = kodo_tests_lab::brought::build(file.path());
+    let mut old = Node::start(&former, &[], |_| {});
+    serve(&mut old, &former.1, "");
     sql(HOSTS[0], "create database shop template template0 locale 'en_US.UTF-8'").unwrap();
     in_shop(&[
         "create extension pgcrypto",
@@ -258,6 +265,9 @@ fn volume_recipe_restores_a_real_dump() {
         pg_dump.args(["--create", "-ESJIS", "shop", "-f"]).arg(&dump).status().unwrap().success()
     );
     assert!(std::fs::read(&dump).unwrap().windows(4).any(|it| it == b"\x95\x5c\x8e\xa6"));
+    let mut backup = client("pg_basebackup", HOSTS[0]);
+    backup.args(["-cfast", "-N", "-Ft", "-D"]).arg(old.home.path().join("backup"));
+    assert!(backup.status().expect("pg_basebackup").success());
     stop(&mut old);
 
     let mut new = Node::start(&root, &[], |_| {});
