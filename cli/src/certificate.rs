@@ -39,12 +39,20 @@ pub(crate) fn run(asked: Asked, client: &Client) -> Result<(), Error> {
     let Some(Action::Renew { proxy }) = asked.action else { return print(&show(&status)) };
     let before = status.acme.iter().find(|certificate| certificate.proxy == proxy);
     let (Some(before), Ok(name)) = (before, proxy.as_str().try_into()) else {
+        let known =
+            Vec::from_iter(status.acme.iter().map(|certificate| certificate.proxy.as_str()));
+        let hint = if known.is_empty() {
+            "none has".to_owned()
+        } else {
+            format!("these have: {}", known.join(", "))
+        };
         return Err(Error::Refused(format!(
-            "no proxy {proxy:?} has `acme` on {}\n  try: kodo certificate",
+            "no proxy {proxy:?} has `acme` on {}; {hint}",
             status.node
         )));
     };
     client.order(&Order::Renew { proxy: name })?;
+    print("The active node orders the certificate, also if you end this command.\n")?;
     let is_new = |now: &AcmeCertificate| now.serial.is_some() && now.serial != before.serial;
     print(&show(&wait(client, &[before], is_new)?))
 }
@@ -67,8 +75,15 @@ pub(crate) fn wait(
                 now.problem.as_ref().filter(|_| now.failed_orders > before.failed_orders)
             {
                 let next = next_order(now, &status);
+                let former = now.expires.map(|at| {
+                    format!(
+                        "\n  the former certificate stays in use, and expires {}",
+                        when(at, self::now(&status))
+                    )
+                });
+                let former = former.unwrap_or_default();
                 return Ok(Err(format!(
-                    "certificate of {proxy}: {}\n  the nodes order again {next}",
+                    "certificate of {proxy}: {}\n  the nodes order again {next}{former}",
                     printable(why)
                 )));
             }
@@ -152,7 +167,9 @@ fn show(status: &Status) -> String {
     let own = due
         .map(|(service, days)| (service.as_str(), *days))
         .chain(status.certificate_days.map(|days| (kodo_api::API_CERTIFICATE, days)));
-    out.extend(own.map(|(name, days)| format!("  that of {name} {}\n", kodo_api::expiry(days))));
+    out.extend(
+        own.map(|(name, days)| format!("  the certificate of {name} {}\n", kodo_api::expiry(days))),
+    );
     out
 }
 

@@ -212,12 +212,12 @@ impl HttpClient for Client {
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = std::result::Result<BytesResponse, instant_acme::Error>> + Send>>
     {
-        let host = request.uri().host().unwrap_or_default().to_owned();
+        let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
         let sent = tokio::time::timeout(PATIENCE, self.clone().send(request));
         Box::pin(async move {
-            sent.await
-                .unwrap_or(Err("no answer in time".into()))
-                .map_err(|why| instant_acme::Error::Other(format!("{host}: {why}").into()))
+            sent.await.unwrap_or(Err("no answer in time".into())).map_err(|why| {
+                instant_acme::Error::Other(format!("the authority at {host}: {why}").into())
+            })
         })
     }
 }

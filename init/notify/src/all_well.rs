@@ -45,7 +45,13 @@ impl AllWell {
             subject: String::new(),
             peer: String::new(),
             duration_ms: None,
-            text: "the cluster is healthy".to_owned(),
+            text: match status.problems.is_empty() {
+                true => "the cluster is healthy".to_owned(),
+                false => {
+                    "the cluster is healthy, except that a delivery to this channel had failed"
+                        .to_owned()
+                }
+            },
         };
         Alert::new(&status.cluster, &event, &[])
             .into_iter()
