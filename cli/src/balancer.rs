@@ -27,7 +27,8 @@ pub(crate) struct Asked {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Action {
-    /// Send a real server no new clients, in all balancers and proxies. It keeps its connections.
+    /// Send a real server no new clients, in all balancers and proxies. It keeps its connections,
+    /// except in a TCP route with a backup server.
     #[command(alias = "disable")]
     Drain {
         /// Its address; with a port for the balancers of that port only.

@@ -357,6 +357,7 @@ pub(crate) enum Command {
     /// Replace the cluster key, the API's certificate authority and the witness's key, while the
     /// cluster serves.
     ///
+    /// The keys of ACME are replaced too.
     /// Afterwards a retired disk or an old image gives no access to the cluster. Rewrites the key
     /// files and certificates beside FILE, applies them, then builds an image and installs it on
     /// one node after the other. To finish an interrupted rotation, run the same command again.
