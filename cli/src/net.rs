@@ -40,7 +40,12 @@ pub(crate) fn peerings(all: &[kodo_api::Peering]) -> String {
         vec![
             it.peer.to_string(),
             format!("AS {}", it.asn),
-            if it.bfd { "BFD up" } else { "BFD DOWN" }.to_owned(),
+            match (it.bfd_off, it.bfd) {
+                (true, _) => "no BFD",
+                (false, true) => "BFD up",
+                (false, false) => "BFD DOWN",
+            }
+            .to_owned(),
             it.state.clone(),
         ]
     });

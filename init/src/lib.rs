@@ -13,6 +13,8 @@ mod entries;
 mod fence;
 mod helpers;
 pub mod loader;
+#[cfg(test)]
+mod namespaces;
 pub mod reader;
 mod setup;
 mod sntp;

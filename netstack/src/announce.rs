@@ -127,6 +127,11 @@ impl Vip {
         self.search.relist(now, (new.len(), &moved), self.bound(), jitter);
     }
 
+    /// Makes added addresses usable without a search. No host on the LAN can have a routed one.
+    pub(crate) fn trust_added(&mut self) {
+        self.search.trust_added();
+    }
+
     /// The addresses to bind now. They are the ones that are announced from then on.
     pub(crate) fn hold(&mut self) -> Selection {
         let kept = if self.bound() { self.held } else { Selection::NONE };

@@ -55,6 +55,9 @@ impl VipTable {
                     if old != new {
                         known.relist(now, old, new, jitter);
                     }
+                    if vip.routed {
+                        known.trust_added();
+                    }
                 }
                 Some(slot) => *slot = fresh(),
                 None => assert!(self.vips.push(fresh()).is_ok(), "as many as the configuration"),

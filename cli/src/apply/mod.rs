@@ -6,7 +6,7 @@
 //! - let each node compare the file with the one that it runs
 //! - show the differences and the resulting moves, and ask
 //! - send every node the services' files that it lacks, and have one node try them
-//! - stage the cluster file on every node, and see that its packet filter admits this host
+//! - stage the cluster file on every node, and see that its routers accept it and its packet filter admits this host
 //! - have all nodes switch together, and wait until they have, and have stored it
 //!
 //! Decides nothing: each node checks the file itself, and the nodes agree on the instant. If any
@@ -15,6 +15,7 @@
 mod delivery;
 mod lockout;
 pub(crate) mod nodes;
+mod peers;
 mod served;
 mod storage;
 
@@ -164,6 +165,7 @@ fn change(
     let mut filtering =
         nodes.found.iter().filter(|it| cluster.filter.is_some() && it.status.file != hash);
     let prepared = prepared.and_then(|()| {
+        peers::try_out(&nodes.found, &read, &sealed, &hash).map_err(unchanged)?;
         filtering.try_for_each(|it| lockout::prevent(it, login, &sealed, &hash).map_err(unchanged))
     });
     if let Err(error) = prepared.and_then(|()| verdicts(&nodes.found, &sealed, step)) {

@@ -93,7 +93,7 @@ pub(super) fn check_ruleset(plan: &Plan, root: &Tree, node: &str, ruleset: &Rule
 pub(super) fn check_bgp(plan: &Plan, root: &Tree) -> Verdict {
     let cluster = &plan.source;
     let routed = cluster.vips.iter().filter(|vip| vip.routed).flat_map(|vip| &vip.addresses);
-    let routes = Vec::from_iter(routed.map(|cidr| (cidr.address, 1)));
+    let routes = Vec::from_iter(routed.map(|cidr| (cidr.address, bird::Preference::Leaving)));
     for (position, node) in cluster.nodes.iter().enumerate() {
         let Some(speaker) = cluster.speaker(node) else { continue };
         for announced in [&[][..], &routes] {

@@ -559,6 +559,7 @@ fn largest() -> Status {
         damped: true,
         first: true,
         pinned: true,
+        cut_off: every,
         unfit: every,
         scores: [i16::MAX; kodo_engine::limits::NODES],
     };

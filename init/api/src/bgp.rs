@@ -1,8 +1,38 @@
 //! The BGP sessions of a node.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+
+/// The time in which the peers of a staged cluster file must establish their sessions.
+pub const PEERING_TRIAL: Duration = Duration::from_secs(20);
+
+/// The trial of a staged file's peers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct PeeringTrial {
+    /// The hash of that file.
+    pub file: String,
+    /// Its result so far.
+    pub state: TrialState,
+    /// The file's sessions that are not established.
+    pub down: Vec<Peering>,
+}
+
+/// The result of a [`PeeringTrial`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum TrialState {
+    /// All that worked before still works.
+    Passed,
+    /// A session or a VIP that worked before does not, so the old peers are back.
+    Undone,
+    /// There is none yet.
+    #[serde(other)]
+    Running,
+}
 
 /// BGP and BFD with one router.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,6 +46,9 @@ pub struct Peering {
     pub established: bool,
     /// The BFD session is up.
     pub bfd: bool,
+    /// The cluster file has `bfd = false` for this peer.
+    #[serde(default)]
+    pub bfd_off: bool,
     /// BIRD's words for the BGP state and its last error.
     pub state: String,
 }
@@ -25,10 +58,10 @@ impl Peering {
     #[must_use]
     pub fn problem(&self) -> Option<String> {
         let Peering { peer, state, .. } = self;
-        match (self.established, self.bfd) {
+        match (self.established, self.bfd || self.bfd_off) {
             (true, true) => None,
             (true, false) => Some(format!(
-                "BFD with {peer} is down: the router needs up to 9 s to notice a failure; enable BFD there"
+                "BFD with {peer} is down: the router notices a failure only after the hold time; enable BFD there, or write `bfd = false` for this peer"
             )),
             (false, _) => Some(format!(
                 "BGP with {peer} is down ({state}): check the link, the AS numbers and the password"

@@ -70,6 +70,7 @@ impl From<&status::Status> for Status {
             acme: Vec::new(),
             filter: None,
             bgp: Vec::new(),
+            bgp_trial: None,
             forwarded: None,
             last_alert: node
                 .last_alert
@@ -224,6 +225,7 @@ fn group(node: &status::Status, at: usize, group: &status::GroupStatus) -> Group
             planned: names(node, sees.planned),
             holders: names(node, sees.holders),
             banned: names(node, sees.banned),
+            cut_off: names(node, sees.cut_off),
             waiting: names(node, sees.waiting),
             prefer: sees.prefer.and_then(prefer),
             damped: sees.damped,

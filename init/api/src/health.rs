@@ -212,6 +212,13 @@ fn check_group(
     concerns.extend(banned.filter_map(|node| {
         Some(Reason::GroupBanned.of(name, barred(status, group, node)?).at(node))
     }));
+    for node in group.placement.iter().flat_map(|facts| &facts.cut_off) {
+        let reason = if *node == status.node { Reason::CutOff } else { Reason::Reported };
+        let text = format!(
+            "{node} reaches no server of a balancer or route of {name}, or did not until a moment ago: it leaves the clients to other nodes"
+        );
+        concerns.push(reason.of(name, text).at(node));
+    }
     if group.failures > 0 {
         let times = if group.failures == 1 { "time" } else { "times" };
         notes.push(format!("{name} failed {} {times} on {}", group.failures, status.node));

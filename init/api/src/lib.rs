@@ -27,7 +27,7 @@ mod volume;
 
 pub use acme::AcmeCertificate;
 pub use balancer::{Balancer, ConnectionTable, Server, ServerState};
-pub use bgp::Peering;
+pub use bgp::{PEERING_TRIAL, Peering, PeeringTrial, TrialState};
 pub use events::{
     ALERT_TEST, EVENTS, Event, EventKind, Events, Failover, KERNEL_LOG, OUTPUT, Output, OutputLine,
 };
@@ -192,6 +192,9 @@ pub struct Status {
     /// This node's BGP sessions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bgp: Vec<Peering>,
+    /// The trial of a staged file's BGP peers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bgp_trial: Option<PeeringTrial>,
 }
 
 /// The version of all nodes that do not report one.
@@ -637,6 +640,9 @@ pub struct GroupFacts {
     pub holders: Vec<String>,
     /// Members that may not run it at present.
     pub banned: Vec<String>,
+    /// Nodes that give way, because they reach fewer of its servers than others do.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cut_off: Vec<String>,
     /// Members that returned too recently for a delayed failback.
     pub waiting: Vec<String>,
     /// The node that an operator prefers for it.

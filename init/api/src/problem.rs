@@ -98,6 +98,8 @@ reasons! {
     VolumeUsage,
     /// A balancer or route has no regular server.
     NoServer,
+    /// This node gives a group up, because others reach more of its servers.
+    CutOff,
     /// A server of a balancer or route is down.
     ServerDown,
     /// The node `peer` lacks connections.

@@ -1,6 +1,7 @@
 //! `[bgp]` and `[[node.bgp]]`: the routers to which nodes announce routed VIPs.
 
 pub mod bird;
+mod community;
 mod vips;
 
 use core::net::{IpAddr, Ipv4Addr};
@@ -11,8 +12,9 @@ use kodo_settings::monitoring::Hidden;
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
-use crate::check::{at_least, take};
-use crate::cluster::{Cluster, NicRole, Node};
+pub use self::community::Community;
+use crate::check::{at_least, take, value};
+use crate::cluster::{Cluster, Member, NicRole, Node};
 use crate::diagnostic::Sink;
 use crate::entry::Entry;
 use crate::lists::too_many;
@@ -27,6 +29,11 @@ const PASSWORD: usize = 80;
 /// With a longer interval, BFD would be slower than BGP's own hold time.
 const SLOWEST: Duration = Duration::from_secs(3);
 
+/// The default hold time, and the range of RFC 4271 as far as it is of use.
+const HOLD_TIME: Duration = Duration::from_secs(9);
+const HOLD_TIMES: core::ops::RangeInclusive<Duration> =
+    Duration::from_secs(3)..=Duration::from_secs(240);
+
 #[derive(Debug, Deserialize)]
 pub(crate) struct Table {
     asn: Spanned<u32>,
@@ -38,6 +45,11 @@ pub(crate) struct PeerTable {
     peer: Text<IpAddr>,
     asn: Spanned<u32>,
     password_file: Option<Spanned<String>>,
+    bfd: Option<bool>,
+    hold_time: Option<Text<Duration>>,
+    #[serde(default)]
+    ttl_security: bool,
+    multihop: Option<Spanned<u8>>,
 }
 
 /// One node's side of its peerings.
@@ -51,19 +63,59 @@ pub struct Speaker {
     pub bfd: Duration,
     /// Its routers.
     pub peers: Vec<Peer>,
+    /// The routed VIPs that may come to this node, by their addresses.
+    pub vips: Vec<(Vec<IpAddr>, Announcement)>,
 }
 
-/// A router on one of a node's LANs.
+/// How a routed VIP is announced.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Announcement {
+    /// The communities of its routes.
+    pub communities: Vec<Community>,
+    /// The routers that get them. Empty for all.
+    pub peers: Vec<IpAddr>,
+}
+
+impl Announcement {
+    /// Whether a router gets the route to this address of the VIP.
+    #[must_use]
+    pub fn goes_to(&self, address: IpAddr, peer: IpAddr) -> bool {
+        address.is_ipv4() == peer.is_ipv4() && (self.peers.is_empty() || self.peers.contains(&peer))
+    }
+}
+
+/// The settings of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Session {
+    /// Whether BFD watches it.
+    pub bfd: bool,
+    /// BGP's hold time.
+    pub hold_time: Duration,
+    /// GTSM (RFC 5082).
+    pub ttl_security: bool,
+    /// The most hops to the router, if it is not a neighbour.
+    pub multihop: Option<u8>,
+}
+
+impl Default for Session {
+    fn default() -> Session {
+        Session { bfd: true, hold_time: HOLD_TIME, ttl_security: false, multihop: None }
+    }
+}
+
+/// A router.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
     /// Its address. It gets the VIPs of this IP version.
     pub address: IpAddr,
-    /// The node's address on that LAN.
+    /// The node's address on the LAN that leads there.
     pub local: IpAddr,
     /// Its AS number.
     pub asn: u32,
     /// The key for TCP MD5.
     pub password: Option<Hidden>,
+    /// The other settings.
+    pub session: Session,
 }
 
 fn asn(sink: &mut Sink<'_>, number: &Spanned<u32>) -> u32 {
@@ -71,6 +123,25 @@ fn asn(sink: &mut Sink<'_>, number: &Spanned<u32>) -> u32 {
         sink.error(number, "this AS number is reserved").help("private ones are 64512 to 65534");
     }
     *number.get_ref()
+}
+
+/// The address from which a node reaches a router.
+fn local_address(node: &Node, peer: IpAddr, is_multihop: bool) -> Option<IpAddr> {
+    let ports = || Cluster::ports(node, NicRole::Lan).map(|(_, nic)| nic);
+    let beside = |router: IpAddr| {
+        ports()
+            .flat_map(|nic| &nic.addresses)
+            .find(|own| own.contains(router) && own.address != router)
+    };
+    let routes = ports().flat_map(|nic| &nic.routes).filter(|route| route.to.contains(peer));
+    let route = routes.max_by_key(|route| route.to.prefix).map(|route| route.via);
+    let gateway = ports()
+        .flat_map(|nic| &nic.gateways)
+        .copied()
+        .find(|gateway| gateway.is_ipv4() == peer.is_ipv4());
+    beside(peer)
+        .or_else(|| beside(route.or(gateway).filter(|_| is_multihop)?))
+        .map(|own| own.address)
 }
 
 fn peer(
@@ -82,12 +153,42 @@ fn peer(
 ) -> Option<Peer> {
     let written = take(sink, table.peer)?;
     let address = *written.get_ref();
-    let mut own = Cluster::ports(node, NicRole::Lan).flat_map(|it| &it.1.addresses);
-    let Some(local) = own.find(|it| it.contains(address) && it.address != address) else {
-        sink.error(&written, format!("this peer is no neighbour of {}", node.name))
-            .because("BGP and BFD run over one hop")
-            .help("write the router's address in the network of one of its `lan` ports");
+    let Some(local) = local_address(node, address, table.multihop.is_some()) else {
+        let (what, help) = match address {
+            IpAddr::V6(address) if address.is_unicast_link_local() => (
+                "a peer cannot be link-local".to_owned(),
+                "give the router and the node a global or unique local address",
+            ),
+            _ if table.multihop.is_some() => (
+                format!("{} has no route to this peer", node.name),
+                "add a `gateway` or `routes` to a `lan` port with an address",
+            ),
+            _ => (
+                format!("this peer is no neighbour of {}", node.name),
+                "write the router's address in the network of one of its `lan` ports, or the number of hops in `multihop`",
+            ),
+        };
+        sink.error(&written, what).help(help);
         return None;
+    };
+    if let Some(hops) = table.multihop.as_ref().filter(|hops| *hops.get_ref() == 0) {
+        sink.error(hops, "`multihop` is the most hops to the router")
+            .help("write 1 to 255, or remove it");
+    }
+    let place = table.hold_time.as_ref().map(Text::span);
+    let hold_time = value(sink, table.hold_time).unwrap_or(HOLD_TIME);
+    if let Some(place) =
+        place.filter(|_| !HOLD_TIMES.contains(&hold_time) || hold_time.subsec_nanos() != 0)
+    {
+        sink.error(place, "this is not a possible hold time")
+            .help("write whole seconds, from \"3s\" to \"240s\"");
+    }
+    let multihop = table.multihop.map(Spanned::into_inner);
+    let session = Session {
+        bfd: table.bfd != Some(false),
+        hold_time,
+        ttl_security: table.ttl_security,
+        multihop,
     };
     let password = table.password_file.and_then(|file| {
         let password = crate::monitoring::Reader::new(sink, cluster, load).secret(
@@ -101,7 +202,7 @@ fn peer(
         }
         Some(password)
     });
-    Some(Peer { address, local: local.address, asn: asn(sink, &table.asn), password })
+    Some(Peer { address, local, asn: asn(sink, &table.asn), password, session })
 }
 
 /// Reads the tables, of which `peers` has those of each node. `vips` are the places of the VIPs.
@@ -140,7 +241,21 @@ pub(crate) fn read(
             IpAddr::V4(it) => Some(it),
             IpAddr::V6(_) => None,
         });
-        cluster.bgp.push(Speaker { id: id.unwrap_or(number.into()), asn, bfd, peers });
+        let groups = cluster.groups.iter().filter(|group| group.may_run(number as usize - 1));
+        let vips = groups.flat_map(|group| &group.members).filter_map(|member| match member {
+            Member::Vip(at) => cluster.vips.get(*at).filter(|vip| vip.routed),
+            _ => None,
+        });
+        let vips = vips.map(|vip| {
+            (vip.addresses.iter().map(|cidr| cidr.address).collect(), vip.announcement.clone())
+        });
+        cluster.bgp.push(Speaker {
+            id: id.unwrap_or(number.into()),
+            asn,
+            bfd,
+            peers,
+            vips: vips.collect(),
+        });
     }
     if !sink.failed() {
         vips::validate(sink, cluster, vips);
@@ -155,7 +270,46 @@ impl Cluster {
     }
 }
 
+impl Cluster {
+    /// The settings for the file's hash: those that release 0.3.0 has, and the others if any is used.
+    pub(crate) fn hashed_bgp(&self) -> (impl Serialize, Option<impl Serialize>) {
+        let speakers =
+            Vec::from_iter(self.bgp.iter().map(|Speaker { id, asn, bfd, peers, .. }| {
+                (
+                    id,
+                    asn,
+                    bfd,
+                    Vec::from_iter(
+                        peers
+                            .iter()
+                            .map(|peer| (peer.address, peer.local, peer.asn, &peer.password)),
+                    ),
+                )
+            }));
+        let sessions = Vec::from_iter(
+            self.bgp.iter().flat_map(|speaker| &speaker.peers).map(|peer| peer.session),
+        );
+        let announcements = Vec::from_iter(self.vips.iter().map(|vip| &vip.announcement));
+        let is_used = sessions.iter().any(|session| *session != Session::default())
+            || announcements.iter().any(|announcement| **announcement != Announcement::default());
+        (
+            (speakers, Vec::from_iter(self.vips.iter().map(|vip| vip.routed))),
+            is_used.then_some((sessions, announcements)),
+        )
+    }
+}
+
 impl Speaker {
+    /// Whether these routers get every address of its VIPs.
+    #[must_use]
+    pub fn is_heard_by(&self, routers: &[IpAddr]) -> bool {
+        self.vips.iter().all(|(addresses, announcement)| {
+            addresses
+                .iter()
+                .all(|address| routers.iter().any(|router| announcement.goes_to(*address, *router)))
+        })
+    }
+
     /// One line for a list of changes.
     pub(crate) fn summary(&self, old: Option<&Speaker>) -> String {
         let peers = self.peers.iter().map(|it| {
@@ -163,11 +317,20 @@ impl Speaker {
                 .iter()
                 .flat_map(|old| &old.peers)
                 .any(|old| old.address == it.address && old.password != it.password);
+            let Session { bfd, hold_time, ttl_security, multihop } = it.session;
+            let settings = [
+                is_other.then(|| " with another password".to_owned()),
+                (!bfd).then(|| " without BFD".to_owned()),
+                (hold_time != HOLD_TIME)
+                    .then(|| format!(" with a hold time of {}", Show(hold_time))),
+                ttl_security.then(|| " with TTL security".to_owned()),
+                multihop.map(|hops| format!(" within {hops} hops")),
+            ];
             format!(
                 ", {} in AS {}{}",
                 it.address,
                 it.asn,
-                if is_other { " with another password" } else { "" }
+                String::from_iter(settings.into_iter().flatten())
             )
         });
         format!("AS {}, BFD {}{}", self.asn, Show(self.bfd), String::from_iter(peers))
@@ -211,6 +374,19 @@ mod tests {
     }
 
     #[test]
+    fn each_setting_changes_the_hash() {
+        let peer =
+            ["bfd = false,", "hold_time = \"30s\",", "ttl_security = true,", "multihop = 2,", ""];
+        let peer = peer.map(|key| parse(false, "asn = 65000,", &format!("asn = 65000, {key}")));
+        let vip = ["communities = [\"no-export\"]", "peers = [\"10.0.1.1\", \"10.0.2.1\"]"];
+        let vip = vip.map(|key| parse(false, "routed = true", &format!("routed = true\n{key}")));
+        let hashes = std::collections::BTreeSet::from_iter(
+            peer.into_iter().chain(vip).map(|file| file.unwrap().file_hash()),
+        );
+        assert_eq!(hashes.len(), 7);
+    }
+
+    #[test]
     fn routed_vip_without_a_gateway_gives_a_warning() {
         let warns = |port| {
             let notes = parse(false, "gateway = [\"10.0.2.1\"]", port).unwrap().notes;
@@ -228,6 +404,27 @@ mod tests {
             (false, "203.0.113.80/32", "203.0.113.80/24", "single addresses"),
             (false, "203.0.113.80/32", "10.0.1.80/32", "in a network of node1"),
             (false, "asn = 65001", "asn = 0", "reserved"),
+            (false, "peer = \"10.0.2.1\"", "peer = \"fe80::1\"", "link-local"),
+            (false, "peer = \"10.0.2.1\"", "multihop = 2, peer = \"2001:db8::1\"", "no route"),
+            (false, "asn = 65000,", "asn = 65000, hold_time = \"2s\",", "hold time"),
+            (
+                false,
+                "routed = true",
+                "routed = true\npeers = [\"10.0.1.1\"]",
+                "node2 has no IPv4 peer",
+            ),
+            (
+                false,
+                "routed = true",
+                "routed = true\npeers = [\"10.0.1.1\", \"10.0.2.1\", \"10.0.3.1\"]",
+                "no node has the peer",
+            ),
+            (
+                false,
+                "routed = true",
+                "routed = true\ncommunities = [\"65536:1\"]",
+                "not a community",
+            ),
             (false, "rack1.key", "quoted", "double quote"),
             (true, "schedule = \"mh\"", "schedule = \"rr\"", "same server"),
             (true, "schedule = \"mh\"", "schedule = \"mh\"\nsticky = \"5min\"", "same server"),

@@ -7,6 +7,7 @@
 
 mod bounds;
 mod page;
+mod routed;
 mod waits;
 
 use kodo_engine::limits::MISSED;

@@ -165,14 +165,14 @@ impl Cluster {
             ("dns", (!self.dns.is_empty()).then(|| encoded(&self.dns))),
             ("monitoring", (!self.monitoring.is_empty()).then(|| encoded(&self.monitoring))),
             ("tls", tls),
-            (
-                "bgp",
-                (!self.bgp.is_empty()).then(|| {
-                    encoded(&(&self.bgp, Vec::from_iter(self.vips.iter().map(|it| it.routed))))
-                }),
-            ),
+            ("bgp", (!self.bgp.is_empty()).then(|| encoded(&self.hashed_bgp().0))),
+            ("newer bgp", self.hashed_bgp().1.as_ref().map(encoded)),
             ("resizing", self.resizing.as_ref().map(encoded)),
             ("filter", self.filter.as_ref().map(encoded)),
+            (
+                "newer filter",
+                self.filter.as_ref().and_then(|filter| Some(encoded(&filter.newer_settings()?))),
+            ),
             ("acme", self.acme.as_ref().map(encoded)),
             (
                 "acme account",

@@ -82,6 +82,7 @@ impl Cluster {
             heard_on: all(self.heard_on(position)),
             bind_timeout: self.bind_timeout(),
             act_timeout: self.act_timeout(),
+            has_peers: self.speaker(&self.nodes[position]).is_some(),
             drills: self.drills,
             balanced: self.groups_with(|_| true) | self.gateway().map_or(0, |at| 1 << at),
             port_shared: self.groups_with(|it| self.listener_on_port_of(it).is_some())

@@ -104,7 +104,8 @@ pub(crate) fn vocabulary() -> Vec<(&'static str, Vec<&'static str>)> {
         ("[bgp]", fields::<bgp::Table>()),
         ("[[node.bgp]]", fields::<bgp::PeerTable>()),
         ("[filter]", fields::<filter::Table>()),
-        ("[[filter.allow]]", fields::<filter::AllowTable>()),
+        ("[[filter.allow]]", fields::<filter::RuleTable>()),
+        ("[[filter.deny]]", fields::<filter::RuleTable>()),
         ("[[nat]]", fields::<filter::nat::Table>()),
         ("[acme]", fields::<proxy::acme::Table>()),
         ("[[proxy]]", fields::<proxy::Table>()),
@@ -197,8 +198,9 @@ pub(crate) fn file(sink: &mut Sink<'_>) -> Option<File> {
             Some((table.read(sink, &["route"])?, routes))
         }),
         filter: root.table(sink, "filter", "[filter]").and_then(|mut table| {
-            let allowed = table.all(sink, "allow", "[[filter.allow]]");
-            Some((table.read(sink, &["allow"])?, allowed))
+            let allow = table.all(sink, "allow", "[[filter.allow]]");
+            let deny = table.all(sink, "deny", "[[filter.deny]]");
+            Some(filter::Tables { own: table.read(sink, &["allow", "deny"])?, allow, deny })
         }),
         bgp: root.one(sink, "bgp", "[bgp]"),
         nat: root.all(sink, "nat", "[[nat]]"),
@@ -482,6 +484,7 @@ mod tests {
     #[test]
     fn the_manual_has_every_word_and_no_other() {
         for (table, words) in vocabulary() {
+            let table = table.replace("filter.deny", "filter.allow");
             let between =
                 |text: &'static str, head: String, end| text.split_once(&head)?.1.split(end).next();
             let section = between(MANUAL, format!("\n## `{table}`\n"), "\n## ")

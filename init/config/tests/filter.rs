@@ -28,3 +28,103 @@ fn clients_cannot_get_around_a_proxy() {
     assert_eq!(admitted(tables, "80"), [""; 0]);
     assert_eq!(admitted(tables, "8080")[0], "ip daddr 192.168.0.33 tcp dport 8080");
 }
+
+/// The directors as a gateway, with a second outside address.
+fn gateway(tables: &str) -> Result<Cluster, String> {
+    let example = include_str!("../../../image/examples/directors.toml");
+    let text = example[..example.find("[[balancer]]").unwrap()]
+        .replace("gateway =", "forward = true\ngateway =")
+        .replace("\"192.168.0.33/24\"", "['192.168.0.33/24', '192.168.0.34/24']");
+    Cluster::parse("", &(text + tables), &|_, _| Err(String::new()))
+        .map_err(|all| all.iter().map(ToString::to_string).collect())
+}
+
+#[test]
+fn from_narrows_a_listener_and_changes_the_hash() {
+    let proxy = |from: &str| {
+        format!(
+            "[filter]\n[[proxy]]\nname = 'site'\nvip = 'vip'\nport = 8080\n{from}\n[[proxy.route]]\nserver = [{{ service = 'web' }}]"
+        )
+    };
+    assert_eq!(
+        admitted(&proxy("from = '10.1.0.0/24'"), "8080")[0],
+        "ip saddr 10.1.0.0/24 ip daddr 192.168.0.33 tcp dport 8080"
+    );
+    let service = |from| {
+        format!(
+            "[[service]]\nname = 'page'\nkind = 'builtin'\nport = 81\n{from}\n[[group]]\nname = 'pages'\nmembers = ['page']\nclones = 'all'\n"
+        )
+    };
+    assert_eq!(
+        admitted(&(service("from = '10.1.0.7'") + "[filter]"), "81"),
+        ["ip saddr 10.1.0.7 tcp dport 81"]
+    );
+    assert!(
+        gateway(&service("from = '10.1.0.7'")).unwrap_err().contains("needs the packet filter")
+    );
+    let variants = [
+        service("") + "[filter]",
+        service("from = '10.1.0.7'") + "[filter]",
+        service("") + "[filter]\nclamp_mss = 1400",
+        service("") + "[filter]\nallow = [{ tcp = [1] }]",
+        service("") + "[filter]\ndeny = [{ tcp = [1] }]",
+    ];
+    let hashes = std::collections::BTreeSet::from_iter(
+        variants.iter().map(|tables| gateway(tables).unwrap().file_hash()),
+    );
+    assert_eq!(hashes.len(), variants.len());
+}
+
+#[test]
+fn rules_that_never_match_or_undo_admin_from_give_a_warning() {
+    let head = "[filter]\nadmin_from = '10.1.0.0/28'\n[[filter.allow]]\nforward = true\nfrom = '10.1.0.0/24'\n";
+    let nat = "[[nat]]\nvip = 'outside'\n";
+    for (tables, warning) in [
+        (
+            format!(
+                "{nat}from = '10.1.0.0/24'\n[[filter.allow]]\nfrom = '10.1.0.2'\n[[filter.allow]]\nudp = [5580]"
+            ),
+            None,
+        ),
+        ("[[filter.allow]]\nto = '198.51.100.20'".to_owned(), Some("no address of the nodes")),
+        (
+            "[[filter.allow]]\nforward = true\nto = '192.168.0.33'".to_owned(),
+            Some("are not forwarded"),
+        ),
+        ("[[filter.allow]]\ntcp = ['5000-6000']".to_owned(), Some("`admin_from` restricts")),
+        ("[[filter.deny]]\nforward = true\nfrom = '10.1.0.66'".to_owned(), Some("decides first")),
+        (format!("{nat}tcp = [25]\nto = '10.10.0.21'"), Some("on no LAN")),
+        (
+            "[[nat]]\nvip = 'inside'\nfrom = '10.1.0.0/24'".to_owned(),
+            Some("on the LAN of this VIP"),
+        ),
+        (
+            format!("{nat}from = '10.1.0.0/24'\n{nat}address = '192.168.0.34'\nfrom = '10.1.0.25'"),
+            Some("never applies"),
+        ),
+    ] {
+        let notes = gateway(&format!("{head}{tables}")).unwrap().notes;
+        let known = gateway(head).unwrap().notes;
+        let new = Vec::from_iter(
+            notes
+                .iter()
+                .map(|note| &note.message)
+                .filter(|new| known.iter().all(|note| note.message != **new)),
+        );
+        assert!(
+            new.len() == usize::from(warning.is_some())
+                && new.iter().zip(warning).all(|(new, text)| new.contains(text)),
+            "{tables}: {new:?}"
+        );
+    }
+}
+
+#[test]
+fn whole_address_is_not_shared() {
+    let whole = "[[nat]]\nvip = 'outside'\nto = '10.1.0.21'\none_to_one = true\n";
+    let source = "[[nat]]\nvip = 'outside'\nfrom = '10.1.0.0/24'\n";
+    for tables in [[whole, source], [source, whole], [whole, whole]] {
+        assert!(gateway(&tables.concat()).unwrap_err().contains("uses this address"));
+    }
+    assert!(gateway(&format!("{whole}tcp = [25]")).unwrap_err().contains("`one_to_one` needs"));
+}

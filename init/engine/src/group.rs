@@ -102,6 +102,8 @@ pub(crate) struct Group {
     pub(crate) fit: Option<i16>,
     /// The copies of its mirrored data, if it has any.
     pub(crate) copies: Copies,
+    /// Whether this node reaches the servers of its balancers and routes.
+    pub(crate) servers: crate::engine::Servers,
 }
 
 impl Group {
@@ -132,6 +134,7 @@ impl Group {
             promotion: 0,
             fit: None,
             copies: Copies::new(Now::ZERO),
+            servers: Default::default(),
         }
     }
 

@@ -33,6 +33,8 @@ impl Event {
             | Event::Path { state: PathState::Up, .. }
             | Event::Carrier { up: true, .. }
             | Event::Reachable { yes: true, .. }
+            | Event::CutOff { yes: false, .. }
+            | Event::Dead { evidence: Evidence { gone: Gone::Left, .. }, .. }
             | Event::Health { health: Health::Green }
             | Event::Witness { yes: true, .. }
             | Event::WitnessSaid { word: Word::Granted, .. }
@@ -72,6 +74,7 @@ impl Event {
             | Event::NoEvidence { .. }
             | Event::NoQuorum { .. }
             | Event::Unguarded { .. }
+            | Event::CutOff { .. }
             | Event::LeftOut { .. }
             | Event::Takeover { .. }
             | Event::Superseded { .. }

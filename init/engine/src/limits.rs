@@ -145,3 +145,11 @@ const _: () = assert!(PATHS <= 8, "path bitmaps are a u8");
 const _: () = assert!(NODES <= 32, "NodeSet is a u32");
 const _: () = assert!(GROUPS <= PLACED && PLACED <= 64, "sets of groups are a u64");
 const _: () = assert!(MEMBERS <= RESOURCES, "a group's members are resources");
+
+/// The time in which one node's news of a real server reaches another one: a poll of HAProxy, and a heartbeat.
+pub const SERVERS_NEWS: Now = Now::from_millis(1500);
+/// How long a node that gave way must reach its servers before it takes clients again. The time doubles
+/// with each repetition.
+pub const GIVE_WAY_FIRST: Now = Now::from_secs(15);
+/// The longest such time. A node that has served for so long begins with the first one again.
+pub const GIVE_WAY_LONGEST: Now = Now::from_secs(600);

@@ -325,6 +325,8 @@ pub enum Event {
     HeldDown { group: GroupId, maintenance: bool },
     /// No node may run a group. A present holder keeps it.
     NoEligible { group: GroupId, kept: Option<NodeId>, reasons: Reasons },
+    /// This node gives way because it reaches fewer of a group's servers than another one, or no longer does.
+    CutOff { group: GroupId, yes: bool },
     /// A guarded group must not run here: the watchdog would fire too late, or not at all.
     Unguarded { group: GroupId, granted: Option<Now> },
     /// A node died so often that it runs nothing until an operator puts it online, unless no other
@@ -415,6 +417,32 @@ pub enum Gone {
     DeclaredDead,
     /// It was switched off.
     Fenced,
+}
+
+/// How many balancers and routes of a group have no server that this node reaches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Unserved {
+    /// Those whose servers are all down, and have failed their newest health checks too.
+    pub certainly: u16,
+    /// Those without a server that is up and has passed its newest health check.
+    pub possibly: u16,
+    /// The longest interval of these checks, with its timeout.
+    pub round: Now,
+    /// Whether one failed check takes a server down.
+    pub is_hasty: bool,
+}
+
+impl Unserved {
+    /// The sum of two parts of a group.
+    #[must_use]
+    pub fn and(self, other: Unserved) -> Unserved {
+        Unserved {
+            certainly: self.certainly.saturating_add(other.certainly),
+            possibly: self.possibly.saturating_add(other.possibly),
+            round: self.round.max(other.round),
+            is_hasty: self.is_hasty || other.is_hasty,
+        }
+    }
 }
 
 /// The state of a path towards a peer, as evidence.

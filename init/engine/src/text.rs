@@ -81,7 +81,7 @@ impl<W: Write> Text<'_, W> {
             }
             Event::Dead { peer, evidence } => {
                 self.node(peer)?;
-                self.put(" is dead: ")?;
+                self.put(if evidence.gone == Gone::Left { " is off: " } else { " is dead: " })?;
                 self.evidence(&evidence)
             }
             Event::Restarted { peer, old, new, uptime, silent } => {
@@ -168,6 +168,13 @@ impl<W: Write> Text<'_, W> {
                 write!(self.out, "no quorum: {votes} of {of} votes are reachable (")?;
                 self.nodes(heard)?;
                 self.put(")")
+            }
+            Event::CutOff { group, yes } => {
+                self.group(group)?;
+                self.put(match yes {
+                    true => ": this node reaches no server of a balancer or route, and another node does: it gives way; see `kodo balancer` here",
+                    false => ": this node takes clients again: no other node reaches more servers",
+                })
             }
             Event::Unguarded { group, granted } => {
                 self.group(group)?;

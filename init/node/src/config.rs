@@ -34,6 +34,8 @@ pub struct Config {
     pub act_timeout: Now,
     /// The same for binding or removing a VIP. It grows with the number of addresses.
     pub bind_timeout: Now,
+    /// Whether this node has BGP peers.
+    pub has_peers: bool,
     /// Whether [`crate::io::Drill`] is allowed.
     pub drills: bool,
     /// One bit for each group that has the VIP of a balancer.

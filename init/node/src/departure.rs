@@ -14,7 +14,7 @@ use kodo_engine::surface::{Command, Level, MemberState};
 use kodo_engine::{Config, GroupId, NodeId, Now, Obstacle};
 
 use crate::io::Halt;
-use crate::limits::{LAST_REQUESTS, LINGER};
+use crate::limits::{LAST_REQUESTS, LINGER, ROUTERS};
 use crate::node::Node;
 
 /// Interval at which the progress of a handover is checked.
@@ -44,7 +44,8 @@ pub(crate) struct Departure {
 pub(crate) struct PendingHalt {
     halt: Halt,
     /// How long the machine stays on after it has left. Its closed ports send a proxy to the next server
-    /// at once, while a silent machine would make each request wait for the connect timeout.
+    /// at once, while a silent machine would make each request wait for the connect timeout. And routers send
+    /// it the clients of a clone until they have heard of the withdrawal.
     delay: Now,
     at: Option<Now>,
 }
@@ -222,7 +223,10 @@ impl Node {
 
     fn depart(&mut self, halt: Halt) {
         let has_peers = self.engine.view().is_some_and(|it| it.members.len() > 1);
-        let delay = if has_peers { self.config.proxy_notice.min(LINGER) } else { Now::ZERO };
+        let routers =
+            if self.routed_vips().any(|vip| self.is_anycast(vip)) { ROUTERS } else { Now::ZERO };
+        let delay =
+            if has_peers { self.config.proxy_notice.min(LINGER).max(routers) } else { Now::ZERO };
         (self.departure, self.halt) = (None, Some(PendingHalt { halt, delay, at: None }));
         // The engine never refuses this command, which only stops things.
         let _ = self.engine.handle_command(self.now, Command::Leave);

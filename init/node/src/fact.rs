@@ -33,7 +33,7 @@ pub enum EventKind {
     NodeDead,
     /// `peer` was powered off through its BMC.
     NodeFenced,
-    /// This node has left the cluster gracefully.
+    /// This node has left the cluster gracefully, or `peer` has and is off.
     NodeLeft,
     /// The members of the cluster changed.
     View,
@@ -73,7 +73,8 @@ pub enum EventKind {
     ServerUp,
     /// A real server of the balancer `subject` failed, and was removed.
     ServerDown,
-    /// The balancer `subject` has no regular server that takes clients.
+    /// The balancer `subject` has no regular server that takes clients. Or the node `peer` gives the
+    /// group `subject` up for that reason.
     NoServer,
     /// The service `subject` is busy, or the limit `subject` is nearly reached.
     Overloaded,
@@ -130,6 +131,12 @@ impl Node {
             | Event::Restarted { peer, .. } => with(bare(EventKind::NodeUp), peer),
             Event::Late { peer, silent } => {
                 Fact { duration: Some(silent), ..with(bare(EventKind::NodeLate), peer) }
+            }
+            Event::Dead { peer, evidence } if evidence.gone == Gone::Left => {
+                with(bare(EventKind::NodeLeft), peer)
+            }
+            Event::CutOff { group, yes: true } => {
+                with(of_group(EventKind::NoServer, group), config.me)
             }
             Event::Dead { peer, evidence } => {
                 Fact { duration: evidence.silent, ..with(bare(EventKind::NodeDead), peer) }

@@ -5,7 +5,7 @@
 
 use heapless::{String, Vec};
 use kodo_engine::surface::{Command, Fatal, Health, Level, Reason, Refusal};
-pub use kodo_engine::surface::{CopyState, CopyStatus};
+pub use kodo_engine::surface::{CopyState, CopyStatus, Unserved};
 use kodo_engine::table::Block;
 use kodo_engine::{GroupId, NodeId, NodeSet, Now};
 pub use kodo_netstack::{Line, Port, Selection, VipIndex};
@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::fact::Fact;
 use crate::limits;
 use crate::operator::Answer;
-use crate::status::Status;
+use crate::status::{Name, Status};
 use crate::update::Unfit;
 
 /// A service, by its position in the cluster file.
@@ -193,6 +193,10 @@ pub enum Input<'a> {
     StateGone,
     /// Whether the kernel's gate is attached to every public port. [`Output::Gate`] sets it.
     Gate(bool),
+    /// News of the BGP speaker.
+    Speaker(Speaker),
+    /// The state of all real servers, by the name of their group. A group may have several entries.
+    Servers(&'a [(Name, Unserved)]),
     /// A privileged helper died. Its name.
     HelperLost(&'a str),
     /// A log line from PID 1 or a helper: a driver, a boot milestone, the reason of the last
@@ -231,6 +235,13 @@ pub enum Output {
     Adopted(u64),
     /// Set the kernel's gate for this VIP to pass exactly this.
     Gate(VipIndex, Passage),
+    /// Give the BGP speaker [`crate::Node::routes`], with the settings of the active file. Answer with
+    /// [`Speaker::Done`].
+    Routes,
+    /// Let BGP and BFD leave until this time.
+    PassPeerings(Now),
+    /// Reset the TCP connections at the addresses of these VIPs, one bit each: their clients go to other nodes.
+    Disconnect(u128),
     /// Switch this node off. Answer with [`Input::Fenced`].
     Fence(NodeId),
     /// The copy of this volume here may mark the other one as outdated and accept writes alone. The
@@ -251,6 +262,28 @@ pub enum Output {
     Reload(ServiceId),
     /// Break this node on purpose. Only with `drills = true`.
     Drill(Drill),
+}
+
+/// News of the BGP speaker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Speaker {
+    /// It announces the routes of the last [`Output::Routes`], and no others.
+    Done,
+    /// Whether every routed VIP of this node has an established session.
+    Heard(bool),
+    /// Its helper has died.
+    Ended,
+    /// A new helper runs.
+    Started,
+}
+
+/// How routers should rank a route. They prefer the greater value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Preference {
+    /// The VIP has left this node in a planned move.
+    Leaving,
+    /// The epoch in which this node took its group. 0 for a clone.
+    Tenure(u64),
 }
 
 /// The traffic of a VIP that the gate passes.

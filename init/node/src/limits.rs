@@ -33,6 +33,8 @@ pub const HAND_OVER: kodo_engine::Now = kodo_engine::Now::from_secs(30);
 pub const FLUSH: kodo_engine::Now = kodo_engine::Now::from_millis(800);
 /// The old node's services run on for this long after the new node's are up, for pending requests.
 pub const LAST_REQUESTS: kodo_engine::Now = kodo_engine::Now::from_secs(2);
+/// Time for a change of the routes to take effect in the routers.
+pub const ROUTERS: kodo_engine::Now = kodo_engine::Now::from_secs(2);
 /// The old node's services wait at most this long for the new node's.
 pub const LINGER: kodo_engine::Now = kodo_engine::Now::from_secs(10);
 /// Log lines kept in the ring.

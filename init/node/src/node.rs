@@ -20,12 +20,14 @@ use crate::config::{Config, Wire};
 use crate::departure::{Departure, Hindrance, PendingHalt};
 use crate::hold::Hold;
 use crate::io::{
-    ActError, Action, CopyStatus, Drill, Halt, Input, Line, Output, Port, Token, VolumeFacts,
+    ActError, Action, CopyStatus, Drill, Halt, Input, Line, Output, Port, Token, Unserved,
+    VolumeFacts,
 };
 use crate::log::Log;
 use crate::operator::Answer;
 use crate::planned_move::{DelayedStop, Neighbours, VipGate};
 use crate::requests::Requests;
+use crate::routes::Routing;
 use crate::update::Unfit;
 use crate::{limits, status};
 
@@ -59,6 +61,9 @@ pub struct Node {
     pub(crate) gates: [VipGate; limits::VIPS],
     pub(crate) delayed_stops: [Option<DelayedStop>; limits::SERVICES],
     pub(crate) neighbours: Neighbours,
+    pub(crate) routing: Routing,
+    /// The VIPs that were removed here, and may have left connections behind. One bit each.
+    pub(crate) abandoned: u128,
     /// Token of the latest probe of each service, until it is answered.
     pub(crate) probes: [Option<Token>; limits::SERVICES],
     /// The answer to an operator's request, until it is given out.
@@ -97,6 +102,8 @@ impl Node {
             gates: [VipGate::default(); limits::VIPS],
             delayed_stops: [None; limits::SERVICES],
             neighbours: [[None; limits::PORTS]; kodo_engine::limits::NODES],
+            routing: Routing::new(),
+            abandoned: 0,
             probes: [None; limits::SERVICES],
             answer: None,
             drill: None,
@@ -163,6 +170,8 @@ impl Node {
                 self.gate = yes;
                 self.engine.handle_gate(now, yes);
             }
+            Input::Speaker(news) => self.speaker(news),
+            Input::Servers(all) => self.servers(all),
             Input::HelperLost(helper) => {
                 // Without the helper nothing can be stopped any more.
                 let text = format_args!("the {helper} helper died: this node resets itself");
@@ -207,7 +216,7 @@ impl Node {
             }
             if let Some(event) = self.netstack.poll_event() {
                 self.heard(event);
-            } else if self.rebind() {
+            } else if self.rebind() || self.report_peering() {
                 continue;
             } else if let Some(event) = self.supervisor.poll_event() {
                 self.child(event);
@@ -220,7 +229,10 @@ impl Node {
                     return Some(output);
                 }
             } else if !self.advance_holds() {
-                return self.poll_operator();
+                return self
+                    .poll_routing()
+                    .or_else(|| self.poll_disconnect())
+                    .or_else(|| self.poll_operator());
             }
         }
     }
@@ -249,6 +261,7 @@ impl Node {
             self.acted(&action, Err(ActError::Overdue));
         }
         self.end_planned_moves();
+        self.end_leaving_routes();
         self.engine.handle_timer(self.now);
         self.check_departure();
         self.defend_vips();
@@ -261,6 +274,15 @@ impl Node {
             self.illness = status::name(why);
         }
         self.engine.handle_health(self.now, health);
+    }
+
+    /// Gives the engine the state of each group's real servers.
+    fn servers(&mut self, all: &[(status::Name, Unserved)]) {
+        for (id, group) in self.config.engine.group_ids().zip(&self.config.engine.groups) {
+            let own =
+                all.iter().filter(|(name, _)| *name == group.name).map(|(_, unserved)| *unserved);
+            self.engine.handle_servers(self.now, id, own.reduce(Unserved::and));
+        }
     }
 
     fn packet(&mut self, port: Port, frame: &[u8]) {
@@ -330,7 +352,10 @@ impl Node {
             Effect::Fence(node) => return Some(Output::Fence(node)),
             Effect::GoAlone(resource) => return self.go_alone(resource),
             Effect::Persist(serial, table) => return Some(Output::Persist(serial, table)),
-            Effect::FeedWatchdog => return Some(Output::FeedWatchdog),
+            Effect::FeedWatchdog => {
+                self.routing.is_fed = true;
+                return Some(Output::FeedWatchdog);
+            }
             Effect::ResetSelf(fatal) => return Some(Output::Reset(fatal)),
             Effect::Adopted(hash) => return self.adopt(hash),
             Effect::Log(event) => {
@@ -373,7 +398,10 @@ impl Node {
         match action {
             Action::Bind(vip, _) => self.cue(*vip, Cue::Added(result.is_ok())),
             Action::Rebind(vip, _) => self.rebound(*vip, result.is_ok()),
-            Action::Unbind(vip) => self.cue(*vip, Cue::Removed(result.is_ok())),
+            Action::Unbind(vip) => {
+                self.abandoned |= 1 << vip.0;
+                self.cue(*vip, Cue::Removed(result.is_ok()));
+            }
             Action::Flush(vip) => self.flushed(*vip),
             Action::Mount(id, reason) => {
                 self.volume_cue(*id, volume::Cue::Mounted(result.is_ok()), *reason);

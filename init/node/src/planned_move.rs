@@ -108,7 +108,11 @@ impl Node {
             let stays = is_planned(reason) && self.vips[n] == Vip::Up;
             self.gates[n].shared = stays.then(|| ([0; 6], self.now + limits::HAND_OVER));
         }
-        let waits = self.gates[n].balanced && is_planned(reason) && self.vips[n] == Vip::Up;
+        let is_move = is_planned(reason) && self.vips[n] == Vip::Up;
+        if is_move {
+            self.keep_route(index);
+        }
+        let waits = self.gates[n].balanced && is_move;
         if !waits {
             self.release_vip(index);
         } else if !core::mem::replace(&mut self.gates[n].flushing, true) {

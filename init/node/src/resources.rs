@@ -50,7 +50,7 @@ impl Node {
 
     /// Looks for an address conflict early, because the resource may start here soon.
     pub(crate) fn prepare(&mut self, resource: ResourceId) {
-        if let Target::Vip(index) = self.target(resource) {
+        if let Some(index) = self.target(resource).vip().filter(|vip| !self.is_routed(*vip)) {
             self.netstack.probe(self.now, index);
         }
     }
@@ -62,6 +62,7 @@ impl Node {
             for member in group.members.iter().skip_while(|it| **it != resource) {
                 if let Some(vip) = self.target(*member).vip()
                     && self.vips[usize::from(vip.0)] == Vip::Down
+                    && !self.is_routed(vip)
                 {
                     self.netstack.probe(self.now, vip);
                 }

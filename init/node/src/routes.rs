@@ -1,14 +1,66 @@
-//! Routed VIPs: which of them this node announces.
+//! Routed VIPs: which routes this node announces, and whether its BGP speaker may go on.
+//!
+//! - The route of each new holder is better than those before it.
+//! - In a planned move, the old node keeps its route, as the worst one, until the routers have the new one.
+//! - A node withdraws the route of a clone while it leaves the clients to others.
+//! - BGP and BFD pass only while this loop runs and the speaker follows it. So routers withdraw the routes
+//!   of a node that is stuck.
+//! - Clients reach the node only if routers listen to it.
 
 use kodo_engine::Now;
 use kodo_resource::vip::Vip;
 
-use crate::io::VipIndex;
+use crate::io::{Output, Preference, Speaker, VipIndex};
+use crate::limits;
 use crate::node::Node;
+
+/// Time for the speaker to take a change of the routes.
+const OVERDUE: Now = Now::from_secs(2);
+/// Time for a restarted helper to adopt BIRD, which goes on without one.
+const ADOPTION: Now = Now::from_secs(5);
+
+type Routes = [Option<Preference>; limits::VIPS];
+
+#[derive(Debug)]
+pub(crate) struct Routing {
+    /// The routes that the speaker was given, with the settings of the active file.
+    given: Option<Routes>,
+    /// Whether the speaker can take routes now.
+    is_idle: bool,
+    /// When the speaker counts as out of control, unless it has the present routes by then.
+    overdue_at: Option<Now>,
+    /// Whether each routed VIP has an established session.
+    is_heard: bool,
+    /// The engine's knowledge.
+    is_peered: bool,
+    /// Whether the loop has earned a feeding of the watchdog, and with it more time for BGP and BFD.
+    pub(crate) is_fed: bool,
+    /// By VIP: until when its route stays after a planned move.
+    leaving: [Option<Now>; limits::VIPS],
+}
+
+impl Routing {
+    pub(crate) fn new() -> Routing {
+        Routing {
+            given: None,
+            is_idle: true,
+            overdue_at: None,
+            is_heard: false,
+            is_peered: true,
+            is_fed: false,
+            leaving: [None; limits::VIPS],
+        }
+    }
+
+    /// Another cluster file is active.
+    pub(crate) fn renew(&mut self) {
+        self.given = None;
+    }
+}
 
 impl Node {
     pub(crate) fn is_routed(&self, vip: VipIndex) -> bool {
-        self.config.netstack.vips.get(vip).is_some_and(|it| it.routed)
+        self.config.netstack.vips.get(vip).is_some_and(|config| config.routed)
     }
 
     /// Whether several nodes announce it at once.
@@ -19,28 +71,93 @@ impl Node {
                 .is_exclusive()
     }
 
-    /// All routed VIPs.
-    pub fn routed_vips(&self) -> impl Iterator<Item = VipIndex> {
-        self.config.netstack.vips.iter().filter(|it| it.1.routed).map(|it| it.0)
+    pub(crate) fn routed_vips(&self) -> impl Iterator<Item = VipIndex> {
+        self.config.netstack.vips.iter().filter(|(_, config)| config.routed).map(|(vip, _)| vip)
     }
 
-    /// Those that are up here, each with the epoch of its group.
-    pub fn routes(&self) -> impl Iterator<Item = (VipIndex, u64)> {
-        self.routed_vips().filter(|vip| self.vips[usize::from(vip.0)] == Vip::Up).map(|vip| {
-            let group = self.group_of(self.vip_resource(vip)).filter(|_| !self.is_anycast(vip));
-            (vip, group.map_or(0, |it| self.engine.claim(it).tenure))
-        })
+    /// The routes to announce.
+    pub fn routes(&self) -> impl Iterator<Item = (VipIndex, Preference)> {
+        self.routed_vips().filter_map(|vip| Some((vip, self.route(vip)?)))
     }
 
-    /// When the other nodes would declare this one dead, if it stopped now.
-    #[must_use]
-    pub fn dead_at(&self) -> Now {
-        self.now + self.config.engine.timing.deadtime
+    fn route(&self, vip: VipIndex) -> Option<Preference> {
+        if self.vips[usize::from(vip.0)] != Vip::Up {
+            return self.routing.leaving[usize::from(vip.0)].map(|_| Preference::Leaving);
+        }
+        match self.group_of(self.vip_resource(vip)) {
+            Some(group) if !self.is_anycast(vip) => {
+                Some(Preference::Tenure(self.engine.claim(group).tenure))
+            }
+            Some(group) if self.engine.leaves_clients_to_others(group) => None,
+            _ => Some(Preference::Tenure(0)),
+        }
     }
 
-    /// Takes the news whether routers listen to this node. Otherwise clients do not reach it.
-    pub fn peered(&mut self, now: Now, yes: bool) {
-        self.now = now;
-        self.engine.handle_peering(now, yes);
+    /// A VIP that is up stops for a planned move.
+    pub(crate) fn keep_route(&mut self, vip: VipIndex) {
+        let group = self.group_of(self.vip_resource(vip));
+        if self.is_routed(vip)
+            && !self.is_anycast(vip)
+            && group.is_some_and(|group| self.engine.successor(group).is_some())
+        {
+            self.routing.leaving[usize::from(vip.0)] = Some(self.now + limits::HAND_OVER);
+        }
+    }
+
+    /// Withdraws the routes whose successors the routers have by now.
+    pub(crate) fn end_leaving_routes(&mut self) {
+        for (vip, _) in self.config.netstack.vips.iter() {
+            let Some(mut until) = self.routing.leaving[usize::from(vip.0)] else { continue };
+            if self.is_served_elsewhere(vip) {
+                until = until.min(self.now + limits::ROUTERS);
+            }
+            self.routing.leaving[usize::from(vip.0)] = (self.now < until).then_some(until);
+        }
+    }
+
+    pub(crate) fn speaker(&mut self, news: Speaker) {
+        let routing = &mut self.routing;
+        match news {
+            Speaker::Started => routing.is_idle = true,
+            Speaker::Done => (routing.is_idle, routing.overdue_at) = (true, None),
+            Speaker::Heard(is_heard) => routing.is_heard = is_heard,
+            Speaker::Ended => {
+                (routing.given, routing.is_idle) = (None, false);
+                routing.overdue_at.get_or_insert(self.now + ADOPTION);
+            }
+        }
+    }
+
+    fn speaker_follows(&self) -> bool {
+        self.routing.overdue_at.is_none_or(|at| self.now < at)
+    }
+
+    /// Tells the engine whether routers listen to this node. False if it knows that already.
+    pub(crate) fn report_peering(&mut self) -> bool {
+        let is_peered = !self.config.has_peers || (self.routing.is_heard && self.speaker_follows());
+        let is_news = core::mem::replace(&mut self.routing.is_peered, is_peered) != is_peered;
+        if is_news {
+            self.engine.handle_peering(self.now, is_peered);
+        }
+        is_news
+    }
+
+    /// The next output for the speaker.
+    pub(crate) fn poll_routing(&mut self) -> Option<Output> {
+        if !self.config.has_peers {
+            return None;
+        }
+        if core::mem::take(&mut self.routing.is_fed) && self.speaker_follows() {
+            // The other nodes would declare this one dead then, if it stopped now.
+            return Some(Output::PassPeerings(self.now + self.config.engine.timing.deadtime));
+        }
+        let mut routes = [None; limits::VIPS];
+        self.routes().for_each(|(vip, preference)| routes[usize::from(vip.0)] = Some(preference));
+        if !self.routing.is_idle || self.routing.given == Some(routes) {
+            return None;
+        }
+        self.routing.overdue_at.get_or_insert(self.now + OVERDUE);
+        (self.routing.given, self.routing.is_idle) = (Some(routes), false);
+        Some(Output::Routes)
     }
 }

@@ -19,7 +19,8 @@ use crate::log::Cut;
 pub type Name = String<{ limits::NAME }>;
 
 /// A bounded copy of a text, cut if it is too long.
-pub(crate) fn name<const N: usize>(text: &str) -> String<N> {
+#[must_use]
+pub fn name<const N: usize>(text: &str) -> String<N> {
     let mut name = String::new();
     // `Cut` never fails.
     let _ = Cut(&mut name).write_str(text);

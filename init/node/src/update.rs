@@ -363,6 +363,7 @@ impl Node {
             }
         }
         self.repeat_copies();
+        self.routing.renew();
         Some(Output::Adopted(hash))
     }
 }

@@ -14,7 +14,7 @@ use kodo_resource::Outcome;
 use kodo_resource::vip::{Cue, Step, Vip};
 
 use crate::config::Target;
-use crate::io::{Action, Port};
+use crate::io::{Action, Output, Port};
 use crate::node::Node;
 
 /// The engine's word for an outcome.
@@ -95,6 +95,8 @@ impl Node {
         };
         let until = self.now + self.config.bind_timeout;
         let outcome = match step {
+            // No host on the LAN can have a routed address.
+            Step::Probe if self.is_routed(vip) => return self.cue(vip, Cue::Free),
             Step::Probe => return self.netstack.probe(self.now, vip),
             Step::Add => {
                 self.requests.ask(Action::Bind(vip, self.netstack.hold(vip)), until);
@@ -138,6 +140,35 @@ impl Node {
     pub(crate) fn rebound(&mut self, vip: VipIndex, done: bool) {
         self.rebinding[usize::from(vip.0)] = false;
         self.cue(vip, Cue::Changed(done));
+    }
+
+    /// Whether another node holds the group of a VIP, and runs all of it.
+    pub(crate) fn is_served_elsewhere(&self, vip: VipIndex) -> bool {
+        let holder =
+            self.group_of(self.vip_resource(vip)).and_then(|group| self.engine.holder(group));
+        holder.is_some_and(|(_, is_up)| is_up)
+    }
+
+    /// Ends the connections of removed VIPs, so that proxies close those to their servers. That waits for
+    /// another holder: if the VIP only returns, they go on.
+    pub(crate) fn poll_disconnect(&mut self) -> Option<Output> {
+        if self.abandoned == 0 {
+            return None;
+        }
+        let (mut waiting, mut gone) = (0, 0);
+        for (vip, _) in
+            self.config.netstack.vips.iter().filter(|(vip, _)| self.abandoned & 1 << vip.0 != 0)
+        {
+            match self.vips[usize::from(vip.0)] {
+                Vip::Down if self.is_anycast(vip) || self.is_served_elsewhere(vip) => {
+                    gone |= 1 << vip.0;
+                }
+                Vip::Down => waiting |= 1 << vip.0,
+                _ => {}
+            }
+        }
+        self.abandoned = waiting;
+        (gone != 0).then_some(Output::Disconnect(gone))
     }
 
     /// Whether an address that the cluster file has lost may still be bound here. Until it is gone,

@@ -246,13 +246,18 @@ fn is_sender(event: &Event, status: &Status, others: &[Event]) -> bool {
     let node = |name: &String| status.nodes.iter().find(|node| node.name == *name);
     let speaker = speaker(status);
     match event.kind {
-        EventKind::NodeDead | EventKind::GroupDown => speaker == me,
         EventKind::PathDown => {
             // The speaker does not see a cable between two other nodes.
             let shared =
                 |it: &kodo_api::Node| it.paths.iter().any(|path| path.name == event.subject);
             speaker == me || (!node(speaker).is_some_and(shared) && *me < event.peer)
         }
+        // A node that has left may be off before its alert is sent.
+        EventKind::NodeLeft if event.peer.is_empty() => {
+            !status.nodes.iter().any(|node| node.name != *me && node.role != ClusterRole::Dead)
+        }
+        EventKind::NodeLeft | EventKind::NodeDead | EventKind::GroupDown => speaker == me,
+        EventKind::NoServer if event.peer == *me => true,
         EventKind::ServerDown | EventKind::NoServer => speaks_for(&event.subject, status),
         // Sometimes only one of the two nodes notices. Without proof of the other's report, send.
         EventKind::SplitBrain => !others.iter().any(|other| {

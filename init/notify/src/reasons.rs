@@ -31,7 +31,7 @@ pub(crate) fn rule(reason: Reason) -> Option<Rule> {
         Reason::PathDown => (EventKind::PathDown, SOON, false),
         Reason::PeeringDown => (EventKind::PeeringDown, SOON, false),
         Reason::Replica => (EventKind::VolumeDegraded, LATER, false),
-        Reason::NoServer => (EventKind::NoServer, SOON, false),
+        Reason::NoServer | Reason::CutOff => (EventKind::NoServer, SOON, false),
         Reason::ServerDown => (EventKind::ServerDown, SOON, false),
         Reason::Overload => (EventKind::Overloaded, SOON, false),
         Reason::Certificate | Reason::CertificateEnding => {

@@ -24,7 +24,7 @@ const MOUNTS: [(&str, &str, &str, Guard); 9] = [
 const OPTIONAL: [&str; 2] = ["pstore", "efivarfs"];
 
 /// Settings below `/proc/sys`. Those that a kernel lacks are skipped.
-const SETTINGS: [(&str, &str); 21] = [
+const SETTINGS: [(&str, &str); 22] = [
     // Reset one second after a panic, and turn every serious error into a panic.
     ("kernel/panic", "1"),
     ("kernel/panic_on_oops", "1"),
@@ -51,6 +51,8 @@ const SETTINGS: [(&str, &str); 21] = [
     ("user/max_user_namespaces", "0"),
     // A node does not route between the LAN and the crossover.
     ("net/ipv4/ip_forward", "0"),
+    // Behind ECMP, "fragmentation needed" may reach another node than its connection (RFC 7690).
+    ("net/ipv4/tcp_mtu_probing", "1"),
     // A service may listen on a VIP before its node has it.
     ("net/ipv4/ip_nonlocal_bind", "1"),
     ("net/ipv6/ip_nonlocal_bind", "1"),

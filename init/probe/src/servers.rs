@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use kodo_channel::{Channel, DATAGRAM};
 use kodo_node::io::ProbeError;
-use kodo_processes::checker::{Failure, Target, Verdict, targets};
+use kodo_processes::checker::{Checked, Failure, Target, Verdict, targets};
 use kodo_settings::balancer::{Balancer, Check, CheckKind};
 use tokio::io::Interest;
 use tokio::net::{TcpStream, UdpSocket};
@@ -40,7 +40,7 @@ pub fn run(pid1: OwnedFd, helper: OwnedFd, balancers: &[Balancer]) -> Result<Inf
     runtime.block_on(async {
         let (pid1, helper) = (Channel::new(pid1)?, Channel::new(helper)?);
         let (tls, targets) = (Arc::new(tls::Client::new()?), targets(balancers));
-        let (verdicts, mut changed) = watch::channel(vec![None; targets.len()]);
+        let (verdicts, mut changed) = watch::channel(vec![(None, false); targets.len()]);
         let mut start = Duration::ZERO;
         for (at, target) in targets.into_iter().enumerate() {
             let (verdicts, tls) = (verdicts.clone(), Arc::clone(&tls));
@@ -54,7 +54,7 @@ pub fn run(pid1: OwnedFd, helper: OwnedFd, balancers: &[Balancer]) -> Result<Inf
             let mut buffer = vec![0; DATAGRAM];
             while changed.changed().await.is_ok() {
                 sleep(COLLECT).await;
-                let all: Vec<Verdict> = changed.borrow_and_update().clone();
+                let all: Vec<Checked> = changed.borrow_and_update().clone();
                 if let Ok(message) = kodo_channel::encode(&all, &mut buffer) {
                     // PID 1 reports a helper that has died.
                     let _ = helper.send(message).await;
@@ -67,7 +67,7 @@ pub fn run(pid1: OwnedFd, helper: OwnedFd, balancers: &[Balancer]) -> Result<Inf
     })
 }
 
-async fn watch_over(target: &Target, tls: &tls::Client, tell: impl Fn(Verdict)) {
+async fn watch_over(target: &Target, tls: &tls::Client, tell: impl Fn(Checked)) {
     let check = &target.1;
     let mut ticks = interval(check.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -82,8 +82,9 @@ async fn watch_over(target: &Target, tls: &tls::Client, tell: impl Fn(Verdict)) 
                 .await
                 .unwrap_or(Err(Failure::Probe(ProbeError::Timeout))),
         };
-        if count.changes(check, result) {
-            tell(count.verdict);
+        let was_in_doubt = count.against > 0;
+        if count.changes(check, result) || was_in_doubt != (count.against > 0) {
+            tell((count.verdict, count.against > 0));
         }
     }
 }

@@ -1,14 +1,17 @@
 //! One node's rules for nftables, and the replication of the connections that they track.
 
-use core::net::IpAddr;
+use core::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
+
+use crate::balancer::Endpoint;
+use crate::network::Cidr;
 
 /// The TCP port on which a gateway's active node sends its tracked connections.
 pub const PORT: u16 = 5584;
 /// The bit in the mark of a forwarded connection: only those are replicated.
 pub const FORWARDED: u32 = 1;
-/// The bit for UDP, whose entries expire unless they are sent again.
+/// The bit for other protocols than TCP, whose entries expire unless they are sent again.
 pub const DATAGRAMS: u32 = 2;
 /// The kernel's modules for all rules.
 pub const MODULES: [&str; 6] = [
@@ -65,6 +68,72 @@ pub struct Ruleset {
     pub admin_port: Option<u16>,
     /// By chain, and in their order.
     pub rules: Vec<Rule>,
+    /// What their NAT does to flows other than TCP.
+    pub translations: Translations,
+}
+
+/// Translations, in the order in which they are tried.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Translations {
+    /// Those of the destination.
+    pub forwardings: Vec<Forwarding>,
+    /// Those of the source.
+    pub sources: Vec<SourceNat>,
+}
+
+/// A translation of the destination.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Forwarding {
+    /// The clients. Empty for all.
+    pub from: Vec<Cidr>,
+    /// The VIP's address.
+    pub address: IpAddr,
+    /// The first and the last port of each range.
+    pub udp: Vec<(u16, u16)>,
+    /// The protocols that are forwarded with all their ports. `None` for all.
+    pub protocols: Option<Vec<u8>>,
+    /// The inside host.
+    pub to: Endpoint,
+}
+
+/// A translation of the source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceNat {
+    /// The inside hosts.
+    pub from: Vec<Cidr>,
+    /// The destinations to which it does not apply.
+    pub except: Vec<Cidr>,
+    /// The VIP's address.
+    pub address: IpAddr,
+}
+
+fn has(networks: &[Cidr], address: IpAddr) -> bool {
+    networks.iter().any(|network| network.contains(address))
+}
+
+impl Translations {
+    /// Where a new flow would go.
+    #[must_use]
+    pub fn destination(&self, protocol: u8, from: IpAddr, to: SocketAddr) -> SocketAddr {
+        const UDP: u8 = 17;
+        let applies = |rule: &&Forwarding| {
+            let has_port =
+                rule.udp.iter().any(|(first, last)| (*first..=*last).contains(&to.port()));
+            let has_protocol = rule.protocols.as_ref().is_none_or(|all| all.contains(&protocol));
+            rule.address == to.ip()
+                && (rule.from.is_empty() || has(&rule.from, from))
+                && (has_protocol || (protocol == UDP && has_port))
+        };
+        let host = self.forwardings.iter().find(applies).map(|rule| rule.to);
+        host.map_or(to, |host| (host.address, host.port.unwrap_or(to.port())).into())
+    }
+
+    /// The sources that a new flow could get. The LAN on which it leaves decides between them.
+    #[must_use]
+    pub fn sources(&self, from: IpAddr, to: IpAddr) -> Vec<IpAddr> {
+        let applies = |rule: &&SourceNat| has(&rule.from, from) && !has(&rule.except, to);
+        self.sources.iter().filter(applies).map(|rule| rule.address).collect()
+    }
 }
 
 /// The settings of the conntrack process.

@@ -111,6 +111,7 @@ impl Future {
                 planned: nodes(state.planned),
                 // A new file lifts all bans.
                 banned: NodeSet::EMPTY,
+                cut_off: nodes(state.cut_off),
                 waiting: nodes(state.waiting),
                 prefer: state.prefer.and_then(|(old, pending)| Some((node(old)?, pending))),
                 ..*state

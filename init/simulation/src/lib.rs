@@ -319,6 +319,7 @@ impl Future {
             state.holders = state.holders.without(node);
             // its failure counts were in its memory
             state.banned = state.banned.without(node);
+            state.cut_off = state.cut_off.without(node);
             // so were the scores of its instances
             state.unfit = state.unfit.without(node);
             state.scores[node.index()] = 0;

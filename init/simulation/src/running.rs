@@ -152,6 +152,7 @@ fn state(config: &Config, facts: &GroupFacts) -> Result<State, String> {
         holders: nodes(config, &facts.holders)?,
         planned: nodes(config, &facts.planned)?,
         banned: nodes(config, &facts.banned)?,
+        cut_off: nodes(config, &facts.cut_off)?,
         waiting: nodes(config, &facts.waiting)?,
         prefer: prefer.transpose()?,
         damped: facts.damped,

@@ -1,24 +1,51 @@
 //! Writes another node's connections into this kernel.
 
 use std::net::{IpAddr, TcpStream};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use kodo_processes::filter::FromConntrack;
 use kodo_settings::filter::{DATAGRAMS, FORWARDED, PORT};
 use kodo_sync::channel::Side;
 use kodo_sys::Result;
-use kodo_sys::conntrack::Table;
+use kodo_sys::conntrack::{Change, Entry, Table};
 
-use super::serve::REFRESH;
-use super::{Message, PATIENCE, QUIET, Shared};
+use super::message::{Appended, Batch, Hello, Message};
+use super::{PATIENCE, QUIET, Shared, Timers};
 
 const CONNECT: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(300);
 /// Two bits of a mark tell one copy of the table from the one before it, and from the entries that this
 /// node made itself. What lacks the bit of a complete copy has ended unnoticed.
 const COPIES: u32 = 0b1100;
-static COPY: AtomicU32 = AtomicU32::new(0b0100);
+pub(super) const FIRST_COPY: u32 = 0b0100;
+/// The kernel's timeouts in seconds for established TCP: while data is unacknowledged, and otherwise.
+const BUSY: u32 = 300;
+const IDLE: u32 = 5 * 86_400;
+/// Longer than the pause between two checks of the largest table.
+const TCP_MARGIN: Duration = Duration::from_secs(3 * 3600);
+
+/// The seconds for which a copied entry must last. The active node reports the end of each connection,
+/// so too long a time does no harm.
+fn lifetime(entry: &Entry, timers: Timers) -> u32 {
+    let (own, margin) = match entry.is_open_tcp() {
+        // The acknowledgement will give it the long timeout, and that causes no event.
+        true if entry.is_established() && entry.timeout <= BUSY => (IDLE, TCP_MARGIN),
+        true => (entry.timeout, TCP_MARGIN),
+        false => (entry.timeout, 2 * timers.refresh),
+    };
+    own.saturating_add(margin.as_secs().try_into().unwrap_or(u32::MAX))
+}
+
+/// The entries as this kernel gets them.
+fn adapted(batch: Batch, copy: u32, timers: Timers) -> Vec<Change> {
+    let mut changes = batch.into_changes();
+    for entry in changes.iter_mut().filter_map(|(_, entry)| entry.as_mut()) {
+        entry.mark = entry.mark & (FORWARDED | DATAGRAMS) | copy;
+        entry.timeout = lifetime(entry, timers);
+    }
+    changes
+}
 
 pub(super) fn run(shared: &Shared, peer: &String, addresses: &[IpAddr]) {
     for address in addresses.iter().cycle() {
@@ -35,25 +62,29 @@ pub(super) fn run(shared: &Shared, peer: &String, addresses: &[IpAddr]) {
 fn follow(shared: &Shared, peer: &String, address: IpAddr) -> Result<()> {
     let mut channel = shared
         .secure(&TcpStream::connect_timeout(&(address, PORT).into(), CONNECT)?, Side::Caller)?;
-    channel.send(&shared.setup.node)?;
+    channel.send(&Hello { node: shared.setup.node.clone(), is_current: Appended(true) })?;
     let (mut table, mut told_at) = (Table::open(PATIENCE)?, Instant::now());
     // Whether all messages since the last `Begin` were applied, and whether one was an `End`.
     let (mut is_sound, mut is_complete) = (false, false);
     loop {
-        let (message, copy) = (channel.receive()?, COPY.load(Ordering::Relaxed));
+        let (message, copy) = (channel.receive()?, shared.copy.load(Ordering::Relaxed));
         let (is_idle, is_active) = (matches!(message, Message::Idle), shared.state().is_active);
         match if is_active { Message::Idle } else { message } {
             Message::Idle => is_sound = false,
             Message::Begin { lost } => {
-                COPY.store(copy ^ COPIES, Ordering::Relaxed);
+                shared.copy.store(copy ^ COPIES, Ordering::Relaxed);
                 (is_sound, is_complete) = (true, is_complete && !lost);
             }
-            Message::Changes(mut changes) => {
-                for entry in changes.iter_mut().filter_map(|it| it.1.as_mut()) {
-                    entry.mark = entry.mark & (FORWARDED | DATAGRAMS) | copy;
-                    entry.timeout = entry.timeout.saturating_add(2 * REFRESH);
-                }
-                is_sound &= table.apply(&changes).is_ok();
+            Message::Check(batch) => {
+                let entries = adapted(batch, copy, shared.timers).into_iter();
+                let entries =
+                    Vec::from_iter(entries.filter_map(|(tuple, entry)| Some((tuple, entry?))));
+                // A connection may end just while it is listed.
+                is_sound &=
+                    table.renew(&entries).is_ok_and(|missing| missing <= 1 + entries.len() / 50);
+            }
+            Message::Changes(batch) => {
+                is_sound &= table.apply(&adapted(batch, copy, shared.timers)).is_ok();
                 if is_sound && !is_complete && told_at.elapsed() > QUIET {
                     told_at = Instant::now();
                     shared.tell(&FromConntrack::Loading);

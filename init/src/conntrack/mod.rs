@@ -2,13 +2,18 @@
 //! the other nodes, so that a takeover needs no step.
 //!
 //! Each node follows each other one over an encrypted connection. An active node sends its whole table
-//! and then all changes, and a node that is not active applies and confirms each batch.
+//! and then all changes, and a node that is not active applies and confirms each batch. The active
+//! node also lists its table regularly, and the other one looks each connection up in its own kernel.
 
 mod follow;
+mod message;
 mod serve;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpStream;
+use std::sync::atomic::AtomicU32;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -17,29 +22,37 @@ use kodo_channel::Link;
 use kodo_config::cluster::{Cluster, NicRole, Node};
 use kodo_node::io::{Token, VipIndex};
 use kodo_processes::filter::{FromConntrack, ToConntrack};
+use kodo_processes::sizes::Sizes;
 use kodo_settings::filter::Replication;
 use kodo_sync::channel::{Channel, Side};
 use kodo_sys::Result;
-use kodo_sys::conntrack::Change;
-use serde::{Deserialize, Serialize};
+use kodo_sys::conntrack::Table;
 
 /// The longest silence of another node, or of the kernel. Walking a large table takes seconds.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Interval of messages when nothing changes.
 const QUIET: Duration = Duration::from_secs(2);
 
-/// To a follower. It answers each with whether it has the whole table.
-#[derive(Serialize, Deserialize)]
-enum Message {
-    /// The sender is not active.
-    Idle,
-    /// The whole table follows. `lost`: what the follower has may be incomplete.
-    Begin {
-        lost: bool,
-    },
-    Changes(Vec<Change>),
-    End,
+/// Entries that the table can hold for each spacer. A part of a dump then covers about 5,000 buckets.
+const SPACING: u64 = 1024;
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// The intervals of replication. Packets extend an entry without any event, so its copy must be renewed.
+#[derive(Clone, Copy)]
+struct Timers {
+    /// Of the check of all entries but those of TCP.
+    refresh: Duration,
+    /// Of the check of all entries. It is longer if the table is large.
+    check: Duration,
+    /// Of a new copy of the table, which also removes entries whose end was missed. It is longer too.
+    recopy: Duration,
 }
+
+const TIMERS: Timers = Timers {
+    refresh: Duration::from_secs(30),
+    check: Duration::from_secs(30),
+    recopy: Duration::from_secs(600),
+};
 
 pub(crate) fn settings(cluster: &Cluster, node: &Node) -> Option<Replication> {
     let group = &cluster.groups[cluster.gateway()?];
@@ -91,6 +104,9 @@ struct State {
 /// What all threads share.
 struct Shared {
     setup: Replication,
+    timers: Timers,
+    /// The bit in the marks of the newest copy of the table.
+    copy: AtomicU32,
     state: Mutex<State>,
     woken: Condvar,
     pid1: Mutex<Link>,
@@ -139,11 +155,30 @@ impl Shared {
     }
 }
 
-pub(crate) fn run(mut pid1: Link) -> Result<()> {
+fn add_spacers() -> Result<()> {
+    let count = Sizes::of_this_machine().conntrack_entries() / SPACING;
+    Table::open(PATIENCE)?.add_spacers(count.try_into().unwrap_or(u16::MAX), 10 * DAY)
+}
+
+pub(crate) fn run(pid1: Link) -> Result<()> {
+    // That fails while the table is full, and the spacers of earlier days are still there.
+    let _ = add_spacers();
+    std::thread::spawn(|| {
+        loop {
+            std::thread::sleep(DAY);
+            let _ = add_spacers();
+        }
+    });
+    replicate(pid1, TIMERS)
+}
+
+fn replicate(mut pid1: Link, timers: Timers) -> Result<()> {
     let ((setup, _), (is_active, _)) = (pid1.expect()?, pid1.expect()?);
     let state = Mutex::new(State { is_active, ..State::default() });
     let shared = &*Box::leak(Box::new(Shared {
         setup,
+        timers,
+        copy: AtomicU32::new(follow::FIRST_COPY),
         state,
         woken: Condvar::new(),
         pid1: Mutex::new(pid1.try_clone()?),

@@ -1,6 +1,6 @@
 //! Sends this kernel's forwarded connections to each node that follows it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 use kodo_settings::filter::{DATAGRAMS, FORWARDED, PORT};
 use kodo_sync::channel::{Channel, Side};
 use kodo_sys::Result;
-use kodo_sys::conntrack::{Changes, Entry, Table, Tuple};
+use kodo_sys::conntrack::{Change, Changes, Entry, TCP, Table, Tuple, UDP};
 
-use super::{Follower, Message, PATIENCE, QUIET, Shared};
+use super::message::{Appended, Hello, Message};
+use super::{Follower, PATIENCE, QUIET, Shared};
 
 /// How long changes are collected. A power loss breaks the connections of that time.
 const GATHER: Duration = Duration::from_millis(50);
 /// Connections in one message.
 const BATCH: usize = 512;
-/// Seconds after which UDP entries are sent again: packets extend an entry without any event.
-pub(super) const REFRESH: u32 = 30;
-/// The same for all entries, and the wait after a copy that was incomplete.
-const RECOPY: Duration = Duration::from_secs(3600);
+/// The pause after a check or a copy of all entries, as a multiple of the time that it took.
+const REST: u32 = 20;
+/// The wait after a copy that was incomplete.
 const REPAIR: Duration = Duration::from_secs(5);
 
 pub(super) fn start(shared: &'static Shared) -> Result<()> {
@@ -47,7 +47,11 @@ struct Sender {
     shared: &'static Shared,
     number: u64,
     channel: Channel,
+    /// Whether the follower runs a newer release than 0.3.0.
+    is_current: bool,
     batch: BTreeMap<Tuple, Option<Entry>>,
+    /// During a check: the connections that have changed since its last part.
+    changed: Option<BTreeSet<Tuple>>,
     sent_at: Instant,
     flushed: u64,
     is_complete: bool,
@@ -56,7 +60,7 @@ struct Sender {
 
 fn serve(shared: &'static Shared, number: u64, stream: &TcpStream) -> Result<()> {
     let mut channel = shared.secure(stream, Side::Server)?;
-    let name: String = channel.receive()?;
+    let Hello { node: name, is_current: Appended(is_current) } = channel.receive()?;
     shared.change(|state| {
         state.followers.retain(|_, it| it.name != name);
         state.followers.insert(number, Follower { name, ..Follower::default() });
@@ -65,7 +69,9 @@ fn serve(shared: &'static Shared, number: u64, stream: &TcpStream) -> Result<()>
         shared,
         number,
         channel,
+        is_current,
         batch: BTreeMap::new(),
+        changed: None,
         sent_at: Instant::now(),
         flushed: 0,
         is_complete: false,
@@ -106,12 +112,14 @@ impl Sender {
             && let Some((tuple, entry)) = changes.next(FORWARDED, &mut self.has_lost)?
         {
             self.batch.insert(tuple, entry);
+            self.changed.iter_mut().for_each(|changed| _ = changed.insert(tuple));
             left -= 1;
         }
         let is_all = left > 0 && self.batch.len() < BATCH;
         if !self.batch.is_empty() || flushes != self.flushed || self.sent_at.elapsed() >= QUIET {
             self.flushed = if is_all { flushes } else { self.flushed };
-            let batch = std::mem::take(&mut self.batch);
+            let mut batch = std::mem::take(&mut self.batch);
+            batch.retain(|tuple, _| self.is_current || [TCP, UDP].contains(&tuple.protocol));
             self.send(&Message::Changes(batch.into_iter().collect()))?;
         }
         Ok(is_all)
@@ -131,24 +139,73 @@ impl Sender {
         result.and_then(|_| self.send_changes(changes)).map(drop)
     }
 
+    /// Has the follower check and renew the entries whose mark has these bits.
+    fn check(&mut self, bits: u32, changes: &Changes) -> Result<()> {
+        if !self.is_current {
+            return self.send_table(bits | DATAGRAMS, changes);
+        }
+        let (mut part, mut earlier, mut result) = (Vec::new(), BTreeSet::new(), Ok(()));
+        Table::open(PATIENCE)?.dump(bits, |change| {
+            if result.is_ok() {
+                part.push(change);
+                if part.len() >= BATCH / 2 {
+                    result = self.check_part(std::mem::take(&mut part), &mut earlier, changes);
+                }
+            }
+        })?;
+        result.and_then(|()| self.check_part(part, &mut earlier, changes))
+    }
+
+    /// Sends the changes first, and leaves their connections out. The kernel lists entries ahead, so the
+    /// changes that were sent `earlier`, with the last part, may be newer too.
+    fn check_part(
+        &mut self,
+        mut part: Vec<Change>,
+        earlier: &mut BTreeSet<Tuple>,
+        changes: &Changes,
+    ) -> Result<()> {
+        const ROUNDS: usize = 16;
+        self.changed = Some(BTreeSet::new());
+        for _ in 0..ROUNDS {
+            if self.send_changes(changes)? {
+                break;
+            }
+        }
+        let changed = self.changed.take().unwrap_or_default();
+        part.retain(|(tuple, entry)| {
+            entry.is_some() && !changed.contains(tuple) && !earlier.contains(tuple)
+        });
+        *earlier = changed;
+        self.send(&Message::Check(part.into_iter().collect()))
+    }
+
     /// Ends when this node is no longer active.
     fn replicate(&mut self) -> Result<()> {
         let changes = Changes::follow(
             usize::try_from(kodo_sys::memory::total() / 64).unwrap_or(0).min(64 << 20),
         )?;
-        let (mut copied_at, mut refreshed_at) = (None::<Instant>, Instant::now());
+        let (timers, mut copied_at) = (self.shared.timers, None::<Instant>);
+        let mut recopy = timers.recopy;
+        let [mut refresh_at, mut check_at] =
+            [timers.refresh, timers.check].map(|wait| Instant::now() + wait);
         while self.shared.state().is_active {
-            if copied_at
-                .is_none_or(|at| at.elapsed() >= if self.is_complete { RECOPY } else { REPAIR })
+            let now = Instant::now();
+            if copied_at.is_none_or(|at| now >= at + if self.is_complete { recopy } else { REPAIR })
             {
                 self.has_lost = false;
                 self.send(&Message::Begin { lost: !self.is_complete })?;
                 self.send_table(FORWARDED, &changes)?;
                 self.send(&Message::End)?;
-                copied_at = Some(Instant::now());
-            } else if refreshed_at.elapsed().as_secs() >= REFRESH.into() {
-                self.send_table(FORWARDED | DATAGRAMS, &changes)?;
-                refreshed_at = Instant::now();
+                (copied_at, recopy) =
+                    (Some(Instant::now()), timers.recopy.max(REST * now.elapsed()));
+            } else if now >= check_at {
+                self.check(FORWARDED, &changes)?;
+                let took = now.elapsed();
+                (refresh_at, check_at) =
+                    (now + took + timers.refresh, now + took + timers.check.max(REST * took));
+            } else if now >= refresh_at {
+                self.check(FORWARDED | DATAGRAMS, &changes)?;
+                refresh_at = Instant::now() + timers.refresh;
             } else if self.send_changes(&changes)? {
                 drop(self.shared.woken.wait_timeout_while(self.shared.state(), GATHER, |it| {
                     it.flushes == self.flushed

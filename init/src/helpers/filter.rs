@@ -2,6 +2,8 @@
 //!
 //! Each ruleset replaces the last one in one transaction, so a node is never open in between.
 
+mod stale;
+
 use std::os::fd::AsFd as _;
 use std::time::Duration;
 
@@ -11,7 +13,7 @@ use kodo_config::filter::script::{hook, script, trial};
 use kodo_processes::admin::FromNode;
 use kodo_processes::filter::ToFilter;
 use kodo_processes::sizes::Sizes;
-use kodo_settings::filter::{Chain, MODULES, Rule, Ruleset};
+use kodo_settings::filter::{Chain, MODULES, Rule, Ruleset, Translations};
 use kodo_sys::{Result, clock, nftables};
 
 use super::{Index, tools};
@@ -63,6 +65,8 @@ fn shown(rule: Rule) -> FilterRule {
 struct Helper {
     summary: FilterSummary,
     rules: Vec<FilterRule>,
+    /// Those in force. `None` before the first rules.
+    translations: Option<Translations>,
     /// Until when a trial is reported. The kernel ends it later.
     tries_until: Duration,
     /// The admin process, and the report that it has.
@@ -95,7 +99,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
 }
 
 impl Helper {
-    fn load(&mut self, Ruleset { file, mut rules, .. }: Ruleset, is_open: bool) {
+    fn load(&mut self, Ruleset { file, mut rules, translations, .. }: Ruleset, is_open: bool) {
         rules.retain(|it| is_open || !it.is_public);
         let script = script(&rules);
         let is_adopted = self.rules.is_empty()
@@ -109,6 +113,15 @@ impl Helper {
             }
             None => {
                 let _ = std::fs::write(IN_FORCE, script);
+                if let Some(old) = self
+                    .translations
+                    .replace(translations.clone())
+                    .filter(|old| *old != translations)
+                {
+                    // A large table takes seconds. After a failure, the flows last until they pause.
+                    let _ = std::thread::Builder::new()
+                        .spawn(move || stale::remove(&old, &translations));
+                }
                 (self.summary, self.rules) = (
                     FilterSummary { file: kodo_api::hash(file), ..FilterSummary::default() },
                     rules.into_iter().map(shown).collect(),
@@ -117,7 +130,7 @@ impl Helper {
         }
     }
 
-    fn try_out(&mut self, Ruleset { file, admin_port, rules }: &Ruleset) {
+    fn try_out(&mut self, Ruleset { file, admin_port, rules, .. }: &Ruleset) {
         self.summary.refusal = nft("-cf", &script(rules))
             .or_else(|| nft("-f", &trial(rules, (*admin_port)?, FILTER_TRIAL)));
         (self.summary.trial, self.tries_until) =
@@ -155,43 +168,4 @@ impl Helper {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::io::Write as _;
-    use std::process::{Command, Stdio};
-
-    use super::*;
-
-    /// The manual's tables, and overlapping lists of both families, behind the directors' example.
-    #[test]
-    fn nftables_accepts_the_rules() {
-        if !std::path::Path::new("/usr/sbin/nft").exists()
-            || kodo_sys::process::new_network().is_err()
-        {
-            return kodo_tests_skip::skip("needs root and nftables");
-        }
-        let tables = include_str!("../../../docs/filter.md")
-            .split("```toml\n")
-            .skip(1)
-            .filter_map(|it| it.split("```").next());
-        let more = "[[filter.allow]]\nfrom = [\"::/0\", \"10.0.0.0/8\", \"10.1.1.1\"]\nudp = [53, \"50-60\"]\nprotocols = [\"esp\"]\n";
-        let text = include_str!("../../../image/examples/directors.toml")
-            .replace("gateway =", "forward = true\ngateway =")
-            .replace("[cluster]\n", "[cluster]\ndns = [\"10.1.0.9\"]\n")
-            + &String::from_iter(tables)
-            + more;
-        let cluster = kodo_config::Cluster::parse("", &text, &|_, _| Err(String::new())).unwrap();
-        let rules = cluster.ruleset(&cluster.nodes[0]).unwrap().rules;
-        for text in [script(&rules), trial(&rules, 5580, FILTER_TRIAL), script(&rules)] {
-            let mut nft = Command::new("/usr/sbin/nft")
-                .args(["-f", "-"])
-                .stdin(Stdio::piped())
-                .spawn()
-                .unwrap();
-            nft.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
-            assert!(nft.wait().unwrap().success(), "{text}");
-        }
-        let mut counters = 0;
-        nftables::counters(TICK, |_, _| counters += 1).unwrap();
-        assert_eq!(counters, rules.len());
-    }
-}
+mod tests;

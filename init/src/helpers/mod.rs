@@ -56,3 +56,13 @@ pub(crate) fn exit(ended: Ended) -> Exit {
         Ended::Signal(signal) => Exit::Signal(signal),
     }
 }
+
+/// The state of a balancer or route with this health check, while its servers may or may not be reached.
+pub(crate) fn unknown_servers(check: &kodo_settings::balancer::Check) -> kodo_node::io::Unserved {
+    kodo_node::io::Unserved {
+        certainly: 0,
+        possibly: 1,
+        round: check.interval + check.timeout,
+        is_hasty: check.fall == 1,
+    }
+}

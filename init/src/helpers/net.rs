@@ -65,6 +65,11 @@ impl Helper {
                 gates.load(bound.gated(), pid1)?;
             }
             ToNet::GatePeerings => gates.guard_peerings(pid1)?,
+            ToNet::Disconnect(addresses) => {
+                // Many sockets take seconds. After a failure, they last until their programs' timeouts.
+                let _ = std::thread::Builder::new()
+                    .spawn(move || kodo_sys::sockets::reset(&addresses, PATIENCE));
+            }
             ToNet::Ungate => gates.take_off(),
             ToNet::Nic(index, wire) => {
                 self.nic(index, &wire)?;

@@ -1,5 +1,6 @@
 //! Translates the cluster file into the setup of HAProxy, the proxy helper and the acme process.
 
+use crate::helpers::unknown_servers;
 use kodo_config::cluster::{Cluster, NicRole, Node, Service};
 use kodo_config::haproxy;
 use kodo_engine::Key;
@@ -18,8 +19,12 @@ pub(super) fn service(mut setup: ServiceSetup) -> ServiceSetup {
 }
 
 fn instance(cluster: &Cluster, service: &Service) -> Instance {
-    let mut instance =
-        Instance { service: service.name.clone(), port: service.port, ..Instance::default() };
+    let mut instance = Instance {
+        service: service.name.clone(),
+        port: service.port,
+        group: service.proxies_of.clone().unwrap_or_default(),
+        ..Instance::default()
+    };
     for proxy in cluster.proxies_of(service) {
         if !proxy.acme.is_empty() {
             instance.ordering.push((proxy.name.clone(), proxy.acme.clone()));
@@ -31,6 +36,12 @@ fn instance(cluster: &Cluster, service: &Service) -> Instance {
                     true => instance.emergency.insert((name.clone(), server.address.into())),
                     false => instance.servers.insert(server.address.into()),
                 };
+            }
+            let mut regular = route.servers.iter().filter(|server| !server.emergency).peekable();
+            // A service of the group runs only on the active node.
+            if regular.peek().is_some() && regular.all(|server| !server.address.ip().is_loopback())
+            {
+                instance.compared.insert(name.clone(), unknown_servers(&route.check));
             }
             if failover != haproxy::Failover::Keep {
                 instance.exclusive.insert(name, failover == haproxy::Failover::Stay);

@@ -1,4 +1,7 @@
-//! The kernel's tracked connections (`linux/netfilter/nfnetlink_conntrack.h`): TCP and UDP only.
+//! The kernel's tracked connections (`linux/netfilter/nfnetlink_conntrack.h`).
+//!
+//! An entry has the fields that conntrackd replicates, except those of helpers, zones, labels and the
+//! SYN proxy, which no rule of kodo uses, and the states of SCTP and DCCP.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -23,33 +26,94 @@ const TIMEOUT: u16 = 7;
 const MARK: u16 = 8;
 const NAT_DESTINATION: u16 = 13;
 const MARK_MASK: u16 = 21;
-/// `IPS_SEEN_REPLY` and `IPS_ASSURED`; `IPS_CONFIRMED`.
-const PROGRESS: u32 = 0b110;
+/// `IPS_SEEN_REPLY`, `IPS_ASSURED` and `IPS_CONFIRMED`.
+const SEEN_REPLY: u32 = 0b10;
+const ASSURED: u32 = 0b100;
 const CONFIRMED: u32 = 0b1000;
-const TCP: u8 = 6;
+/// The number of TCP.
+pub const TCP: u8 = 6;
+/// The number of UDP.
+pub const UDP: u8 = 17;
 // `enum tcp_conntrack`.
 const ESTABLISHED: u8 = 3;
 const TIME_WAIT: u8 = 7;
 const CLOSE: u8 = 8;
+// `enum ctattr_protoinfo_tcp`.
+const TCP_STATE: u16 = 1;
+const TCP_SCALES: [u16; 2] = [2, 3];
+const TCP_FLAGS: [u16; 2] = [4, 5];
+/// `IP_CT_TCP_FLAG_WINDOW_SCALE`, and `IP_CT_TCP_FLAG_BE_LIBERAL`, because the sequence numbers are unknown.
+const SCALED_AND_LIBERAL: u8 = 1 | 8;
+/// The largest window scale (RFC 7323, 2.3). With too small a one, a burst would lie outside the
+/// window, and the entry would keep the short timeout for unacknowledged data for good.
+const LARGEST_SCALE: u8 = 14;
+/// Marks the entries of [`Table::add_spacers`].
+const SPACER: u32 = 1 << 31;
 
-/// One direction of a connection.
+/// How ICMP or ICMPv6 appears in a tuple.
+struct Icmp {
+    /// The attribute of the identifier. Those of type and code follow it.
+    id: u16,
+    /// The types of an echo request and its reply.
+    echo: [u8; 2],
+}
+
+impl Icmp {
+    fn of(protocol: u8) -> Option<Icmp> {
+        match protocol {
+            1 => Some(Icmp { id: 4, echo: [8, 0] }),
+            58 => Some(Icmp { id: 7, echo: [128, 129] }),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Direction {
+    Original,
+    Reply,
+}
+
+/// One direction of a connection. The identifier of a ping is the port of its client. Protocols without
+/// ports have port 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Tuple {
-    from: SocketAddr,
-    to: SocketAddr,
-    protocol: u8,
+    /// The packets' source.
+    pub from: SocketAddr,
+    /// Their destination.
+    pub to: SocketAddr,
+    /// Their IP protocol.
+    pub protocol: u8,
 }
 
 /// The state of a connection.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Entry {
-    reply: Tuple,
+    /// The answers, as they arrive. It shows the translation.
+    pub reply: Tuple,
     progress: u32,
     tcp: u8,
     /// Seconds until it expires.
     pub timeout: u32,
     /// Its mark.
     pub mark: u32,
+    /// TCP's window scales of both directions, if they are known.
+    #[serde(skip)]
+    pub scales: Option<[u8; 2]>,
+}
+
+impl Entry {
+    /// Whether it is TCP whose handshake is complete.
+    #[must_use]
+    pub fn is_open_tcp(&self) -> bool {
+        self.reply.protocol == TCP && self.progress & ASSURED != 0
+    }
+
+    /// Whether neither side has closed it.
+    #[must_use]
+    pub fn is_established(&self) -> bool {
+        self.tcp == ESTABLISHED
+    }
 }
 
 /// A connection as its client began it, and its state unless it has ended.
@@ -67,41 +131,61 @@ fn word(attributes: &[u8], kind: u16) -> Option<u32> {
 }
 
 impl Tuple {
-    fn read(attributes: &[u8]) -> Option<Tuple> {
-        let (addresses, ports) = (find(attributes, 1)?, find(attributes, 2)?);
-        let end = |side: u16| {
-            let address = match find(addresses, 1 + side) {
-                Some(it) => IpAddr::from(*it.first_chunk::<4>()?),
-                None => (*find(addresses, 3 + side)?.first_chunk::<16>()?).into(),
-            };
-            Some(SocketAddr::new(
-                address,
-                u16::from_be_bytes(*find(ports, 2 + side)?.first_chunk()?),
-            ))
+    /// `None` also for ICMP other than ping.
+    fn read(attributes: &[u8], direction: Direction) -> Option<Tuple> {
+        let (addresses, header) = (find(attributes, 1)?, find(attributes, 2)?);
+        let protocol = *find(header, 1)?.first()?;
+        let port = |kind| Some(u16::from_be_bytes(*find(header, kind)?.first_chunk()?));
+        let ports = match (Icmp::of(protocol), direction) {
+            (Some(icmp), _) if find(header, icmp.id + 1)? != [icmp.echo[direction as usize]] => {
+                return None;
+            }
+            (Some(icmp), Direction::Original) => [port(icmp.id)?, 0],
+            (Some(icmp), Direction::Reply) => [0, port(icmp.id)?],
+            (None, _) => [2, 3].map(|kind| port(kind).unwrap_or(0)),
         };
-        Some(Tuple { from: end(0)?, to: end(1)?, protocol: *find(ports, 1)?.first()? })
+        let address = |side: u16| match find(addresses, 1 + side) {
+            Some(ipv4) => Some(IpAddr::from(*ipv4.first_chunk::<4>()?)),
+            None => Some(IpAddr::from(*find(addresses, 3 + side)?.first_chunk::<16>()?)),
+        };
+        Some(Tuple {
+            from: (address(0)?, ports[0]).into(),
+            to: (address(1)?, ports[1]).into(),
+            protocol,
+        })
     }
 
-    fn encoded(self, kind: u16) -> Vec<u8> {
+    /// The other direction, without a translation.
+    fn reversed(self) -> Tuple {
+        Tuple { from: self.to, to: self.from, ..self }
+    }
+
+    fn encoded(self, kind: u16, direction: Direction) -> Vec<u8> {
         let first = if self.from.is_ipv4() { 1 } else { 3 };
         let addresses = [
             attribute(first, &octets(self.from.ip())),
             attribute(first + 1, &octets(self.to.ip())),
         ];
-        let ports = [
-            attribute(1, &[self.protocol]),
-            attribute(2, &self.from.port().to_be_bytes()),
-            attribute(3, &self.to.port().to_be_bytes()),
-        ];
-        nested(kind, &[nested(1, &addresses), nested(2, &ports)])
+        let ports = [self.from, self.to].map(|end| end.port().to_be_bytes());
+        let mut header = vec![attribute(1, &[self.protocol])];
+        match Icmp::of(self.protocol) {
+            Some(Icmp { id, echo }) => header.extend([
+                attribute(id, &ports[direction as usize]),
+                attribute(id + 1, &[echo[direction as usize]]),
+                attribute(id + 2, &[0]),
+            ]),
+            None => header.extend([attribute(2, &ports[0]), attribute(3, &ports[1])]),
+        }
+        nested(kind, &[nested(1, &addresses), nested(2, &header)])
     }
 
-    fn request(self, kind: u16, more: &[Vec<u8>]) -> Request {
+    /// A request about the entry that has this tuple in either direction.
+    fn request(self, kind: u16, direction: Direction, more: &[Vec<u8>]) -> Request {
         let header = vec![if self.from.is_ipv4() { 2 } else { 10 }, 0, 0, 0];
         Request {
             kind,
-            flags: if kind == NEW { CREATE } else { 0 },
-            payload: [header, self.encoded(ORIGINAL), more.concat()].concat(),
+            flags: 0,
+            payload: [header, self.encoded(ORIGINAL, direction), more.concat()].concat(),
         }
     }
 }
@@ -109,30 +193,30 @@ impl Tuple {
 /// The connection in a message, if its mark has these bits.
 fn read(kind: u16, payload: &[u8], bits: u32) -> Option<Change> {
     let all = payload.get(4..)?;
-    let mark = word(all, MARK).filter(|it| it & bits == bits)?;
-    let tcp = find(all, PROTOCOL_INFO)
-        .and_then(|it| find(find(it, 1)?, 1)?.first().copied())
-        .unwrap_or(ESTABLISHED);
+    let mark = Some(word(all, MARK).unwrap_or(0)).filter(|mark| mark & (bits | SPACER) == bits)?;
+    let of_tcp = |kind| find(find(find(all, PROTOCOL_INFO)?, 1)?, kind)?.first().copied();
+    let tcp = of_tcp(TCP_STATE).unwrap_or(ESTABLISHED);
     let entry = || {
         Some(Entry {
-            reply: Tuple::read(find(all, REPLY)?)?,
-            progress: word(all, STATUS)? & PROGRESS,
+            reply: Tuple::read(find(all, REPLY)?, Direction::Reply)?,
+            progress: word(all, STATUS)? & (SEEN_REPLY | ASSURED),
             tcp,
             timeout: word(all, TIMEOUT)?,
             mark,
+            scales: of_tcp(TCP_SCALES[0]).zip(of_tcp(TCP_SCALES[1])).map(Into::into),
         })
     };
     Some((
-        Tuple::read(find(all, ORIGINAL)?)?,
+        Tuple::read(find(all, ORIGINAL)?, Direction::Original)?,
         if kind == DELETE || matches!(tcp, TIME_WAIT | CLOSE) { None } else { Some(entry()?) },
     ))
 }
 
 /// The kernel sets up a translation only if it changes the reply's tuple itself.
 fn create(original: Tuple, entry: Entry) -> Request {
-    let plain = Tuple { from: original.to, to: original.from, ..original };
+    let plain = original.reversed();
     let mut all = vec![
-        plain.encoded(REPLY),
+        plain.encoded(REPLY, Direction::Reply),
         number(STATUS, entry.progress | CONFIRMED),
         number(TIMEOUT, entry.timeout),
         number(MARK, entry.mark),
@@ -140,16 +224,22 @@ fn create(original: Tuple, entry: Entry) -> Request {
     for (kind, old, new) in
         [(NAT_SOURCE, plain.to, entry.reply.to), (NAT_DESTINATION, plain.from, entry.reply.from)]
     {
-        let (address, port) = (
-            attribute(if new.is_ipv4() { 1 } else { 4 }, &octets(new.ip())),
-            attribute(1, &new.port().to_be_bytes()),
-        );
-        all.extend((old != new).then(|| nested(kind, &[address, nested(3, &[port])])));
+        let mut range = vec![attribute(if new.is_ipv4() { 1 } else { 4 }, &octets(new.ip()))];
+        if old.port() != 0 || new.port() != 0 {
+            range.push(nested(3, &[attribute(1, &new.port().to_be_bytes())]));
+        }
+        all.extend((old != new).then(|| nested(kind, &range)));
     }
-    // `IP_CT_TCP_FLAG_BE_LIBERAL`, as value and mask: the sequence numbers are unknown.
-    let state = [attribute(1, &[entry.tcp]), attribute(4, &[8, 8]), attribute(5, &[8, 8])];
-    all.extend((original.protocol == TCP).then(|| nested(PROTOCOL_INFO, &[nested(1, &state)])));
-    original.request(NEW, &all)
+    if original.protocol == TCP {
+        let mut state = vec![attribute(TCP_STATE, &[entry.tcp])];
+        for (side, scale) in entry.scales.unwrap_or([LARGEST_SCALE; 2]).into_iter().enumerate() {
+            state.push(attribute(TCP_SCALES[side], &[scale]));
+            // A value and its mask.
+            state.push(attribute(TCP_FLAGS[side], &[SCALED_AND_LIBERAL; 2]));
+        }
+        all.push(nested(PROTOCOL_INFO, &[nested(1, &state)]));
+    }
+    Request { flags: CREATE, ..original.request(NEW, Direction::Original, &all) }
 }
 
 fn marked(mark: u32, mask: u32) -> Vec<u8> {
@@ -163,13 +253,13 @@ pub struct Table(Route);
 impl Table {
     /// Opens it.
     pub fn open(patience: Duration) -> Result<Table> {
-        Route::of(Some(NETFILTER), patience).map(Table)
+        Route::of(Some(NETFILTER), patience).map(|socket| Table(socket.with_small_parts()))
     }
 
     /// Lists the connections whose mark has these bits.
     pub fn dump(&mut self, bits: u32, mut each: impl FnMut(Change)) -> Result<()> {
-        self.0.dump(GET, &marked(bits, bits), |it| {
-            read(NEW, it, bits).into_iter().for_each(&mut each);
+        self.0.dump(GET, &marked(bits, bits), |message| {
+            read(NEW, message, bits).into_iter().for_each(&mut each);
         })
     }
 
@@ -177,12 +267,44 @@ impl Table {
     pub fn apply(&mut self, changes: &[Change]) -> Result<()> {
         let mut requests = Vec::new();
         for (original, entry) in changes {
-            requests.push(original.request(DELETE, &[]));
-            requests.extend(
-                entry.iter().flat_map(|it| [it.reply.request(DELETE, &[]), create(*original, *it)]),
-            );
+            requests.push(original.request(DELETE, Direction::Original, &[]));
+            if let Some(entry) = entry {
+                requests.push(entry.reply.request(DELETE, Direction::Reply, &[]));
+                requests.push(create(*original, *entry));
+            }
         }
         self.0.request_all(&requests, &[libc::ENOENT])
+    }
+
+    /// Sets the timeouts of these entries. Adds those that are missing or have another translation, and
+    /// returns their number.
+    pub fn renew(&mut self, entries: &[(Tuple, Entry)]) -> Result<usize> {
+        let update = |(_, entry): &(Tuple, Entry)| {
+            entry.reply.request(NEW, Direction::Reply, &[number(TIMEOUT, entry.timeout)])
+        };
+        let mut missing = Vec::new();
+        self.0.request_each(&Vec::from_iter(entries.iter().map(update)), |position, errno| {
+            missing.push((entries[position].0, Some(entries[position].1)));
+            errno == libc::ENOENT
+        })?;
+        self.apply(&missing).map(|()| missing.len())
+    }
+
+    /// Adds or renews entries that no packet matches, that no flush removes, and that are never listed.
+    ///
+    /// The kernel cannot be preempted while it fills one part of a dump (`ctnetlink_dump_table`). If few
+    /// entries match, that is a walk of the whole table, which takes longer than a deadtime on a large
+    /// machine. Spacers match every dump, so a part ends after about 20 of them.
+    pub fn add_spacers(&mut self, count: u16, lifetime: Duration) -> Result<()> {
+        const NOWHERE: [u8; 4] = [127, 255, 255, 254];
+        let timeout = lifetime.as_secs().try_into().unwrap_or(u32::MAX);
+        let spacer = |port| {
+            let tuple =
+                Tuple { from: (NOWHERE, port).into(), to: (NOWHERE, 0).into(), protocol: UDP };
+            let (reply, progress) = (tuple.reversed(), SEEN_REPLY | ASSURED);
+            (tuple, Entry { reply, progress, tcp: 0, timeout, mark: u32::MAX, scales: None })
+        };
+        self.renew(&Vec::from_iter((1..=count).map(spacer))).map(drop)
     }
 
     /// Removes the connections with this mark.

@@ -146,6 +146,7 @@ impl Gate {
     }
 
     /// Lets BGP and BFD leave only until the deadline in the slot [`PEERINGS`], on NICs that get the gate later.
+    /// Also gives BFD the source ports that its standard demands.
     pub fn guard_peerings(&mut self) -> Result<()> {
         let tables =
             program::Tables { addresses: self.addresses.as_fd(), slots: self.slots.as_fd() };

@@ -144,6 +144,12 @@ impl Route {
         Ok(Route { fd, sequence: 0, datagram: vec![0; DATAGRAM] })
     }
 
+    /// Makes the kernel end each part of a dump after one page.
+    pub(crate) fn with_small_parts(mut self) -> Route {
+        self.datagram.truncate(4096);
+        self
+    }
+
     /// Sends one request of type `kind` and waits for the kernel's acknowledgement.
     pub fn request(&mut self, kind: u16, flags: u16, payload: &[u8]) -> Result<()> {
         self.exchange(kind, flags | NLM_F_ACK, payload)?;
@@ -153,7 +159,16 @@ impl Route {
     /// Sends many requests with few system calls. Returns the first error that is not `tolerated`;
     /// some later requests may have been carried out.
     pub fn request_all(&mut self, requests: &[Request], tolerated: &[i32]) -> Result<()> {
-        for batch in requests.chunks(BATCH) {
+        self.request_each(requests, |_, errno| tolerated.contains(&errno))
+    }
+
+    /// The same, where `is_tolerated` gets the position of each failed request and its error.
+    pub(crate) fn request_each(
+        &mut self,
+        requests: &[Request],
+        mut is_tolerated: impl FnMut(usize, i32) -> bool,
+    ) -> Result<()> {
+        for (batch, first) in requests.chunks(BATCH).zip((0..).step_by(BATCH)) {
             let before = self.sequence;
             let mut datagram = Vec::new();
             for (at, request) in batch.iter().enumerate() {
@@ -171,8 +186,9 @@ impl Route {
             while !done {
                 for answer in self.receive(count)? {
                     done = answer.sequence == last;
+                    let position = first + answer.sequence.wrapping_sub(before) as usize - 1;
                     match verdict(&answer) {
-                        Err(error) if !tolerated.contains(&crate::errno(&error)) => {
+                        Err(error) if !is_tolerated(position, crate::errno(&error)) => {
                             return Err(error);
                         }
                         _ => {}

@@ -9,6 +9,7 @@ use crate::Result;
 use crate::netlink::{Route, find};
 
 const BY_FAMILY: u16 = 20;
+const DESTROY: u16 = 21;
 /// The attribute with `struct tcp_info`.
 const INFO: u16 = 2;
 /// Bytes of `struct inet_diag_msg`, and of the `inet_diag_sockid` in it.
@@ -76,27 +77,46 @@ fn parse(message: &[u8]) -> Option<Socket> {
     })
 }
 
-fn dump(states: u32, patience: Duration, mut each: impl FnMut(Socket)) -> Result<()> {
+fn dump(states: u32, patience: Duration, mut each: impl FnMut(Socket, &[u8])) -> Result<()> {
     let mut socket = Route::of(Some(SOCK_DIAG), patience)?;
     for family in [libc::AF_INET, libc::AF_INET6] {
         let [family, tcp] = [family, libc::IPPROTO_TCP].map(|it| it.to_le_bytes()[0]);
         let head = [family, tcp, 1 << (INFO - 1), 0];
         let request = [&head[..], &states.to_ne_bytes(), &[0; ID]].concat();
-        socket.dump(BY_FAMILY, &request, |it| parse(it).into_iter().for_each(&mut each))?;
+        socket.dump(BY_FAMILY, &request, |message| {
+            parse(message).into_iter().for_each(|found| each(found, message));
+        })?;
     }
     Ok(())
 }
 
 const LISTEN: u32 = 1 << 10;
+const HANDSHAKE: u32 = 1 << 2 | 1 << 3;
+const CLOSE: u32 = 1 << 7;
+const CONNECTED: u32 = 0xfff & !(LISTEN | HANDSHAKE | CLOSE);
 
 /// Calls `each` for every listening socket.
-pub fn listeners(patience: Duration, each: impl FnMut(Socket)) -> Result<()> {
-    dump(LISTEN, patience, each)
+pub fn listeners(patience: Duration, mut each: impl FnMut(Socket)) -> Result<()> {
+    dump(LISTEN, patience, |socket, _| each(socket))
 }
 
 /// Calls `each` for every connection whose handshake is complete.
-pub fn connections(patience: Duration, each: impl FnMut(Socket)) -> Result<()> {
-    const HANDSHAKE: u32 = 1 << 2 | 1 << 3;
-    const CLOSE: u32 = 1 << 7;
-    dump(0xfff & !(LISTEN | HANDSHAKE | CLOSE), patience, each)
+pub fn connections(patience: Duration, mut each: impl FnMut(Socket)) -> Result<()> {
+    dump(CONNECTED, patience, |socket, _| each(socket))
+}
+
+/// Resets the connections that programs have open at these local addresses.
+pub fn reset(addresses: &[IpAddr], patience: Duration) -> Result<()> {
+    let mut requests = Route::of(Some(SOCK_DIAG), patience)?;
+    dump(CONNECTED, patience, |socket, message| {
+        if socket.user.is_some() && addresses.contains(&socket.local.ip()) {
+            let head = [message[0], libc::IPPROTO_TCP.to_le_bytes()[0], 0, 0];
+            // It may have ended meanwhile.
+            let _ = requests.request(
+                DESTROY,
+                0,
+                &[&head[..], &CONNECTED.to_ne_bytes(), &message[4..4 + ID]].concat(),
+            );
+        }
+    })
 }

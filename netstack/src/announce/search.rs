@@ -121,6 +121,10 @@ impl Search {
         self.restart(now, in_use, jitter);
     }
 
+    pub(super) fn trust_added(&mut self) {
+        self.added = Selection::NONE;
+    }
+
     pub(super) fn due(&self) -> Option<Now> {
         self.due.into_iter().chain(self.repeat).min().filter(|_| !self.has_questions())
     }

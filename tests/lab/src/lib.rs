@@ -37,7 +37,7 @@ pub use image::{
 pub use operator::{Desk, Told};
 pub use released::{has_commit, released};
 pub use simulated::Way;
-pub use story::{GROUP, Story, TOKEN, TWIN, named};
+pub use story::{GROUP, Story, TOKEN, TWIN, named, read};
 
 /// A program from PyPI, which `cargo xtask test` has installed in kodo's cache.
 pub fn python_program(name: &str) -> std::path::PathBuf {

@@ -81,6 +81,15 @@ impl Story {
         )
     }
 
+    /// Reboots a node by `kodo halt`.
+    pub fn reboot(&self, node: &str) {
+        let mut kodo = Command::new(command());
+        kodo.args(["halt", "--reboot"])
+            .env("KODO_NODE", self.admin(node).address().to_string())
+            .env("KODO_TOKEN", TOKEN);
+        assert_eq!(self.run_kodo(&mut kodo).code, 0);
+    }
+
     /// Runs a `kodo` command, and notes it in the timeline.
     pub fn run_kodo(&self, kodo: &mut Command) -> Told {
         let done = kodo.output().expect("kodo runs");

@@ -1,4 +1,4 @@
-//! Debian's FRR as the router of a cluster with routed VIPs.
+//! Debian's FRR or BIRD as the router of a cluster with routed VIPs.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
@@ -25,10 +25,11 @@ pub const ROUTED: Variant = &[
     ("[watchdog]", "[bgp]\nasn = 65001\nbfd = \"100ms\"\n\n[watchdog]"),
 ];
 
-/// Why FRR cannot run, if so.
+/// Why the routers cannot run, if so.
 pub fn obstacle() -> Option<&'static str> {
     hosts::obstacle()
-        .or((!std::path::Path::new(PROGRAMS).exists()).then_some("frr is not installed"))
+        .or((![PROGRAMS, "/usr/sbin/bird"].iter().all(|path| std::path::Path::new(path).exists()))
+            .then_some("frr or bird2 is not installed"))
 }
 
 /// Leaves the gateways' addresses to the router, and puts the lab's client on the second LAN.
@@ -97,6 +98,35 @@ impl Router {
             };
             lab.wait_for(name, Duration::from_secs(30), listens).expect("FRR");
         }
+    }
+
+    /// Starts BIRD instead, with ECMP by addresses and ports, and with these settings for each session.
+    pub fn start_bird(&mut self, lab: &Lab, settings: &str) {
+        self.host.sysctl("ipv4/fib_multipath_hash_policy", "1");
+        let mut text = "router id 192.168.0.254; protocol device { } protocol bfd { }\n\
+            protocol kernel { ipv4 { export all; }; merge paths on; }\n"
+            .to_owned();
+        for address in
+            lab.boot().nodes.values().flat_map(|node| node.ports().swap_remove(0).addresses)
+        {
+            text += &format!(
+                "protocol bgp {{ local as 65000; neighbor {} as 65001; {settings} error wait time 1, 1; ipv4 {{ import all; export none; }}; }}\n",
+                address.addr
+            );
+        }
+        std::fs::write(self.home.path().join("bird.conf"), text).expect("written");
+        let mut bird = Command::new("/usr/sbin/bird");
+        self.daemons.push(
+            self.host.start(
+                bird.args(["-f", "-c", "bird.conf", "-s", "control"]).current_dir(&self.home),
+            ),
+        );
+    }
+
+    /// How many nodes its kernel has as next hops to the VIP.
+    pub fn next_hops(&self) -> usize {
+        let routes = self.host.run(Command::new("ip").args(["route", "show", VIP])).stdout;
+        String::from_utf8_lossy(&routes).matches("via ").count()
     }
 
     /// Kills FRR, and forgets its routes.

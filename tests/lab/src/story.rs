@@ -567,7 +567,8 @@ impl Story {
     }
 }
 
-fn read(cluster: Cluster) -> Boot {
+/// The machines of a cluster, whose image is built if necessary.
+pub fn read(cluster: Cluster) -> Boot {
     Boot::read(&boot_json(cluster)).expect("a boot.json")
 }
 

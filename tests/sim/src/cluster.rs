@@ -133,7 +133,9 @@ fn text(plan: &ClusterPlan, file: File, key: &str) -> String {
         File::BothKeys => "key_file = \"both\"".into(),
         File::Turned => "key_file = \"turned\"".into(),
         File::NewKey => "key_file = \"new\"".into(),
-        File::Same | File::Changed | File::Slower | File::Remade => format!("key = \"{key}\""),
+        File::Same | File::Changed | File::Slower | File::Remade | File::Grown => {
+            format!("key = \"{key}\"")
+        }
     };
     let mut write = |part: std::fmt::Arguments<'_>| {
         text.write_fmt(part).expect("a String takes everything");
@@ -185,10 +187,16 @@ fn text(plan: &ClusterPlan, file: File, key: &str) -> String {
             "[[volume]]\nname = \"data\"\npartition = \"data\"\nmount = \"/data\"\n"
         ));
     }
+    if plan.router.is_some() {
+        write(format_args!(
+            "[bgp]\nasn = 65001\n[[vip]]\nname = \"shared\"\naddress = \"203.0.113.9/32\"\nrouted = true\n"
+        ));
+    }
     if plan.agents > 0 {
+        let shared = if plan.router.is_some() { ", \"shared\"" } else { "" };
         write(format_args!(
             "[[service]]\nname = \"agent\"\nport = 79\n\
-             [[group]]\nname = \"agents\"\nmembers = [\"agent\"]\nclones = {}\n",
+             [[group]]\nname = \"agents\"\nmembers = [\"agent\"{shared}]\nclones = {}\n",
             plan.agents
         ));
     }
@@ -220,6 +228,9 @@ impl std::fmt::Display for Entry<'_> {
             writeln!(f, "voter = true")?;
         } else if let Some(capacity) = plan.capacity {
             writeln!(f, "capacity = {capacity}")?;
+        }
+        if plan.router.is_some() {
+            writeln!(f, "bgp = [{{ peer = \"{GATEWAY}\", asn = 65000 }}]")?;
         }
         if plan.disks {
             writeln!(f, "state_partition = \"kodo-state\"")?;
@@ -292,6 +303,12 @@ impl std::fmt::Display for Group<'_> {
             None if plan.auto_failback => "auto",
             None => "manual",
         };
+        // The simulated kernels know a VIP by its number, so the client's packets keep the usual address.
+        let address = match (plan.router.filter(|_| group == 0), file) {
+            (Some(_), File::Grown) => "\"203.0.113.1-203.0.113.2/32\"\nrouted = true".to_owned(),
+            (Some(_), _) => "\"203.0.113.1/32\"\nrouted = true".to_owned(),
+            (None, _) => format!("\"{}/24\"", vip(group)),
+        };
         let promotable = plan.promotable(group);
         let members = match promotable {
             true => format!("\"vip{number}\"]\npromotes = \"web{number}\""),
@@ -304,13 +321,12 @@ impl std::fmt::Display for Group<'_> {
             "[[service]]\nname = \"web{number}\"\nkind = \"builtin\"\nport = {}\nbackoff_max = \"{backoff}\"\n\
              start_timeout = \"{}ms\"\npromotable = {promotable}\n\
              [service.probe]\npath = \"/\"\ninterval = \"1s\"\ntimeout = \"1s\"\nrise = 1\nfall = 2\n\
-             [[vip]]\nname = \"vip{number}\"\naddress = \"{}/24\"\n\
+             [[vip]]\nname = \"vip{number}\"\naddress = {address}\n\
              [[group]]\nname = \"www{number}\"\nmembers = [{members}\nprefer = [{}]\n\
              failback = \"{failback}\"\nmigration_threshold = {}\nfailure_timeout = \"{}ms\"\n",
             port,
             // Failures must not expire before they can add up.
             START.min(plan.failure_timeout / 2).as_millis(),
-            vip(group),
             prefer.join(", "),
             plan.migration_threshold,
             plan.failure_timeout.as_millis()

@@ -24,6 +24,9 @@ pub(crate) fn of(output: &Output) -> Option<Vec<u8>> {
         Output::Log(line) => (11, vec![line.level as u8]),
         Output::Reload(service) => (12, vec![service.0]),
         Output::GoAlone(volume) => (14, vec![volume.0]),
+        Output::Routes => (17, Vec::new()),
+        Output::PassPeerings(until) => (18, nanos(*until).into()),
+        Output::Disconnect(vips) => (19, vips.to_le_bytes().into()),
         Output::Fence(node) => (15, vec![node.0]),
         Output::Drill(drill) => {
             let drill = match drill {

@@ -4,6 +4,7 @@ use core::ops::Range;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use kodo_node::fact::EventKind;
 use kodo_node::io::{Reply, Token};
 
 use crate::clock::At;
@@ -19,6 +20,17 @@ pub const NOTICED: Duration = Duration::from_millis(350);
 pub struct Facts {
     /// When a machine bound the VIP of a group on the second LAN.
     pub(crate) inside: Vec<(At, usize, usize)>,
+    /// When the router gained or lost a machine's route: to the first group's VIP (0), or the active-active one (1).
+    pub(crate) routes: Vec<RouteChange>,
+    /// When the router had no route to the first group's VIP, and when a client of the active-active VIP failed.
+    pub(crate) unrouted: Vec<At>,
+    pub(crate) shared_failures: Vec<At>,
+    /// When a machine reset the connections of the first group's VIP.
+    pub(crate) disconnected: Vec<(At, usize)>,
+    /// How many addresses of that VIP were bound last.
+    pub(crate) addresses: usize,
+    /// When a node logged that another one is dead, or that a path is down.
+    pub(crate) alarms: Vec<At>,
     /// In the order of their beginnings.
     pub tenures: Vec<Tenure>,
     /// Incarnations that ended, with the reason.
@@ -53,6 +65,14 @@ pub struct Facts {
     /// By group: when the client was served last.
     last_served: Vec<Option<At>>,
     tidied: At,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RouteChange {
+    pub(crate) at: At,
+    pub(crate) machine: usize,
+    pub(crate) vip: usize,
+    pub(crate) is_present: bool,
 }
 
 /// A node's report that its disk holds all orders.
@@ -140,6 +160,20 @@ pub struct Asked {
 impl Facts {
     pub(crate) fn bound(&mut self, now: At, machine: usize, group: usize) {
         self.tenures.push(Tenure { group, machine, from: now, until: None });
+    }
+
+    pub(crate) fn logged(&mut self, now: At, kind: EventKind) {
+        self.alarms
+            .extend(matches!(kind, EventKind::NodeDead | EventKind::PathDown).then_some(now));
+    }
+
+    /// Whether the router had a machine's route to a VIP at a time.
+    pub(crate) fn has_route(&self, machine: usize, vip: usize, at: At) -> bool {
+        let last = self
+            .routes
+            .iter()
+            .rfind(|change| (change.machine, change.vip) == (machine, vip) && change.at <= at);
+        last.is_some_and(|change| change.is_present)
     }
 
     pub(crate) fn removed(&mut self, now: At, machine: usize, group: usize) {

@@ -79,6 +79,11 @@ impl World {
         let Some((token, action)) = machine.kernel.net.pop_front() else {
             return;
         };
+        if let Action::Bind(VipIndex(0), selection) | Action::Rebind(VipIndex(0), selection) =
+            action
+        {
+            self.facts.addresses = selection.of(&[(); 8]).count();
+        }
         let (bind, vip) = match action {
             Action::Bind(vip, _) | Action::Rebind(vip, _) => (true, vip),
             Action::Unbind(vip) => (false, vip),
@@ -121,6 +126,9 @@ impl World {
         let Some(group) = usize::from(vip.0).checked_sub(self.plan.cluster.group_count()) else {
             return;
         };
+        if self.plan.cluster.router.is_some() {
+            return;
+        }
         let now = self.now();
         let running = self.machines.iter().filter(|it| it.node.is_some() && !it.ills.still());
         if running.filter(|it| it.kernel.answers_inside(group, it.clock.local(now))).count() > 1 {

@@ -66,6 +66,10 @@ impl World {
         let vip = cluster::vip(group);
         let patience = self.host.patience;
         let seen = &mut self.host.seen[group];
+        if let Some(router) = self.router.as_ref().filter(|_| group == 0) {
+            let Some(machine) = router.next_hop() else { return self.facts.unrouted.push(now) };
+            (seen.vip, seen.waiting) = (Some(cluster::mac(machine, cluster::LAN_PORT)), None);
+        }
         let waited = seen.waiting.map_or(Duration::ZERO, |since| now - since);
         if patience.is_some_and(|patience| waited > patience) {
             seen.vip = None;

@@ -23,7 +23,7 @@ pub(crate) struct Kernel {
     own: Ipv4Addr,
     /// By group: whether its VIP is in the address table.
     pub(crate) bound: Vec<bool>,
-    /// The same for its VIP on the second LAN.
+    /// The same for its VIP on the second LAN. With a router, the first is the active-active VIP.
     pub(crate) inside: Vec<bool>,
     /// By VIP: until when its gate is open, on the machine's own clock. The VIPs on the second LAN
     /// come last.
@@ -32,6 +32,8 @@ pub(crate) struct Kernel {
     pub(crate) net: VecDeque<(Token, Action)>,
     /// By group: its service. The agent comes last.
     pub(crate) services: Vec<Service>,
+    pub(crate) speaker: crate::router::Speaker,
+    pub(crate) checker: crate::servers::Checker,
 }
 
 /// The processes of a service.
@@ -67,6 +69,8 @@ impl Kernel {
             gates: vec![Duration::ZERO; 2 * groups],
             net: VecDeque::new(),
             services: vec![Service::default(); plan.services()],
+            speaker: Default::default(),
+            checker: Default::default(),
         }
     }
 
@@ -76,6 +80,7 @@ impl Kernel {
         self.inside.fill(false);
         self.gates.fill(Duration::ZERO);
         self.net.clear();
+        (self.speaker, self.checker) = Default::default();
         self.services.fill(Service::default());
     }
 

@@ -120,6 +120,9 @@ pub(crate) struct Ills {
     pub(crate) dead_net: bool,
     pub(crate) refused_net: bool,
     pub(crate) hung_disk: bool,
+    pub(crate) no_servers: bool,
+    pub(crate) no_session: bool,
+    pub(crate) deaf_speaker: bool,
 }
 
 impl Ills {
@@ -142,6 +145,9 @@ impl Ills {
                 Fault::DeadNet(m) if *m == me => ills.dead_net = true,
                 Fault::RefusedNet(m) if *m == me => ills.refused_net = true,
                 Fault::HungDisk(m) if *m == me => ills.hung_disk = true,
+                Fault::NoServers(m) if *m == me => ills.no_servers = true,
+                Fault::NoSession(m) if *m == me => ills.no_session = true,
+                Fault::DeafSpeaker(m) if *m == me => ills.deaf_speaker = true,
                 _ => {}
             }
         }
@@ -259,7 +265,9 @@ impl Machine {
     /// promoted instance does.
     pub(crate) fn serves_clients(&self, group: usize, now: At) -> bool {
         let process = self.kernel.services[group].process;
-        self.serves(group, now) && process.is_some_and(|process| process.promoted)
+        self.serves(group, now)
+            && !self.ills.no_servers
+            && process.is_some_and(|process| process.promoted)
     }
 
     /// Keeps an event until the machine, or PID 1, continues.

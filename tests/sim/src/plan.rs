@@ -106,6 +106,21 @@ pub struct ClusterPlan {
     /// The nodes' own network is a second LAN, on which each group has a VIP of several addresses.
     #[serde(default)]
     pub inside: bool,
+    /// The first group's VIP is routed, and the agents' group has an active-active one.
+    #[serde(default)]
+    pub router: Option<RouterPlan>,
+    /// The first group and the agents' group have real servers, with this `fall` in their health checks.
+    #[serde(default)]
+    pub servers: Option<u8>,
+}
+
+/// The router of routed VIPs.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct RouterPlan {
+    /// The longest time for an update, with the repetitions of lost ones.
+    pub delay: Duration,
+    /// Whether it compares MEDs. Otherwise it keeps its oldest route, unless that one is leaving.
+    pub compares_med: bool,
 }
 
 /// Which part decides when the nodes do not hear each other.
@@ -322,6 +337,8 @@ pub enum File {
     Slower,
     /// It has another service in the first group.
     Remade,
+    /// Its routed VIP has a second address.
+    Grown,
     /// It also accepts a new key.
     BothKeys,
     /// It accepts both keys and signs with the new one.
@@ -522,6 +539,12 @@ pub enum Fault {
     HungDisk(usize),
     /// Nobody reaches the machine's management controller.
     NoFence(usize),
+    /// The machine reaches none of the real servers.
+    NoServers(usize),
+    /// The router refuses the machine's BGP session.
+    NoSession(usize),
+    /// The machine's BGP speaker takes no changes, and goes on announcing.
+    DeafSpeaker(usize),
     /// Recorded frames are sent to a node again.
     Replay {
         /// The receiving machine.
@@ -648,6 +671,9 @@ impl Fault {
             | Fault::RefusedNet(at)
             | Fault::HungDisk(at)
             | Fault::NoFence(at)
+            | Fault::NoServers(at)
+            | Fault::NoSession(at)
+            | Fault::DeafSpeaker(at)
             | Fault::Noise { to: at, .. }
             | Fault::Replay { to: at, .. }
             | Fault::Forge { to: at, .. }
@@ -768,6 +794,11 @@ impl fmt::Display for Fault {
             Fault::DeadNet(machine) => write!(f, "net helper of {} does not answer", m(machine)),
             Fault::RefusedNet(machine) => write!(f, "{} refuses to bind", m(machine)),
             Fault::HungDisk(machine) => write!(f, "the disk of {} hangs", m(machine)),
+            Fault::NoServers(machine) => write!(f, "{} reaches no real server", m(machine)),
+            Fault::NoSession(machine) => write!(f, "the router refuses {}", m(machine)),
+            Fault::DeafSpeaker(machine) => {
+                write!(f, "the BGP speaker of {} takes no changes", m(machine))
+            }
             Fault::NoFence(machine) => {
                 write!(f, "nobody reaches the controller of {}", m(machine))
             }

@@ -26,6 +26,8 @@ pub(crate) enum Event {
     Witness(Rc<Frame>),
     /// The client sends its next requests.
     Client,
+    /// The router looks at its sessions.
+    Router,
     /// An episode begins.
     Begin(usize),
     /// An episode ends.
@@ -64,6 +66,14 @@ pub(crate) enum Happening {
     Awake,
     /// The net helper performs its oldest request.
     NetActs,
+    /// The BGP speaker takes these routes.
+    SpeakerActs(crate::router::Routes),
+    /// A health check of the real servers begins, or ends with this result.
+    Checks(Option<bool>),
+    /// PID 1 gets news of its BGP speaker.
+    Speaker(kodo_node::io::Speaker),
+    /// PID 1 gets the present state of the real servers.
+    Servers,
     /// A helper's answer reaches PID 1.
     Done(Token, Result<(), ActError>),
     /// The service helper performs a request.

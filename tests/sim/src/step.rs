@@ -39,6 +39,8 @@ impl World {
             Happening::WatchdogDue => return self.watchdog_due(id),
             _ if machine.dying || machine.node.is_none() => return,
             Happening::NetActs => return self.net_acts(id),
+            Happening::SpeakerActs(routes) => return self.speaker_acts(id, routes),
+            Happening::Checks(result) => return self.checks_servers(id, result),
             Happening::DiskActs => return self.disk_acts(id),
             Happening::Mirror(Step::Told(_)) => {}
             Happening::Mirror(step) => return self.mirrors(id, step),
@@ -104,7 +106,12 @@ impl World {
                     self.step(id, Input::LineReady(line, true));
                 }
             }
-            Happening::Watchdog => self.open_watchdog(id),
+            Happening::Watchdog => {
+                self.open_watchdog(id);
+                self.start_checker(id);
+            }
+            Happening::Speaker(news) => self.step(id, Input::Speaker(news)),
+            Happening::Servers => self.report_servers(id),
             Happening::Frame(port, frame) => {
                 self.hear(id, &frame);
                 if matches!(packet::parse(&frame.bytes), Packet::EchoReply(_)) {
@@ -153,6 +160,8 @@ impl World {
             | Happening::WatchdogDue
             | Happening::NetActs
             | Happening::DiskActs
+            | Happening::SpeakerActs(_)
+            | Happening::Checks(_)
             | Happening::SvcActs(..)
             | Happening::Mirror(_)
             | Happening::HookEnds(..)
@@ -253,6 +262,11 @@ impl World {
                 self.machines[id].kernel.gate(vip, passage.until);
                 self.check_inside(vip);
             }
+            Output::Routes => self.give_routes(id, node),
+            Output::PassPeerings(until) => self.machines[id].kernel.speaker.passes_until = until,
+            Output::Disconnect(vips) => {
+                self.facts.disconnected.extend((vips & 1 != 0).then_some((now, id)));
+            }
             Output::Fence(node) => self.fence(id, node),
             Output::GoAlone(_) => self.copy_goes_alone(id),
             Output::Persist(serial, table) => self.persist(id, serial, &table),
@@ -283,6 +297,7 @@ impl World {
             }
             Output::Log(line) => {
                 self.story.log(now, id, line.at, line.level, &line.text);
+                self.facts.logged(now, line.fact.kind);
             }
             // The simulation has no files of services.
             Output::Reload(_) => {}

@@ -17,6 +17,7 @@ use crate::machine::{Ills, Machine};
 use crate::mirror::Mirror;
 use crate::plan::{Fault, Plan};
 use crate::queue::{Event, Happening, Queue};
+use crate::router::Router;
 use crate::story::Story;
 use crate::wires::Wires;
 use crate::witness::Witness;
@@ -38,6 +39,7 @@ pub(crate) struct World {
     pub(crate) wires: Wires,
     pub(crate) switch: Switch,
     pub(crate) host: Host,
+    pub(crate) router: Option<Router>,
     pub(crate) witness: Option<Witness>,
     pub(crate) mirror: Option<Mirror>,
     /// By episode: whether it is active.
@@ -72,6 +74,7 @@ impl World {
             wires: Wires::new(plan.seed, machines.len(), &plan.wires),
             switch: Switch::default(),
             host: Host::new(plan.patience, plan.cluster.group_count()),
+            router: Router::new(plan),
             witness: Witness::new(plan, &machines[0].config),
             mirror: plan.cluster.volume.then(Mirror::default),
             active: vec![false; plan.episodes.len()],
@@ -105,6 +108,7 @@ impl World {
         }
         self.queue.at(plan.healed, Event::Healed);
         self.queue.after(CLIENT, Event::Client);
+        self.route();
     }
 
     /// Runs to the end, or to the first broken promise.
@@ -161,6 +165,7 @@ impl World {
                 self.client();
                 self.queue.after(CLIENT, Event::Client);
             }
+            Event::Router => self.route(),
             Event::Begin(at) => self.begin(at),
             Event::End(at) => self.end(at),
             Event::Inject(at) => self.inject(at),

@@ -122,7 +122,7 @@ impl App {
         }
         (status.image, status.devices, status.acme) = (told.slots, told.devices, told.acme);
         (status.filter, status.forwarded) = (told.filter.summary.clone(), told.forwarded);
-        status.bgp = told.bgp;
+        (status.bgp, status.bgp_trial) = (told.bgp, told.bgp_trial);
         told.balancing.complete(&mut status);
         for proxy in &config.proxies {
             let (routes, info) = tokio::join!(proxies::routes(proxy), proxies::info(proxy));

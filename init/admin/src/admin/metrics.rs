@@ -101,7 +101,8 @@ fn own(text: &mut Text, status: &Status) {
     if !status.bgp.is_empty() {
         text.family("peering_up", "Whether BGP or BFD with a router is up.");
         for it in &status.bgp {
-            for (protocol, is_up) in [("bgp", it.established), ("bfd", it.bfd)] {
+            let bfd = (!it.bfd_off).then_some(("bfd", it.bfd));
+            for (protocol, is_up) in [("bgp", it.established)].into_iter().chain(bfd) {
                 text.value(
                     &[("peer", &it.peer.to_string()), ("protocol", protocol)],
                     u8::from(is_up),

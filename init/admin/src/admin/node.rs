@@ -60,6 +60,7 @@ pub(super) struct Told {
     pub(super) acme: Vec<api::AcmeCertificate>,
     pub(super) filter: std::sync::Arc<api::Filter>,
     pub(super) bgp: Vec<api::Peering>,
+    pub(super) bgp_trial: Option<api::PeeringTrial>,
     pub(super) forwarded: Option<api::ForwardedTable>,
     missing: Vec<kodo_processes::Process>,
     /// Each with the reason.
@@ -274,8 +275,9 @@ impl Node {
                     self.told().filter = report.unwrap_or_default().into();
                     continue;
                 }
-                FromNode::Peerings(all) => {
+                FromNode::Peerings(all, trial) => {
                     self.told().bgp.clone_from(all);
+                    self.told().bgp_trial.clone_from(trial);
                     continue;
                 }
                 FromNode::Forwarded(table) => {

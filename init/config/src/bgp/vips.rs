@@ -1,5 +1,6 @@
 //! What a routed VIP needs, and what cannot work on one that several nodes announce.
 
+use core::net::IpAddr;
 use core::ops::Range;
 
 use crate::cluster::{Cluster, Forward, Group, Member, Protocol, Vip};
@@ -42,6 +43,15 @@ fn without_gateway<'c>(cluster: &'c Cluster, group: &Group, vip: &Vip) -> Option
 }
 
 fn unannounced(cluster: &Cluster, group: &Group, vip: &Vip) -> Option<Fault> {
+    let is_known = |address: &&IpAddr| {
+        cluster.bgp.iter().flat_map(|speaker| &speaker.peers).any(|peer| peer.address == **address)
+    };
+    if let Some(unknown) = vip.announcement.peers.iter().find(|address| !is_known(address)) {
+        return Some((
+            format!("no node has the peer {unknown}"),
+            "write addresses from the nodes' `bgp`",
+        ));
+    }
     let nodes = cluster.nodes.iter().enumerate().filter(|it| group.may_run(it.0));
     nodes.flat_map(|node| vip.addresses.iter().map(move |it| (node, it))).find_map(
         |((at, node), cidr)| {
@@ -57,14 +67,10 @@ fn unannounced(cluster: &Cluster, group: &Group, vip: &Vip) -> Option<Fault> {
                     format!("the routed VIP {address} is in a network of {name}"),
                     "choose an address outside the LANs: their hosts would ask by ARP, and miss a failover",
                 ))
-            } else if cluster.bgp[at]
-                .peers
-                .iter()
-                .all(|it| it.address.is_ipv4() != address.is_ipv4())
-            {
+            } else if !cluster.bgp[at].peers.iter().any(|peer| vip.announcement.goes_to(address, peer.address)) {
                 Some((
                     format!("{name} has no IPv{version} peer to announce {address} to"),
-                    "add its router to the node's `bgp`",
+                    "add its router to the node's `bgp`, and to the VIP's `peers` if it has any",
                 ))
             } else {
                 None

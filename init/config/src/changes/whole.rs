@@ -370,4 +370,8 @@ fn filter(list: &mut List, both: [&Cluster; 2]) {
     for new in is.iter().filter(|it| !was.contains(it)) {
         list.push("filter".into(), None, Some(new.clone()), takes);
     }
+    if !was.iter().filter(|rule| is.contains(rule)).eq(is.iter().filter(|rule| was.contains(rule)))
+    {
+        list.push("filter".into(), None, Some("another order of the rules".into()), takes);
+    }
 }

@@ -42,7 +42,8 @@ use crate::value::{Parsed, Text, nearest};
 /// Checks every table; `None` if the file is refused.
 pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> Option<Cluster> {
     let readable = !sink.failed();
-    let lines = crate::filter::Lines::of(sink, &file);
+    let implied =
+        (crate::filter::Lines::of(sink, &file), crate::filter::Clients::take(sink, &mut file));
     let head = file.general.as_ref().map_or(0..0, |table| table.span.clone());
     let resizing = file.general.as_ref().and_then(|it| it.value.resizing.clone());
     let general = file.general.map(|table| policy::general(sink, table, load));
@@ -155,7 +156,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
     }
     if !sink.failed() {
         remarks::bare_vips(sink, &cluster, &vips);
-        crate::filter::read(sink, file.filter, file.nat, lines, &mut cluster);
+        crate::filter::read(sink, file.filter, file.nat, implied, &mut cluster);
         if let Some(at) = cluster.gateway().filter(|at| cluster.groups[*at].clones.is_some()) {
             sink.error(&names[at], "NAT and filtered forwarding need one active node")
                 .help("remove `clones`");

@@ -27,6 +27,8 @@ pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
     } else {
         silent(page, cluster, bounds);
         moved(page, cluster, bounds);
+        super::routed::failures(page, cluster, bounds);
+        cut_off(page, cluster);
     }
     for service in &cluster.services {
         crash(page, cluster, service);
@@ -60,8 +62,19 @@ fn moved(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
     };
     // A volume is mounted on one node at a time.
     let mounts = |group: &Group| group.members.iter().any(|member| member.volume().is_some());
-    let gapless =
-        |group: &&Group| !group.guarded && group.clones.is_none() && !told(group) && !mounts(group);
+    let is_routed = |group: &Group| {
+        group
+            .members
+            .iter()
+            .any(|member| matches!(member, Member::Vip(at) if cluster.vips[*at].routed))
+    };
+    let gapless = |group: &&Group| {
+        !group.guarded
+            && group.clones.is_none()
+            && !told(group)
+            && !mounts(group)
+            && !is_routed(group)
+    };
     let names: Vec<&str> =
         cluster.groups.iter().filter(gapless).map(|group| group.name.as_str()).collect();
     let others = cluster.groups.iter().any(|group| group.clones.is_none() && !gapless(&group));
@@ -105,6 +118,28 @@ fn moved(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
     let wait = format!("{} + stop + S", ms(patience));
     page.case("The active node's LAN cable is pulled, another path is up", &wait, &lan);
     networks(page, cluster, patience);
+}
+
+/// Explains a node that loses the way to its real servers.
+fn cut_off(page: &mut Page, cluster: &Cluster) {
+    let routes = cluster.proxies.iter().flat_map(|proxy| &proxy.routes);
+    let routes = routes
+        .filter(|route| route.servers.iter().any(|server| !server.address.ip().is_loopback()));
+    let checks = cluster
+        .balancers
+        .iter()
+        .flat_map(|balancer| &balancer.checks)
+        .chain(routes.map(|route| &route.check));
+    if let Some(noticed) =
+        checks.map(|check| (check.interval + check.timeout) * u32::from(check.fall.max(2))).max()
+    {
+        page.case(
+            "A node reaches no server of a balancer or route, and another node does",
+            &format!("up to {} + stop + S", ms(noticed + kodo_engine::limits::SERVERS_NEWS)),
+            "The health checks fail, and the other nodes confirm that theirs do not. Then the group fails over, or the node \
+             withdraws its route.",
+        );
+    }
 }
 
 /// The waits that bonds and many addresses add.

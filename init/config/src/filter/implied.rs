@@ -1,15 +1,18 @@
 //! The traffic that the rest of the cluster file implies.
 
 use core::net::SocketAddr;
+use core::ops::Range;
+use std::collections::BTreeMap;
 
 use super::traffic::Traffic;
 use super::values::{Network, Ports};
-use super::{Filter, line};
+use super::{Filter, Networks, line, networks};
 use crate::cluster::{
     Balancer, CheckKind, Cluster, Endpoint, FenceKind, Forward, Node, ProbeKind, Protocol,
 };
 use crate::diagnostic::Sink;
 use crate::read::File;
+use crate::value::{Name, Text};
 
 /// The lines of the tables that cause rules.
 #[derive(Clone, Debug, Default)]
@@ -19,7 +22,7 @@ pub(crate) struct Lines {
     admin: u32,
     snmp: u32,
     boot: u32,
-    bgp: u32,
+    pub(super) bgp: u32,
     services: Vec<u32>,
     pub(super) balancers: Vec<u32>,
     proxies: Vec<u32>,
@@ -27,12 +30,11 @@ pub(crate) struct Lines {
 
 impl Lines {
     pub(crate) fn of(sink: &Sink<'_>, file: &File) -> Lines {
-        let filter = file.filter.as_ref().map(|it| &it.0);
+        let filter = file.filter.as_ref().map(|tables| &tables.own);
         let Some(own) = filter.map(|it| &it.span).or(file.nat.first().map(|it| &it.span)) else {
             return Lines::default();
         };
-        let or_own =
-            |span: Option<core::ops::Range<usize>>| line(sink, span.as_ref().unwrap_or(own));
+        let or_own = |span: Option<Range<usize>>| line(sink, span.as_ref().unwrap_or(own));
         Lines {
             own: or_own(None),
             nodes: or_own(file.nodes.first().map(|it| it.span.clone())),
@@ -48,6 +50,48 @@ impl Lines {
             balancers: file.balancers.iter().map(|it| line(sink, &it.own.span)).collect(),
             proxies: file.proxies.iter().map(|it| line(sink, &it.0.span)).collect(),
         }
+    }
+}
+
+/// The `from` of services, proxies and balancers.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Clients {
+    /// By the name of the listener.
+    networks: BTreeMap<String, Vec<Network>>,
+    pub(super) first_place: Option<Range<usize>>,
+}
+
+impl Clients {
+    /// Takes them out of the file's tables.
+    pub(crate) fn take(sink: &mut Sink<'_>, file: &mut File) -> Clients {
+        let mut clients = Clients::default();
+        let mut add = |kind: &str, name: &Text<Name>, from: &mut Networks| {
+            if let (Some(written), Ok(name)) = (from.take(), &name.get_ref().0) {
+                clients.first_place.get_or_insert(written.span());
+                clients
+                    .networks
+                    .insert(format!("{kind} {}", name.0), networks(sink, Some(written)));
+            }
+        };
+        for table in file.services.iter_mut().map(|tables| &mut tables.0.value.0) {
+            add("service", &table.name, &mut table.from);
+        }
+        for table in file.proxies.iter_mut().map(|tables| &mut tables.0.value) {
+            add("proxy", &table.name, &mut table.from);
+        }
+        for table in file.balancers.iter_mut().map(|tables| &mut tables.own.value) {
+            add("balancer", &table.name, &mut table.from);
+        }
+        clients
+    }
+
+    pub(super) fn named(&self) -> impl Iterator<Item = (&String, &Vec<Network>)> {
+        self.networks.iter()
+    }
+
+    /// Those of one listener. Empty for all.
+    pub(super) fn of(&self, listener: &str) -> Vec<Network> {
+        self.networks.get(listener).cloned().unwrap_or_default()
     }
 }
 
@@ -69,11 +113,13 @@ pub(super) fn addresses(nodes: &[Node]) -> Vec<Network> {
 
 pub(super) fn listeners(
     cluster: &Cluster,
-    Filter { lines, admin_from, snmp_from, .. }: &Filter,
+    Filter { lines, admin_from, snmp_from, clients, .. }: &Filter,
 ) -> Vec<Listener> {
     let (mut all, nodes, none) = (Vec::new(), addresses(&cluster.nodes), Traffic::default);
-    let mut add =
-        |line: &u32, name: String, traffic| all.push(Listener { line: *line, name, traffic });
+    let mut add = |line: &u32, name: String, mut traffic: Traffic| {
+        traffic.from.extend(clients.of(&name));
+        all.push(Listener { line: *line, name, traffic });
+    };
     for (it, line) in cluster.balancers.iter().zip(&lines.balancers) {
         let mut traffic = Traffic { to: vec![it.address.into()], ..none() };
         *(if it.protocol == Protocol::Udp { &mut traffic.udp } else { &mut traffic.tcp }) =
@@ -81,18 +127,19 @@ pub(super) fn listeners(
         add(line, format!("balancer {}", it.name), traffic);
     }
     for (it, line) in cluster.proxies.iter().zip(&lines.proxies) {
-        let tcp = Ports::each(
-            it.acme
-                .first()
-                .map(|_| crate::kind::proxy::acme::CHALLENGES)
-                .into_iter()
-                .chain([it.port]),
-        );
-        add(
-            line,
-            format!("proxy {}", it.name),
-            Traffic { to: it.addresses.iter().map(|it| (*it).into()).collect(), tcp, ..none() },
-        );
+        let at = |port| Traffic {
+            to: it.addresses.iter().map(|address| (*address).into()).collect(),
+            tcp: Ports::each([port]),
+            ..none()
+        };
+        add(line, format!("proxy {}", it.name), at(it.port));
+        if !it.acme.is_empty() {
+            add(
+                line,
+                format!("ACME challenges of {}", it.name),
+                at(crate::kind::proxy::acme::CHALLENGES),
+            );
+        }
     }
     // Clients must not get around a proxy.
     let servers = || {
@@ -131,14 +178,8 @@ pub(super) fn listeners(
             Traffic { from: snmp_from.clone(), udp: Ports::each([snmp.port]), ..none() },
         );
     }
-    let from =
-        Vec::from_iter(cluster.bgp.iter().flat_map(|it| &it.peers).map(|it| it.address.into()));
-    if !from.is_empty() {
-        add(
-            &lines.bgp,
-            "BGP and BFD".into(),
-            Traffic { from, tcp: Ports::each([179]), udp: Ports::each([3784]), ..none() },
-        );
+    if let Some(traffic) = peerings(cluster) {
+        add(&lines.bgp, PEERINGS.into(), traffic);
     }
     if cluster.boot_range.is_some() {
         add(
@@ -148,6 +189,24 @@ pub(super) fn listeners(
         );
     }
     all
+}
+
+/// The name of the listener for [`peerings`].
+pub(super) const PEERINGS: &str = "BGP and BFD";
+/// The ports of BFD over one hop and over several.
+pub(super) const BFD: [u16; 2] = [3784, 4784];
+
+/// What the routers send, if there are any.
+pub(super) fn peerings(cluster: &Cluster) -> Option<Traffic> {
+    let from = Vec::from_iter(
+        cluster.bgp.iter().flat_map(|speaker| &speaker.peers).map(|peer| peer.address.into()),
+    );
+    (!from.is_empty()).then(|| Traffic {
+        from,
+        tcp: Ports::each([179]),
+        udp: Ports::each(BFD),
+        ..Traffic::default()
+    })
 }
 
 pub(super) fn has_all_ports(balancer: &Balancer) -> bool {

@@ -1,25 +1,28 @@
 //! `[filter]` and `[[nat]]`: their keys and checks here, and the rules that they give in `rules`.
 
+mod forward;
 mod implied;
 pub(crate) mod nat;
 mod rules;
 pub mod script;
 mod tracking;
 mod traffic;
+mod translate;
 mod values;
+mod warnings;
 
 use core::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
-pub(crate) use self::implied::Lines;
+pub(crate) use self::implied::{Clients, Lines};
 use self::nat::Nat;
 use self::traffic::Traffic;
-use self::values::{IpProtocol, Ports};
+use self::values::{IpProtocol, Mss, Ports};
 pub use self::values::{Network, PROTOCOLS};
 use crate::changes::each;
-use crate::check::{plain, take_all};
+use crate::check::{plain, take_all, value};
 use crate::cluster::{Cluster, Group, Member, NicRole};
 use crate::diagnostic::Sink;
 use crate::entry::Entry;
@@ -29,17 +32,19 @@ use crate::value::{Parsed, Text};
 /// Bytes of one node's rules, which share a message with its other settings.
 const RULES: usize = 64 << 10;
 
-type Networks = Option<Spanned<OneOrList<Parsed<Network>, Network>>>;
+pub(crate) type Networks = Option<Spanned<OneOrList<Parsed<Network>, Network>>>;
 type List<T> = Option<Spanned<Vec<Text<T>>>>;
 
 #[derive(Debug, Deserialize)]
 pub(crate) struct Table {
     admin_from: Networks,
     snmp_from: Networks,
+    clamp_mss: Option<Text<Mss>>,
 }
 
+/// `[[filter.allow]]` or `[[filter.deny]]`.
 #[derive(Debug, Deserialize)]
-pub(crate) struct AllowTable {
+pub(crate) struct RuleTable {
     forward: Option<bool>,
     from: Networks,
     to: Networks,
@@ -50,7 +55,12 @@ pub(crate) struct AllowTable {
     protocols: List<IpProtocol>,
 }
 
-pub(crate) type Tables = (Entry<Table>, Vec<Entry<AllowTable>>);
+#[derive(Debug)]
+pub(crate) struct Tables {
+    pub(crate) own: Entry<Table>,
+    pub(crate) allow: Vec<Entry<RuleTable>>,
+    pub(crate) deny: Vec<Entry<RuleTable>>,
+}
 
 /// The packet filter and the address translation.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -59,18 +69,26 @@ pub struct Filter {
     drops: bool,
     admin_from: Vec<Network>,
     snmp_from: Vec<Network>,
-    allowed: Vec<Allow>,
+    /// In the order of the file.
+    rules: Vec<WrittenRule>,
     nat: Vec<Nat>,
     /// The group whose active node has the forwarded connections.
     gateway: Option<usize>,
     #[serde(skip)]
+    clamp_mss: Option<Mss>,
+    #[serde(skip)]
+    clients: Clients,
+    #[serde(skip)]
     lines: Lines,
 }
 
+/// A rule of the file.
 #[derive(Clone, Debug, Serialize)]
-struct Allow {
+struct WrittenRule {
     #[serde(skip)]
     line: u32,
+    #[serde(skip)]
+    denies: bool,
     forward: bool,
     traffic: Traffic,
 }
@@ -98,11 +116,11 @@ fn forwards(cluster: &Cluster, lan: usize) -> bool {
         .all(|node| Cluster::ports(node, NicRole::Lan).nth(lan).is_some_and(|it| it.1.forward))
 }
 
-fn allow(
+fn rule(
     sink: &mut Sink<'_>,
-    Entry { span, keys, value: raw }: Entry<AllowTable>,
+    (denies, Entry { span, keys, value: raw }): (bool, Entry<RuleTable>),
     cluster: &Cluster,
-) -> Allow {
+) -> WrittenRule {
     let (forward, count) = (
         raw.forward == Some(true),
         cluster.runners().map(|it| Cluster::ports(it, NicRole::Lan).count()).min().unwrap_or(0),
@@ -124,7 +142,9 @@ fn allow(
         protocols: list(sink, raw.protocols),
     };
     if keys.is_empty() {
-        sink.error(&span, "this rule would allow all input").help("write `from`, `tcp` or `udp`");
+        let verb = if denies { "deny" } else { "allow" };
+        sink.error(&span, format!("this rule would {verb} all input"))
+            .help("write `from`, `tcp` or `udp`");
     } else if !forward && lans[1].is_some() {
         sink.error(&span, "`to_lan` is only for forwarded packets").help("add `forward = true`");
     } else if forward && !(0..count).any(|lan| forwards(cluster, lan)) {
@@ -134,7 +154,7 @@ fn allow(
         sink.error(&span, "`from` and `to` have no IP version in common")
             .help("write IPv4 or IPv6 networks in both");
     }
-    Allow { line: line(sink, &span), forward, traffic }
+    WrittenRule { line: line(sink, &span), denies, forward, traffic }
 }
 
 /// Reads the tables, once the rest of the file is known.
@@ -142,21 +162,37 @@ pub(crate) fn read(
     sink: &mut Sink<'_>,
     tables: Option<Tables>,
     nat: Vec<Entry<nat::Table>>,
-    lines: Lines,
+    (lines, clients): (Lines, Clients),
     cluster: &mut Cluster,
 ) {
+    if let Some(place) = clients.first_place.as_ref().filter(|_| tables.is_none()) {
+        sink.error(place, "`from` needs the packet filter").help("add a `[filter]` table");
+    }
     let Some(head) =
-        tables.as_ref().map(|it| &it.0.span).or(nat.first().map(|it| &it.span)).cloned()
+        tables.as_ref().map(|it| &it.own.span).or(nat.first().map(|it| &it.span)).cloned()
     else {
         return;
     };
-    let mut filter = Filter { lines, ..Filter::default() };
+    let mut filter = Filter { lines, clients, ..Filter::default() };
     match tables {
-        Some((own, allowed)) => {
+        Some(Tables { own, allow, deny }) => {
             (filter.admin_from, filter.snmp_from) =
                 (networks(sink, own.value.admin_from), networks(sink, own.value.snmp_from));
-            (filter.drops, filter.allowed) =
-                (true, allowed.into_iter().map(|it| allow(sink, it, cluster)).collect());
+            (filter.drops, filter.clamp_mss) = (true, value(sink, own.value.clamp_mss));
+            let allow = allow.into_iter().map(|table| (false, table));
+            let mut tables =
+                Vec::from_iter(allow.chain(deny.into_iter().map(|table| (true, table))));
+            tables.sort_by_key(|(_, table)| table.span.start);
+            for table in tables {
+                let span = table.1.span.clone();
+                let new = rule(sink, table, cluster);
+                if let Some((what, help)) =
+                    warnings::of_rule(&new, cluster, &filter).filter(|_| !sink.failed())
+                {
+                    sink.warning(&span, what).help(help);
+                }
+                filter.rules.push(new);
+            }
         }
         None => {
             _ = sink
@@ -169,7 +205,7 @@ pub(crate) fn read(
     }
     let routers =
         Vec::from_iter((0..cluster.groups.len()).filter(|at| cluster.routes(&cluster.groups[*at])));
-    if filter.allowed.iter().any(|it| it.forward) {
+    if filter.allowed().any(|rule| rule.forward) {
         filter.gateway = filter.gateway.or(routers.first().copied());
     }
     match filter.gateway {
@@ -217,6 +253,22 @@ pub(crate) fn read(
 }
 
 impl Filter {
+    fn allowed(&self) -> impl Iterator<Item = &WrittenRule> {
+        self.rules.iter().filter(|rule| !rule.denies)
+    }
+
+    /// The settings that release 0.3.0 lacks, for the file's hash. `None` if none is used.
+    pub(crate) fn newer_settings(&self) -> Option<impl Serialize> {
+        let denies = Vec::from_iter(self.rules.iter().map(|rule| rule.denies));
+        let one_to_one = Vec::from_iter(self.nat.iter().map(|nat| nat.is_one_to_one));
+        let clients = Vec::from_iter(self.clients.named());
+        let is_used = denies.contains(&true)
+            || one_to_one.contains(&true)
+            || !clients.is_empty()
+            || self.clamp_mss.is_some();
+        is_used.then_some((denies, one_to_one, clients, self.clamp_mss))
+    }
+
     /// Its settings in words, to compare two files.
     pub(crate) fn summaries(&self) -> Vec<String> {
         let from = |what, all: &[Network]| {
@@ -230,12 +282,19 @@ impl Filter {
             from("the API", &self.admin_from),
             from("SNMP", &self.snmp_from),
         ];
-        let allowed = self.allowed.iter().map(|it| {
-            format!("allow {}{}", if it.forward { "forwarding" } else { "input" }, it.traffic)
+        let rules = self.rules.iter().map(|rule| {
+            let verb = if rule.denies { "deny" } else { "allow" };
+            format!("{verb} {}{}", if rule.forward { "forwarding" } else { "input" }, rule.traffic)
         });
         own.into_iter()
             .filter(|_| self.drops)
-            .chain(allowed)
+            .chain(self.clamp_mss.map(|mss| format!("clamp the MSS to {mss}")))
+            .chain(
+                self.clients
+                    .named()
+                    .map(|(name, networks)| format!("{name} from {}", each(networks))),
+            )
+            .chain(rules)
             .chain(self.nat.iter().map(ToString::to_string))
             .collect()
     }

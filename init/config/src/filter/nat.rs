@@ -6,8 +6,8 @@ use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::traffic::Traffic;
-use super::values::{Network, Ports};
-use super::{Filter, List, Networks, forwards, implied, line, list, networks};
+use super::values::{IpProtocol, Network, Ports};
+use super::{Filter, List, Networks, forwards, implied, line, list, networks, warnings};
 use crate::changes::each;
 use crate::check::value;
 use crate::cluster::{Cluster, Endpoint, NicRole};
@@ -24,7 +24,10 @@ pub(crate) struct Table {
     except: Networks,
     tcp: List<Ports>,
     udp: List<Ports>,
+    protocols: List<IpProtocol>,
     to: Option<Text<Endpoint>>,
+    #[serde(default)]
+    one_to_one: bool,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -37,11 +40,20 @@ pub(super) struct Nat {
     pub(super) except: Vec<Network>,
     /// The host that gets the forwarded ports. Without one, this is source NAT.
     pub(super) to: Option<Endpoint>,
+    /// That host gets the whole address, and appears as it.
+    #[serde(skip)]
+    pub(super) is_one_to_one: bool,
+    /// The LAN of the VIP.
+    #[serde(skip)]
+    pub(super) lan: usize,
 }
 
 impl fmt::Display for Nat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.to {
+            Some(host) if self.is_one_to_one => {
+                write!(f, "{host} is {}, except to {}", self.address, each(&self.except))
+            }
             Some(host) => write!(f, "{host} gets connections{}", self.traffic),
             None => write!(
                 f,
@@ -65,6 +77,7 @@ pub(super) fn add(
         from: networks(sink, raw.from),
         tcp: list(sink, raw.tcp),
         udp: list(sink, raw.udp),
+        protocols: list(sink, raw.protocols),
         ..Traffic::default()
     };
     let (except, to) = (networks(sink, raw.except), value(sink, raw.to));
@@ -86,50 +99,54 @@ pub(super) fn add(
         Some(_) => traffic.to.push(address.into()),
         None => traffic.lans[1] = Some(lan),
     }
-    let nat = Nat { line: line(sink, &span), address, traffic, except, to };
+    let nat = Nat {
+        line: line(sink, &span),
+        address,
+        traffic,
+        except,
+        to,
+        is_one_to_one: raw.one_to_one,
+        lan,
+    };
     let first = *filter.gateway.get_or_insert(group);
-    let covers = |it: &Network| nat.traffic.from.iter().any(|from| from.0.overlaps(&it.0));
     if first != group {
         sink.error(&span, "all NAT must use the VIPs of one group")
             .because("one node has the table of connections, and the others have copies")
             .help(format!("move this VIP to the group `{}`", cluster.groups[first].name));
-    } else if let Some((what, help)) = mistake(&nat, lan, cluster, filter) {
+    } else if let Some((what, help)) = mistake(&nat, cluster, filter) {
         sink.error(&span, what).help(help);
-    } else if filter.drops
-        && to.is_none()
-        && !filter.allowed.iter().any(|it| {
-            it.forward && (it.traffic.from.is_empty() || it.traffic.from.iter().any(covers))
-        })
-    {
-        sink.warning(&span, "the filter forwards nothing for these hosts")
-            .help("add a `[[filter.allow]]` with `forward = true` and the same `from`");
+    } else if let Some((what, help)) = warnings::of_nat(&nat, cluster, filter) {
+        sink.warning(&span, what).help(help);
     }
     filter.nat.push(nat);
     Some(())
 }
 
-/// What is wrong with a table whose VIP is on this LAN, and the remedy.
+/// What is wrong with a table, and the remedy.
 fn mistake(
-    Nat { address, traffic, except, to, .. }: &Nat,
-    lan: usize,
+    Nat { address, traffic, except, to, is_one_to_one, lan, .. }: &Nat,
     cluster: &Cluster,
     filter: &Filter,
 ) -> Option<(String, &'static str)> {
-    let has_ports = !traffic.tcp.is_empty() || !traffic.udp.is_empty();
+    let (has_ports, has_port) =
+        (!traffic.has_all_protocols(), to.is_some_and(|host| host.port.is_some()));
     let inside = to.map_or(traffic.from.clone(), |it| vec![it.address.into()]);
     let lans = Cluster::ports(cluster.runners().next()?, NicRole::Lan).enumerate();
-    let mut lans = lans.filter(|(at, (_, nic))| {
-        *at == lan || inside.iter().any(|it| nic.is_on_link(it.0.address))
-    });
-    let clashes = |it: &Traffic| {
-        it.to.contains(&(*address).into())
-            && (it.tcp.iter().any(|it| it.meet(&traffic.tcp))
-                || it.udp.iter().any(|it| it.meet(&traffic.udp)))
+    let mut lans = lans
+        .filter(|(at, (_, nic))| at == lan || inside.iter().any(|it| nic.is_on_link(it.0.address)));
+    let clashes = |other: &Traffic| {
+        let meet = |(own, theirs): (&[Ports], &[Ports])| own.iter().any(|ports| ports.meet(theirs));
+        to.is_some()
+            && other.to.contains(&(*address).into())
+            && (traffic.ports().into_iter().zip(other.ports()).any(meet)
+                || traffic.protocols.iter().any(|protocol| other.protocols.contains(protocol)))
     };
+    let shares_whole =
+        |other: &Nat| other.address == *address && (*is_one_to_one || other.is_one_to_one);
     let earlier = filter
         .nat
         .iter()
-        .filter(|it| it.traffic.from.is_empty() && clashes(&it.traffic))
+        .filter(|it| shares_whole(it) || (it.traffic.from.is_empty() && clashes(&it.traffic)))
         .map(|it| it.line);
     let user = implied::listeners(cluster, filter)
         .into_iter()
@@ -138,9 +155,17 @@ fn mistake(
         .chain(earlier)
         .next();
     Some(match to {
-        Some(_) if !has_ports || !except.is_empty() => (
-            "port forwarding needs `tcp` or `udp`, and has no `except`".into(),
-            "write the VIP's ports, such as `tcp = [25]`",
+        _ if *is_one_to_one && (to.is_none() || has_port || has_ports || !traffic.from.is_empty()) => (
+            "`one_to_one` needs `to` without a port, and has no `from`, `tcp`, `udp` or `protocols`".into(),
+            "select the clients and ports in a `[[filter.allow]]` with `forward = true`",
+        ),
+        Some(_) if !is_one_to_one && (!has_ports || !except.is_empty()) => (
+            "port forwarding needs `tcp`, `udp` or `protocols`, and has no `except`".into(),
+            "write the VIP's ports, such as `tcp = [25]`; or `one_to_one = true` for the whole address",
+        ),
+        Some(_) if has_port && !traffic.protocols.is_empty() => (
+            "`protocols` cannot go to another port".into(),
+            "write them in a `[[nat]]` of their own, whose `to` has no port",
         ),
         None if has_ports || inside.is_empty() => (
             "this is neither source NAT nor port forwarding".into(),
@@ -157,7 +182,7 @@ fn mistake(
             )
         }
         _ if let Some(line) = user => (
-            format!("the table at line {line} has one of these ports already"),
+            format!("the table at line {line} uses this address or one of these ports already"),
             "use another port or another address",
         ),
         _ => (

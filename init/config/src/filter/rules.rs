@@ -1,35 +1,35 @@
-//! The rules that admit and translate packets on one node.
+//! Assembles the rules of one node, and writes those for its own input.
 //!
 //! None can cut a heartbeat: packet sockets get their frames before any of these chains.
 
 use core::net::SocketAddr;
 
-use kodo_settings::filter::{Chain, DATAGRAMS, FORWARDED, Rule, Ruleset};
+use kodo_settings::filter::{Chain, Rule, Ruleset};
 
-use super::Filter;
 use super::implied::{self, Listener};
-use super::nat::Nat;
 use super::traffic::{Traffic, any, family, links};
-use super::values::{IpProtocol, Network, Ports};
+use super::values::{IpProtocol, Ports};
+use super::{Filter, WrittenRule};
 use crate::cluster::{Cluster, NicRole, Node, Protocol};
 
 /// A segment that cannot open a connection.
-const NO_SYN: &str = "tcp flags & (ack | rst) != 0";
+pub(super) const NO_SYN: &str = "tcp flags & (ack | rst) != 0";
 /// The kernel's range for the node's own requests.
-const EPHEMERAL: Ports = Ports(32768, 60999);
+pub(super) const EPHEMERAL: Ports = Ports(32768, 60999);
 const ICMP: [&str; 2] = [
-    "icmp type { echo-request, echo-reply, destination-unreachable, time-exceeded, parameter-problem }",
-    // Errors, echo, multicast listeners, and neighbours (RFC 4890, 4.4).
-    "icmpv6 type { 1-4, 128-132, 135-136, 143 }",
+    "icmp type { echo-reply, destination-unreachable, time-exceeded, parameter-problem }",
+    // Errors, echo replies, multicast listeners, and neighbours (RFC 4890, 4.4).
+    "icmpv6 type { 1-4, 129-132, 135-136, 143 }",
 ];
+const PING: [&str; 2] = ["icmp type echo-request", "icmpv6 type echo-request"];
 
 pub(super) struct Rules<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) filter: &'a Filter,
-    node: &'a Node,
+    pub(super) node: &'a Node,
     pub(super) listeners: Vec<Listener>,
     pub(super) chain: Chain,
-    all: Vec<Rule>,
+    pub(super) all: Vec<Rule>,
 }
 
 impl Cluster {
@@ -47,13 +47,14 @@ impl Cluster {
         };
         rules.input();
         rules.forward();
-        filter.nat.iter().for_each(|it| rules.translate(it));
+        rules.translate();
         rules.exempt_from_tracking();
         rules.all.sort_by_key(|it| it.chain);
         Some(Ruleset {
             file: self.file_hash(),
             admin_port: self.admin.as_ref().map(|it| it.port),
             rules: rules.all,
+            translations: filter.translations(),
         })
     }
 }
@@ -76,7 +77,7 @@ pub(super) fn and(all: impl IntoIterator<Item = String>, more: &str) -> Vec<Stri
     all.into_iter().map(|it| format!("{it} {more}").trim().to_owned()).collect()
 }
 
-impl Rules<'_> {
+impl<'a> Rules<'a> {
     pub(super) fn add(
         &mut self,
         line: u32,
@@ -94,19 +95,33 @@ impl Rules<'_> {
         }));
     }
 
-    /// Admits these listeners' clients and what the file allows, and drops the rest.
-    fn finish(&mut self, listeners: Vec<Listener>) {
-        let (first, is_forward) = (self.all.len(), self.chain == Chain::Forward);
-        for it in listeners {
-            self.add(it.line, &it.name, it.traffic.matches(self.node), "accept");
+    /// Adds a rule that admits other hosts than the nodes.
+    fn admit(&mut self, line: u32, reason: &str, matches: Vec<String>) {
+        let first = self.all.len();
+        self.add(line, reason, matches, "accept");
+        self.all[first..].iter_mut().for_each(|rule| rule.is_public = true);
+    }
+
+    /// The file's rules for the present chain: up to the last one that denies, and the rest.
+    pub(super) fn written(&self) -> [Vec<&'a WrittenRule>; 2] {
+        let is_forward = self.chain == Chain::Forward;
+        let mut first =
+            Vec::from_iter(self.filter.rules.iter().filter(|rule| rule.forward == is_forward));
+        let rest =
+            first.split_off(first.iter().rposition(|rule| rule.denies).map_or(0, |last| last + 1));
+        [first, rest]
+    }
+
+    pub(super) fn add_written(&mut self, rules: &[&WrittenRule]) {
+        for WrittenRule { line, denies, traffic, .. } in rules {
+            match denies {
+                true => self.add(*line, "denied", traffic.matches(self.node), "drop"),
+                false => self.admit(*line, "allowed", traffic.matches(self.node)),
+            }
         }
-        for it in self.filter.allowed.iter().filter(|it| it.forward == is_forward) {
-            self.add(it.line, "allowed", it.traffic.matches(self.node), "accept");
-        }
-        self.all[first..].iter_mut().for_each(|it| it.is_public = true);
-        if !is_forward {
-            self.passive_ftp();
-        }
+    }
+
+    pub(super) fn drop_the_rest(&mut self) {
         self.add(self.filter.lines.own, "all else", self.filter.drops.then_some(""), "drop");
     }
 
@@ -126,7 +141,13 @@ impl Rules<'_> {
             self.add(
                 *line,
                 "passive FTP",
-                [format!("{} daddr {} tcp dport >= 1024", family(it.address), it.address)],
+                Traffic {
+                    from: self.filter.clients.of(&format!("balancer {}", it.name)),
+                    to: vec![it.address.into()],
+                    tcp: vec![Ports(1024, u16::MAX)],
+                    ..Traffic::default()
+                }
+                .matches(self.node),
                 &format!("meta mark set {OFFERED} accept"),
             );
         }
@@ -189,98 +210,23 @@ impl Rules<'_> {
             "accept",
         );
         self.add(own, "ICMP", ICMP, "accept");
-        self.finish(implied::listeners(cluster, filter));
+        // No rule of the file can cut the node off from its routers.
+        let (routers, clients): (Vec<_>, Vec<_>) = implied::listeners(cluster, filter)
+            .into_iter()
+            .partition(|listener| listener.name == implied::PEERINGS);
+        let [first, rest] = self.written();
+        self.admit_listeners(routers);
+        self.add_written(&first);
+        self.add(own, "ping", PING, "accept");
+        self.admit_listeners(clients);
+        self.add_written(&rest);
+        self.passive_ftp();
+        self.drop_the_rest();
     }
 
-    fn forward(&mut self) {
-        let (cluster, filter, node, own) =
-            (self.cluster, self.filter, self.node, self.filter.lines.own);
-        if !node.nics.iter().any(|it| it.forward) {
-            return;
+    fn admit_listeners(&mut self, listeners: Vec<Listener>) {
+        for Listener { line, name, traffic } in listeners {
+            self.admit(line, &name, traffic.matches(self.node));
         }
-        self.chain = Chain::Forward;
-        self.add(own, "open connections", ["ct state established,related"], "accept");
-        self.add(own, "the crossover", any("oifgroup", links(node, NicRole::Crossover)), "drop");
-        for (link, nic) in Cluster::ports(node, NicRole::Lan)
-            .filter(|it| filter.drops && !it.1.addresses.is_empty())
-        {
-            let from = nic.addresses.iter().map(|it| Network::of(*it)).collect();
-            // With direct routing, a real server answers from the VIP.
-            let elsewhere = format!("iifgroup != {} fib saddr type != local", link + 1);
-            self.add(
-                own,
-                "forged source",
-                and(Traffic { from, ..Traffic::default() }.matches(node), &elsewhere),
-                "drop",
-            );
-        }
-        for (it, line) in cluster.balancers.iter().zip(&filter.lines.balancers) {
-            let (all, name) = (implied::answerers(it), format!("answers of balancer {}", it.name));
-            let hosts = Traffic {
-                from: all.iter().map(|it| it.ip().into()).collect(),
-                ..Traffic::default()
-            }
-            .matches(node);
-            let matches = match (it.protocol, implied::has_all_ports(it)) {
-                _ if all.is_empty() => continue,
-                (Protocol::Ftp, _) => {
-                    [and(hosts.clone(), NO_SYN), and(hosts, "tcp sport 20")].concat()
-                }
-                (Protocol::Tcp, true) => and(hosts, NO_SYN),
-                (Protocol::Udp, true) => and(hosts, "meta l4proto udp"),
-                (Protocol::Tcp, false) => and(sockets('s', "tcp", &all), NO_SYN),
-                (Protocol::Udp, false) => sockets('s', "udp", &all),
-            };
-            self.add(*line, &name, matches, "accept");
-        }
-        // Such a packet would leave with its private address.
-        self.add(own, "invalid", ["ct state invalid"], "drop");
-        for (protocol, mark) in [("tcp", FORWARDED), ("udp", FORWARDED | DATAGRAMS)] {
-            self.add(
-                own,
-                "replication",
-                filter.gateway.map(|_| format!("meta l4proto {protocol}")),
-                &format!("ct mark set {mark}"),
-            );
-        }
-        if let Some(first) = filter.nat.iter().find(|it| it.to.is_some()) {
-            self.add(first.line, "port forwarding", ["ct status dnat"], "accept");
-        }
-        self.finish(Vec::new());
-    }
-
-    fn translate(&mut self, Nat { line, address, traffic, except, to }: &Nat) {
-        let (ip, node) = (family(*address), self.node);
-        let mut sources =
-            and(traffic.matches(node), &any(&format!("{ip} daddr !="), except).unwrap_or_default());
-        if let Some(host) = to {
-            self.chain = Chain::DestinationNat;
-            self.add(*line, "port forwarding", sources, &format!("dnat {ip} to {host}"));
-            // The host would answer its neighbours directly.
-            let near =
-                node.nics.iter().flat_map(|it| &it.addresses).find(|it| it.contains(host.address));
-            sources = Vec::from_iter(near.map(|it| {
-                format!(
-                    "ct status dnat {ip} saddr {} {ip} daddr {}",
-                    Network::of(*it),
-                    host.address
-                )
-            }));
-        }
-        // The node's own packets keep their source, because a standby lacks the VIP.
-        let sources = and(sources, "fib saddr type != local");
-        self.chain = Chain::SourceNat;
-        if self.all.iter().any(|it| it.chain == Chain::SourceNat && sources.contains(&it.matches)) {
-            return;
-        }
-        if let Some(Ports(first, last)) = self.free_ports(*address) {
-            self.add(
-                *line,
-                "source NAT",
-                and(sources.clone(), "meta l4proto { tcp, udp }"),
-                &format!("snat {ip} to {}-{last}", SocketAddr::new(*address, first)),
-            );
-        }
-        self.add(*line, "source NAT", sources, &format!("snat {ip} to {address}"));
     }
 }

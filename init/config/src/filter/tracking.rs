@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use kodo_settings::filter::Chain;
 
 use super::implied;
-use super::rules::{Rules, and, sockets};
-use super::traffic::{Traffic, any, family};
+use super::nat::Nat;
+use super::rules::{EPHEMERAL, Rules, and, sockets};
+use super::traffic::{any, family};
 use super::values::Ports;
 use crate::cluster::Protocol;
 
@@ -18,22 +19,21 @@ const IPVS: Ports = Ports(8848, 8850);
 
 impl Rules<'_> {
     /// The TCP and UDP ports that are not tracked on an address whose other ports are.
-    fn served(&self, address: IpAddr) -> [Vec<Ports>; 2] {
+    pub(super) fn served(&self, address: IpAddr) -> [Vec<Ports>; 2] {
         let ftp = Ports::each(crate::ipvs::ftp_ports(&self.cluster.balancers));
-        let kinds: [fn(&Traffic) -> &[Ports]; 2] = [|it| &it.tcp, |it| &it.udp];
-        kinds.map(|ports| {
+        [0, 1].map(|protocol| {
             let is_tracked = |own: &Ports| {
                 own.meet(&ftp)
-                    || self
-                        .filter
-                        .nat
-                        .iter()
-                        .any(|it| it.address == address && own.meet(ports(&it.traffic)))
+                    || self.filter.nat.iter().any(|it| {
+                        it.address == address
+                            && it.to.is_some()
+                            && own.meet(it.traffic.ports()[protocol])
+                    })
             };
             self.listeners
                 .iter()
                 .filter(|it| it.traffic.reaches(address))
-                .flat_map(|it| ports(&it.traffic))
+                .flat_map(|it| it.traffic.ports()[protocol])
                 .copied()
                 .filter(|it| !is_tracked(it))
                 .collect()
@@ -57,7 +57,7 @@ impl Rules<'_> {
         let ftp =
             cluster.balancers.iter().filter(|it| it.protocol == Protocol::Ftp).map(|it| it.address);
         let tracked = BTreeSet::from_iter(filter.nat.iter().map(|it| it.address).chain(ftp));
-        let open = filter.allowed.iter().filter(|it| {
+        let open = filter.allowed().filter(|it| {
             !it.forward
                 && it.traffic.from.is_empty()
                 && it.traffic.to.is_empty()
@@ -93,12 +93,15 @@ impl Rules<'_> {
             let all = ["meta l4proto != udp".to_owned()]
                 .into_iter()
                 .chain(any(&format!("udp {own}port"), &udp));
-            self.add(
-                line,
-                "the node's own",
-                and(all.chain(sockets(far, "udp", &implied::vital_servers(cluster))), is_local),
-                SKIP,
+            // A service may ask from any port, and only tracking admits the answers to those.
+            let vital = and(
+                sockets(far, "udp", &implied::vital_servers(cluster)),
+                &format!("udp {own}port {EPHEMERAL}"),
             );
+            // BFD is never answered, so a full table would evict its entry.
+            let bfd = any("udp dport", implied::BFD)
+                .filter(|_| chain == Chain::RawOutput && !cluster.bgp.is_empty());
+            self.add(line, "the node's own", and(all.chain(vital).chain(bfd), is_local), SKIP);
         }
         self.chain = Chain::RawInput;
         for (protocol, name) in [(Protocol::Tcp, "tcp"), (Protocol::Udp, "udp")] {
@@ -113,6 +116,15 @@ impl Rules<'_> {
                 !filter.nat.iter().filter_map(|it| it.to).any(|it| {
                     it.address == server.ip() && it.port.is_none_or(|port| port == server.port())
                 })
+            });
+            // A server may send its own requests from the port on which it serves, as NTP and SIP do.
+            all.retain(|server| {
+                protocol != Protocol::Udp
+                    || !filter
+                        .nat
+                        .iter()
+                        .flat_map(Nat::inside)
+                        .any(|hosts| hosts.0.contains(server.ip()))
             });
             self.add(
                 line,

@@ -37,6 +37,13 @@ pub(super) fn any(field: &str, values: impl IntoIterator<Item = impl Display>) -
     }
 }
 
+/// Whether these networks have all addresses of the others. An empty list means all addresses.
+pub(super) fn covers(own: &[Network], others: &[Network]) -> bool {
+    own.is_empty()
+        || (!others.is_empty()
+            && others.iter().all(|other| own.iter().any(|own| own.covers(*other))))
+}
+
 /// The groups of a node's links with this role. The net helper numbers each port's link, from 1.
 pub(super) fn links(node: &Node, role: NicRole) -> impl Iterator<Item = usize> {
     Cluster::ports(node, role).map(|it| it.0 + 1)
@@ -80,6 +87,37 @@ impl Traffic {
                 kinds.iter().map(move |kind| format!("{ports}{at}{kind}").trim_end().to_owned())
             })
             .collect()
+    }
+
+    /// Whether it selects every port and protocol.
+    pub(super) fn has_all_protocols(&self) -> bool {
+        self.tcp.is_empty() && self.udp.is_empty() && self.protocols.is_empty()
+    }
+
+    /// The ports that it selects of TCP and of UDP.
+    pub(super) fn ports(&self) -> [&[Ports]; 2] {
+        [(IpProtocol(6), &self.tcp), (IpProtocol(17), &self.udp)].map(
+            |(protocol, ports)| match self.has_all_protocols() || self.protocols.contains(&protocol)
+            {
+                true => &[Ports::ALL][..],
+                false => ports,
+            },
+        )
+    }
+
+    /// Whether it selects all that another one does.
+    pub(super) fn covers(&self, other: &Traffic) -> bool {
+        let has_ports = |(own, theirs): (&[Ports], &[Ports])| {
+            theirs.iter().all(|ports| own.iter().any(|own| own.0 <= ports.0 && ports.1 <= own.1))
+        };
+        let has_protocols = self.has_all_protocols()
+            || (!other.has_all_protocols()
+                && other.protocols.iter().all(|protocol| self.protocols.contains(protocol)));
+        covers(&self.from, &other.from)
+            && covers(&self.to, &other.to)
+            && self.lans.iter().zip(other.lans).all(|(own, theirs)| own.is_none() || *own == theirs)
+            && self.ports().into_iter().zip(other.ports()).all(has_ports)
+            && has_protocols
     }
 
     pub(super) fn reaches(&self, address: IpAddr) -> bool {

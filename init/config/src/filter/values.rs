@@ -26,6 +26,11 @@ impl Network {
         Network(Cidr { address, prefix })
     }
 
+    /// Whether it has all addresses of another network.
+    pub(crate) fn covers(self, other: Network) -> bool {
+        self.0.prefix <= other.0.prefix && self.0.contains(other.0.address)
+    }
+
     /// Reads one as it is written in a cluster file.
     #[must_use]
     pub fn read(text: &str) -> Option<Network> {
@@ -139,6 +144,41 @@ impl Parse for IpProtocol {
                 format!("write its number, or {}", crate::value::one_of(PROTOCOLS.map(|it| it.0))),
             )
         })
+    }
+
+    fn number(number: i64) -> Option<Result<Self, ParseError>> {
+        Some(Self::parse(&number.to_string()))
+    }
+}
+
+/// The largest TCP segment that forwarded connections may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub(crate) enum Mss {
+    /// What fits the MTU of both ports.
+    Mtu,
+    Bytes(u16),
+}
+
+impl fmt::Display for Mss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Mss::Mtu => f.write_str("the MTU"),
+            Mss::Bytes(bytes) => write!(f, "{bytes} bytes"),
+        }
+    }
+}
+
+impl Parse for Mss {
+    const WHAT: &'static str = "\"mtu\", or a number of bytes such as 1360";
+    fn parse(text: &str) -> Result<Self, ParseError> {
+        match text.parse() {
+            Ok(bytes @ 536..=9000) => Ok(Mss::Bytes(bytes)),
+            _ if text == "mtu" => Ok(Mss::Mtu),
+            _ => Err(ParseError::new(
+                format!("\"{text}\" is not a segment size"),
+                "write \"mtu\", or a number from 536 to 9000: the path's MTU less 40 for IPv4, or less 60 for IPv6",
+            )),
+        }
     }
 
     fn number(number: i64) -> Option<Result<Self, ParseError>> {

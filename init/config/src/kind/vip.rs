@@ -14,8 +14,10 @@ use serde::{Deserialize, Serialize, Serializer};
 use toml::Spanned;
 
 use super::Resources;
+use crate::bgp::{Announcement, Community};
 use crate::changes::{Named, Row, Takes, each};
 use crate::check::nodes::Nodes;
+use crate::check::plain;
 use crate::check::{take, take_all};
 use crate::cluster::{Cidr, Cluster, Member};
 use crate::diagnostic::Sink;
@@ -30,6 +32,8 @@ use crate::value::{Name, Parsed, Text};
 /// Time for the kernel to bind one of many IPv4 or IPv6 addresses, on an emulated machine.
 const BIND_IPV4: Duration = Duration::from_millis(4);
 const BIND_IPV6: Duration = Duration::from_millis(20);
+/// The most communities of a VIP.
+const COMMUNITIES: usize = 16;
 /// So many addresses need no more time than one.
 const FEW: usize = 8;
 
@@ -41,6 +45,8 @@ pub(crate) struct Table {
     lan: Option<Spanned<u8>>,
     #[serde(default)]
     routed: bool,
+    communities: Option<Vec<Text<Community>>>,
+    peers: Option<Vec<Text<core::net::IpAddr>>>,
 }
 
 /// A virtual IP: one address, or several that move together.
@@ -56,6 +62,9 @@ pub struct Vip {
     /// It is announced by BGP, not by ARP.
     #[serde(skip)]
     pub routed: bool,
+    /// How, if so.
+    #[serde(skip)]
+    pub announcement: Announcement,
 }
 
 /// The other addresses enter the file's hash only where there are any.
@@ -89,7 +98,18 @@ pub(crate) fn read(
             true => lan::numbered(sink, table.lan.as_ref()?, nodes),
             false => lan::find(sink, &name, &list, table.lan.as_ref(), nodes),
         });
+        let communities = take_all(sink, table.communities);
+        too_many(sink, "communities of one VIP", &communities, COMMUNITIES);
+        let announcement = Announcement {
+            communities: plain(communities),
+            peers: plain(take_all(sink, table.peers)),
+        };
+        if !table.routed && announcement != Announcement::default() {
+            sink.error(&place, "only a routed VIP has `communities` and `peers`")
+                .help("add `routed = true`, or remove them");
+        }
         all.vips.push(Vip {
+            announcement,
             name,
             addresses: addresses.iter().map(|address| *address.get_ref()).collect(),
             lan: lan.flatten().unwrap_or(0),
@@ -181,7 +201,7 @@ impl Named for InFile<'_> {
     }
 
     fn rows(&self, old: Option<&Self>) -> Vec<Row> {
-        let Vip { name, addresses: _, lan, routed } = self.vip;
+        let Vip { name, addresses: _, lan, routed, announcement } = self.vip;
         let mut others = self.file.vips.iter().filter(|other| other.name != *name);
         let moves = old.is_some_and(|old| others.any(|other| other.overlaps(old.vip)));
         let takes = if moves { Takes::Restart } else { Takes::Nothing };
@@ -189,6 +209,8 @@ impl Named for InFile<'_> {
             ("address", takes, self.summary()),
             ("lan", Takes::Restart, (lan + 1).to_string()),
             ("routed", Takes::Restart, routed.to_string()),
+            ("communities", Takes::Nothing, each(&announcement.communities)),
+            ("peers", Takes::Nothing, each(&announcement.peers)),
         ]
     }
 }
@@ -240,7 +262,9 @@ impl Cluster {
 
     /// The time in which a node sends this many frames for each address, in whole batches.
     pub(crate) fn sending_time(&self, each: usize) -> Duration {
-        let frames = u64::try_from(each * self.vip_addresses().count()).unwrap_or(u64::MAX);
+        let addresses: usize =
+            self.vips.iter().filter(|vip| !vip.routed).map(|vip| vip.addresses.len()).sum();
+        let frames = u64::try_from(each * addresses).unwrap_or(u64::MAX);
         Duration::from_millis(frames * 100 / u64::from(self.announce_rate) * 10)
     }
 

@@ -14,7 +14,7 @@ use crate::cluster::{Cidr, Mac, NicId, PciAddress, Route};
 use crate::value::{Parse, ParseError, Parsed, Text};
 
 /// A string, or a list of strings.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum OneOrList<One, Item> {
     One(One),
     List(Vec<Text<Item>>),

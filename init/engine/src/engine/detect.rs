@@ -6,7 +6,7 @@
 use super::Engine;
 use super::health::Wellness;
 use super::outbox::Queued;
-use crate::codec::Acceptance;
+use crate::codec::{Acceptance, Standing};
 use crate::limits;
 use crate::pauses::Pauses;
 use crate::peer::Peer;
@@ -97,7 +97,9 @@ impl Engine {
         self.schedule.set(Timer::Detect, since + timing.deadtime);
         if silent >= timing.warntime && !incarnation.late {
             incarnation.late = true;
-            self.outbox.log(Event::Late { peer, silent });
+            if !self.has_shut_down(peer) {
+                self.outbox.log(Event::Late { peer, silent });
+            }
             self.probe_for(peer);
         }
         let Some(incarnation) = self.detection.peers[peer.index()]
@@ -109,10 +111,17 @@ impl Engine {
         };
         if silent >= timing.deadtime {
             incarnation.dead = true;
-            let evidence = self.evidence(now, peer, Gone::Silent);
+            let gone = if self.has_shut_down(peer) { Gone::Left } else { Gone::Silent };
+            let evidence = self.evidence(now, peer, gone);
             self.outbox.log(Event::Dead { peer, evidence });
             self.changed();
         }
+    }
+
+    /// Whether a peer's last heartbeat said that it leaves, and holds nothing. Its silence is no failure.
+    fn has_shut_down(&self, peer: NodeId) -> bool {
+        let last = self.incarnation(peer).map(|incarnation| &incarnation.reported);
+        last.is_some_and(|reported| reported.standing == Standing::Leaving && !reported.holds_any())
     }
 
     /// Prepares the resources that would come here if the peer were dead.
@@ -156,7 +165,9 @@ impl Engine {
                 continue;
             }
             self.detection.shown[peer.index()][n] = state;
-            self.outbox.log(Event::Path { peer, path, state });
+            if state == PathState::Up || !self.has_shut_down(peer) {
+                self.outbox.log(Event::Path { peer, path, state });
+            }
         }
     }
 

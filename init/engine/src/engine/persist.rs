@@ -208,7 +208,8 @@ impl Engine {
             self.views.see(register.stamp.epoch);
             // A node boots with the file of its image, whatever ran before.
             if register.key == Key::File {
-                if ![0, self.file()].contains(&register.value) {
+                // A resize brings its files in images.
+                if ![0, self.file()].contains(&register.value) && self.config.smaller.is_none() {
                     self.outbox.log(Event::ImageFile);
                 }
                 continue;

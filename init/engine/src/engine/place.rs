@@ -314,6 +314,7 @@ impl Engine {
             damped: damped_until.is_some_and(|until| now < until),
             first: clone || tenure == 0,
             pinned: self.is_pinned(group) || stuck.is_some(),
+            cut_off: self.cut_off(group, members),
             unfit,
             scores,
         }

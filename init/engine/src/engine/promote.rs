@@ -31,10 +31,11 @@ impl Engine {
     }
 
     /// What heartbeats say of a promotion here: the state of the copy of mirrored data, or the score
-    /// of the instance.
+    /// of the instance. Other groups report whether this node reaches their servers.
     pub(super) fn fit(&self, id: GroupId) -> Option<i16> {
         match self.data(id) {
             Some(_) => Some(self.copy_word(id)),
+            None if self.compares_servers(id) => self.groups[id.index()].servers.word(),
             None => self.own_fitness(id),
         }
     }

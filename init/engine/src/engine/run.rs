@@ -25,6 +25,7 @@ impl Engine {
             self.watch_guard(group);
             self.expire_bans(now, group);
             self.watch_copy(now, group);
+            self.watch_servers(now, group);
             self.weigh(group);
             self.meet(now, group);
             match (self.desired_state(now, group), self.groups[n].phase) {

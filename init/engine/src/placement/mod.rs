@@ -107,6 +107,8 @@ pub struct State {
     pub banned: NodeSet,
     /// Nodes that are too ill for it.
     pub unwell: NodeSet,
+    /// Nodes that reach fewer of its servers than others do.
+    pub cut_off: NodeSet,
     /// The nodes that hold it, or run it if it is a clone.
     pub holders: NodeSet,
     /// For a clone: the nodes of `holders` on which it has finished its start.
@@ -262,7 +264,18 @@ impl Scene<'_> {
 
     /// Nodes that may run a group, regardless of the other groups.
     fn eligible(&self, group: usize) -> NodeSet {
-        self.permitted(group).minus(self.without_instance(group))
+        self.permitted(group).minus(self.without_instance(group)).minus(self.without_servers(group))
+    }
+
+    /// Nodes that a group avoids because they do not reach its servers. There are none unless the group
+    /// could go to another node. A clone stays, so that its health checks go on.
+    fn without_servers(&self, group: usize) -> NodeSet {
+        let cut_off = self.states[group].cut_off;
+        if cut_off.is_empty() || self.groups[group].clones.is_some() {
+            return NodeSet::EMPTY;
+        }
+        let others = self.permitted(group).minus(self.without_instance(group)).minus(cut_off);
+        if others.both(self.nodes.reachable).is_empty() { NodeSet::EMPTY } else { cut_off }
     }
 
     /// Nodes that a group avoids because its optional clone has failed there. There are none unless

@@ -25,6 +25,8 @@ pub enum Verdict {
     Banned,
     /// The node is too ill for it.
     Unwell,
+    /// The node reaches fewer of its servers than others do.
+    CutOff,
     /// No instance that it could promote runs there.
     Unfit,
     /// A group that it must be with runs elsewhere, or nowhere.
@@ -64,6 +66,7 @@ pub fn verdict(scene: &Scene<'_>, placed: &[Placed], group: usize, node: NodeId)
         (nodes.standby, Verdict::Standby),
         (state.banned.union(scene.without_instance(group)), Verdict::Banned),
         (state.unwell, Verdict::Unwell),
+        (scene.without_servers(group), Verdict::CutOff),
         (state.unfit, Verdict::Unfit),
     ];
     if let Some((_, verdict)) = sets.iter().find(|(set, _)| set.contains(node)) {

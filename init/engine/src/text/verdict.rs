@@ -25,6 +25,7 @@ impl Verdict {
             Verdict::Standby => text.put("on standby"),
             Verdict::Banned => text.put("it failed there"),
             Verdict::Unwell => text.put("unhealthy"),
+            Verdict::CutOff => text.put("it does not reach the servers"),
             Verdict::Unfit => text.put("no instance or data is ready there"),
             Verdict::Without(with) => {
                 text.group(with)?;
@@ -121,6 +122,10 @@ impl<W: Write> Text<'_, W> {
             }
             Verdict::Unwell => {
                 self.of_node(what, " is too unhealthy for ")?;
+                self.group(group)
+            }
+            Verdict::CutOff => {
+                self.of_node(what, " does not reach the servers of ")?;
                 self.group(group)
             }
             Verdict::Unfit => {

@@ -148,6 +148,7 @@ pub(crate) fn traps(event: &Event) -> Vec<Notification> {
     match event.kind {
         EventKind::NodeUp => node(NODE_ACTIVE, JOINED),
         EventKind::NodeDead => node(NODE_DEAD, LEFT),
+        EventKind::NodeLeft if !event.peer.is_empty() => node(NODE_DEAD, LEFT),
         EventKind::PathUp => path(PATH_UP),
         EventKind::PathDown => path(PATH_DOWN),
         EventKind::GroupStarted | EventKind::MemberStarted | EventKind::ServiceRecovered => {

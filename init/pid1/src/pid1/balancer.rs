@@ -165,6 +165,7 @@ impl Pid1 {
             FromBalancer::Loading => {
                 balancers.joins_at = balancers.joins_at.map(|_| clock::boottime() + JOIN);
             }
+            FromBalancer::Servers(report) => self.take_servers(Process::Balancer, report),
             FromBalancer::Flushed(token) => self.give(Input::Done(token, Ok(()))),
             FromBalancer::Log(level, fact, text) => self.give(Input::Event(level, &fact, &text)),
         }

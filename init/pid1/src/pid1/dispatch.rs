@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use kodo_node::io::Input;
+use kodo_node::io::Speaker;
 use kodo_processes::Process;
 use kodo_processes::balancer::ToBalancer;
 use kodo_processes::fence::ToFence;
@@ -81,7 +82,7 @@ impl Pid1 {
             Process::Files => self.resume_files(),
             Process::Proxy => self.resume_proxies(),
             Process::Filter => self.resume_filter(),
-            Process::Bgp => self.tell_routes(),
+            Process::Bgp => self.give(Input::Speaker(Speaker::Started)),
             Process::Console => self.show_to(Process::Console, Process::Svc),
             Process::Admin => {
                 for helper in [Process::Svc, Process::Balancer, Process::Proxy, Process::Filter] {
@@ -168,7 +169,7 @@ impl Pid1 {
         match process {
             Process::Disk => self.partition_gone(),
             Process::Files => self.files_lost(),
-            Process::Bgp => self.bgp_ended(),
+            Process::Bgp => self.give(Input::Speaker(Speaker::Ended)),
             Process::Reader => {
                 if let Some(channel) = channel {
                     while let Heard::Message(answer, memory) = receive(&channel) {

@@ -41,7 +41,8 @@ use kodo_api::Device;
 use kodo_engine::NodeSet;
 use kodo_engine::surface::Level;
 use kodo_node::Node;
-use kodo_node::io::{Halt, Input, Request, Token};
+use kodo_node::io::{Halt, Input, Request, Token, Unserved};
+use kodo_node::status::Name;
 use kodo_processes::admin::Active;
 use kodo_sys::netlink::Events;
 use kodo_sys::poll::{Interest, Poller, Ready};
@@ -101,7 +102,9 @@ pub(crate) struct Pid1 {
     lines: Lines,
     gate: Gate,
     filter: filter::Filter,
-    bgp: bgp::Bgp,
+    bgp: kodo_processes::bgp::Sessions,
+    /// The state of the real servers, as the balancer helper and the proxy helper report it.
+    servers: [Vec<(Name, Unserved)>; 2],
     slots: Option<slots::Disk>,
     /// The state of the image as the admin child knows it.
     told_slots: Option<kodo_api::Slots>,
@@ -152,7 +155,8 @@ impl Pid1 {
             ports: Ports::new(&parts.plan),
             lines: Lines::new(&parts.plan),
             gate: Gate::new(),
-            bgp: bgp::Bgp::default(),
+            bgp: Default::default(),
+            servers: Default::default(),
             filter: filter::Filter::new(&parts.plan),
             plan: parts.plan,
             node: parts.node,
@@ -181,7 +185,6 @@ impl Pid1 {
         };
         pid1.reload.partition.optional = pid1.plan.state_is_optional;
         pid1.set_up_proxies();
-        pid1.keep_peerings();
         pid1.start_processes();
         if pid1.balancers.is_some() || pid1.filter.joins_at.is_some() {
             pid1.tell_loading();
@@ -263,6 +266,12 @@ impl Pid1 {
 
     fn note(&mut self, level: Level, text: &str) {
         self.give(Input::Note(level, text));
+    }
+
+    /// Takes a helper's report on its real servers.
+    fn take_servers(&mut self, helper: Process, report: Vec<(Name, Unserved)>) {
+        self.servers[usize::from(helper == Process::Proxy)] = report;
+        self.give(Input::Servers(&self.servers.concat()));
     }
 
     /// Tells the node whether it must wait for files or for the connection table before it joins.

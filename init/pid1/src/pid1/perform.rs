@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use kodo_node::io::{ActError, Action, Drill, Halt, Input, Output, Reply, ServiceId, Token};
+use kodo_node::io::{
+    ActError, Action, Drill, Halt, Input, Output, Reply, ServiceId, Token, VipIndex,
+};
 use kodo_processes::console::ToConsole;
 use kodo_processes::net::ToNet;
 use kodo_processes::probe::Target;
@@ -102,9 +104,14 @@ impl Pid1 {
             Output::Reply(token, answer) => self.reply(token, self.node.reply(answer)),
             Output::Staged(token, verdict) => self.file_staged(token, verdict),
             Output::Adopted(hash) => self.adopted(hash),
-            Output::Gate(vip, passage) => {
-                self.gate.set(vip, passage);
-                self.tell_routes();
+            Output::Gate(vip, passage) => self.gate.set(vip, passage),
+            Output::Routes => self.announce_routes(),
+            Output::PassPeerings(until) => self.gate.pass_peerings(until),
+            Output::Disconnect(vips) => {
+                let vips = (0..128).filter(|vip| vips & 1 << vip != 0).map(VipIndex);
+                let addresses = vips.flat_map(|vip| self.addresses(vip)).collect();
+                // If the helper takes no requests it is stuck, and its overdue answers show that.
+                let _ = self.processes.send(Process::Net, &ToNet::Disconnect(addresses));
             }
             Output::GoAlone(volume) => self.go_alone(volume),
             Output::Fence(node) => self.fence(node),
@@ -113,7 +120,6 @@ impl Pid1 {
                 if let Some(watchdog) = &self.watchdog {
                     watchdog.feed();
                 }
-                self.keep_peerings();
             }
             Output::Reset(fatal) => {
                 self.gate.close();

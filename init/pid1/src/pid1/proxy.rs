@@ -67,6 +67,7 @@ impl Pid1 {
                     self.processes.tell(Process::Svc, &ToSvc::Reload(id));
                 }
             }
+            Some((FromProxy::Servers(report), _)) => self.take_servers(Process::Proxy, report),
             Some((FromProxy::Log(level, fact, text), _)) => {
                 self.give(Input::Event(level, &fact, &text));
             }

@@ -302,15 +302,21 @@ impl Pid1 {
     fn stage(&mut self, question: Question, config: &kodo_node::Config, staged: Staged) {
         let hash = staged.active.file;
         let (token, kept, operator) = (question.token, question.kept, question.by.clone());
-        if let Some(rules) = staged
-            .duties
-            .settings
-            .get(&Process::Filter)
-            .filter(|_| !kept && hash != self.reload.active.file)
-        {
-            // Without this trial, `kodo apply` does not order the switch.
+        // Without these trials, `kodo apply` does not order the switch.
+        let new = |process| {
+            staged
+                .duties
+                .settings
+                .get(&process)
+                .filter(|_| !kept && hash != self.reload.active.file)
+                .cloned()
+        };
+        if let Some(rules) = new(Process::Filter) {
+            self.processes.tell(Process::Filter, &kodo_processes::filter::ToFilter::Try(rules));
+        }
+        if let Some(speaker) = new(Process::Bgp) {
             self.processes
-                .tell(Process::Filter, &kodo_processes::filter::ToFilter::Try(rules.clone()));
+                .tell(Process::Bgp, &kodo_processes::bgp::ToBgp::Try { speaker, file: hash });
         }
         self.reload.offered = Some((question, Some(staged)));
         // `file_staged` answers within this call.
@@ -437,7 +443,6 @@ impl Pid1 {
             }
         }
         self.renew_filter();
-        self.renew_routes();
         // A token that was removed must not go on working.
         if !self.tell_setup() {
             self.restart(Process::Admin);

@@ -151,7 +151,7 @@ pub enum FromNode {
     /// A [`kodo_api::Filter`] is attached, as memory.
     Filter,
     /// New states of the BGP sessions.
-    Peerings(Vec<kodo_api::Peering>),
+    Peerings(Vec<kodo_api::Peering>, Option<kodo_api::PeeringTrial>),
     /// Which nodes have the forwarded connections.
     Forwarded(Option<kodo_api::ForwardedTable>),
     /// The state of the certificates from ACME.

@@ -2,7 +2,8 @@
 
 use kodo_engine::surface::Level;
 use kodo_node::fact::Fact;
-use kodo_node::io::Token;
+use kodo_node::io::{Token, Unserved};
+use kodo_node::status::Name;
 use kodo_settings::balancer::{Balancer, Balancing};
 use serde::{Deserialize, Serialize};
 
@@ -56,5 +57,7 @@ pub enum FromBalancer {
     /// The table is still arriving.
     Loading,
     Flushed(Token),
+    /// For each group, how many balancers lack servers.
+    Servers(Vec<(Name, Unserved)>),
     Log(Level, Fact, String),
 }

@@ -2,21 +2,30 @@
 
 use std::net::IpAddr;
 
-use kodo_api::Peering;
+use kodo_api::{Peering, PeeringTrial};
+use kodo_node::io::Preference;
 use serde::{Deserialize, Serialize};
 
-/// All that BIRD must know. Answered by `Done`.
+/// `speaker` is a node's encoded settings.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ToBgp {
-    /// The node's encoded settings.
-    pub speaker: Vec<u8>,
-    /// The addresses to announce, each with the epoch of its group.
-    pub routes: Vec<(IpAddr, u64)>,
+pub enum ToBgp {
+    /// All that BIRD must know. Answered by `Done`.
+    Announce { speaker: Vec<u8>, routes: Vec<(IpAddr, Preference)> },
+    /// Try the peers of the staged file with this hash.
+    Try { speaker: Vec<u8>, file: u64 },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum FromBgp {
     /// No other routes are announced any more.
     Done,
-    Peerings(Vec<Peering>),
+    Sessions(Sessions),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sessions {
+    pub peerings: Vec<Peering>,
+    /// Whether every routed VIP of this node has an established session.
+    pub is_heard: bool,
+    pub trial: Option<PeeringTrial>,
 }

@@ -14,6 +14,9 @@ pub type Target = (SocketAddr, Check);
 /// The state of a server; `None` while it is unknown.
 pub type Verdict = Option<Result<(), Failure>>;
 
+/// A verdict, and whether the newest check contradicts it.
+pub type Checked = (Verdict, bool);
+
 /// Why a real server failed its check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Failure {

@@ -17,6 +17,8 @@ pub enum ToNet {
     Gate(Vec<Vec<Prefixed>>),
     /// Gate BGP and BFD too. Sent before the first `Nic`.
     GatePeerings,
+    /// Reset the TCP connections at these addresses, which are no longer bound.
+    Disconnect(Vec<std::net::IpAddr>),
     /// Remove the gates: PID 1 cannot open them.
     Ungate,
     /// A NIC of this wire has appeared. Add it to its bond, and set up the ports that do not exist

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use kodo_api::AcmeCertificate;
 use kodo_engine::surface::Level;
 use kodo_node::fact::Fact;
+use kodo_node::io::Unserved;
+use kodo_node::status::Name;
 use kodo_settings::balancer::Endpoint;
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +18,9 @@ pub const STATE: usize = 112 << 10;
 pub struct Instance {
     pub service: String,
     pub port: u16,
+    pub group: String,
+    /// The routes whose servers every node can check. Each has its state while nothing is known of them.
+    pub compared: BTreeMap<String, Unserved>,
     pub servers: BTreeSet<Endpoint>,
     /// The emergency servers, each with its route's name. No drain applies to them.
     pub emergency: BTreeSet<(String, Endpoint)>,
@@ -54,6 +59,8 @@ pub enum ToProxy {
 pub enum FromProxy {
     /// Send this service its reload signal.
     Reload(String),
+    /// For each group, how many routes lack servers.
+    Servers(Vec<(Name, Unserved)>),
     Log(Level, Fact, String),
 }
 

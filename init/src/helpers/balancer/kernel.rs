@@ -9,7 +9,7 @@ use kodo_sys::ipvs::BUFFER;
 use crate::helpers::Index;
 
 /// Settings below `/proc/sys/net/ipv4/vs` (`Documentation/networking/ipvs-sysctl.rst`).
-const SETTINGS: [(&str, &str); 7] = [
+const SETTINGS: [(&str, &str); 8] = [
     // The clients of a removed server are reset, and sticky clients leave a drained one.
     ("expire_nodest_conn", "1"),
     ("expire_quiescent_template", "1"),
@@ -19,6 +19,8 @@ const SETTINGS: [(&str, &str); 7] = [
     ("sync_retries", "1"),
     // A full-size packet is fragmented in a tunnel, because many clients never get ICMP.
     ("pmtu_disc", "0"),
+    // Behind ECMP, an ICMP error may reach another director than its connection (RFC 7690).
+    ("schedule_icmp", "1"),
     ("run_estimation", "0"),
 ];
 
@@ -51,4 +53,10 @@ pub(super) fn load(balancers: &[Balancer]) -> Result<()> {
 /// know may then still find its server, but so may any stray segment fill the table.
 pub(super) fn adopt_unknown(on: bool) -> Result<()> {
     set("ipv4/vs/sloppy_tcp", u8::from(on))
+}
+
+/// Runs `work`, which removes servers only to add them again, so their connections must stay.
+pub(super) fn keeping_connections(work: impl FnOnce() -> Result<()>) -> Result<()> {
+    let result = set("ipv4/vs/expire_nodest_conn", 0).and_then(|()| work());
+    set("ipv4/vs/expire_nodest_conn", 1).and(result)
 }

@@ -21,9 +21,10 @@ use kodo_channel::{Incoming, Link};
 use kodo_config::cluster::Balancer;
 use kodo_engine::surface::Level;
 use kodo_node::fact::{EventKind, Fact};
-use kodo_node::io::Token;
+use kodo_node::io::{Token, Unserved};
+use kodo_node::status::Name;
 use kodo_processes::balancer::{BalancerSetup, FromBalancer, Situation, ToBalancer};
-use kodo_processes::checker::{Target, Verdict, target, targets};
+use kodo_processes::checker::{Checked, Target, target, targets};
 use kodo_sys::ipvs::Ipvs;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::{Result, clock};
@@ -81,6 +82,8 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         setup,
         situation,
         health,
+        in_doubt: BTreeSet::new(),
+        reported: None,
         rules,
         failure: None,
         peers: Peers::new(kodo_sys::machine::unique()?),
@@ -110,6 +113,10 @@ struct Helper {
     situation: Situation,
     targets: BTreeSet<Target>,
     health: Health,
+    /// The servers whose newest check contradicts their health.
+    in_doubt: BTreeSet<Target>,
+    /// What PID 1 knows of each group's servers.
+    reported: Option<Vec<(Name, Unserved)>>,
     rules: Rules,
     /// Why the kernel does not have the rules.
     failure: Option<String>,
@@ -340,9 +347,11 @@ impl Helper {
         })
     }
 
-    fn checked(&mut self, verdicts: Vec<Verdict>) -> Result<()> {
+    fn checked(&mut self, verdicts: Vec<Checked>) -> Result<()> {
         let mut lines = Vec::new();
-        for (checked, verdict) in self.targets.iter().zip(verdicts) {
+        self.in_doubt.clear();
+        for (checked, (verdict, is_in_doubt)) in self.targets.iter().zip(verdicts) {
+            self.in_doubt.extend(is_in_doubt.then(|| checked.clone()));
             let Some(verdict) = verdict else { continue };
             let old = self.health.insert(checked.clone(), verdict);
             if old.is_none_or(|old| old.is_ok()) == verdict.is_ok() {
@@ -370,6 +379,7 @@ impl Helper {
 
     /// Brings the kernel's rules up to date.
     fn update(&mut self) -> Result<()> {
+        self.report_servers()?;
         let (setup, marks) = (&self.setup, &self.situation.marks);
         let updated = self.ipvs.set_timeouts(setup.timeouts.all().map(|(_, time)| seconds(time)));
         let updated = updated.and_then(|()| {

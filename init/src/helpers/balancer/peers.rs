@@ -37,8 +37,8 @@ pub(super) struct Peers {
     is_stale: bool,
     /// No new request is made before this time.
     quiet_until: Duration,
-    /// Since when this node has far fewer connections than the active one.
-    behind_since: Option<Duration>,
+    /// Since when this node has fewer connections than the active one, and that node's lowest number since.
+    behind: Option<(Duration, u64)>,
     /// By node: its newest report, when that came, and its newest request that was answered here.
     known: BTreeMap<String, (Report, Duration, Option<u64>)>,
 }
@@ -47,7 +47,7 @@ impl Peers {
     /// `request` is random, so that it differs from those of other nodes and earlier boots.
     pub(super) fn new(request: u64) -> Peers {
         let (quiet_until, known) = (Duration::ZERO, BTreeMap::new());
-        Peers { request, is_stale: true, quiet_until, behind_since: None, known }
+        Peers { request, is_stale: true, quiet_until, behind: None, known }
     }
 
     /// This node may lack connections.
@@ -71,14 +71,16 @@ impl Peers {
         let (name, ours) = own;
         let theirs =
             self.heard(now).filter(|it| active.contains(&it.node) && !active.contains(name));
-        // A copied entry expires up to a minute before the original.
-        let is_behind = theirs.map(|it| it.table.connections).max() > Some((ours + SLACK) * 4 / 3);
-        self.behind_since = is_behind.then(|| self.behind_since.unwrap_or(now));
+        let theirs = theirs.map(|report| report.table.connections).max().unwrap_or(0);
+        // A copy that only lags behind a growing table reaches the earlier number.
+        let (since, lowest) =
+            self.behind.map_or((now, theirs), |(since, lowest)| (since, lowest.min(theirs)));
+        self.behind = (lowest > ours + SLACK + ours / 50).then_some((since, lowest));
         self.is_stale |= self.is_behind(now) && self.is_answered(now);
     }
 
     fn is_behind(&self, now: Duration) -> bool {
-        self.behind_since.is_some_and(|since| now >= since + LAG)
+        self.behind.is_some_and(|(since, _)| now >= since + LAG)
     }
 
     /// Takes a report.
@@ -199,7 +201,7 @@ mod tests {
         let mut pair = Pair::new();
         assert_eq!(pair.run(60, 50, false), 0);
         assert!(pair.standby.is_complete(pair.now));
-        assert_eq!(pair.run(12, 600, false), 1);
+        assert_eq!(pair.run(12, 150, false), 1);
         assert!(!pair.standby.is_complete(pair.now));
         pair.run(12, 0, false);
         assert!(pair.standby.is_complete(pair.now));

@@ -170,6 +170,7 @@ impl Relay {
         let mut news = News::default();
         for _ in 0..BATCH {
             let Ok(length) = self.own.recv(&mut self.buffer) else { break };
+            table::prolong(&mut self.buffer[..length], self.id);
             let message = &self.buffer[..length];
             if let Some(crossover) = &self.crossover {
                 // A node that has missed some asks for the table.

@@ -1,5 +1,6 @@
 //! What the helper reads from the kernel every second, and tells the API and the log.
 
+use std::collections::BTreeMap;
 use std::os::fd::AsFd as _;
 use std::time::Duration;
 
@@ -7,12 +8,17 @@ use kodo_api::{Limit, LimitKind};
 use kodo_config::cluster::{Mac, Protocol};
 use kodo_engine::surface::Level;
 use kodo_node::fact::{EventKind, Fact};
+use kodo_node::io::Unserved;
+use kodo_node::status::{Name, name};
 use kodo_processes::admin::{Balancing, FromNode};
+use kodo_processes::balancer::FromBalancer;
+use kodo_processes::checker::target;
 use kodo_processes::sizes::Sizes;
 use kodo_sys::netlink::Route;
 use kodo_sys::{Result, inventory};
 
 use super::{Helper, PATIENCE, rules};
+use crate::helpers::unknown_servers;
 
 impl Helper {
     /// Sends the servers' states and connections to the API.
@@ -61,6 +67,37 @@ impl Helper {
                 .offer(&FromNode::Balancing, Some(kodo_channel::memory::encode(&report)?.as_fd()))
         {
             *known = report;
+        }
+        Ok(())
+    }
+
+    /// Tells PID 1 how many balancers of each group have no regular server that this node reaches.
+    pub(super) fn report_servers(&mut self) -> Result<()> {
+        let mut groups = BTreeMap::<Name, Unserved>::new();
+        for balancer in &self.setup.balancers {
+            let mut own = Unserved { certainly: 1, possibly: 1, ..Unserved::default() };
+            for server in balancer.servers.iter().filter(|server| {
+                server.weight > 0 && !server.endpoint.is_drained(&self.situation.marks)
+            }) {
+                let checked = target(balancer, server);
+                let is_up = self
+                    .health
+                    .get(&checked)
+                    .filter(|_| !self.in_doubt.contains(&checked))
+                    .map(std::result::Result::is_ok);
+                own = Unserved {
+                    certainly: own.certainly & u16::from(is_up == Some(false)),
+                    possibly: own.possibly & u16::from(is_up != Some(true)),
+                    ..own.and(unknown_servers(&checked.1))
+                };
+            }
+            let sum = groups.entry(name(&balancer.group)).or_default();
+            *sum = sum.and(own);
+        }
+        let report = Vec::from_iter(groups);
+        if self.reported.as_ref() != Some(&report) {
+            self.pid1.send(&FromBalancer::Servers(report.clone()))?;
+            self.reported = Some(report);
         }
         Ok(())
     }

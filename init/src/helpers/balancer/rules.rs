@@ -132,7 +132,7 @@ impl Rules {
             let (known, present) =
                 self.services.entry(key).or_insert((service.clone(), Servers::new()));
             *known = service;
-            let mut wanted = Servers::new();
+            let (mut wanted, mut weights) = (Servers::new(), BTreeMap::new());
             for (address, server) in servers(balancer, health, drained) {
                 let weight = match server.state {
                     ServerState::Up => server.weight,
@@ -141,14 +141,34 @@ impl Rules {
                 };
                 let method = method(balancer, address);
                 wanted.insert(address, Destination { method, weight, limit: is_full.into() });
+                weights.insert(address, server.weight.max(1));
             }
+            // Every director must build the same table for `mh` (`ip_vs_mh.c`). That depends on the order in
+            // which the servers were added, and on each one's last weight above 0.
+            let (is_hashed, mut is_behind_new) = (balancer.schedule == "mh", false);
             // New servers come first, so that the service is never without one.
             for (address, settings) in &wanted {
-                if present.get(address) != Some(settings) {
-                    ipvs.set_server(key, *address, Some(*settings))?;
-                    changes.added |= present.insert(*address, *settings).is_none();
+                let old = present.get(address).copied();
+                if is_hashed && settings.weight == 0 && old.is_none_or(|old| old.weight != 0) {
+                    ipvs.set_server(
+                        key,
+                        *address,
+                        Some(Destination { weight: weights[address], ..*settings }),
+                    )?;
                 }
+                if is_hashed && is_behind_new && old.is_some() {
+                    super::kernel::keeping_connections(|| {
+                        ipvs.set_server(key, *address, None)?;
+                        present.remove(address);
+                        ipvs.set_server(key, *address, Some(*settings))
+                    })?;
+                } else if old != Some(*settings) {
+                    ipvs.set_server(key, *address, Some(*settings))?;
+                }
+                present.insert(*address, *settings);
+                is_behind_new |= old.is_none();
             }
+            changes.added |= is_behind_new;
             for address in
                 present.keys().filter(|it| !wanted.contains_key(it)).copied().collect::<Vec<_>>()
             {

@@ -124,6 +124,24 @@ fn entries(message: &[u8], id: u8) -> impl Iterator<Item = &[u8]> {
     })
 }
 
+/// Adds to the timeout of each open connection the time for which the kernel may renew it without a
+/// message (`ip_vs_sync_conn_needed`), so that no copy expires before its original.
+pub(super) fn prolong(message: &mut [u8], id: u8) {
+    /// `sync_refresh_period`, and the kernel's own lower limit, in seconds.
+    const UNREPORTED: [u32; 2] = [60, 10];
+    let lengths = Vec::from_iter(entries(message, id).map(<[u8]>::len));
+    let mut start = HEADER;
+    for length in lengths {
+        let entry = &mut message[start..start + length];
+        let is_open = u16::from_be_bytes([entry[6], entry[7]]) & TEMPLATE == 0
+            && (entry[1] != TCP || OPEN.contains(&entry[9]));
+        let timeout = u32::from_be_bytes([entry[20], entry[21], entry[22], entry[23]]);
+        let more = if is_open { (timeout / 2).clamp(UNREPORTED[1], UNREPORTED[0]) } else { 0 };
+        entry[20..24].copy_from_slice(&timeout.saturating_add(more).to_be_bytes());
+        start += length.next_multiple_of(4);
+    }
+}
+
 /// The n-th address of an entry: client, VIP or server.
 fn address(entry: &[u8], n: usize) -> Option<IpAddr> {
     Some(match entry[0] {
@@ -293,6 +311,15 @@ mod tests {
         table.read(100, &message(1, 0, 1));
         table.read(101, &message(1, 0x100, 5));
         assert!(table.entries.is_empty());
+    }
+
+    #[test]
+    fn only_open_connections_are_prolonged() {
+        for (flags, state, timeout) in [(0, 1, 960_u32), (0, 5, 900), (TEMPLATE, 0, 900)] {
+            let mut message = message(1, flags, state);
+            prolong(&mut message, ID);
+            assert_eq!(message[28..32], timeout.to_be_bytes());
+        }
     }
 
     #[test]

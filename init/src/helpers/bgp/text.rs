@@ -25,6 +25,7 @@ pub(super) fn peerings(speaker: &Speaker, protocols: &str, sessions: &str) -> Ve
             asn: peer.asn,
             established: state.starts_with("Established"),
             bfd,
+            bfd_off: !peer.session.bfd,
             state,
         }
     };

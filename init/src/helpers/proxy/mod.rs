@@ -17,6 +17,8 @@ use kodo_api::AcmeCertificate;
 use kodo_channel::{Incoming, Link, memory};
 use kodo_engine::surface::Level;
 use kodo_node::fact::{EventKind, Fact};
+use kodo_node::io::Unserved;
+use kodo_node::status::name;
 use kodo_processes::admin::FromNode;
 use kodo_processes::proxy::{Facts, FromProxy, Instance, STATE, Situation, ToAcme, ToProxy, Wish};
 use kodo_settings::haproxy::LOCAL;
@@ -65,6 +67,9 @@ struct Helper {
     situation: Option<Situation>,
     wish: Wish,
     store: Store,
+    /// The state of each group's servers, and what PID 1 knows of it.
+    unserved: BTreeMap<String, Unserved>,
+    reported: Option<BTreeMap<String, Unserved>>,
     trouble: Option<String>,
     acme: Option<Acme>,
     /// The admin process, and the report that it has.
@@ -80,6 +85,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         .unwrap_or_default();
     loop {
         let pause = helper.follow_servers();
+        helper.report_servers(&mut pid1)?;
         let is_done = helper.advance(&mut pid1)? & helper.report();
         poller.wait(&mut ready, pause.into_iter().chain((!is_done).then_some(LOOK)).min())?;
         if ready.iter().any(|it| it.key == KEY_ACME) {
@@ -113,9 +119,32 @@ impl Helper {
                 self.locals.entry(instance.service.clone()).or_default(),
             );
             local.chosen.extend(master.iter().flat_map(|master| master.chosen(instance)).flatten());
+            let unknown =
+                || instance.compared.values().copied().fold(Unserved::default(), Unserved::and);
+            // The state stays while the master reloads.
+            if let Ok(unserved) =
+                master.as_ref().map_or(Ok(unknown()), |master| master.unserved(instance))
+            {
+                self.unserved.insert(instance.group.clone(), unserved);
+            }
             servers::follow(master.as_ref(), &directory(instance), instance, marks)
         };
         self.instances.iter().filter(|instance| !instance.servers.is_empty()).map(follow).min()
+    }
+
+    fn report_servers(&mut self, pid1: &mut Link) -> Result<()> {
+        self.unserved.retain(|group, _| {
+            self.instances
+                .iter()
+                .any(|instance| instance.group == *group && !instance.compared.is_empty())
+        });
+        if self.situation.is_some() && self.reported.as_ref() != Some(&self.unserved) {
+            pid1.send(&FromProxy::Servers(
+                self.unserved.iter().map(|(group, unserved)| (name(group), *unserved)).collect(),
+            ))?;
+            self.reported = Some(self.unserved.clone());
+        }
+        Ok(())
     }
 
     fn request(

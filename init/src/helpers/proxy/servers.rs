@@ -12,6 +12,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kodo_node::io::Unserved;
 use kodo_probe::haproxy::{ANSWER, Row, SERVERS, Servers, old_workers};
 use kodo_processes::proxy::Instance;
 use kodo_settings::balancer::Endpoint;
@@ -73,6 +74,29 @@ impl Master {
             chosen.extend(found.map(|((_, name), _)| (route.clone(), name.to_owned())));
         }
         Ok(chosen)
+    }
+
+    /// How many routes have no regular server that this node reaches.
+    pub(super) fn unserved(&self, instance: &Instance) -> Result<Unserved> {
+        let servers = self.servers(NEWEST)?;
+        // A master that reloads answers without a table.
+        servers.rows().next().ok_or(std::io::ErrorKind::InvalidData)?;
+        let mut routes = BTreeMap::from_iter(
+            instance
+                .compared
+                .iter()
+                .map(|(route, unknown)| (&**route, Unserved { certainly: 1, ..*unknown })),
+        );
+        for ((route, name), row) in servers.rows().filter(|(_, row)| !row.is_drained()) {
+            let is_regular = endpoint(name)
+                .is_some_and(|server| !instance.emergency.contains(&(route.to_owned(), server)));
+            if let Some(unserved) = routes.get_mut(route).filter(|_| is_regular) {
+                // While checks contradict the state, it is followed by their count.
+                unserved.certainly &= u16::from(row.get("status") == "DOWN");
+                unserved.possibly &= u16::from(!["UP", "no check"].contains(&row.get("status")));
+            }
+        }
+        Ok(routes.into_values().fold(Unserved::default(), Unserved::and))
     }
 
     /// Brings the drains up to date. Returns the states of the other servers, as a file.

@@ -59,6 +59,8 @@ pub(crate) enum Function {
     MapLookup = 1,
     /// `bpf_skb_store_bytes(skb, offset, from, len, flags)`: zero, or negative on failure.
     StoreBytes = 9,
+    /// `bpf_l4_csum_replace(skb, offset, from, to, flags)`: corrects the checksum at that offset.
+    ReplaceChecksum = 11,
     /// `bpf_redirect(nic, flags)`: the program must return the result. Then the frame leaves
     /// through that NIC.
     Redirect = 23,

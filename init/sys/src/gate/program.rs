@@ -52,14 +52,17 @@ const TCP: i32 = 6;
 const UDP: i32 = 17;
 const ICMP6: i32 = 58;
 const BGP: u16 = 179;
-const BFD: u16 = 3784;
+/// The ports of BFD over one hop and over several, and the length of its datagrams.
+const BFD: [u16; 2] = [3784, 4784];
+const BFD_LENGTH: u16 = 32;
 /// Flags of a TCP header: SYN, and SYN with ACK.
 const SYN: i32 = 0x02;
 const SYN_ACK: i32 = 0x12;
 /// `TCP_LISTEN`, a socket state, and the offset of the state in `struct bpf_sock`.
 const LISTENS: i32 = 10;
 const STATE: i16 = 72;
-/// Offset of the NIC's index in `struct __sk_buff`.
+/// Offsets in `struct __sk_buff` of the index of the NIC on which a frame arrived, and of the present one.
+const ARRIVAL: i16 = 36;
 const NIC: i16 = 40;
 /// Offsets there of the pointers to the beginning and the end of the frame's first buffer.
 const DATA: i16 = 76;
@@ -180,6 +183,7 @@ pub(super) fn program(hook: Hook, tables: Tables<'_>, peerings: bool) -> Vec<Ins
     read(&mut code, in_ipv4.into(), 4, ADDRESS_IPV4, pass);
     code.place(addressed);
     if peerings {
+        raise_bfd_port(&mut code, &TCP_IPV4);
         drop_peerings(&mut code, tables, &TCP_IPV4, drop);
     }
     map_ipv4(&mut code);
@@ -197,6 +201,7 @@ pub(super) fn program(hook: Hook, tables: Tables<'_>, peerings: bool) -> Vec<Ins
 
     code.place(ipv6);
     if peerings {
+        raise_bfd_port(&mut code, &TCP_IPV6);
         drop_peerings(&mut code, tables, &TCP_IPV6, drop);
     }
     read(&mut code, in_ipv6, 16, ADDRESS, pass);
@@ -275,6 +280,52 @@ fn find(code: &mut Code, tables: Tables<'_>, stranger: Label) {
     find_slot(code, tables, stranger);
 }
 
+/// Moves the source port of the node's own BFD to 49152 or above (RFC 5881, 4). BIRD takes any port of the
+/// kernel's range, which proxies need whole. Nothing is ever sent to that port.
+fn raise_bfd_port(code: &mut Code, header: &Tcp) {
+    /// Two bytes change, and a checksum of 0 means none (`BPF_F_MARK_MANGLED_0`).
+    const PORT_OF_UDP: i32 = 2 | 0x20;
+    let ([other, bfd], ports) = ([code.label(), code.label()], header.tuple + header.len - 4);
+    code.load(R1, Size::Word, R6, ARRIVAL);
+    code.go_if(R1, When::NotEqual, 0, other);
+    // The destination port and the length.
+    field(code, ports + 2, Size::Word, other);
+    code.load(R1, Size::Word, R10, FIELD);
+    for port in BFD {
+        code.go_if(
+            R1,
+            When::Equal,
+            (u32::from(port) << 16 | u32::from(BFD_LENGTH)).to_be().cast_signed(),
+            bfd,
+        );
+    }
+    code.go(other);
+    code.place(bfd);
+    field(code, header.protocol, Size::Byte, other);
+    code.load(R1, Size::Byte, R10, FIELD);
+    code.go_if(R1, When::NotEqual, UDP, other);
+    field(code, ports, Size::Half, other);
+    code.load(R3, Size::Half, R10, FIELD);
+    code.copy(R4, R3);
+    code.and(R4, in_order(0x3fff));
+    code.add(R4, in_order(0xc000));
+    code.store(Size::Half, R10, FIELD, R4);
+    code.copy(R1, R6);
+    code.copy(R2, R7);
+    code.add(R2, ports + 6);
+    code.set(R5, PORT_OF_UDP);
+    code.call(Function::ReplaceChecksum);
+    code.copy(R1, R6);
+    code.copy(R2, R7);
+    code.add(R2, ports);
+    code.copy(R3, R10);
+    code.add(R3, FIELD.into());
+    code.set(R4, 2);
+    code.set(R5, 0);
+    code.call(Function::StoreBytes);
+    code.place(other);
+}
+
 /// Drops BGP and BFD after their deadline. Without BFD alone, BGP would announce the routes again.
 fn drop_peerings(code: &mut Code, tables: Tables<'_>, header: &Tcp, drop: Label) {
     let (other, ports) = (code.label(), header.tuple + header.len - 4);
@@ -285,7 +336,7 @@ fn drop_peerings(code: &mut Code, tables: Tables<'_>, header: &Tcp, drop: Label)
     field(code, header.protocol, Size::Byte, other);
     code.load(R8, Size::Byte, R10, FIELD);
     field(code, ports, Size::Word, other);
-    for (protocol, at, port) in [(TCP, 0, BGP), (TCP, 2, BGP), (UDP, 2, BFD)] {
+    for (protocol, at, port) in [(TCP, 0, BGP), (TCP, 2, BGP), (UDP, 2, BFD[0]), (UDP, 2, BFD[1])] {
         let next = code.label();
         code.go_if(R8, When::NotEqual, protocol, next);
         code.load(R1, Size::Half, R10, FIELD + at);

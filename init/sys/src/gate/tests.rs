@@ -396,3 +396,29 @@ fn a_port_that_goes_away_takes_its_gate_along() {
         assert_eq!(answers(&again, STATIC4, STATIC6), ALL);
     });
 }
+
+#[test]
+fn own_bfd_leaves_from_a_high_port_until_the_deadline() {
+    use std::net::UdpSocket;
+    let Some((mut gate, deadlines)) = gate(&[]) else { return };
+    crate::process::new_network().unwrap();
+    let mut route = crate::netlink::Route::open(Duration::from_secs(5)).unwrap();
+    route.request(crate::link::SET, 0, &crate::link::up(1)).unwrap();
+    gate.guard_peerings().unwrap();
+    let _attached = gate.attach(1).unwrap();
+    deadlines.set(PEERINGS.into(), Duration::MAX);
+    for address in ["127.0.0.1", "::1"] {
+        let sender = UdpSocket::bind((address, 33_000)).unwrap();
+        for (port, source) in [(3784, 49_384), (4784, 49_384), (3785, 33_000)] {
+            let router = UdpSocket::bind((address, port)).unwrap();
+            router.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+            sender.send_to(&[0; 24], (address, port)).unwrap();
+            assert_eq!(router.recv_from(&mut [0; 24]).unwrap().1.port(), source);
+        }
+    }
+    deadlines.set(PEERINGS.into(), Duration::ZERO);
+    for port in [3784_u16, 4784] {
+        let datagram = [&[0xc0, 0][..], &port.to_be_bytes(), &[0, 32], &[0; 26]].concat();
+        assert!(!gate.try_frame(false, &ipv4(STATIC4, CLIENT4, 17, &datagram), 1).unwrap().0);
+    }
+}

@@ -378,6 +378,9 @@ impl World {
             | Output::Adopted(_)
             | Output::FeedWatchdog
             | Output::Examine(..)
+            | Output::Routes
+            | Output::PassPeerings(_)
+            | Output::Disconnect(_)
             | Output::Reload(_)
             | Output::Drill(_)
             | Output::GoAlone(_)

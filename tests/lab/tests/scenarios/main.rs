@@ -42,6 +42,7 @@ mod reload;
 mod resizing;
 mod rotation;
 mod routed;
+mod routed_traffic;
 mod security;
 mod services;
 mod shared;

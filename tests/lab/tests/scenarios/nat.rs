@@ -2,6 +2,8 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use kodo_tests_lab::hosts::{self, Host};
@@ -28,6 +30,19 @@ from = "10.1.0.0/24"
 vip = "outside"
 tcp = [2222]
 to = "10.1.0.21:22"
+
+[[nat]]
+vip = "outside"
+udp = [2222]
+to = "10.1.0.21"
+
+[[balancer]]
+name = "datagrams"
+vip = "outside"
+protocol = "udp"
+port = 7000
+probe = { kind = "none" }
+server = [{ address = "10.1.0.22" }]
 
 [watchdog]"#,
     ),
@@ -193,4 +208,156 @@ fn a_full_table_is_announced_and_stops_neither_the_api_nor_replication() {
     site.power_loss("node1");
     survive(&all, "a power loss with a full table");
     story.agree();
+}
+
+/// A flow in which one end sends all the time.
+struct Stream {
+    name: String,
+    received: Arc<AtomicU64>,
+    _ends: [Running; 2],
+}
+
+impl Stream {
+    /// `send` sends a few bytes, and `receive` waits for a moment.
+    fn new(
+        host: &Host,
+        name: String,
+        mut send: impl FnMut() -> std::io::Result<usize> + Send + 'static,
+        mut receive: impl FnMut(&mut [u8]) -> std::io::Result<usize> + Send + 'static,
+    ) -> Stream {
+        let received = Arc::<AtomicU64>::default();
+        let count = Arc::clone(&received);
+        let sender = Running::on(host, move || {
+            // The receiver notices a broken flow.
+            let _ = send();
+            std::thread::sleep(Duration::from_millis(20));
+        });
+        let receiver = Running::on(host, move || match receive(&mut [0; 1 << 14]) {
+            Ok(1..) => _ = count.fetch_add(1, Relaxed),
+            _ => std::thread::sleep(Duration::from_millis(20)),
+        });
+        Stream { name, received, _ends: [sender, receiver] }
+    }
+}
+
+impl Site {
+    /// Downloads and uploads of all three kinds. Each receiver delays its acknowledgements.
+    fn transfers(&self) -> Vec<Stream> {
+        let transfer = |(number, mut ends): (usize, [TcpStream; 2])| {
+            ends.rotate_left(number % 2);
+            let [mut sender, mut receiver] = ends;
+            sender
+                .set_write_timeout(MOMENT)
+                .and_then(|()| receiver.set_read_timeout(MOMENT))
+                .expect("timeouts");
+            Stream::new(
+                &self.inside,
+                format!("transfer {number}"),
+                move || sender.write(&[0; 1000]),
+                move |buffer| receiver.read(buffer),
+            )
+        };
+        self.open(4).into_iter().enumerate().map(transfer).collect()
+    }
+
+    /// UDP of all three kinds, and ping. After the first packet only the server sends, so a lost entry shows.
+    fn datagrams(&self) -> Vec<Stream> {
+        use rustix::net::{AddressFamily, SocketType, ipproto};
+        const ECHO: [u8; 8] = [8, 0, 0xf7, 0xf8, 0, 7, 0, 0];
+        const ECHO_REPLY: [u8; 8] = [0, 0, 0xff, 0xf8, 0, 7, 0, 0];
+        let Site { inside, outside, .. } = self;
+        let bind =
+            |host: &Host, address| host.enter(|| UdpSocket::bind(address)).expect("a free port");
+        let raw = |host: &Host| {
+            UdpSocket::from(
+                host.enter(|| {
+                    rustix::net::socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::ICMP))
+                })
+                .expect("a socket"),
+            )
+        };
+        let flows = [
+            (bind(inside, "0.0.0.0:500"), bind(outside, "0.0.0.0:500"), (OUTSIDE, 500)),
+            (bind(outside, "0.0.0.0:0"), bind(inside, "10.1.0.21:2222"), (VIP, 2222)),
+            (bind(outside, "0.0.0.0:0"), bind(inside, "10.1.0.22:7000"), (VIP, 7000)),
+            (raw(inside), raw(outside), (OUTSIDE, 0)),
+        ];
+        let flow = |(client, server, to): (UdpSocket, UdpSocket, ([u8; 4], u16))| {
+            client
+                .send_to(&ECHO, SocketAddr::from(to))
+                .and_then(|_| server.set_read_timeout(Some(PATIENCE)))
+                .expect("sent");
+            let from = server.recv_from(&mut [0; 64]).expect("the first packet").1;
+            client.set_read_timeout(MOMENT).expect("a timeout");
+            let (is_balanced, mut count) = (to.1 == 7000, 0_u32);
+            Stream::new(
+                inside,
+                format!("datagrams to {to:?}"),
+                move || server.send_to(&ECHO_REPLY, from),
+                move |buffer| {
+                    count += 1;
+                    // IPVS reports a flow to the standby only when its client sends.
+                    if is_balanced && count % 500 == 0 {
+                        client.send_to(&ECHO, SocketAddr::from(to))?;
+                    }
+                    client.recv(buffer)
+                },
+            )
+        };
+        flows.into_iter().map(flow).collect()
+    }
+
+    fn all_flow(&self, streams: &[Stream], what: &str) {
+        let before = Vec::from_iter(streams.iter().map(|stream| stream.received.load(Relaxed)));
+        for (stream, before) in streams.iter().zip(before) {
+            self.story.waits(&format!("{} after {what}", stream.name), SOON, |_| {
+                (stream.received.load(Relaxed) > before + 20).then_some(())
+            });
+        }
+        println!("{what}: all {} streams flow", streams.len());
+    }
+}
+
+const MOMENT: Option<Duration> = Some(Duration::from_millis(100));
+
+/// Sends more than an unscaled window at once, in both directions.
+fn burst(all: &[[TcpStream; 2]]) {
+    const BYTES: usize = 1 << 20;
+    for (mut sender, mut receiver) in all.iter().flat_map(|[near, far]| [(near, far), (far, near)])
+    {
+        std::thread::scope(|scope| {
+            scope.spawn(move || sender.write_all(&vec![0; BYTES]).expect("a burst"));
+            receiver.read_exact(&mut vec![0; BYTES]).expect("a burst");
+        });
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn busy_and_silent_flows_outlast_every_timer_a_reboot_and_two_power_losses() {
+    /// Longer than the ten minutes between two copies of the table, and twice the timeout of a busy entry.
+    const AGE: Duration = Duration::from_secs(660);
+    let Some(site @ Site { story, .. }) = &Site::start() else { return };
+    let (quiet, streams) =
+        (site.open(2), Vec::from_iter(site.transfers().into_iter().chain(site.datagrams())));
+    assert_eq!(story.kodo(&["move", "--once", "director", "node2"]).code, 0);
+    site.all_flow(&streams, "a move");
+    story.reboot("node2");
+    story.status("node1", "itself alone", SOON, |status| {
+        (status["view"]["members"].as_array()?.len() == 1).then_some(())
+    });
+    site.all_flow(&streams, "a reboot");
+    story.settled();
+    burst(&quiet);
+    story.watch(AGE);
+    for (node, what) in [("node1", "a late power loss"), ("node2", "a second power loss")] {
+        story.settled();
+        let before = story.now();
+        story.lab.power_off(node).expect("power");
+        story.says(&story.other(node), "director: started", before, SOON);
+        site.all_flow(&streams, what);
+        survive(&quiet, what);
+        story.lab.power_on(node).expect("power");
+    }
+    assert_eq!(story.two_owners(), Duration::ZERO);
 }

@@ -76,6 +76,10 @@ impl Liveness {
         if some(|fault| matches!(fault, Fault::Stranger)) {
             bound += limits::ADDRESS_FREE * 2;
         }
+        if some(|fault| matches!(fault, Fault::NoServers(_))) {
+            // A node that gave way several times waits longer.
+            bound += limits::GIVE_WAY_FIRST * 8;
+        }
         if some(|fault| matches!(fault, Fault::WitnessDark)) {
             bound += plan.cluster.hold_off;
         }
@@ -103,7 +107,8 @@ impl Liveness {
                 .collect(),
             placed: None,
             served: None,
-            reached: if plan.wires.is_empty() { REACHED } else { REACHED_ROUGH },
+            reached: if plan.wires.is_empty() { REACHED } else { REACHED_ROUGH }
+                + plan.cluster.router.map_or(Duration::ZERO, |router| router.delay),
             promise: "5",
         }
     }

@@ -76,6 +76,8 @@ pub fn calm(seed: u64) -> Plan {
             witness_ppm: 0,
             udp: false,
             inside: false,
+            router: None,
+            servers: None,
         },
         machines: vec![machine(0), machine(1)],
         wires: Vec::new(),

@@ -19,6 +19,8 @@ mod parts;
 mod policy;
 mod reload;
 mod roles;
+mod routed;
+mod servers;
 mod services;
 mod traps;
 mod witness;
@@ -188,6 +190,16 @@ static ALL: &[Scenario] = &[
     networks::UDP_PATH,
     networks::TWO_LANS,
     networks::MANY_GROUPS,
+    routed::ROUTED_MOVES,
+    routed::ROUTED_FAILURE,
+    routed::ROUTED_REBOOT,
+    routed::ROUTED_GROWS,
+    routed::SPEAKER_DEAF,
+    routed::ROUTED_AMID_FAULTS,
+    servers::SERVERS_CUT_OFF,
+    servers::SERVERS_DOWN,
+    servers::SERVERS_FLAP,
+    servers::SERVERS_LAST_RESORT,
     chaos::RANDOM,
 ];
 

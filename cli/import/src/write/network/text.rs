@@ -46,7 +46,7 @@ pub(crate) fn ports(out: &mut String, network: &Network, node: usize, name: &str
             out.push_str("heartbeat = \"ethernet\"\n");
         }
         if let Some(place) = &port.forward {
-            let mark = "REPLACE: forwards all packets, unfiltered; guessed from";
+            let mark = "REPLACE: forwards what [filter] allows, or all without one; guessed from";
             let _ = writeln!(out, "forward = true   # {mark} {place}");
         }
     }

@@ -43,7 +43,8 @@ const FTP_PORTS: usize = 8;
 /// `[[balancer]]` as it is in the file.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Table {
-    name: Text<Name>,
+    pub(crate) name: Text<Name>,
+    pub(crate) from: crate::filter::Networks,
     vip: Text<Name>,
     address: Option<Text<IpAddr>>,
     port: Spanned<Ports>,

@@ -108,7 +108,13 @@ fn is_routed(port: Option<&Nic>, address: core::net::IpAddr) -> bool {
 /// Warns if the nodes cannot share the connection table.
 pub(super) fn table_sync(sink: &mut Sink<'_>, first: &Range<usize>, cluster: &Cluster) {
     let lacks = |node: &&Node| Cluster::ports(node, NicRole::Crossover).next().is_none();
-    if let Some(node) = cluster.runners().find(lacks).filter(|_| cluster.runners().count() > 1) {
+    // Active-active directors choose the same servers without a shared table.
+    let fails_over = |group: &str| {
+        cluster.groups.iter().any(|other| other.name == group && other.clones.is_none())
+    };
+    let needs_table = cluster.runners().count() > 1
+        && cluster.balancers.iter().any(|balancer| fails_over(&balancer.group));
+    if let Some(node) = cluster.runners().find(lacks).filter(|_| needs_table) {
         sink.warning(
             first,
             "a failover resets the balancers' connections, and sticky clients may change servers",

@@ -41,7 +41,8 @@ type Headers = BTreeMap<Spanned<String>, Spanned<String>>;
 /// `[[proxy]]` as it is in the file.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Table {
-    name: Text<Name>,
+    pub(crate) name: Text<Name>,
+    pub(crate) from: crate::filter::Networks,
     vip: Text<Name>,
     address: Option<Text<IpAddr>>,
     port: Option<Spanned<u16>>,

@@ -77,7 +77,8 @@ pub struct ProxyRoute {
     pub(crate) timeout: Duration,
     pub(crate) schedule: Schedule,
     pub(crate) sticky: Option<(Affinity, Duration)>,
-    pub(crate) check: Check,
+    /// The health check of its servers.
+    pub check: Check,
     /// Its servers, then the backup servers in their order, and the emergency server last.
     pub servers: Vec<Backend>,
     /// The PROXY protocol towards them, and whether a health check on another port uses it too.

@@ -49,7 +49,8 @@ use crate::value::{Choice, Name, Text};
 /// [`words::Table`].
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Table {
-    name: Text<Name>,
+    pub(crate) name: Text<Name>,
+    pub(crate) from: crate::filter::Networks,
     kind: Option<Text<Kind>>,
     port: Option<Spanned<u16>>,
     other_ports: Option<Vec<Spanned<u16>>>,

@@ -243,3 +243,17 @@ fn clients_stay_on_the_backup_server_until_that_fails() {
     site.closes(&second);
     site.client(1);
 }
+
+#[test]
+fn route_is_unserved_only_when_all_its_servers_fail() {
+    let Some(mut site) = Site::start("") else { return };
+    for (failing, count) in [(0, 0), (0b1110, 1), (0b0110, 0)] {
+        site.failing.store(failing, Ordering::Relaxed);
+        site.until(|site| {
+            site.master()
+                .unserved(&site.instance)
+                .ok()
+                .filter(|all| [all.certainly, all.possibly] == [count; 2])
+        });
+    }
+}

@@ -1,0 +1,53 @@
+//! How long the clients of routed VIPs wait.
+
+use super::bounds::Bounds;
+use super::page::{Page, ms};
+use crate::cluster::{Cluster, Group, Member};
+
+pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
+    let timeouts = cluster.bgp.iter().flat_map(|speaker| {
+        speaker
+            .peers
+            .iter()
+            .map(|peer| if peer.session.bfd { speaker.bfd * 3 } else { peer.session.hold_time })
+    });
+    let Some(noticed) = timeouts.max() else { return };
+    let is_routed = |group: &&Group| {
+        group
+            .members
+            .iter()
+            .any(|member| matches!(member, Member::Vip(at) if cluster.vips[*at].routed))
+    };
+    let (clones, others): (Vec<_>, Vec<_>) =
+        cluster.groups.iter().filter(is_routed).partition(|group| group.clones.is_some());
+    let names = |groups: &[&Group]| {
+        Vec::from_iter(groups.iter().map(|group| group.name.as_str())).join(", ")
+    };
+    let detection = "three intervals of BFD, or the hold time of a peer without it; a router with a longer interval of its own takes longer";
+    if !others.is_empty() {
+        page.case(
+            &format!("Any failover of {}, whose VIPs are routed", names(&others)),
+            "as above + the routers' delay",
+            &format!(
+                "The new route has a lower MED. Routers that ignore it, as where each rack has its own AS, keep the old route \
+                 for {}: {detection}. If PID 1 hangs, that begins after {}.",
+                ms(noticed),
+                ms(bounds.deadtime)
+            ),
+        );
+        page.case(
+            &format!("kodo move of {}", names(&others)),
+            "stop + S + the routers' delay",
+            "The old route stays until the routers have the new one. The connections of services and proxies are reset.",
+        );
+    }
+    if !clones.is_empty() {
+        page.case(
+            &format!("Power loss of a node of {}, which is active-active", names(&clones)),
+            &ms(noticed).to_string(),
+            &format!(
+                "Its share of the clients waits until the routers drop its route: {detection}."
+            ),
+        );
+    }
+}

@@ -1,0 +1,121 @@
+//! The rules of `[[nat]]`.
+
+use core::net::{IpAddr, SocketAddr};
+
+use kodo_settings::filter::{Chain, Forwarding, SourceNat, Translations};
+
+use super::Filter;
+use super::nat::Nat;
+use super::rules::{Rules, and};
+use super::traffic::{Traffic, any, family};
+use super::values::{Network, Ports};
+use crate::cluster::Node;
+
+impl Nat {
+    /// The hosts that appear as the VIP. Empty for port forwarding.
+    pub(super) fn inside(&self) -> Vec<Network> {
+        match self.to {
+            Some(host) => Vec::from_iter(self.is_one_to_one.then(|| host.address.into())),
+            None => self.traffic.from.clone(),
+        }
+    }
+
+    /// The conditions for the packets of these hosts that are translated.
+    pub(super) fn leaving(&self, node: &Node) -> Vec<String> {
+        let traffic =
+            Traffic { from: self.inside(), lans: [None, Some(self.lan)], ..Traffic::default() };
+        let except =
+            any(&format!("{} daddr !=", family(self.address)), &self.except).unwrap_or_default();
+        if traffic.from.is_empty() { Vec::new() } else { and(traffic.matches(node), &except) }
+    }
+}
+
+impl Filter {
+    /// The tables in the order in which they are tried: a host's own address before that of its network.
+    fn ordered_nat(&self) -> impl Iterator<Item = &Nat> {
+        let (whole, others): (Vec<_>, Vec<_>) = self.nat.iter().partition(|nat| nat.is_one_to_one);
+        whole.into_iter().chain(others)
+    }
+
+    pub(super) fn translations(&self) -> Translations {
+        let cidrs = |networks: &[Network]| networks.iter().map(|network| network.0).collect();
+        let mut all = Translations::default();
+        for nat @ Nat { address, traffic, .. } in self.ordered_nat() {
+            all.forwardings.extend(nat.to.map(|to| {
+                Forwarding {
+                    from: cidrs(&traffic.from),
+                    address: *address,
+                    udp: traffic.udp.iter().map(|ports| (ports.0, ports.1)).collect(),
+                    protocols: (!nat.is_one_to_one)
+                        .then(|| traffic.protocols.iter().map(|protocol| protocol.0).collect()),
+                    to,
+                }
+            }));
+            all.sources.push(SourceNat {
+                from: cidrs(&nat.inside()),
+                except: cidrs(&nat.except),
+                address: *address,
+            });
+        }
+        all
+    }
+}
+
+impl Rules<'_> {
+    pub(super) fn translate(&mut self) {
+        for nat in self.filter.ordered_nat() {
+            let (ip, node) = (family(nat.address), self.node);
+            self.translate_source(nat, nat.leaving(node));
+            let Some(host) = nat.to else { continue };
+            self.chain = Chain::DestinationNat;
+            let reason = if nat.is_one_to_one { "one-to-one NAT" } else { "port forwarding" };
+            self.add(nat.line, reason, nat.traffic.matches(node), &format!("dnat {ip} to {host}"));
+            // The host would answer its neighbours directly.
+            let near = node
+                .nics
+                .iter()
+                .flat_map(|nic| &nic.addresses)
+                .find(|own| own.contains(host.address));
+            let neighbours = near.map(|own| {
+                format!(
+                    "ct status dnat {ip} saddr {} {ip} daddr {}",
+                    Network::of(*own),
+                    host.address
+                )
+            });
+            self.translate_source(nat, Vec::from_iter(neighbours));
+        }
+    }
+
+    fn translate_source(
+        &mut self,
+        Nat { line, address, is_one_to_one, .. }: &Nat,
+        packets: Vec<String>,
+    ) {
+        // The node's own packets keep their source, because a standby lacks the VIP.
+        let packets = and(packets, "fib saddr type != local");
+        self.chain = Chain::SourceNat;
+        if self
+            .all
+            .iter()
+            .any(|rule| rule.chain == Chain::SourceNat && packets.contains(&rule.matches))
+        {
+            return;
+        }
+        let snat = format!("snat {} to", family(*address));
+        if let Some(free) = self.free_ports(*address).filter(|_| !is_one_to_one) {
+            let action = format!("{snat} {}-{}", SocketAddr::new(*address, free.0), free.1);
+            for ports in self.replaceable_ports(*address, free) {
+                self.add(*line, "source NAT", and(packets.clone(), &ports), &action);
+            }
+        }
+        // Without a range, the kernel keeps a free port, and replaces a reserved one by another reserved one.
+        self.add(*line, "source NAT", packets, &format!("{snat} {address}"));
+    }
+
+    /// The conditions for source ports that get one of the `free` range: its own, and the listeners'.
+    fn replaceable_ports(&self, address: IpAddr, free: Ports) -> Vec<String> {
+        let served = ["tcp sport", "udp sport"].into_iter().zip(self.served(address));
+        served.filter_map(|(field, ports)| any(field, ports.into_iter().chain([free]))).collect()
+    }
+}

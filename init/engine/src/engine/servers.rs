@@ -1,0 +1,146 @@
+//! A node that reaches no server of a group's balancer or route gives way to a node that does.
+//!
+//! Owns that decision. Nodes compare how many of the group's balancers and routes they cannot serve.
+//! Each reports the worst number that its health checks allow, and judges itself by the best one, so
+//! servers that fail for all nodes move nothing. Placement moves a group away from a node that gives way;
+//! a clone stays, and its routes are withdrawn.
+//!
+//! Heartbeats carry the number and the decision in [`GroupLine::fit`](crate::codec::GroupLine::fit), where
+//! older releases ignore them. So groups with mirrored data or a promoted role take no part.
+
+use super::Engine;
+use crate::codec::Standing;
+use crate::limits;
+use crate::schedule::Timer;
+use crate::surface::{Event, Phase, Unserved};
+use crate::types::{GroupId, NodeId, NodeSet, Now};
+
+/// This node's state for one group.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Servers {
+    /// `None` if the group has no balancer and no route.
+    own: Option<Unserved>,
+    /// When the number that is certain last grew.
+    worsened_at: Now,
+    /// When it gives way, unless the other nodes are no better by then.
+    due_at: Option<Now>,
+    gives_way: bool,
+    /// It gives way until then even if it is as good as the others.
+    held_until: Now,
+    /// How often in a row it gave way again soon after its return.
+    repeats: u8,
+}
+
+impl Servers {
+    /// The value for heartbeats.
+    pub(super) fn word(&self) -> Option<i16> {
+        let count = self.own?.possibly.min(i16::MAX.cast_unsigned() / 2).cast_signed();
+        Some(count << 1 | i16::from(self.gives_way))
+    }
+
+    /// `best` is the lowest number of the other nodes that do not give way.
+    fn compare(&mut self, now: Now, best: Option<u16>) {
+        let Some((own, best)) = self.own.zip(best) else {
+            (self.gives_way, self.due_at) = (false, None);
+            return;
+        };
+        if !self.gives_way {
+            // Nodes notice a failure of the servers nearly at once, and their return up to a round apart.
+            let is_own_change = now < self.worsened_at + limits::SERVERS_NEWS && !own.is_hasty;
+            let wait = limits::SERVERS_NEWS + if is_own_change { Now::ZERO } else { own.round };
+            self.due_at = (own.certainly > best).then(|| self.due_at.unwrap_or(now + wait));
+            if self.due_at.take_if(|at| now >= *at).is_none() {
+                return;
+            }
+            let is_repeat =
+                !self.held_until.is_zero() && now < self.held_until + limits::GIVE_WAY_LONGEST;
+            self.repeats = if is_repeat { self.repeats.saturating_add(1) } else { 0 };
+        }
+        if own.possibly > best {
+            let hold =
+                limits::GIVE_WAY_FIRST.saturating_mul(2u32.saturating_pow(self.repeats.into()));
+            self.held_until = now + hold.min(limits::GIVE_WAY_LONGEST);
+        }
+        self.gives_way = own.possibly >= best && now < self.held_until;
+    }
+}
+
+impl Engine {
+    /// Takes the results of the health checks of a group's servers. `None` if it has none.
+    pub fn handle_servers(&mut self, now: Now, id: GroupId, unserved: Option<Unserved>) {
+        let servers = &mut self.groups[id.index()].servers;
+        let old = core::mem::replace(&mut servers.own, unserved);
+        if old != unserved {
+            if unserved.map(|new| new.certainly) > old.map(|old| old.certainly) {
+                servers.worsened_at = now;
+            }
+            self.enter(now);
+            self.decide(now);
+        }
+    }
+
+    pub(super) fn compares_servers(&self, id: GroupId) -> bool {
+        self.groups[id.index()].servers.own.is_some()
+            && self.data(id).is_none()
+            && self.config.promoted(id).is_none()
+    }
+
+    /// A node's number, and whether it gives way, as far as heard.
+    fn unserved_on(&self, node: NodeId, id: GroupId) -> Option<(u16, bool)> {
+        let word = match node == self.config.me {
+            true => self.groups[id.index()].servers.word(),
+            false => self.reported(node)?.groups[id.index()]?.fit,
+        };
+        word.map(|word| ((word >> 1).cast_unsigned(), word & 1 != 0))
+    }
+
+    /// The other members that may run a group and do not give way, each with its number.
+    fn serving_fellows(&self, id: GroupId) -> impl Iterator<Item = (NodeId, u16)> {
+        let group = &self.config.groups[id.index()];
+        self.fellows().iter().filter(|node| group.may_run(*node)).filter_map(move |node| {
+            let (count, gives_way) = self.unserved_on(node, id)?;
+            (!gives_way).then_some((node, count))
+        })
+    }
+
+    /// Decides whether this node gives way.
+    pub(super) fn watch_servers(&mut self, now: Now, id: GroupId) {
+        let compares =
+            self.compares_servers(id) && self.config.groups[id.index()].may_run(self.config.me);
+        let best =
+            compares.then(|| self.serving_fellows(id).map(|(_, count)| count).min()).flatten();
+        let servers = &mut self.groups[id.index()].servers;
+        let before = servers.gives_way;
+        servers.compare(now, best);
+        if let Some(at) = servers.due_at {
+            self.schedule.set(Timer::Run, at);
+        }
+        if servers.gives_way != before {
+            self.outbox.log(Event::CutOff { group: id, yes: !before });
+        }
+    }
+
+    /// The members that give way.
+    pub(super) fn cut_off(&self, id: GroupId, members: NodeSet) -> NodeSet {
+        if self.data(id).is_some() || self.config.promoted(id).is_some() {
+            return NodeSet::EMPTY;
+        }
+        members
+            .iter()
+            .filter(|node| self.unserved_on(*node, id).is_some_and(|(_, gives_way)| gives_way))
+            .collect()
+    }
+
+    /// Whether this node leaves the clients of a clone to other nodes, which do serve them.
+    pub fn leaves_clients_to_others(&self, id: GroupId) -> bool {
+        let serves = |node: NodeId| {
+            let is_reachable = self
+                .reported(node)
+                .is_some_and(|heard| heard.reachable && heard.standing == Standing::Member);
+            is_reachable && self.phase_on(node, id) == Phase::Running
+        };
+        self.groups[id.index()].servers.gives_way
+            && !self.is_pinned(id)
+            && self.serving_fellows(id).any(|(node, _)| serves(node))
+    }
+}

@@ -1,0 +1,35 @@
+//! Ends the flows whose translation a new cluster file has changed.
+//!
+//! The kernel asks the rules only for the first packet, so a steady flow of UDP would keep its old
+//! translation for ever. A TCP connection cannot change its server, and is left alone.
+
+use std::time::Duration;
+
+use kodo_settings::filter::{FORWARDED, Translations};
+use kodo_sys::Result;
+use kodo_sys::conntrack::{Entry, TCP, Table, Tuple};
+
+const PATIENCE: Duration = Duration::from_secs(30);
+
+fn is_stale(flow: Tuple, entry: &Entry, both: [&Translations; 2]) -> bool {
+    let (client, server) = (flow.from.ip(), entry.reply.from);
+    let [old_server, new_server] =
+        both.map(|rules| rules.destination(flow.protocol, client, flow.to));
+    let [old_sources, new_sources] = both.map(|rules| rules.sources(client, server.ip()));
+    let has_new_source = entry.reply.to.ip() == *new_sources.first().unwrap_or(&client);
+    (old_server != new_server && server != new_server)
+        || (old_sources != new_sources && !has_new_source && entry.mark & FORWARDED != 0)
+}
+
+pub(super) fn remove(old: &Translations, new: &Translations) -> Result<()> {
+    let (mut table, mut result) = (Table::open(PATIENCE)?, Ok(()));
+    Table::open(PATIENCE)?.dump(0, |(flow, entry)| {
+        if flow.protocol != TCP
+            && entry.is_some_and(|entry| is_stale(flow, &entry, [old, new]))
+            && result.is_ok()
+        {
+            result = table.apply(&[(flow, None)]);
+        }
+    })?;
+    result
+}

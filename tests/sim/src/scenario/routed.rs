@@ -1,0 +1,184 @@
+//! Scenarios of a routed VIP and an active-active one, behind a router that delays and loses updates.
+
+use core::time::Duration;
+
+use super::draft::{Draft, ms, secs, timing};
+use super::{Judged, Scenario, expect, first_from, many_bound, promises_suffice};
+use crate::clock::At;
+use crate::facts::Facts;
+use crate::plan::{Fault, File, Plan, Policy, RouterPlan, Wire, Wish};
+use crate::router::BFD;
+
+/// Makes a cluster of two or three nodes with both VIPs. Returns a time by which it has settled.
+pub(super) fn routed(draft: &mut Draft) -> At {
+    let (nodes, policy) = draft.rng.pick(&[(2, Policy::Witness), (3, Policy::Quorum)]);
+    draft.cluster(usize::from(nodes), policy);
+    let router =
+        RouterPlan { delay: draft.rng.time(ms(20), ms(800)), compares_med: draft.rng.chance(600) };
+    let file = &mut draft.plan.cluster;
+    (file.router, file.agents, file.auto_failback, file.watchdog) =
+        (Some(router), nodes, false, secs(20));
+    draft.moment() + secs(4)
+}
+
+/// The longest time until the router has a change: behind an update that is under way.
+pub(super) fn router_delay(plan: &Plan) -> Duration {
+    plan.cluster.router.map_or(Duration::ZERO, |router| 2 * router.delay + ms(100))
+}
+
+/// Checks that the active-active VIP served all clients from this time on.
+pub(super) fn shared_is_served(facts: &Facts, from: At, until: At) -> Judged {
+    let failure = facts.shared_failures.iter().find(|at| (from..until).contains(at));
+    expect(failure.is_none(), || format!("a client of the active-active VIP failed at {failure:?}"))
+}
+
+fn is_always_routed(plan: &Plan, facts: &Facts) -> Judged {
+    let gap = facts.unrouted.iter().find(|at| **at >= first_from(plan));
+    expect(gap.is_none(), || format!("the router had no route at {gap:?}"))
+}
+
+pub(super) fn waited_at_most(plan: &Plan, facts: &Facts, bound: Duration) -> Judged {
+    let outage = facts.longest_outage(0, first_from(plan), plan.healed);
+    expect(outage <= bound, || format!("the client waited {outage:?}, and may wait {bound:?}"))
+}
+
+/// Operators move the group around. The router always has a route, and old nodes keep nothing.
+pub(super) const ROUTED_MOVES: Scenario = Scenario {
+    name: "routed-moves",
+    make: |draft| {
+        let (at, nodes) = (routed(draft), draft.plan.cluster.nodes);
+        for (turn, to) in (0..4).zip(1..) {
+            draft.ask(at + secs(8) * turn, 0, Wish::Move(to % nodes));
+        }
+        draft.plan.healed = at + secs(32);
+    },
+    judge: |plan, facts, _| {
+        is_always_routed(plan, facts)?;
+        waited_at_most(plan, facts, router_delay(plan) + ms(800))?;
+        expect(facts.moves(0) == 4, || format!("{} moves", facts.moves(0)))?;
+        facts.of(0).filter_map(|tenure| Some((tenure.machine, tenure.until?))).try_for_each(
+            |(machine, left)| {
+                let is_reset = facts
+                    .disconnected
+                    .iter()
+                    .any(|(at, on)| *on == machine && (left..left + secs(2)).contains(at));
+                expect(is_reset, || {
+                    format!("node{} kept its connections after {left:?}", machine + 1)
+                })?;
+                expect(!facts.has_route(machine, 0, left + secs(7)), || {
+                    format!("node{} kept its route after {left:?}", machine + 1)
+                })
+            },
+        )
+    },
+};
+
+/// The active node dies, hangs, or loses its cable or its session.
+pub(super) const ROUTED_FAILURE: Scenario = Scenario {
+    name: "routed-failure",
+    make: |draft| {
+        let at = routed(draft);
+        let fault = draft.rng.pick(&[
+            Fault::PowerCut(0),
+            Fault::Stuck(0),
+            Fault::NoSession(0),
+            Fault::Cut(Wire::Lan(0)),
+        ]);
+        draft.plan.cluster.private = true;
+        draft.fault(at, secs(10), fault);
+    },
+    judge: |plan, facts, _| {
+        let (from, timing) = (first_from(plan), timing(plan));
+        let withdrawn = timing.deadtime + BFD + ms(100);
+        let failover = many_bound(plan) + router_delay(plan);
+        let bound = match plan.episodes[0].fault {
+            Fault::NoSession(_) => BFD + timing.warntime + failover,
+            _ if plan.cluster.router.is_some_and(|router| router.compares_med) => failover,
+            _ => failover.max(withdrawn + ms(200)),
+        };
+        waited_at_most(plan, facts, bound)?;
+        expect(!facts.has_route(0, 1, from + withdrawn), || {
+            "node1 still has its share of the clients".into()
+        })
+    },
+};
+
+/// The active node reboots as planned. No client of the active-active VIP fails, and nobody is paged.
+pub(super) const ROUTED_REBOOT: Scenario = Scenario {
+    name: "routed-reboot",
+    make: |draft| {
+        let at = routed(draft);
+        draft.ask(at, 0, Wish::Reboot);
+        draft.plan.healed = at + secs(12);
+    },
+    judge: |plan, facts, _| {
+        let from = first_from(plan);
+        let off = facts.ends.first().ok_or("node1 did not reboot")?.at;
+        // It is heard again only after its boot.
+        let alarm = facts.alarms.iter().find(|at| (from..off + plan.machines[0].boot).contains(at));
+        expect(alarm.is_none(), || format!("an alarm was logged at {alarm:?}"))?;
+        is_always_routed(plan, facts)?;
+        shared_is_served(facts, from, Duration::MAX)
+    },
+};
+
+/// A new file adds an address to the running VIP.
+pub(super) const ROUTED_GROWS: Scenario = Scenario {
+    name: "routed-grows",
+    make: |draft| {
+        let at = routed(draft);
+        for node in 0..draft.plan.cluster.nodes {
+            draft.ask(at, node, Wish::Stage(File::Grown));
+        }
+        draft.ask(at + secs(1), 0, Wish::Adopt(File::Grown));
+        draft.plan.healed = at + secs(5);
+    },
+    judge: |plan, facts, _| {
+        waited_at_most(plan, facts, Duration::ZERO)?;
+        expect(facts.addresses == 2, || format!("{} of two addresses are bound", facts.addresses))
+    },
+};
+
+/// A node is put on standby while its speaker takes no changes. The router loses its routes all the same.
+pub(super) const SPEAKER_DEAF: Scenario = Scenario {
+    name: "speaker-deaf",
+    make: |draft| {
+        let at = routed(draft);
+        draft.fault(at, secs(10), Fault::DeafSpeaker(0));
+        draft.ask(at + ms(100), 0, Wish::Standby(0));
+        draft.ask(at + secs(9), 0, Wish::Online(0));
+    },
+    judge: |plan, facts, _| {
+        let by = first_from(plan) + secs(3) + timing(plan).deadtime + BFD;
+        expect((0..2).all(|vip| !facts.has_route(0, vip, by)), || {
+            format!("node1 still has a route at {by:?}")
+        })
+    },
+};
+
+/// Faults of nodes, sessions, speakers and servers overlap with moves.
+pub(super) const ROUTED_AMID_FAULTS: Scenario = Scenario {
+    name: "routed-amid-faults",
+    make: |draft| {
+        let (at, nodes) = (routed(draft), draft.plan.cluster.nodes);
+        draft.plan.cluster.servers = Some(2);
+        for _ in 0..6 {
+            let (node, to) = (draft.rng.index(nodes), draft.rng.index(nodes));
+            let faults = [
+                Fault::PowerCut(node),
+                Fault::Stuck(node),
+                Fault::NoSession(node),
+                Fault::DeafSpeaker(node),
+                Fault::NoServers(node),
+                Fault::Operator(node, Wish::Move(to)),
+            ];
+            let (fault, from, lasts) = (
+                draft.rng.pick(&faults),
+                draft.rng.time(ms(0), secs(15)),
+                draft.rng.time(ms(100), secs(12)),
+            );
+            draft.fault(at + from, lasts, fault);
+        }
+    },
+    judge: promises_suffice,
+};
