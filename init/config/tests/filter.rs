@@ -33,6 +33,7 @@ fn clients_cannot_get_around_a_proxy() {
 fn gateway(tables: &str) -> Result<Cluster, String> {
     let example = include_str!("../../../image/examples/directors.toml");
     let text = example[..example.find("[[balancer]]").unwrap()]
+        .replace("forward = true", "routes = ['10.8.0.0/16 via 10.1.0.8']\nforward = true")
         .replace("gateway =", "forward = true\ngateway =")
         .replace("\"192.168.0.33/24\"", "['192.168.0.33/24', '192.168.0.34/24']");
     Cluster::parse("", &(text + tables), &|_, _| Err(String::new()))
@@ -127,4 +128,23 @@ fn whole_address_is_not_shared() {
         assert!(gateway(&tables.concat()).unwrap_err().contains("uses this address"));
     }
     assert!(gateway(&format!("{whole}tcp = [25]")).unwrap_err().contains("`one_to_one` needs"));
+}
+
+#[test]
+fn neither_a_service_nor_a_route_of_another_lan_undoes_a_rule() {
+    let tables = "[filter]\n[[service]]\nname = 'sorry'\nkind = 'builtin'\n[[vip]]\nname = 'guests'\naddress = '10.8.5.1/24'\nlan = 1\n\
+        [[group]]\nname = 'pages'\nmembers = ['sorry', 'guests']\n[[balancer]]\nname = 'web'\nvip = 'outside'\naddress = '192.168.0.33'\nport = 80\n\
+        from = '198.51.100.0/24'\nserver = [{ address = '10.1.0.21' }]";
+    let cluster = gateway(tables).unwrap();
+    let rules = cluster.ruleset(&cluster.nodes[0]).unwrap().rules;
+    let position = |matches: &str, action| {
+        rules
+            .iter()
+            .position(|rule| rule.matches.starts_with(matches) && rule.action == action)
+            .expect(matches)
+    };
+    assert!(
+        position("ip daddr 192.168.0.33 tcp dport 80", "drop") < position("tcp dport 80", "accept")
+    );
+    position("ip saddr 10.8.0.0/16 ip saddr != 10.8.5.0/24 iifgroup != 2", "drop");
 }

@@ -155,7 +155,7 @@ fn webhook_is_retried_with_the_same_id_and_text_stays_text() {
     assert_eq!(post["body"]["id"], "b-00c0ffee-0");
     assert_eq!(post["body"]["text"], format!("[web] service-failed (b): {ESCAPED}"));
     assert_eq!(post["body"]["events"][0]["text"], AWKWARD);
-    node.log("node-left", "", "", "left");
+    node.log("no-quorum", "", "", "left");
     assert!(
         node.delivery()
             .text
@@ -174,8 +174,8 @@ fn slack_gets_no_mention_and_an_unknown_authority_nothing() {
         results[0].outcome == Outcome::Sent && results[1].text.contains("UnknownIssuer"),
         "{results:?}"
     );
-    node.log("node-left", "", "", AWKWARD);
-    assert!(server.wait("node-left", 1)[0].contains("&lt;!here&gt;"));
+    node.log("no-quorum", "", "", AWKWARD);
+    assert!(server.wait("no-quorum", 1)[0].contains("&lt;!here&gt;"));
     assert_eq!(server.lines("").len(), 2);
 }
 
@@ -227,7 +227,7 @@ fn refused_recipients_hold_up_nobody_else() {
     let table = mail(&server, "none", "").replace("'ops@", "'deleted@example.org', 'full@");
     let node = Node::start("b", &site, &table);
     for text in ["first", "second"] {
-        node.log("node-left", "", "", text);
+        node.log("no-quorum", "", "", text);
         assert_eq!(server.json(text)["to"], json!(["duty@example.org"]));
         assert!(
             node.delivery().text.contains("refused only deleted@example.org, full@example.org")
@@ -254,10 +254,10 @@ fn chats_get_their_own_fields_and_no_markup() {
     let server = web(&site, "http", &[]);
     let tables = ["teams", "discord", "google-chat"].map(|it| format!("{HOOK}format = '{it}'\n"));
     let node = Node::start("b", &site, &tables.concat());
-    node.log("node-left", "", "", "`*a*` <users/all>");
+    node.log("no-quorum", "", "", "`*a*` <users/all>");
     let card = &server.json("AdaptiveCard")["body"]["attachments"][0]["content"];
-    assert_eq!(card["body"][0]["inlines"][0]["text"], "[web] node-left (b): `*a*` <users/all>");
-    let code = "`[web] node-left (b): '*a*' <users/all>`";
+    assert_eq!(card["body"][0]["inlines"][0]["text"], "[web] no-quorum (b): `*a*` <users/all>");
+    let code = "`[web] no-quorum (b): '*a*' <users/all>`";
     assert_eq!(
         server.json("allowed_mentions")["body"],
         json!({"content": code, "allowed_mentions": {"parse": []}})

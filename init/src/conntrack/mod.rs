@@ -155,7 +155,8 @@ impl Shared {
     }
 }
 
-fn add_spacers() -> Result<()> {
+/// Keeps the kernel's walks of the table short.
+pub(crate) fn add_spacers() -> Result<()> {
     let count = Sizes::of_this_machine().conntrack_entries() / SPACING;
     Table::open(PATIENCE)?.add_spacers(count.try_into().unwrap_or(u16::MAX), 10 * DAY)
 }

@@ -218,7 +218,7 @@ fn flows_of_udp_ping_esp_and_gre_outlast_their_timeouts_and_a_failover() {
         std::thread::sleep(SECOND / 4);
     }
     site.route_through(2);
-    answer_all();
+    (0..3).for_each(|_| answer_all());
 }
 
 #[test]

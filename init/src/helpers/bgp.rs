@@ -76,13 +76,11 @@ impl Helper {
         if let Some(active) = &self.speaker
             && !self.trial.as_ref().is_some_and(|trial| trial.is_in_force_for(file))
         {
-            self.trial = Some(Trial::new(
-                clock::boottime(),
-                file,
-                staged,
-                active,
-                established(&self.reported.peerings),
-            ));
+            let mut had_session = established(&self.reported.peerings);
+            // After an earlier trial was undone, its sessions take a moment to return.
+            had_session
+                .extend(self.trial.take().into_iter().flat_map(|earlier| earlier.had_session));
+            self.trial = Some(Trial::new(clock::boottime(), file, staged, active, had_session));
         }
     }
 

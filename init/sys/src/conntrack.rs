@@ -30,6 +30,12 @@ const MARK_MASK: u16 = 21;
 const SEEN_REPLY: u32 = 0b10;
 const ASSURED: u32 = 0b100;
 const CONFIRMED: u32 = 0b1000;
+/// `IPS_FIXED_TIMEOUT`: packets do not change the timeout.
+const FIXED_TIMEOUT: u32 = 0x400;
+const GRE: u8 = 47;
+/// The kernel gives an entry of GRE that it did not make itself a timeout of 0 at its first packet. So
+/// a copy gets these fixed seconds. Afterwards, the next packet that the rules admit makes a new entry.
+const GRE_TIMEOUT: u32 = 86_400;
 /// The number of TCP.
 pub const TCP: u8 = 6;
 /// The number of UDP.
@@ -215,10 +221,12 @@ fn read(kind: u16, payload: &[u8], bits: u32) -> Option<Change> {
 /// The kernel sets up a translation only if it changes the reply's tuple itself.
 fn create(original: Tuple, entry: Entry) -> Request {
     let plain = original.reversed();
+    let (fixed, timeout) =
+        if original.protocol == GRE { (FIXED_TIMEOUT, GRE_TIMEOUT) } else { (0, entry.timeout) };
     let mut all = vec![
         plain.encoded(REPLY, Direction::Reply),
-        number(STATUS, entry.progress | CONFIRMED),
-        number(TIMEOUT, entry.timeout),
+        number(STATUS, entry.progress | CONFIRMED | fixed),
+        number(TIMEOUT, timeout),
         number(MARK, entry.mark),
     ];
     for (kind, old, new) in
@@ -284,8 +292,10 @@ impl Table {
         };
         let mut missing = Vec::new();
         self.0.request_each(&Vec::from_iter(entries.iter().map(update)), |position, errno| {
-            missing.push((entries[position].0, Some(entries[position].1)));
-            errno == libc::ENOENT
+            let (original, entry) = entries[position];
+            missing.extend((errno == libc::ENOENT).then_some((original, Some(entry))));
+            // The second error is that of a fixed timeout.
+            [libc::ENOENT, libc::EPERM].contains(&errno)
         })?;
         self.apply(&missing).map(|()| missing.len())
     }

@@ -30,6 +30,8 @@ pub struct Rule {
     pub to: SocketAddr,
     /// The mark.
     pub mark: u32,
+    /// It marks the ICMP errors about packets from there instead.
+    pub is_for_errors: bool,
 }
 
 pub(crate) fn number(kind: u16, value: u32) -> Vec<u8> {
@@ -51,7 +53,7 @@ fn request(command: u16, attributes: &[Vec<u8>]) -> Request {
     Request { kind: SUBSYSTEM << 8 | command, flags, payload }
 }
 
-fn rule(&Rule { protocol, to, mark }: &Rule) -> Request {
+fn rule(&Rule { protocol, to, mark, is_for_errors }: &Rule) -> Request {
     const MARK: u32 = 3;
     const FAMILY: u32 = 15;
     const PROTOCOL: u32 = 16;
@@ -69,18 +71,21 @@ fn rule(&Rule { protocol, to, mark }: &Rule) -> Request {
         IpAddr::V4(address) => (2, payload(NETWORK_HEADER, 16, 4), address.octets().to_vec()),
         IpAddr::V6(address) => (10, payload(NETWORK_HEADER, 24, 16), address.octets().to_vec()),
     };
-    let expressions = [
-        meta(FAMILY),
-        equals(&[family]),
-        destination,
-        equals(&address),
-        meta(PROTOCOL),
+    let mut expressions =
+        vec![meta(FAMILY), equals(&[family]), destination, equals(&address), meta(PROTOCOL)];
+    // An error has 8 bytes, and quotes the packet's IP header with its protocol, and then its source port.
+    let (icmp, quoted_protocol, quoted_port) =
+        if to.is_ipv4() { (1, 8 + 9, 8 + 20) } else { (58, 8 + 6, 8 + 40) };
+    if is_for_errors {
+        expressions.extend([equals(&[icmp]), payload(TRANSPORT_HEADER, quoted_protocol, 1)]);
+    }
+    expressions.extend([
         equals(&[protocol]),
-        payload(TRANSPORT_HEADER, 2, 2),
+        payload(TRANSPORT_HEADER, if is_for_errors { quoted_port } else { 2 }, 2),
         equals(&to.port().to_be_bytes()),
         expression("immediate", &[number(1, REGISTER), data(2, &mark.to_ne_bytes())]),
         expression("meta", &[number(2, MARK), number(3, REGISTER)]),
-    ];
+    ]);
     request(NEW_RULE, &[attribute(2, NAME), nested(4, &expressions)])
 }
 

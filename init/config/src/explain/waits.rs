@@ -160,7 +160,7 @@ fn networks(page: &mut Page, cluster: &Cluster, patience: core::time::Duration) 
              (`announce_rate`).",
             cluster.announce_rate
         );
-        let case = format!("All {} addresses move at once", cluster.vip_addresses().count());
+        let case = format!("All {} addresses move at once", cluster.announced_addresses());
         page.case(&case, &ms(announcing).to_string(), &text);
     }
 }

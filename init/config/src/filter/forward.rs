@@ -5,8 +5,9 @@ use core::net::{IpAddr, SocketAddr};
 use kodo_settings::filter::{Chain, DATAGRAMS, FORWARDED};
 
 use super::implied;
+use super::nat::Nat;
 use super::rules::{NO_SYN, Rules, and, sockets};
-use super::traffic::{Traffic, any, family, links};
+use super::traffic::{Traffic, any, covers, family, links};
 use super::values::{Mss, Network};
 use crate::cluster::{Balancer, Cluster, Forward, Nic, NicRole, Protocol};
 
@@ -82,13 +83,26 @@ impl Rules<'_> {
         self.drop_the_rest();
     }
 
+    /// The networks of all LANs but this one.
+    fn networks_beside(&self, lan: usize) -> Vec<Network> {
+        let ports =
+            Cluster::ports(self.node, NicRole::Lan).enumerate().filter(|(other, _)| *other != lan);
+        let vips = self
+            .cluster
+            .vips
+            .iter()
+            .filter(|vip| vip.lan != lan && !vip.routed)
+            .flat_map(|vip| &vip.addresses);
+        ports
+            .flat_map(|(_, (_, nic))| networks(nic).concat())
+            .chain(vips.map(|cidr| Network::of(*cidr)))
+            .collect()
+    }
+
     /// Drops packets whose source belongs to another port.
     fn drop_forged_sources(&mut self) {
-        let ports = Vec::from_iter(Cluster::ports(self.node, NicRole::Lan));
-        for (link, nic) in &ports {
-            let [near, routed] = networks(nic);
-            let others = ports.iter().filter(|(other, _)| other != link);
-            let others = Vec::from_iter(others.flat_map(|(_, other)| networks(other).concat()));
+        for (lan, (link, nic)) in Cluster::ports(self.node, NicRole::Lan).enumerate() {
+            let ([near, routed], others) = (networks(nic), self.networks_beside(lan));
             let from = Traffic { from: near, ..Traffic::default() };
             let mut sources =
                 if from.from.is_empty() { Vec::new() } else { from.matches(self.node) };
@@ -145,7 +159,11 @@ impl Rules<'_> {
             "iifgroup . oifgroup !=",
             links(node, NicRole::Lan).map(|link| format!("{link} . {link}")),
         );
-        let translated = self.filter.nat.iter().flat_map(|nat| nat.leaving(node));
+        let may_turn = |nat: &&Nat| {
+            !covers(&self.networks_beside(nat.lan), &nat.inside())
+                || self.networks_beside(nat.lan).is_empty()
+        };
+        let translated = self.filter.nat.iter().filter(may_turn).flat_map(|nat| nat.leaving(node));
         let matches = turns
             .into_iter()
             .chain(translated)

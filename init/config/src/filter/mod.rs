@@ -30,7 +30,7 @@ use crate::network::spelling::{OneOrList, items};
 use crate::value::{Parsed, Text};
 
 /// Bytes of one node's rules, which share a message with its other settings.
-const RULES: usize = 64 << 10;
+const RULES: usize = 68 << 10;
 
 pub(crate) type Networks = Option<Spanned<OneOrList<Parsed<Network>, Network>>>;
 type List<T> = Option<Spanned<Vec<Text<T>>>>;
@@ -242,7 +242,8 @@ pub(crate) fn read(
     let bytes = cluster
         .runners()
         .next()
-        .map_or(0, |node| kodo_sealed::bundle::encoded(&cluster.ruleset(node)).len());
+        .and_then(|node| cluster.ruleset(node))
+        .map_or(0, |ruleset| kodo_sealed::bundle::encoded(&ruleset.rules).len());
     if bytes > RULES {
         sink.error(
             &head,

@@ -135,10 +135,9 @@ fn mistake(
     let mut lans = lans
         .filter(|(at, (_, nic))| at == lan || inside.iter().any(|it| nic.is_on_link(it.0.address)));
     let clashes = |other: &Traffic| {
-        let meet = |(own, theirs): (&[Ports], &[Ports])| own.iter().any(|ports| ports.meet(theirs));
         to.is_some()
             && other.to.contains(&(*address).into())
-            && (traffic.ports().into_iter().zip(other.ports()).any(meet)
+            && (traffic.has_port_of(other)
                 || traffic.protocols.iter().any(|protocol| other.protocols.contains(protocol)))
     };
     let shares_whole =

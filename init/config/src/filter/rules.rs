@@ -215,18 +215,33 @@ impl<'a> Rules<'a> {
             .into_iter()
             .partition(|listener| listener.name == implied::PEERINGS);
         let [first, rest] = self.written();
-        self.admit_listeners(routers);
+        self.admit_listeners(&routers);
         self.add_written(&first);
         self.add(own, "ping", PING, "accept");
-        self.admit_listeners(clients);
+        self.admit_listeners(&clients);
         self.add_written(&rest);
         self.passive_ftp();
         self.drop_the_rest();
     }
 
-    fn admit_listeners(&mut self, listeners: Vec<Listener>) {
+    fn admit_listeners(&mut self, listeners: &[Listener]) {
         for Listener { line, name, traffic } in listeners {
-            self.admit(line, &name, traffic.matches(self.node));
+            self.admit(*line, name, traffic.matches(self.node));
+            // A service's rule would open its port on this VIP too.
+            let shares_port = |other: &Listener| {
+                other.traffic.to.is_empty() && other.traffic.has_port_of(traffic)
+            };
+            if !traffic.from.is_empty()
+                && !traffic.to.is_empty()
+                && listeners.iter().any(shares_port)
+            {
+                self.add(
+                    *line,
+                    "not in `from`",
+                    Traffic { from: Vec::new(), ..traffic.clone() }.matches(self.node),
+                    "drop",
+                );
+            }
         }
     }
 }

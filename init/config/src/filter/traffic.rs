@@ -105,6 +105,14 @@ impl Traffic {
         )
     }
 
+    /// Whether both select some port.
+    pub(super) fn has_port_of(&self, other: &Traffic) -> bool {
+        self.ports()
+            .into_iter()
+            .zip(other.ports())
+            .any(|(own, theirs)| own.iter().any(|ports| ports.meet(theirs)))
+    }
+
     /// Whether it selects all that another one does.
     pub(super) fn covers(&self, other: &Traffic) -> bool {
         let has_ports = |(own, theirs): (&[Ports], &[Ports])| {

@@ -1,6 +1,6 @@
 //! The rules of `[[nat]]`.
 
-use core::net::{IpAddr, SocketAddr};
+use core::net::SocketAddr;
 
 use kodo_settings::filter::{Chain, Forwarding, SourceNat, Translations};
 
@@ -8,7 +8,7 @@ use super::Filter;
 use super::nat::Nat;
 use super::rules::{Rules, and};
 use super::traffic::{Traffic, any, family};
-use super::values::{Network, Ports};
+use super::values::Network;
 use crate::cluster::Node;
 
 impl Nat {
@@ -65,7 +65,7 @@ impl Rules<'_> {
     pub(super) fn translate(&mut self) {
         for nat in self.filter.ordered_nat() {
             let (ip, node) = (family(nat.address), self.node);
-            self.translate_source(nat, nat.leaving(node));
+            self.translate_source(nat, nat.leaving(node), true);
             let Some(host) = nat.to else { continue };
             self.chain = Chain::DestinationNat;
             let reason = if nat.is_one_to_one { "one-to-one NAT" } else { "port forwarding" };
@@ -83,7 +83,7 @@ impl Rules<'_> {
                     host.address
                 )
             });
-            self.translate_source(nat, Vec::from_iter(neighbours));
+            self.translate_source(nat, Vec::from_iter(neighbours), false);
         }
     }
 
@@ -91,6 +91,7 @@ impl Rules<'_> {
         &mut self,
         Nat { line, address, is_one_to_one, .. }: &Nat,
         packets: Vec<String>,
+        keeps_ports: bool,
     ) {
         // The node's own packets keep their source, because a standby lacks the VIP.
         let packets = and(packets, "fib saddr type != local");
@@ -105,17 +106,17 @@ impl Rules<'_> {
         let snat = format!("snat {} to", family(*address));
         if let Some(free) = self.free_ports(*address).filter(|_| !is_one_to_one) {
             let action = format!("{snat} {}-{}", SocketAddr::new(*address, free.0), free.1);
-            for ports in self.replaceable_ports(*address, free) {
-                self.add(*line, "source NAT", and(packets.clone(), &ports), &action);
-            }
+            // The range's own ports stay in it, and those of listeners must go there.
+            let replaceable = self.served(*address).concat().into_iter().chain([free]);
+            let ports = any("th sport", replaceable).filter(|_| keeps_ports).unwrap_or_default();
+            self.add(
+                *line,
+                "source NAT",
+                and(packets.clone(), &format!("meta l4proto {{ tcp, udp }} {ports}")),
+                &action,
+            );
         }
         // Without a range, the kernel keeps a free port, and replaces a reserved one by another reserved one.
         self.add(*line, "source NAT", packets, &format!("{snat} {address}"));
-    }
-
-    /// The conditions for source ports that get one of the `free` range: its own, and the listeners'.
-    fn replaceable_ports(&self, address: IpAddr, free: Ports) -> Vec<String> {
-        let served = ["tcp sport", "udp sport"].into_iter().zip(self.served(address));
-        served.filter_map(|(field, ports)| any(field, ports.into_iter().chain([free]))).collect()
     }
 }

@@ -116,7 +116,7 @@ pub(super) fn of_nat(nat: &Nat, cluster: &Cluster, filter: &Filter) -> Option<Wa
             (
                 "these hosts are on the LAN of this VIP, and their packets leave by another one"
                     .into(),
-                "name the outside VIP",
+                "name the outside VIP; a routed one needs the number of the outside LAN in `lan`",
             )
         }
         _ if filter.drops && !inside.is_empty() && !filter.allowed().any(is_allowed) => (

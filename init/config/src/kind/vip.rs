@@ -260,11 +260,14 @@ impl Cluster {
         self.vips.iter().flat_map(|vip| &vip.addresses)
     }
 
+    /// The number of addresses that are announced on a LAN.
+    pub(crate) fn announced_addresses(&self) -> usize {
+        self.vips.iter().filter(|vip| !vip.routed).map(|vip| vip.addresses.len()).sum()
+    }
+
     /// The time in which a node sends this many frames for each address, in whole batches.
     pub(crate) fn sending_time(&self, each: usize) -> Duration {
-        let addresses: usize =
-            self.vips.iter().filter(|vip| !vip.routed).map(|vip| vip.addresses.len()).sum();
-        let frames = u64::try_from(each * addresses).unwrap_or(u64::MAX);
+        let frames = u64::try_from(each * self.announced_addresses()).unwrap_or(u64::MAX);
         Duration::from_millis(frames * 100 / u64::from(self.announce_rate) * 10)
     }
 

@@ -116,7 +116,12 @@ impl Parse for AddressRange {
             return Err(ParseError::new(format!("\"{text}\" is not an address range"), FORM));
         };
         let first = Cidr { address, ..last };
-        if !last.contains(address) {
+        // The addresses of a routed VIP are in no network.
+        let are_single = matches!(
+            (address, last.address, last.prefix),
+            (IpAddr::V4(_), IpAddr::V4(_), 32) | (IpAddr::V6(_), IpAddr::V6(_), 128)
+        );
+        if !last.contains(address) && !are_single {
             let message = format!("{address} and {} are not in one network", last.address);
             return Err(ParseError::new(message, "correct an address or the prefix length"));
         }

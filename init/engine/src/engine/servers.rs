@@ -20,8 +20,9 @@ use crate::types::{GroupId, NodeId, NodeSet, Now};
 pub(crate) struct Servers {
     /// `None` if the group has no balancer and no route.
     own: Option<Unserved>,
-    /// When the number that is certain last grew.
-    worsened_at: Now,
+    /// The lowest number of the other nodes, and when it last fell.
+    best: Option<u16>,
+    improved_at: Now,
     /// When it gives way, unless the other nodes are no better by then.
     due_at: Option<Now>,
     gives_way: bool,
@@ -40,14 +41,18 @@ impl Servers {
 
     /// `best` is the lowest number of the other nodes that do not give way.
     fn compare(&mut self, now: Now, best: Option<u16>) {
+        if best.unwrap_or(u16::MAX) < core::mem::replace(&mut self.best, best).unwrap_or(u16::MAX) {
+            self.improved_at = now;
+        }
         let Some((own, best)) = self.own.zip(best) else {
             (self.gives_way, self.due_at) = (false, None);
             return;
         };
         if !self.gives_way {
             // Nodes notice a failure of the servers nearly at once, and their return up to a round apart.
-            let is_own_change = now < self.worsened_at + limits::SERVERS_NEWS && !own.is_hasty;
-            let wait = limits::SERVERS_NEWS + if is_own_change { Now::ZERO } else { own.round };
+            let may_have_returned = now < self.improved_at + own.round + limits::SERVERS_NEWS;
+            let wait = limits::SERVERS_NEWS
+                + if may_have_returned || own.is_hasty { own.round } else { Now::ZERO };
             self.due_at = (own.certainly > best).then(|| self.due_at.unwrap_or(now + wait));
             if self.due_at.take_if(|at| now >= *at).is_none() {
                 return;
@@ -68,12 +73,7 @@ impl Servers {
 impl Engine {
     /// Takes the results of the health checks of a group's servers. `None` if it has none.
     pub fn handle_servers(&mut self, now: Now, id: GroupId, unserved: Option<Unserved>) {
-        let servers = &mut self.groups[id.index()].servers;
-        let old = core::mem::replace(&mut servers.own, unserved);
-        if old != unserved {
-            if unserved.map(|new| new.certainly) > old.map(|old| old.certainly) {
-                servers.worsened_at = now;
-            }
+        if core::mem::replace(&mut self.groups[id.index()].servers.own, unserved) != unserved {
             self.enter(now);
             self.decide(now);
         }

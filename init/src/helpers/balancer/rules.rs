@@ -149,21 +149,27 @@ impl Rules {
             // New servers come first, so that the service is never without one.
             for (address, settings) in &wanted {
                 let old = present.get(address).copied();
-                if is_hashed && settings.weight == 0 && old.is_none_or(|old| old.weight != 0) {
-                    ipvs.set_server(
-                        key,
-                        *address,
-                        Some(Destination { weight: weights[address], ..*settings }),
-                    )?;
-                }
+                let set = |ipvs: &mut Ipvs, is_new: bool| {
+                    if is_hashed
+                        && settings.weight == 0
+                        && (is_new || old.is_some_and(|old| old.weight != 0))
+                    {
+                        ipvs.set_server(
+                            key,
+                            *address,
+                            Some(Destination { weight: weights[address], ..*settings }),
+                        )?;
+                    }
+                    ipvs.set_server(key, *address, Some(*settings))
+                };
                 if is_hashed && is_behind_new && old.is_some() {
                     super::kernel::keeping_connections(|| {
                         ipvs.set_server(key, *address, None)?;
                         present.remove(address);
-                        ipvs.set_server(key, *address, Some(*settings))
+                        set(ipvs, true)
                     })?;
                 } else if old != Some(*settings) {
-                    ipvs.set_server(key, *address, Some(*settings))?;
+                    set(ipvs, old.is_none())?;
                 }
                 present.insert(*address, *settings);
                 is_behind_new |= old.is_none();
@@ -193,8 +199,15 @@ impl Rules {
                 protocol: protocol(balancer),
                 to: (balancer.address, *port).into(),
                 mark,
+                is_for_errors: false,
             };
             wanted.extend(balancer.ports.iter().map(rule));
+            // By their mark, `schedule_icmp` finds the balancer of errors that belong to another director's flows.
+            let errors = balancer
+                .ports
+                .iter()
+                .map(|port| nftables::Rule { is_for_errors: true, ..rule(port) });
+            wanted.extend(errors.filter(|_| balancer.schedule == "mh"));
         }
         if wanted != self.marks {
             nftables::mark(&wanted, super::PATIENCE)?;

@@ -18,7 +18,7 @@ pub(super) struct Trial {
     began_at: Duration,
     staged: Speaker,
     /// The routers with a session before the trial, and whether they got all VIPs.
-    had_session: Vec<IpAddr>,
+    pub(super) had_session: Vec<IpAddr>,
     was_heard: bool,
     report: PeeringTrial,
 }

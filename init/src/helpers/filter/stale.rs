@@ -22,6 +22,8 @@ fn is_stale(flow: Tuple, entry: &Entry, both: [&Translations; 2]) -> bool {
 }
 
 pub(super) fn remove(old: &Translations, new: &Translations) -> Result<()> {
+    // A node without a standby has none yet. That fails only while the table is full.
+    let _ = crate::conntrack::add_spacers();
     let (mut table, mut result) = (Table::open(PATIENCE)?, Ok(()));
     Table::open(PATIENCE)?.dump(0, |(flow, entry)| {
         if flow.protocol != TCP

@@ -54,6 +54,15 @@ schedule = "mh"
 probe = { interval = "1s", timeout = "1s" }
 server = [{ address = "192.168.0.21" }, { address = "192.168.0.22" }, { address = "192.168.0.23" }]
 
+[[balancer]]
+name = "marked"
+vip = "vip"
+port = [9, 10]
+forward = "direct"
+schedule = "mh"
+probe = { interval = "1s", timeout = "1s" }
+server = [{ address = "192.168.0.21" }]
+
 [[proxy]]"#,
     ),
 ];
@@ -68,7 +77,7 @@ struct Site {
     monitor: Monitor,
     client: Host,
     server: Host,
-    _echo: Running,
+    _echoes: [Running; 2],
 }
 
 impl Site {
@@ -80,7 +89,7 @@ impl Site {
         let cluster = PAIR.with(variants.concat().leak()).serving(&[]);
         let story =
             Story::dark_from(cluster, router::behind(kodo_tests_lab::read(cluster)), |options| {
-                options.memory_mb = 256
+                options.memory_mb = 256;
             });
         let (mut router, monitor) = (Router::join(&story.lab), Monitor::join(&story));
         router.host.ip("address add 10.9.0.254/24 dev eth0");
@@ -96,7 +105,7 @@ impl Site {
         let client = Host::join(&story.lab, "lan", "client", &["10.9.0.1/24"]);
         client.ip("route add default via 10.9.0.254");
         Some(Site {
-            _echo: echo_server(&server, 7, "server"),
+            _echoes: [7, 9].map(|port| echo_server(&server, port, "server")),
             story: story.up(),
             router,
             monitor,
@@ -171,7 +180,7 @@ impl Site {
 #[ignore = "long"]
 fn proxy_keeps_its_route_through_moves_changes_and_the_loss_of_its_servers() {
     let start = |router: &mut Router, story: &Story| {
-        router.start(&story.lab, "neighbor kodo ttl-security hops 1")
+        router.start(&story.lab, "neighbor kodo ttl-security hops 1");
     };
     let Some(site @ Site { story, router, client, monitor, .. }) =
         &Site::start(&[ROUTED, PROXIED], start)
@@ -244,7 +253,7 @@ fn directors_behind_bird_serve_a_small_mtu_and_give_way_without_servers() {
     story.waits("both routes", SOON, |_| (router.next_hops() == 2).then_some(()));
     router.host.ip("route replace 10.9.0.0/24 dev eth0 mtu lock 1300");
     // A server remembers the MTU of each address.
-    for (port, first) in [(7, 11), (8, 31)] {
+    for (port, first) in [(7, 11), (8, 31), (9, 51)] {
         let mut all = Vec::from_iter((first..first + 20).flat_map(|last| {
             client.ip(&format!("address add 10.9.0.{last}/24 dev eth0"));
             client.ip(&format!("route replace default via 10.9.0.254 src 10.9.0.{last}"));

@@ -16,7 +16,7 @@ use crate::servers::{INTERVAL, POLL, TIMEOUT};
 fn with_servers(draft: &mut Draft, fall: u8) -> At {
     let at = routed(draft);
     (draft.plan.cluster.servers, draft.plan.cluster.auto_failback) = (Some(fall), true);
-    at + draft.rng.time(ms(0), INTERVAL)
+    at + secs(6) + draft.rng.time(ms(0), INTERVAL)
 }
 
 /// How often a node withdrew its route to the active-active VIP since this time.
