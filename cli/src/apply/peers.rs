@@ -39,7 +39,10 @@ pub(super) fn try_out(
 
 fn try_on(node: &Node, sealed: &[u8], hash: &str) -> Result<(), Error> {
     let name = &node.name;
-    say(&format!("{name}: trying the BGP peers, for up to {} s\n", PEERING_TRIAL.as_secs()));
+    say(&format!(
+        "{name}: trying the BGP peers, for up to {} s; changed sessions restart\n",
+        PEERING_TRIAL.as_secs()
+    ));
     patiently(|| node.client.post::<FileRead>(api::FILE, sealed))?;
     let (begun, mut has_begun) = (Instant::now(), false);
     while begun.elapsed() < 3 * PEERING_TRIAL {

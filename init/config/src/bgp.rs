@@ -324,7 +324,7 @@ impl Speaker {
                 (hold_time != HOLD_TIME)
                     .then(|| format!(" with a hold time of {}", Show(hold_time))),
                 ttl_security.then(|| " with TTL security".to_owned()),
-                multihop.map(|hops| format!(" within {hops} hops")),
+                multihop.map(|hops| format!(" with multihop {hops}")),
             ];
             format!(
                 ", {} in AS {}{}",

@@ -35,8 +35,8 @@ impl Engine {
     pub(super) fn fit(&self, id: GroupId) -> Option<i16> {
         match self.data(id) {
             Some(_) => Some(self.copy_word(id)),
-            None if self.compares_servers(id) => self.groups[id.index()].servers.word(),
-            None => self.own_fitness(id),
+            None if self.config.promoted(id).is_some() => self.own_fitness(id),
+            None => self.servers_word(id),
         }
     }
 

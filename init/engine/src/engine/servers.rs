@@ -6,7 +6,8 @@
 //! a clone stays, and its routes are withdrawn.
 //!
 //! Heartbeats carry the number and the decision in [`GroupLine::fit`](crate::codec::GroupLine::fit), where
-//! older releases ignore them. So groups with mirrored data or a promoted role take no part.
+//! older releases ignore them. A group that promotes uses the line of its clone. One with mirrored data has no
+//! room there, and takes no part.
 
 use super::Engine;
 use crate::codec::Standing;
@@ -34,7 +35,7 @@ pub(crate) struct Servers {
 
 impl Servers {
     /// The value for heartbeats.
-    pub(super) fn word(&self) -> Option<i16> {
+    fn word(&self) -> Option<i16> {
         let count = self.own?.possibly.min(i16::MAX.cast_unsigned() / 2).cast_signed();
         Some(count << 1 | i16::from(self.gives_way))
     }
@@ -79,17 +80,28 @@ impl Engine {
         }
     }
 
-    pub(super) fn compares_servers(&self, id: GroupId) -> bool {
-        self.groups[id.index()].servers.own.is_some()
-            && self.data(id).is_none()
-            && self.config.promoted(id).is_none()
+    /// The group in whose line heartbeats carry the word about a group's servers, if there is one.
+    fn line_for_servers(&self, id: GroupId) -> Option<GroupId> {
+        match self.config.promoted(id) {
+            Some((clone, _)) => self.groups[clone.index()].servers.own.is_none().then_some(clone),
+            None => self.data(id).is_none().then_some(id),
+        }
+    }
+
+    /// This node's word in the line of a group that has neither data nor a role.
+    pub(super) fn servers_word(&self, line: GroupId) -> Option<i16> {
+        let word = |id: GroupId| self.groups[id.index()].servers.word();
+        word(line).or_else(|| {
+            self.config.group_ids().filter(|id| self.promotes(*id, line)).find_map(word)
+        })
     }
 
     /// A node's number, and whether it gives way, as far as heard.
     fn unserved_on(&self, node: NodeId, id: GroupId) -> Option<(u16, bool)> {
+        let line = self.line_for_servers(id)?;
         let word = match node == self.config.me {
             true => self.groups[id.index()].servers.word(),
-            false => self.reported(node)?.groups[id.index()]?.fit,
+            false => self.reported(node)?.groups[line.index()]?.fit,
         };
         word.map(|word| ((word >> 1).cast_unsigned(), word & 1 != 0))
     }
@@ -105,8 +117,8 @@ impl Engine {
 
     /// Decides whether this node gives way.
     pub(super) fn watch_servers(&mut self, now: Now, id: GroupId) {
-        let compares =
-            self.compares_servers(id) && self.config.groups[id.index()].may_run(self.config.me);
+        let compares = self.groups[id.index()].servers.own.is_some()
+            && self.config.groups[id.index()].may_run(self.config.me);
         let best =
             compares.then(|| self.serving_fellows(id).map(|(_, count)| count).min()).flatten();
         let servers = &mut self.groups[id.index()].servers;
@@ -117,14 +129,12 @@ impl Engine {
         }
         if servers.gives_way != before {
             self.outbox.log(Event::CutOff { group: id, yes: !before });
+            self.changed();
         }
     }
 
     /// The members that give way.
     pub(super) fn cut_off(&self, id: GroupId, members: NodeSet) -> NodeSet {
-        if self.data(id).is_some() || self.config.promoted(id).is_some() {
-            return NodeSet::EMPTY;
-        }
         members
             .iter()
             .filter(|node| self.unserved_on(*node, id).is_some_and(|(_, gives_way)| gives_way))

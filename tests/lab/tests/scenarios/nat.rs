@@ -337,7 +337,8 @@ fn burst(all: &[[TcpStream; 2]]) {
 fn busy_and_silent_flows_outlast_every_timer_a_reboot_and_two_power_losses() {
     /// Longer than the ten minutes between two copies of the table, and twice the timeout of a busy entry.
     const AGE: Duration = Duration::from_secs(660);
-    let Some(site @ Site { story, .. }) = &Site::start() else { return };
+    let started = Site::start();
+    let Some(site @ Site { story, .. }) = &started else { return };
     let (quiet, streams) =
         (site.open(2), Vec::from_iter(site.transfers().into_iter().chain(site.datagrams())));
     assert_eq!(story.kodo(&["move", "--once", "director", "node2"]).code, 0);
@@ -360,4 +361,5 @@ fn busy_and_silent_flows_outlast_every_timer_a_reboot_and_two_power_losses() {
         story.lab.power_on(node).expect("power");
     }
     assert_eq!(story.two_owners(), Duration::ZERO);
+    started.into_iter().for_each(|site| site.story.measured());
 }

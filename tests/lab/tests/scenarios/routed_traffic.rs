@@ -10,7 +10,7 @@ use kodo_tests_lab::hosts::Host;
 use kodo_tests_lab::router::{self, ROUTED, Router, VIP};
 use kodo_tests_lab::site::{Monitor, WEBHOOK};
 use kodo_tests_lab::traffic::{Echo, Running, echo_server, hide_vip, line};
-use kodo_tests_lab::{Desk, GROUP, PAIR, Story, Variant};
+use kodo_tests_lab::{Desk, GROUP, PAIR, Story, Told, Variant};
 
 const SOON: Duration = Duration::from_secs(60);
 /// Two failed health checks with their intervals, the comparison between the nodes, and a failover.
@@ -18,7 +18,7 @@ const GIVES_WAY: Duration = Duration::from_millis(2 * (1000 + 1000) + 1500 + 200
 
 /// A TCP proxy, and hardened sessions: that of node2 without BFD.
 const PROXIED: Variant = &[
-    ("node1\"\nbgp = [{", "node1\"\nbgp = [{ ttl_security = true,"),
+    ("node1\"\nbgp = [{", "node1\"\nbgp = [{ ttl_security = true, multihop = 1,"),
     (
         "node2\"\nbgp = [{",
         "node2\"\nbgp = [{ ttl_security = true, bfd = false, hold_time = \"30s\",",
@@ -73,6 +73,7 @@ fn vip(port: u16) -> SocketAddr {
 
 struct Site {
     story: Story,
+    variant: Variant,
     router: Router,
     monitor: Monitor,
     client: Host,
@@ -86,7 +87,8 @@ impl Site {
             kodo_tests_skip::skip(reason);
             return None;
         }
-        let cluster = PAIR.with(variants.concat().leak()).serving(&[]);
+        let variant = &*variants.concat().leak();
+        let cluster = PAIR.with(variant).serving(&[]);
         let story =
             Story::dark_from(cluster, router::behind(kodo_tests_lab::read(cluster)), |options| {
                 options.memory_mb = 256;
@@ -102,10 +104,11 @@ impl Site {
         );
         hide_vip(&server, VIP.parse().expect("an address"));
         server.ip("route add default via 192.168.0.254");
-        let client = Host::join(&story.lab, "lan", "client", &["10.9.0.1/24"]);
+        let client = Host::join(&story.lab, "lan", "remote", &["10.9.0.1/24"]);
         client.ip("route add default via 10.9.0.254");
         Some(Site {
             _echoes: [7, 9].map(|port| echo_server(&server, port, "server")),
+            variant,
             story: story.up(),
             router,
             monitor,
@@ -163,6 +166,16 @@ impl Site {
         story.settled();
     }
 
+    fn apply(&self, changes: Variant) -> Told {
+        let file = Desk::new(&format!("routed-{}", self.variant.len()), PAIR)
+            .file([self.variant, changes].concat().leak(), "");
+        Desk::kodo(&self.story, &["apply", "--yes"], &file)
+    }
+
+    fn end(self) {
+        self.story.measured();
+    }
+
     /// The connections that the server has open.
     fn sessions(&self) -> usize {
         let listed = self.server.run(Command::new("ss").args([
@@ -182,11 +195,8 @@ fn proxy_keeps_its_route_through_moves_changes_and_the_loss_of_its_servers() {
     let start = |router: &mut Router, story: &Story| {
         router.start(&story.lab, "neighbor kodo ttl-security hops 1");
     };
-    let Some(site @ Site { story, router, client, monitor, .. }) =
-        &Site::start(&[ROUTED, PROXIED], start)
-    else {
-        return;
-    };
+    let started = Site::start(&[ROUTED, PROXIED], start);
+    let Some(site @ Site { story, router, client, monitor, .. }) = &started else { return };
     let mut changes = router
         .host
         .start(Command::new("ip").args(["-4", "monitor", "route"]).stdout(Stdio::piped()));
@@ -197,7 +207,7 @@ fn proxy_keeps_its_route_through_moves_changes_and_the_loss_of_its_servers() {
         story.waits("the end of the old sessions", SOON, |_| (site.sessions() == 0).then_some(()));
     }
     let is_bfd = |data: &&[u8]| {
-        data[12..14] == [8, 0] && data[23] == 17 && data[36..38] == 3784_u16.to_be_bytes()
+        data[12..14] == [8, 0] && data[23] == 17 && data[36..38] == 4784_u16.to_be_bytes()
     };
     let frames = story.lab.wire().frames("lan-node1", before.at);
     let mut bfd = frames
@@ -215,12 +225,7 @@ fn proxy_keeps_its_route_through_moves_changes_and_the_loss_of_its_servers() {
     story.settled();
     assert_eq!(monitor.problems(), [""; 0], "planned work pages nobody");
 
-    let desk = Desk::new("routed", PAIR.with([ROUTED, PROXIED].concat().leak()));
-    let wrong = Desk::kodo(
-        story,
-        &["apply", "--yes"],
-        &desk.file(&[("peer = \"192.168.0.254", "peer = \"192.168.0.99")], ""),
-    );
+    let wrong = site.apply(&[("peer = \"192.168.0.254", "peer = \"192.168.0.99")]);
     assert!(wrong.code == 1 && wrong.text.contains("the change was undone"));
     let mut text = String::new();
     changes
@@ -231,13 +236,16 @@ fn proxy_keeps_its_route_through_moves_changes_and_the_loss_of_its_servers() {
     assert!(text.matches(VIP).count() >= 20 && !text.contains(&format!("Deleted {VIP}")), "{text}");
 
     let more: Variant = &[("80/32\"]", "80/32\", \"203.0.113.82/32\"]"), ("\"30s\",", "\"21s\",")];
-    assert_eq!(Desk::kodo(story, &["apply", "--yes"], &desk.file(more, "")).code, 0);
+    assert_eq!(site.apply(more).code, 0);
     let added = SocketAddr::from(([203, 0, 113, 82], 80));
     story.waits("the added address", SOON, |_| {
         client.enter(|| std::net::TcpStream::connect_timeout(&added, Duration::from_secs(1))).ok()
     });
     story.settled();
+    assert_eq!(story.kodo(&["move", "--once", GROUP, "node2"]).code, 0);
+    story.waits("one route", SOON, |_| (router.announcers() == ["192.168.0.19"]).then_some(()));
     site.cut_off("node2", 8);
+    started.into_iter().for_each(Site::end);
 }
 
 #[test]
@@ -245,13 +253,15 @@ fn proxy_keeps_its_route_through_moves_changes_and_the_loss_of_its_servers() {
 fn directors_behind_bird_serve_a_small_mtu_and_give_way_without_servers() {
     let start =
         |router: &mut Router, story: &Story| router.start_bird(&story.lab, "ttl security on;");
-    let Some(site @ Site { story, router, client, .. }) =
-        &Site::start(&[ROUTED, PROXIED, DIRECTORS], start)
-    else {
-        return;
-    };
+    let started = Site::start(&[ROUTED, PROXIED, DIRECTORS], start);
+    let Some(site @ Site { story, router, client, .. }) = &started else { return };
     story.waits("both routes", SOON, |_| (router.next_hops() == 2).then_some(()));
-    router.host.ip("route replace 10.9.0.0/24 dev eth0 mtu lock 1300");
+    // The router would send its own errors to the right node.
+    let tunnel = Host::join(&story.lab, "lan", "tunnel", &["192.168.0.253/24", "10.9.0.253/24"]);
+    tunnel.sysctl("ipv4/ip_forward", "1");
+    tunnel.ip("route add default via 192.168.0.254");
+    tunnel.ip("route replace 10.9.0.0/24 dev eth0 mtu lock 1300");
+    router.host.ip("route replace 10.9.0.0/24 via 192.168.0.253");
     // A server remembers the MTU of each address.
     for (port, first) in [(7, 11), (8, 31), (9, 51)] {
         let mut all = Vec::from_iter((first..first + 20).flat_map(|last| {
@@ -269,18 +279,18 @@ fn directors_behind_bird_serve_a_small_mtu_and_give_way_without_servers() {
     }
     // A new first server makes the directors add the others anew.
     let mut open = Echo::open(client, vip(7), 20);
-    let desk = Desk::new("directors", PAIR.with([ROUTED, PROXIED, DIRECTORS].concat().leak()));
     site.server.ip("address add 192.168.0.20/32 dev eth0");
-    let file = desk.file(
-        &[(
+    assert_eq!(
+        site.apply(&[(
             "{ address = \"192.168.0.22\" }",
             "{ address = \"192.168.0.22\" }, { address = \"192.168.0.20\" }",
-        )],
-        "",
+        )])
+        .code,
+        0
     );
-    assert_eq!(Desk::kodo(story, &["apply", "--yes"], &file).code, 0);
     story.settled();
     assert_eq!(Echo::working(&mut open), 20);
     site.cut_off("node2", 7);
     assert_eq!(router.next_hops(), 2);
+    started.into_iter().for_each(Site::end);
 }

@@ -9,13 +9,16 @@ use super::routed::{routed, router_delay, shared_is_served, waited_at_most};
 use super::{Scenario, expect, first_from, many_bound};
 use crate::clock::At;
 use crate::facts::Facts;
-use crate::plan::{Fault, Wish};
+use crate::plan::{Fault, GroupPlan, Wish};
 use crate::servers::{INTERVAL, POLL, TIMEOUT};
 
 /// Returns a time by which the cluster has settled.
 fn with_servers(draft: &mut Draft, fall: u8) -> At {
     let at = routed(draft);
     (draft.plan.cluster.servers, draft.plan.cluster.auto_failback) = (Some(fall), true);
+    // A group with a proxy promotes it, as a hot standby.
+    draft.plan.cluster.groups =
+        vec![GroupPlan { promotable: draft.rng.chance(500), ..GroupPlan::default() }];
     at + secs(6) + draft.rng.time(ms(0), INTERVAL)
 }
 
