@@ -15,7 +15,7 @@ use kodo_api::Status;
 use kodo_config::changes::Takes;
 use kodo_config::cluster::Origin;
 use kodo_config::report::{Style, load, summary};
-use kodo_config::{Cluster, explain, secrets, text, words};
+use kodo_config::{Cluster, Severity, explain, secrets, text, words};
 
 pub(crate) use kodo_sys::machine::random;
 
@@ -82,12 +82,24 @@ pub(crate) fn loaded(path: &Path) -> Result<Cluster, String> {
     load(path, style(io::stderr().is_terminal())).map(|(cluster, _)| cluster)
 }
 
+/// The warnings about a file, one line each.
+pub(crate) fn warnings(path: &Path, cluster: &Cluster) -> String {
+    let warnings = cluster.notes.iter().filter(|note| note.severity == Severity::Warning);
+    let lines =
+        warnings.filter_map(|warning| Some(format!("{}\n", warning.to_string().lines().next()?)));
+    match String::from_iter(lines) {
+        none if none.is_empty() => none,
+        lines => format!("{lines}`kodo check {}` explains each warning.\n", path.display()),
+    }
+}
+
 /// `kodo diff OLD NEW`: prints the differences, and whether running nodes could switch to the new
 /// file.
 pub(crate) fn diff(old: &Path, new: &Path) -> Result<(), Error> {
     let (old_path, new_path) = (old, new);
     let old = loaded(old).map_err(Error::Drawn)?;
     let new = loaded(new).map_err(Error::Drawn)?;
+    eprint!("{}", warnings(new_path, &new));
     let files = crate::apply::file_differences((old_path, &old), (new_path, &new));
     let changes = new.changes(&old);
     for change in changes.iter().map(ToString::to_string).chain(files.iter().cloned()) {

@@ -44,7 +44,7 @@ use crate::certificates::Certificates;
 use crate::cli::Apply;
 use crate::client::{Failure, Login, NOBODY_ANSWERS};
 use crate::exit::Error;
-use crate::offline::{loaded, random};
+use crate::offline::{loaded, random, warnings};
 use crate::terminal::{agrees, say};
 
 /// Pause between two status requests.
@@ -61,6 +61,7 @@ const TRIES: usize = 5;
 /// When this host or a node refuses the file, or no node could answer.
 pub(crate) fn run(asked: &Apply, look_only: bool, access: &Access) -> Result<(), Error> {
     let (cluster, bundle) = read(&asked.file, !look_only).map_err(Error::Refused)?;
+    eprint!("{}", warnings(&asked.file, &cluster));
     let certificates = Certificates::of(&cluster, &asked.file);
     let required = certificates.as_ref().filter(|it| it.mode() == TlsMode::Required);
     let login = access.login_or(required.map(Certificates::authority).as_deref())?;

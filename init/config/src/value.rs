@@ -210,15 +210,19 @@ impl Parse for Name {
     }
 }
 
+/// Small numbers usually mean seconds, as in the files of Heartbeat, keepalived and routers.
+fn with_likely_unit(number: u64) -> String {
+    format!("{number}{}", if number < 100 { "s" } else { "ms" })
+}
+
 impl Parse for Duration {
     const WHAT: &'static str = "a duration in quotes, such as \"250ms\" or \"2s\"";
     fn parse(text: &str) -> Result<Self, ParseError> {
         time::parse(text).map_err(|why| {
-            let unitless = text.trim().parse::<u32>().is_ok();
-            ParseError {
+                        ParseError {
                 message: format!("\"{text}\" is not a duration: {why}"),
                 help: Some("write a number and a unit: ms, s, min or h, such as \"250ms\", \"2s\" or \"1min 30s\"".into()),
-                fix: unitless.then(|| format!("{}ms", text.trim())),
+                fix: text.trim().parse().ok().map(with_likely_unit),
             }
         })
     }
@@ -226,7 +230,7 @@ impl Parse for Duration {
         Some(Err(ParseError {
             message: format!("the number {number} is not a duration: it has no unit"),
             help: Some("write it in quotes with ms, s, min or h".into()),
-            fix: (number >= 0).then(|| format!("{number}ms")),
+            fix: number.try_into().ok().map(with_likely_unit),
         }))
     }
 }

@@ -14,7 +14,7 @@ use kodo_engine::surface::{Command, Level, MemberState};
 use kodo_engine::{Config, GroupId, NodeId, Now, Obstacle};
 
 use crate::io::Halt;
-use crate::limits::{LAST_REQUESTS, LINGER, ROUTERS};
+use crate::limits::{LAST_REQUESTS, LINGER};
 use crate::node::Node;
 
 /// Interval at which the progress of a handover is checked.
@@ -223,10 +223,7 @@ impl Node {
 
     fn depart(&mut self, halt: Halt) {
         let has_peers = self.engine.view().is_some_and(|it| it.members.len() > 1);
-        let routers =
-            if self.routed_vips().any(|vip| self.is_anycast(vip)) { ROUTERS } else { Now::ZERO };
-        let delay =
-            if has_peers { self.config.proxy_notice.min(LINGER).max(routers) } else { Now::ZERO };
+        let delay = if has_peers { self.config.proxy_notice.min(LINGER) } else { Now::ZERO };
         (self.departure, self.halt) = (None, Some(PendingHalt { halt, delay, at: None }));
         // The engine never refuses this command, which only stops things.
         let _ = self.engine.handle_command(self.now, Command::Leave);

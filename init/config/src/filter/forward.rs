@@ -44,18 +44,7 @@ impl Rules<'_> {
             return;
         }
         self.chain = Chain::Forward;
-        if let Some(mss) = filter.clamp_mss {
-            let size = match mss {
-                Mss::Mtu => "rt mtu".to_owned(),
-                Mss::Bytes(bytes) => bytes.to_string(),
-            };
-            self.add(
-                own,
-                "MSS clamping",
-                ["tcp flags & (syn | rst) == syn"],
-                &format!("tcp option maxseg size set {size}"),
-            );
-        }
+        self.clamp_mss(vec![String::new()]);
         let [first, rest] = self.written();
         match first.is_empty() {
             true => self.add(own, OPEN, ["ct state established,related"], "accept"),
@@ -81,6 +70,22 @@ impl Rules<'_> {
         self.admit_forwarded_ports();
         self.add_written(&rest);
         self.drop_the_rest();
+    }
+
+    /// Lowers the segment size that these packets announce, if the file asks for that.
+    pub(super) fn clamp_mss(&mut self, packets: Vec<String>) {
+        let size = match self.filter.clamp_mss {
+            Some(Mss::Mtu) => "rt mtu".to_owned(),
+            Some(Mss::Bytes(bytes)) => bytes.to_string(),
+            None => return,
+        };
+        let matches = and(packets, "tcp flags & (syn | rst) == syn");
+        self.add(
+            self.filter.lines.own,
+            "MSS clamping",
+            matches,
+            &format!("tcp option maxseg size set {size}"),
+        );
     }
 
     /// The networks of all LANs but this one.

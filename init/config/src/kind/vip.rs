@@ -46,7 +46,7 @@ pub(crate) struct Table {
     #[serde(default)]
     routed: bool,
     communities: Option<Vec<Text<Community>>>,
-    peers: Option<Vec<Text<core::net::IpAddr>>>,
+    peers: Option<Spanned<Vec<Text<core::net::IpAddr>>>>,
 }
 
 /// A virtual IP: one address, or several that move together.
@@ -100,9 +100,13 @@ pub(crate) fn read(
         });
         let communities = take_all(sink, table.communities);
         too_many(sink, "communities of one VIP", &communities, COMMUNITIES);
+        if let Some(empty) = table.peers.as_ref().filter(|peers| peers.get_ref().is_empty()) {
+            sink.error(empty, "this list is empty")
+                .help("add a router's address; without `peers`, all routers get the VIP");
+        }
         let announcement = Announcement {
             communities: plain(communities),
-            peers: plain(take_all(sink, table.peers)),
+            peers: plain(take_all(sink, table.peers.map(Spanned::into_inner))),
         };
         if !table.routed && announcement != Announcement::default() {
             sink.error(&place, "only a routed VIP has `communities` and `peers`")

@@ -262,6 +262,12 @@ fn mss_is_clamped_in_both_directions() {
             // Each segment has 12 bytes of options.
             assert!(host.run("ss -ti", "").contains(&format!(" mss:{} ", largest - 12)), "{value}");
         }
+        // This socket gets the segment that IPVS would pass to a real server.
+        let _ends = connect(&site.outside, &site.node, "192.168.0.33:80");
+        assert!(
+            site.node.run("ss -ti", "").contains(&format!(" mss:{} ", largest - 12)),
+            "{value}"
+        );
     }
 }
 

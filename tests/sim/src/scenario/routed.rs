@@ -97,6 +97,14 @@ pub(super) const ROUTED_FAILURE: Scenario = Scenario {
             _ => failover.max(withdrawn + ms(200)),
         };
         waited_at_most(plan, facts, bound)?;
+        if plan.cluster.router.is_some_and(|router| router.compares_med) {
+            // The new route wins as soon as the router has it.
+            let mut added =
+                facts.routes.iter().filter(|change| change.is_present && change.vip == 0);
+            let new =
+                added.find(|change| change.at > from).ok_or("no other node announced the VIP")?;
+            waited_at_most(plan, facts, new.at - from + ms(200))?;
+        }
         expect(!facts.has_route(0, 1, from + withdrawn), || {
             "node1 still has its share of the clients".into()
         })
