@@ -166,11 +166,14 @@ fn connection_survives_silence_after_a_burst_through_the_new_gateway() {
     site.route_through(2);
     // The standby must no longer be renewed.
     site.gateways[1].ip("link set peer down");
-    let mut burst = vec![0; 4 << 20];
-    std::thread::scope(|scope| {
-        scope.spawn(|| (&ends[1]).write_all(&vec![0; 4 << 20]).unwrap());
-        (&ends[0]).read_exact(&mut burst).unwrap();
-    });
+    (&ends[0]).write_all(b"?").and_then(|()| (&ends[1]).read_exact(&mut [0])).unwrap();
+    // More is in flight than the client's window would allow without its scale.
+    site.client.ip("route replace blackhole default");
+    ends[1].set_nodelay(true).unwrap();
+    (0..8).for_each(|_| (&ends[1]).write_all(&[0; 1400]).unwrap());
+    site.route_through(2);
+    (&ends[0]).read_exact(&mut [0; 8 * 1400]).unwrap();
+    server_reaches_client(&ends);
     std::thread::sleep(SILENCE);
     server_reaches_client(&ends);
 }
