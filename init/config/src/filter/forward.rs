@@ -44,7 +44,9 @@ impl Rules<'_> {
             return;
         }
         self.chain = Chain::Forward;
-        self.clamp_mss(vec![String::new()]);
+        if let Some(mss) = filter.clamp_mss {
+            self.clamp_mss(vec![String::new()], mss);
+        }
         let [first, rest] = self.written();
         match first.is_empty() {
             true => self.add(own, OPEN, ["ct state established,related"], "accept"),
@@ -72,12 +74,11 @@ impl Rules<'_> {
         self.drop_the_rest();
     }
 
-    /// Lowers the segment size that these packets announce, if the file asks for that.
-    pub(super) fn clamp_mss(&mut self, packets: Vec<String>) {
-        let size = match self.filter.clamp_mss {
-            Some(Mss::Mtu) => "rt mtu".to_owned(),
-            Some(Mss::Bytes(bytes)) => bytes.to_string(),
-            None => return,
+    /// Lowers the segment size that these packets announce.
+    fn clamp_mss(&mut self, packets: Vec<String>, mss: Mss) {
+        let size = match mss {
+            Mss::Mtu => "rt mtu".to_owned(),
+            Mss::Bytes(bytes) => bytes.to_string(),
         };
         let matches = and(packets, "tcp flags & (syn | rst) == syn");
         self.add(
@@ -86,6 +87,24 @@ impl Rules<'_> {
             matches,
             &format!("tcp option maxseg size set {size}"),
         );
+    }
+
+    /// The packets of a balancer's clients are input, where nftables does not know a route's MTU.
+    pub(super) fn clamp_mss_of_balancers(&mut self) {
+        let Some(mss) = self.filter.clamp_mss else { return };
+        let mtus =
+            Cluster::ports(self.node, NicRole::Lan).map(|(_, nic)| nic.mtu.unwrap_or(Nic::MTU));
+        let mtu = mtus.min().unwrap_or(Nic::MTU);
+        for (is_ipv4, headers) in [(true, 40), (false, 60)] {
+            let addresses = self.cluster.balancers.iter().map(|balancer| balancer.address);
+            let to = Vec::from_iter(
+                addresses.filter(|address| address.is_ipv4() == is_ipv4).map(Network::from),
+            );
+            if !to.is_empty() {
+                let mss = if mss == Mss::Mtu { Mss::Bytes(mtu - headers) } else { mss };
+                self.clamp_mss(Traffic { to, ..Traffic::default() }.matches(self.node), mss);
+            }
+        }
     }
 
     /// The networks of all LANs but this one.

@@ -177,11 +177,7 @@ impl<'a> Rules<'a> {
         if !filter.drops {
             return;
         }
-        // The packets of a balancer's clients are input, and never reach the forward chain.
-        let to = Vec::from_iter(cluster.balancers.iter().map(|balancer| balancer.address.into()));
-        if !to.is_empty() {
-            self.clamp_mss(Traffic { to, ..Traffic::default() }.matches(node));
-        }
+        self.clamp_mss_of_balancers();
         self.add(own, "open connections", [NO_SYN, "ct state established,related"], "accept");
         self.add(own, "the node itself", ["iif lo"], "accept");
         self.add(

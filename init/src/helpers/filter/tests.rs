@@ -250,7 +250,7 @@ fn changed_nat_ends_its_udp_flows_and_no_others() {
 
 #[test]
 fn mss_is_clamped_in_both_directions() {
-    for (value, largest) in [("1200", 1200), ("'mtu'", 1360)] {
+    for (value, largest, balanced) in [("1200", 1200, 1200), ("'mtu'", 1360, 1460)] {
         let Some(site) =
             Site::new(&FORWARD.replace("[filter]", &format!("[filter]\nclamp_mss = {value}")))
         else {
@@ -263,9 +263,10 @@ fn mss_is_clamped_in_both_directions() {
             assert!(host.run("ss -ti", "").contains(&format!(" mss:{} ", largest - 12)), "{value}");
         }
         // This socket gets the segment that IPVS would pass to a real server.
+        [&site.node, &site.outside].iter().for_each(|end| end.ip("link set out mtu 9000"));
         let _ends = connect(&site.outside, &site.node, "192.168.0.33:80");
         assert!(
-            site.node.run("ss -ti", "").contains(&format!(" mss:{} ", largest - 12)),
+            site.node.run("ss -ti", "").contains(&format!(" mss:{} ", balanced - 12)),
             "{value}"
         );
     }
