@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use kodo_api::DrillKind;
 use kodo_host_tools::{image, lab};
 
 use crate::access::Access;
 use crate::boot_server::BootServer;
 use crate::cable::Cable;
+use crate::diagnose::{capture, connections, net_test};
 use crate::fence::Fence;
 use crate::init::Init;
 use crate::observe;
@@ -39,6 +39,13 @@ Inspect a running cluster:
   kodo log --follow                            show the events of all nodes
   kodo timeline                                explain the last failover
   kodo simulate cluster.toml --running --standby node1   preview a command
+
+Find out why a client cannot connect:
+  kodo explain packet cluster.toml tcp 198.51.100.7 192.168.0.33:443   which rule it meets
+  kodo filter --drops                          the packets that were dropped last
+  kodo connections --address 198.51.100.7      its sockets, balanced connections and NAT flows
+  kodo connect 10.1.0.21:80                    test a server from each node; also ping and lookup
+  kodo --node 192.168.0.18 capture -w lan.pcapng host 198.51.100.7
 
 Change the configuration, or upgrade:
   kodo diff changed.toml         show the changes, and whether they need a new image
@@ -157,9 +164,9 @@ pub(crate) enum Command {
     Log(observe::log::Log),
     /// Show the last failover: its cause and each step, from the events of all nodes.
     Timeline(observe::timeline::Timeline),
-    /// Write the status, events, kernel log and counters of all nodes to one archive.
+    /// Write the status, events, kernel log, counters, drops, processes and connections of all nodes to one archive.
     ///
-    /// For a bug report. It contains names and addresses, but no key, token or password.
+    /// For a bug report. It contains names and addresses, also those of clients, but no key, token, password or payload.
     Support(observe::support::Support),
     /// Test the alerts by mail, webhook, syslog and SNMP.
     Alert {
@@ -277,13 +284,10 @@ pub(crate) enum Command {
     /// Its group keeps its node, its VIPs and its volume, and no failure is counted. A service that
     /// runs on several of the named nodes is restarted on one after the other.
     Restart(crate::restart::Restart),
-    /// Break a node on purpose, to see how the cluster handles it.
+    /// Break a node on purpose, to see how the cluster handles it; `drill all` tests the whole cluster.
     ///
-    /// Works only if the cluster file says `drills = true`. Name exactly one node with --node.
-    Drill {
-        /// The kind of failure.
-        kind: DrillKind,
-    },
+    /// Works only if the cluster file says `drills = true`. For a single drill, name exactly one node with --node.
+    Drill(crate::drill::Asked),
     /// Shut a node down gracefully, then power it off or reboot it.
     ///
     /// Name exactly one node with --node.
@@ -376,8 +380,11 @@ pub(crate) enum Command {
     /// List the supported NICs and disk controllers, and those in the nodes named by --node.
     Hw,
     /// Show the packet filter and NAT of the nodes named by --node: each rule, the line of the cluster
-    /// file that caused it, and its counter.
+    /// file that caused it, and its counter; and the packets that were dropped last.
     Filter {
+        /// Show all dropped packets that the nodes keep, and no rules.
+        #[arg(long)]
+        drops: bool,
         /// Print the API's JSON instead, one object for each node.
         #[arg(long)]
         json: bool,
@@ -385,6 +392,28 @@ pub(crate) enum Command {
     /// Show the network of the nodes named by --node: links, bond members, addresses, routes,
     /// neighbours and error counters.
     Net {
+        /// Print the API's JSON instead, one object for each node.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Capture a node's packets for Wireshark or tcpdump, as a pcap file (pcapng).
+    ///
+    /// Needs TLS and an operator's token. Name exactly one node with --node. The API's own port is left out.
+    #[command(after_help = capture::EXAMPLES)]
+    Capture(capture::Asked),
+    /// List sockets, balanced connections and NAT flows, and which nodes have each; or delete flows.
+    ///
+    /// Like ss, `ipvsadm -Lnc` and `conntrack -L` on all nodes named by --node.
+    Connections(connections::Asked),
+    /// Ping a host from each node named by --node.
+    Ping(net_test::Ping),
+    /// Test a TCP connection from each node named by --node.
+    Connect(net_test::Connect),
+    /// Look up a name (DNS) from each node named by --node.
+    Lookup(net_test::Lookup),
+    /// Show processor, memory and state of each service and process on the nodes named by --node.
+    #[command(aliases = ["ps", "top"])]
+    Processes {
         /// Print the API's JSON instead, one object for each node.
         #[arg(long)]
         json: bool,
@@ -543,6 +572,10 @@ pub(crate) enum Explain {
         /// The cluster file.
         file: PathBuf,
     },
+    /// Which rule, NAT, balancer or proxy the first packet of a connection meets on the active node.
+    ///
+    /// For example: kodo explain packet cluster.toml tcp 198.51.100.7 192.168.0.33:443
+    Packet(crate::explain_packet::Asked),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

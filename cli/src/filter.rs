@@ -1,10 +1,25 @@
-//! `kodo filter`: a node's rules, with their lines and counters.
+//! `kodo filter`: a node's rules, with their lines and counters, and the packets that they have dropped.
 
-use kodo_api::{Filter, FilterRule};
+use kodo_api::{Filter, FilterDrop, FilterRule};
 
+use crate::show::{endpoint, time_of_day};
 use crate::table::table;
 
-pub(crate) fn show(node: &str, filter: &Filter) -> String {
+/// Drops that are shown below the rules.
+const RECENT: usize = 15;
+
+fn drop_row(drop: &FilterDrop) -> Vec<String> {
+    let FilterDrop { packets, chain, line, reason, port, protocol, .. } = drop;
+    vec![
+        time_of_day(drop.time_ms),
+        format!("{packets} x"),
+        port.clone(),
+        format!("{protocol} {} -> {}", endpoint(drop.source), endpoint(drop.destination)),
+        format!("{chain}, line {line}: {reason}"),
+    ]
+}
+
+pub(crate) fn show(node: &str, filter: &Filter, only_drops: bool) -> String {
     let Some(summary) = &filter.summary else {
         return format!("{node} has no packet filter: every port that listens is open\n");
     };
@@ -25,7 +40,17 @@ pub(crate) fn show(node: &str, filter: &Filter) -> String {
         filter
             .rules
             .chunk_by(|one, other| one.chain == other.chain)
+            .filter(|_| !only_drops)
             .map(|all| format!("\n{}\n{}", all[0].chain, table(all.iter().map(row)))),
     );
-    out
+    let hidden = if only_drops { 0 } else { filter.drops.len().saturating_sub(RECENT) };
+    if !filter.drops.is_empty() {
+        let more =
+            if hidden > 0 { format!("; --drops shows {hidden} more") } else { String::new() };
+        out += &format!(
+            "\nrecent drops (a sample{more})\n{}",
+            table(filter.drops[hidden..].iter().map(drop_row))
+        );
+    }
+    out + "\n"
 }

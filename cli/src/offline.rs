@@ -186,7 +186,7 @@ fn add_line(file: &Path, line: &str) -> Result<(), String> {
 }
 
 /// A cluster file and the remarks on it.
-fn drawn(path: &Path) -> Result<(Cluster, String), Error> {
+pub(crate) fn drawn(path: &Path) -> Result<(Cluster, String), Error> {
     load(path, style(io::stdout().is_terminal())).map_err(Error::Drawn)
 }
 

@@ -10,10 +10,11 @@ use kodo_image::program::Programs;
 use crate::access::Access;
 use crate::cli::{Alert, Apply, Cli, Command, Explain, Switch};
 use crate::client::{Client, Failure};
+use crate::diagnose::{capture, connections, net_test, processes};
 use crate::exit::{DONE, Error};
 use crate::terminal::{agrees, print};
 use crate::{
-    apply, balancer, boot_server, cable, drain, fence, hardware, kept, manual, net, observe,
+    apply, balancer, boot_server, cable, drain, drill, fence, hardware, kept, manual, net, observe,
     offline, update, volume, witness,
 };
 
@@ -82,10 +83,19 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         Command::Balancer(asked) => balancer(access, asked.action),
         Command::Certificate(asked) => crate::certificate::run(asked, &access.any()?),
         Command::Volume(asked) => volume::run(&asked, access.each()?),
-        Command::Drill { kind } => {
-            let client = access.one()?;
-            order(&client, &Order::Drill { kind }, "the drill begins")
+        Command::Drill(drill::Asked { kind: Some(kind), all: None }) => {
+            order(&access.one()?, &Order::Drill { kind }, "the drill begins")
         }
+        Command::Drill(drill::Asked { kind: None, all: Some(drill::All::All(asked)) }) => {
+            drill::run(&asked, access)
+        }
+        Command::Drill(_) => Err(Error::Usage("name either one drill, or `all`".to_owned())),
+        Command::Capture(asked) => capture::run(&asked, access),
+        Command::Connections(asked) => connections::run(&asked, access),
+        Command::Ping(asked) => net_test::ping(asked, access),
+        Command::Connect(asked) => net_test::connect(asked, access),
+        Command::Lookup(asked) => net_test::lookup(asked, access),
+        Command::Processes { json } => processes::run(json, access),
         Command::Halt(halt) => {
             let client = access.one()?;
             let kind = match halt.reboot {
@@ -99,6 +109,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         Command::Import(asked) => crate::import::run(&asked).map_err(Error::Refused),
         Command::Check { file } => offline::check(&file),
         Command::Explain { what: Explain::Timing { file } } => offline::explain_timing(&file),
+        Command::Explain { what: Explain::Packet(asked) } => crate::explain_packet::run(&asked),
         Command::Simulate(asked) => {
             let ask = || Ok::<_, Error>(access.any()?.status()?);
             let status = asked.is_of_running().then(ask).transpose()?;
@@ -137,10 +148,16 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             true => print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::NET)?)),
             false => print(&net::show(&named.to_string(), &node.get(kodo_api::NET)?)),
         }),
-        Command::Filter { json } => access.each()?.try_for_each(|(node, named)| match json {
-            true => print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::FILTER)?)),
-            false => print(&crate::filter::show(&named.to_string(), &node.get(kodo_api::FILTER)?)),
-        }),
+        Command::Filter { drops, json } => {
+            access.each()?.try_for_each(|(node, named)| match json {
+                true => print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::FILTER)?)),
+                false => print(&crate::filter::show(
+                    &named.to_string(),
+                    &node.get(kodo_api::FILTER)?,
+                    drops,
+                )),
+            })
+        }
         Command::BootServer(asked) => boot_server::run(&asked).map_err(Error::Usage),
         Command::Witness(options) => return Ok(witness::run(&options)),
         Command::Cable(asked) => return cable::run(&asked),

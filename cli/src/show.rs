@@ -282,6 +282,11 @@ pub(crate) fn log_line(line: &LogLine) -> String {
     format!("[{seconds:>5}.{micros:06}] {level:<5} {}", line.text)
 }
 
+/// An address, with its port unless that is 0.
+pub(crate) fn endpoint(socket: std::net::SocketAddr) -> String {
+    if socket.port() == 0 { socket.ip().to_string() } else { socket.to_string() }
+}
+
 /// Milliseconds since 1970 in the format of RFC 3339.
 pub(crate) fn time_of_day(ms: u64) -> String {
     let time = time::OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
@@ -309,7 +314,7 @@ fn clock(status: &Status, clock: &Clock) -> String {
 }
 
 /// A duration in one unit, rounded for reading.
-fn span(ms: u64) -> String {
+pub(crate) fn span(ms: u64) -> String {
     let s = ms / 1000;
     match s {
         0 => format!("{ms} ms"),

@@ -1,7 +1,11 @@
 //! Output, questions and progress on the terminal.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+
+use signal_hook::consts::{SIGINT, SIGTERM};
 
 use crate::exit::Error;
 
@@ -26,6 +30,17 @@ pub(crate) fn agrees(question: &str) -> bool {
     let mut answer = String::new();
     let read = io::stdin().lock().read_line(&mut answer);
     read.is_ok() && answer.trim() == "yes"
+}
+
+/// From now on Ctrl-C only sets this flag, so that the command can end in order. A second one kills it.
+pub(crate) fn catch_interrupt() -> Arc<AtomicBool> {
+    let flag = Arc::new(AtomicBool::new(false));
+    for signal in [SIGINT, SIGTERM] {
+        // After a failure, the first signal kills the command.
+        let _ = signal_hook::flag::register_conditional_default(signal, Arc::clone(&flag))
+            .and_then(|_| signal_hook::flag::register(signal, Arc::clone(&flag)));
+    }
+    flag
 }
 
 /// Progress on standard error: on a terminal one line that changes, elsewhere a line for each

@@ -8,6 +8,7 @@ mod boot_server;
 mod conntrack;
 mod console;
 mod dhcp;
+mod diagnosis;
 mod enrolled;
 mod entries;
 mod fence;

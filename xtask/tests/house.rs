@@ -128,6 +128,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "kodo-netstack",
             "kodo-config",
             "kodo-import",
+            "kodo-settings",
             "kodo-api",
             "kodo-fence",
             "kodo-boot-server",

@@ -12,7 +12,8 @@ use kodo_program::cargo;
 use crate::Result;
 
 const MONITORS: &str = "snmp snmptrapd mrtg smitools rsyslog rsyslog-gnutls python3-aiosmtpd chrony prometheus \
-     prometheus-alertmanager libfaketime dnsmasq-base vsftpd pebble lego nftables nmap frr bird2 iputils-ping";
+     prometheus-alertmanager libfaketime dnsmasq-base vsftpd pebble lego nftables nmap frr bird2 iputils-ping \
+     tcpdump tshark";
 
 /// A requirement of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

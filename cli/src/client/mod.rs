@@ -4,6 +4,7 @@
 //! answers. An order goes to the first node that accepts the connection. It is never repeated at
 //! another node, because the first one may have carried it out.
 
+mod stream;
 mod tls;
 
 use std::fmt;
@@ -50,11 +51,13 @@ impl Login {
 }
 
 /// The nodes to ask, and the operator's token.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Client {
     nodes: Vec<Authority>,
     login: Login,
     agent: ureq::Agent,
+    /// Whether a good answer is a stream.
+    streams: bool,
 }
 
 /// Why there is no good answer.
@@ -134,7 +137,7 @@ impl Client {
             }
             None => config.new_agent(),
         };
-        Client { nodes, login: login.clone(), agent }
+        Client { nodes, login: login.clone(), agent, streams: false }
     }
 
     pub(crate) fn status(&self) -> Result<api::Status, Failure> {
@@ -177,7 +180,7 @@ impl Client {
     /// For an answer that is not JSON.
     pub(crate) fn bytes(&self, method: &str, path: &str, body: &[u8]) -> Result<Vec<u8>, Failure> {
         match self.answer(method, path, body)? {
-            (_, Answer { status: 200, body }) => Ok(body),
+            (_, Answer { status: 200, body, .. }) => Ok(body),
             (node, refusal) => refusal.read(node),
         }
     }
@@ -235,7 +238,7 @@ impl Client {
             }
             let why = match self.exchange(method, node, path, body) {
                 // PID 1 of this node is stuck or busy, but another node may answer.
-                Ok(Answer { status: 503 | 504, body }) if is_question => {
+                Ok(Answer { status: 503 | 504, body, .. }) if is_question => {
                     serde_json::from_slice::<api::Error>(&body)
                         .map_or_else(|_| "too busy to answer".to_owned(), |error| error.error)
                 }
@@ -272,20 +275,35 @@ impl Client {
         let scheme = if self.login.tls.is_some() { "https" } else { "http" };
         let request = Request::builder().method(method).uri(format!("{scheme}://{node}{path}"));
         let token = format!("Bearer {}", self.login.token);
-        let mut response = match method {
+        let limit = if self.streams {
+            api::LONGEST_STREAM
+        } else {
+            WHOLE + api::extra_time(path, body.len())
+        };
+        let response = match method {
             "OPTIONS" => self.agent.run(request.body(())?)?,
-            "GET" => self.agent.run(request.header("Authorization", token).body(())?)?,
+            "GET" => {
+                let request = request.header("Authorization", token).body(())?;
+                self.agent.run(
+                    self.agent.configure_request(request).timeout_global(Some(limit)).build(),
+                )?
+            }
             _ => {
                 let request = request.header("Authorization", token).body(body)?;
-                let limit = Some(WHOLE + api::extra_time(path, body.len()));
-                self.agent
-                    .run(self.agent.configure_request(request).timeout_global(limit).build())?
+                self.agent.run(
+                    self.agent.configure_request(request).timeout_global(Some(limit)).build(),
+                )?
             }
         };
-        let status = response.status().as_u16();
-        let body = response.body_mut().with_config().limit(ANSWER);
-        let body = body.read_to_vec()?;
-        Ok(Answer { status, body })
+        let (status, mut body) = (response.status().as_u16(), response.into_body());
+        Ok(match status {
+            200 if self.streams => Answer { status, body: Vec::new(), stream: Some(body) },
+            _ => Answer {
+                status,
+                body: body.with_config().limit(ANSWER).read_to_vec()?,
+                stream: None,
+            },
+        })
     }
 }
 
@@ -317,6 +335,8 @@ fn never_sent(node: &Authority, error: &ureq::Error) -> bool {
 struct Answer {
     status: u16,
     body: Vec<u8>,
+    /// The unread body, in place of `body`.
+    stream: Option<ureq::Body>,
 }
 
 impl Answer {

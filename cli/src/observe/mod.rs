@@ -14,7 +14,7 @@ use kodo_api::{self as api, Event};
 use crate::client::{Client, Failure};
 
 /// Asks all nodes at once, so that a silent one delays the others only once.
-fn ask_all<T: Send>(
+pub(crate) fn ask_all<T: Send>(
     nodes: &[Client],
     ask: impl Fn(&Client) -> Result<T, Failure> + Sync,
 ) -> Vec<Result<T, Failure>> {
@@ -26,7 +26,9 @@ fn ask_all<T: Send>(
 }
 
 /// The good answers, and the nodes that gave none. Any refusal, or no answer at all, is an error.
-fn answers<T>(all: Vec<Result<T, Failure>>) -> Result<(Vec<T>, Option<Failure>), Failure> {
+pub(crate) fn answers<T>(
+    all: Vec<Result<T, Failure>>,
+) -> Result<(Vec<T>, Option<Failure>), Failure> {
     let (mut good, mut silent) = (Vec::new(), Vec::new());
     for answer in all {
         match answer {

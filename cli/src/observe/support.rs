@@ -4,7 +4,7 @@
 //! so their output is only added on request.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -22,15 +22,20 @@ use crate::offline::SECRET_MODE;
 use crate::show;
 use crate::terminal::print;
 
-const PARTS: [(&str, &str); 7] = [
+const PARTS: [(&str, &str); 9] = [
     ("overview.json", api::OVERVIEW),
     ("events.json", api::EVENTS),
     ("kernel.json", api::KERNEL_LOG),
     ("net.json", api::NET),
+    ("filter.json", api::FILTER),
+    ("processes.json", api::PROCESSES),
     ("machine.json", api::MACHINE),
     ("history.json", api::HISTORY),
     ("metrics.txt", api::METRICS),
 ];
+
+/// The most connections of each kind.
+const CONNECTIONS: u32 = 2_000;
 
 /// Arguments of `kodo support`.
 #[derive(Debug, Args)]
@@ -80,6 +85,16 @@ fn collect(node: &Client, with_output: bool) -> Result<(Vec<Entry>, Vec<String>)
             Ok(content) => entries.push((format!("{directory}/{name}"), content)),
             Err(why) => missing.push(format!("{directory}/{name}: {why}").replace('\n', "")),
         }
+    }
+    let (path, mut content) = (format!("{directory}/connections.jsonl"), Vec::new());
+    let stream =
+        node.stream("GET", &format!("{}?limit={CONNECTIONS}", api::CONNECTIONS), Vec::new());
+    match stream
+        .map_err(|why| why.to_string())
+        .and_then(|mut stream| stream.read_to_end(&mut content).map_err(|why| why.to_string()))
+    {
+        Ok(_) => entries.push((path, content)),
+        Err(why) => missing.push(format!("{path}: {why}").replace('\n', "")),
     }
     Ok((entries, missing))
 }

@@ -97,7 +97,42 @@ fn document() -> Value {
     it.get::<api::Output>(api::KERNEL_LOG, "The kernel's log.")["parameters"] =
         query(&[("after", number)]);
     it.get::<api::Net>(api::NET, "Links, routes and neighbours.");
-    it.get::<api::Filter>(api::FILTER, "The packet filter's rules and counters.");
+    it.get::<api::Filter>(api::FILTER, "The packet filter's rules, counters and recent drops.");
+    it.get::<api::Processes>(
+        api::PROCESSES,
+        "Every process, with its state, processor time and memory.",
+    );
+    let lines = |document: Value| json!({"application/jsonl": document["application/json"]});
+    let connections = lines(it.json::<api::Line<api::Connection>>());
+    let (kind, port) = (
+        json!({"enum": ["socket", "balanced", "flow"]}),
+        json!({"type": "integer", "minimum": 0, "maximum": 65535}),
+    );
+    it.add("get", api::CONNECTIONS, "The selected connections, one on each line.", &connections)
+        ["parameters"] = query(&[
+        ("address", text),
+        ("port", &port),
+        ("protocol", text),
+        ("kind", &kind),
+        ("limit", number),
+    ]);
+    let selection = body_of(&it.json::<api::Selection>());
+    it.add(
+        "post",
+        api::CONNECTIONS_DELETE,
+        "Deletes the selected flows on this node, and lists them.",
+        &connections,
+    )["requestBody"] = selection;
+    let (test, attempts) =
+        (body_of(&it.json::<api::NetTest>()), lines(it.json::<api::Line<api::Attempt>>()));
+    it.add("post", api::NET_TEST, "Pings, connects or looks up a name.", &attempts)["requestBody"] =
+        test;
+    let (capture, packets) = (
+        body_of(&it.json::<api::Capture>()),
+        json!({"application/x-pcapng": bytes["application/octet-stream"]}),
+    );
+    it.add("post", api::CAPTURE, "Captures packets. Needs HTTPS.", &packets)["requestBody"] =
+        capture;
     it.get::<api::Machine>(api::MACHINE, "Counters of processors, memory and interfaces.");
     it.get::<api::History>(api::HISTORY, "The load of the last hour.");
     let events = json!({"enum": ["move", "standby", "online", "maintenance"]});

@@ -1,5 +1,6 @@
 //! The packet filter, and the connections that a gateway forwards.
 
+use core::net::SocketAddr;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -19,9 +20,38 @@ pub struct Filter {
     pub summary: Option<FilterSummary>,
     /// By chain, in their order.
     pub rules: Vec<FilterRule>,
+    /// The newest of a sample of the dropped packets, oldest first.
+    #[serde(default)]
+    pub drops: Vec<FilterDrop>,
 }
 
-/// The state of a node's packet filter. Counters restart with each cluster file.
+/// Dropped packets that differ at most in their source port.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct FilterDrop {
+    /// When the newest was dropped, in milliseconds since 1970; exact to 3 s.
+    pub time_ms: u64,
+    /// How many of them were in the sample.
+    pub packets: u64,
+    /// The name of the chain.
+    pub chain: String,
+    /// The deciding line of the cluster file that was active then.
+    pub line: u32,
+    /// The purpose of the rule.
+    pub reason: String,
+    /// The port on which they arrived.
+    pub port: String,
+    /// The name or number of their IP protocol.
+    pub protocol: String,
+    /// The source of the newest. Its port is 0 unless it is TCP or UDP.
+    #[cfg_attr(feature = "schema", schemars(with = "String"))]
+    pub source: SocketAddr,
+    /// Their destination, after NAT.
+    #[cfg_attr(feature = "schema", schemars(with = "String"))]
+    pub destination: SocketAddr,
+}
+
+/// The state of a node's packet filter. Counters begin at its boot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct FilterSummary {

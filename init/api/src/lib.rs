@@ -7,6 +7,7 @@
 mod acme;
 mod balancer;
 mod bgp;
+mod diagnosis;
 mod events;
 mod files;
 mod filter;
@@ -28,13 +29,19 @@ mod volume;
 pub use acme::AcmeCertificate;
 pub use balancer::{Balancer, ConnectionTable, Server, ServerState};
 pub use bgp::{PEERING_TRIAL, Peering, PeeringTrial, TrialState};
+pub use diagnosis::{
+    Attempt, CAPTURE, CONNECTIONS, CONNECTIONS_DELETE, Capture, Connection, ConnectionKind,
+    LONGEST_STREAM, Line, NET_TEST, NetTest, PROCESSES, Process, Processes, Selection,
+};
 pub use events::{
     ALERT_TEST, EVENTS, Event, EventKind, Events, Failover, KERNEL_LOG, OUTPUT, Output, OutputLine,
 };
 pub use files::{
     API_CERTIFICATE, Applied, FILES, FILES_OFFER, Install, Storage, certificate_concern, expiry,
 };
-pub use filter::{FILTER, FILTER_TRIAL, Filter, FilterRule, FilterSummary, ForwardedTable};
+pub use filter::{
+    FILTER, FILTER_TRIAL, Filter, FilterDrop, FilterRule, FilterSummary, ForwardedTable,
+};
 pub use health::{judge, load_concerns};
 pub use image::{
     ACTIVE_ROLLBACK, Defect, IMAGE, IMAGE_CLEAR, IMAGE_DIFF, IMAGE_REBOOT, IMAGE_START, NETWORK,

@@ -6,6 +6,7 @@
 //! or a slow disk behind a service.
 
 mod bounds;
+mod outages;
 mod page;
 mod routed;
 mod waits;
@@ -15,6 +16,7 @@ use kodo_engine::limits::MISSED;
 use crate::cluster::{Cluster, Path, PathKind, Profile, SplitBrain, Transport, serial_bits};
 use crate::time::Show;
 use bounds::Bounds;
+pub use outages::Outages;
 use page::Page;
 
 /// The whole page for a cluster.

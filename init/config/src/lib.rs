@@ -56,6 +56,7 @@ pub use boot_range::BootRange;
 pub use changes::Change;
 pub use cluster::Cluster;
 pub use diagnostic::{Diagnostic, Severity};
+pub use kind::service::size::parse_size;
 pub use kind::service::{recipe, start};
 pub use kodo_sealed::bundle::Bundle;
 pub use kodo_sealed::{Update, files};

@@ -44,6 +44,12 @@ pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<
     let kernel_log = File::options().write(true).open("/dev/kmsg");
     let mut opened = Vec::from_iter(kernel_log.map(|log| (2, log.into())));
     let (mut home, mut program) = (Home::Ours, Path::new(spec.program));
+    if let Privileges::User(Network::Echo, _) = spec.privileges {
+        fs::write(
+            "/proc/sys/net/ipv4/ping_group_range",
+            format!("{0} {0}", FIRST_ID + process as u32),
+        )?;
+    }
     let confinement = match (spec.privileges, spec.limits(), place.owner) {
         (Privileges::Root | Privileges::Jailed, ..) => None,
         (Privileges::User(network, reads), Some(limits), _) => Some(Confinement {
@@ -124,6 +130,11 @@ fn open(reads: Reads, devices: &mut Vec<(i32, OwnedFd)>) -> Result<Files> {
         Reads::Kernel => {
             devices.extend(kmsg::reader().map(|log| (DEVICE, log.into())));
             below("/proc")
+        }
+        Reads::Proc => below("/proc"),
+        Reads::Packets => {
+            devices.push((DEVICE, kodo_sys::capture::socket()?));
+            Ok(Files::Nothing)
         }
         Reads::BootFiles => {
             mount::show(Path::new(BOOTED), &Path::new(BOOT).join("initrd"))?;

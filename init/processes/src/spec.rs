@@ -32,6 +32,8 @@ pub enum Start {
     WithSettings,
     /// The svc helper, when PID 1 has a task for it.
     OnDemand,
+    /// The svc helper, when the admin process has a stream for it.
+    ForStreams,
     /// The helper for which it works.
     ByHelper,
 }
@@ -58,6 +60,8 @@ pub enum Network {
     Ports,
     /// It may bind all ports.
     LowPorts,
+    /// Like `Ports`, with sockets for ICMP echo requests.
+    Echo,
     /// Like `Ports`, with `CAP_NET_ADMIN`.
     Admin,
 }
@@ -71,6 +75,10 @@ pub enum Reads {
     Etc,
     /// `/proc`, and the kernel's log as descriptor [`DEVICE`](crate::spawn::DEVICE).
     Kernel,
+    /// `/proc`.
+    Proc,
+    /// An unbound packet socket as descriptor [`DEVICE`](crate::spawn::DEVICE).
+    Packets,
     /// The files from which this node booted over the network. Without them it is not started.
     BootFiles,
     /// The console as descriptor 1, and the first virtual terminal, if any, as descriptor 0.

@@ -148,6 +148,12 @@ macro_rules! table {
                 share: Share::High,
                 ..helper("bgp", "announce routed VIPs")
             };
+            Capture (diagnosis::capture::run) =
+                streamer("capture", "capture packets", Network::None, Reads::Packets);
+            Connections (diagnosis::connections::run) =
+                streamer("connections", "list connections, or delete flows", Network::Admin, Reads::Proc);
+            NetTest (diagnosis::net_test::run) =
+                streamer("net-test", "ping, connect or look up a name for an operator", Network::Echo, Reads::Etc);
         }
     };
 }
@@ -187,13 +193,24 @@ const fn child(name: &'static str, job: &'static str) -> Spec {
     }
 }
 
+/// A process that runs only while it writes [streams](crate::streams).
+const fn streamer(name: &'static str, job: &'static str, network: Network, reads: Reads) -> Spec {
+    Spec {
+        start: Start::ForStreams,
+        privileges: Privileges::User(network, reads),
+        share: Share::Restrained(USUAL),
+        death: Death::TaskFails,
+        ..child(name, job)
+    }
+}
+
 /// Refuses, at compile time, a row that could not be carried out.
 const fn checked(spec: Spec, has_entry: bool) -> Spec {
     let is_worker = spec.program.eq_ignore_ascii_case(WORKER);
     assert!(has_entry == is_worker, "a process has an entry or a program of its own");
     let is_user = matches!(spec.privileges, Privileges::User(..));
     assert!(is_user == spec.limits().is_some(), "a user of its own comes with a cgroup");
-    let by_svc = matches!(spec.start, Start::WithSettings | Start::OnDemand);
+    let by_svc = matches!(spec.start, Start::WithSettings | Start::OnDemand | Start::ForStreams);
     assert!(by_svc || !is_user, "only the svc helper makes cgroups");
     spec
 }

@@ -20,6 +20,7 @@ fn privileges(spec: &Spec) -> String {
     let network = match network {
         Network::None => ", no network",
         Network::Ports => "",
+        Network::Echo => ", ping",
         Network::Admin => ", `CAP_NET_ADMIN`",
         Network::LowPorts => ", ports below 1024",
     };
@@ -27,6 +28,8 @@ fn privileges(spec: &Spec) -> String {
         Reads::Nothing => "",
         Reads::Etc => ", `/etc`",
         Reads::Kernel => ", `/proc`, kernel log",
+        Reads::Proc => ", `/proc`",
+        Reads::Packets => ", one packet socket",
         Reads::BootFiles => ", boot files",
         Reads::Consoles => ", consoles",
     };

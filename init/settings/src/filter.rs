@@ -14,11 +14,14 @@ pub const FORWARDED: u32 = 1;
 /// The bit for other protocols than TCP, whose entries expire unless they are sent again.
 pub const DATAGRAMS: u32 = 2;
 /// The kernel's modules for all rules.
-pub const MODULES: [&str; 6] = [
+pub const MODULES: [&str; 9] = [
     "crc32c_generic",
     "nft_ct",
     "nft_fib_inet",
     "nft_nat",
+    "nft_limit",
+    "nft_log",
+    "nfnetlink_log",
     "nft_chain_nat",
     "nf_conntrack_netlink",
 ];

@@ -1,4 +1,4 @@
-//! The filter helper: gives the rules to `nft`, and reports their counters.
+//! The filter helper: gives the rules to `nft`, and reports their counters and dropped packets.
 //!
 //! Each ruleset replaces the last one in one transaction, so a node is never open in between.
 
@@ -9,17 +9,19 @@ use std::time::Duration;
 
 use kodo_api::{FILTER_TRIAL, Filter, FilterRule, FilterSummary};
 use kodo_channel::{Incoming, Link, memory};
-use kodo_config::filter::script::{hook, script, trial};
-use kodo_processes::admin::FromNode;
+use kodo_config::filter::script::{self, Counts, hook, script, script_with_counts, trial};
+use kodo_processes::admin::{DroppedPacket, FromNode};
 use kodo_processes::filter::ToFilter;
 use kodo_processes::sizes::Sizes;
-use kodo_settings::filter::{Chain, MODULES, Rule, Ruleset, Translations};
-use kodo_sys::{Result, clock, nftables};
+use kodo_settings::filter::{MODULES, Rule, Ruleset, Translations};
+use kodo_sys::{Result, clock, nflog, nftables};
 
 use super::{Index, tools};
 
 /// Interval at which the counters are read.
 const TICK: Duration = Duration::from_secs(2);
+/// Dropped packets that are passed on in one tick.
+const DROPS: usize = 200;
 const SCRIPT: &str = "/run/filter.nft";
 /// The script whose rules are in force. A restarted helper leaves them and their counters alone.
 const IN_FORCE: &str = "/run/filter.in-force.nft";
@@ -50,6 +52,11 @@ fn prepare_kernel() -> Result<()> {
     })
 }
 
+fn counts() -> Result<Counts> {
+    let mut all = Counts::new();
+    nftables::counters(TICK, |name, counts| _ = all.insert(name.to_owned(), counts)).map(|()| all)
+}
+
 fn shown(rule: Rule) -> FilterRule {
     FilterRule {
         chain: hook(rule.chain).0.to_owned(),
@@ -65,6 +72,9 @@ fn shown(rule: Rule) -> FilterRule {
 struct Helper {
     summary: FilterSummary,
     rules: Vec<FilterRule>,
+    /// The names of their counters.
+    counters: Vec<String>,
+    drops: Option<nflog::Group>,
     /// Those in force. `None` before the first rules.
     translations: Option<Translations>,
     /// Until when a trial is reported. The kernel ends it later.
@@ -106,7 +116,8 @@ impl Helper {
             && std::fs::read_to_string(IN_FORCE).is_ok_and(|in_force| in_force == script);
         // Without that file, the next helper loads the rules again.
         let _ = std::fs::remove_file(IN_FORCE);
-        match (!is_adopted).then(|| nft("-f", &script)).flatten() {
+        let load = || nft("-f", &script_with_counts(&rules, &counts().unwrap_or_default()));
+        match (!is_adopted).then(load).flatten() {
             Some(why) => {
                 self.summary.problem =
                     Some(format!("the packet filter lacks the rules of the cluster file: {why}"));
@@ -122,6 +133,7 @@ impl Helper {
                     let _ = std::thread::Builder::new()
                         .spawn(move || stale::remove(&old, &translations));
                 }
+                self.counters = script::counters(&rules);
                 (self.summary, self.rules) = (
                     FilterSummary { file: kodo_api::hash(file), ..FilterSummary::default() },
                     rules.into_iter().map(shown).collect(),
@@ -137,26 +149,42 @@ impl Helper {
             (Some(kodo_api::hash(*file)), clock::boottime() + FILTER_TRIAL / 2);
     }
 
+    /// Passes dropped packets on unread: the admin process parses them.
+    fn report_drops(&mut self) {
+        if self.drops.is_none() {
+            self.drops = nflog::Group::bind(script::LOG_GROUP, TICK).ok();
+        }
+        let logged = self.drops.iter().flat_map(|group| group.take(DROPS));
+        let dropped = Vec::from_iter(logged.filter_map(|nflog::Logged { prefix, link, head }| {
+            let rule = &self.rules[self.counters.iter().position(|name| *name == prefix)?];
+            Some(DroppedPacket {
+                chain: rule.chain.clone(),
+                line: rule.line,
+                reason: rule.reason.clone(),
+                link,
+                head,
+            })
+        }));
+        if let Some((admin, _)) = self.admin.as_mut().filter(|_| !dropped.is_empty()) {
+            admin.offer(&FromNode::Dropped(dropped), None);
+        }
+    }
+
     fn report(&mut self) -> Result<()> {
         self.summary.trial.take_if(|_| clock::boottime() >= self.tries_until);
-        nftables::counters(TICK, |name, counts| {
-            if let Some(rule) =
-                name.strip_prefix('r').and_then(|it| self.rules.get_mut(it.parse::<usize>().ok()?))
-            {
-                [rule.packets, rule.bytes] = counts;
-            }
-        })?;
-        let dropped = |chain| {
-            self.rules
-                .iter()
-                .filter(|it| it.chain == hook(chain).0 && it.rule.ends_with("drop"))
-                .map(|it| it.packets)
-                .sum()
-        };
+        self.report_drops();
+        let counts = counts()?;
+        let of = |name: &str| counts.get(name).copied().unwrap_or_default();
+        for (rule, name) in self.rules.iter_mut().zip(&self.counters) {
+            [rule.packets, rule.bytes] = of(name);
+        }
         [self.summary.dropped_input, self.summary.dropped_forward] =
-            [Chain::Input, Chain::Forward].map(dropped);
-        self.summary.dropped_input += dropped(Chain::AfterBalancers);
-        let report = Filter { summary: Some(self.summary.clone()), rules: self.rules.clone() };
+            script::DROPPED.map(|name| of(name)[0]);
+        let report = Filter {
+            summary: Some(self.summary.clone()),
+            rules: self.rules.clone(),
+            drops: Vec::new(),
+        };
         if let Some((admin, known)) = &mut self.admin
             && report != *known
             && admin.offer(&FromNode::Filter, Some(memory::encode(&report)?.as_fd()))

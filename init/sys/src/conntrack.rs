@@ -115,6 +115,18 @@ impl Entry {
         self.reply.protocol == TCP && self.progress & ASSURED != 0
     }
 
+    /// Its state in a word.
+    #[must_use]
+    pub fn state(&self) -> &'static str {
+        match self.tcp {
+            _ if self.progress & SEEN_REPLY == 0 => "unanswered",
+            _ if self.reply.protocol != TCP => "answered",
+            ESTABLISHED => "established",
+            ..ESTABLISHED => "opening",
+            _ => "closing",
+        }
+    }
+
     /// Whether neither side has closed it.
     #[must_use]
     pub fn is_established(&self) -> bool {
@@ -268,6 +280,16 @@ impl Table {
     pub fn dump(&mut self, bits: u32, mut each: impl FnMut(Change)) -> Result<()> {
         self.0.dump(GET, &marked(bits, bits), |message| {
             read(NEW, message, bits).into_iter().for_each(&mut each);
+        })
+    }
+
+    /// Lists all connections, until `each` fails. It gets `None` for those that have ended.
+    pub fn list(
+        mut self,
+        mut each: impl FnMut(Option<(Tuple, Entry)>) -> Result<()>,
+    ) -> Result<()> {
+        self.0.try_dump(GET, &[0; 4], |message| {
+            each(read(NEW, message, 0).and_then(|(tuple, entry)| Some((tuple, entry?))))
         })
     }
 

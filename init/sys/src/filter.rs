@@ -140,6 +140,55 @@ pub(crate) fn program(link: u32, traffic: Traffic) -> [Instruction; 33] {
     ]
 }
 
+/// Narrows a program to some links, and leaves out the TCP of one port. No program accepts all.
+pub(crate) fn for_capture(
+    links: &[u32],
+    without_port: u16,
+    own: Vec<Instruction>,
+    snap_length: u32,
+) -> Vec<Instruction> {
+    const LDX_IMMEDIATE: u16 = 0x01;
+    let mut all = vec![op(LD_W_ABS, LINK)];
+    for (position, link) in links.iter().enumerate() {
+        all.push(jump(JEQ, *link, u8::try_from(links.len() - position).unwrap_or(0), 0));
+    }
+    all.push(op(RET, 0));
+    const PORTS: u8 = 12;
+    const DROP: u8 = 16;
+    const OWN: u8 = 17;
+    const fn to(here: u8, there: u8) -> u8 {
+        there - here - 1
+    }
+    all.extend([
+        op(LD_H_ABS, 12),
+        jump(JEQ, 0x86dd, 0, to(1, 5)),
+        // IPv6.
+        op(LDX_IMMEDIATE, 40),
+        op(LD_B_ABS, 14 + 6),
+        jump(JEQ, 6, to(4, PORTS), to(4, OWN)),
+        // IPv4, unless it is a later fragment.
+        jump(JEQ, 0x0800, 0, to(5, OWN)),
+        op(LD_B_ABS, 14 + 9),
+        jump(JEQ, 6, 0, to(7, OWN)),
+        op(LD_H_ABS, 14 + 6),
+        op(AND, 0x1fff),
+        jump(JEQ, 0, 0, to(10, OWN)),
+        op(LDX_MSH, 14),
+        // Both ports of TCP.
+        op(LD_H_IND, 14),
+        jump(JEQ, without_port.into(), to(13, DROP), 0),
+        op(LD_H_IND, 14 + 2),
+        jump(JEQ, without_port.into(), 0, to(15, OWN)),
+        op(RET, 0),
+    ]);
+    let own = if own.is_empty() { vec![op(RET, u32::MAX)] } else { own };
+    all.extend(
+        own.into_iter()
+            .map(|step| if step.code == RET { op(RET, step.k.min(snap_length)) } else { step }),
+    );
+    all
+}
+
 /// Accepts nothing.
 pub(crate) const fn nothing() -> [Instruction; 1] {
     [op(RET, 0)]

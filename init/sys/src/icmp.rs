@@ -1,6 +1,10 @@
-//! ICMP errors for UDP sockets.
+//! Echo requests, and ICMP errors for UDP sockets.
 
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd as _};
+use std::time::{Duration, Instant};
+
+use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto};
 
 use crate::{Result, check};
 
@@ -13,4 +17,79 @@ pub fn report_all(socket: impl AsFd, ipv6: bool) -> Result<()> {
     let (fd, on) = (socket.as_fd().as_raw_fd(), 1_i32);
     // SAFETY: the option's value is one int, which the call only reads.
     check(unsafe { libc::setsockopt(fd, level, option, (&raw const on).cast(), 4) }).map(drop)
+}
+
+/// A socket for echo requests to one host. They are not fragmented.
+#[derive(Debug)]
+pub struct Echo {
+    socket: UdpSocket,
+    is_ipv6: bool,
+    is_raw: bool,
+}
+
+/// RFC 1071.
+fn checksum(bytes: &[u8]) -> [u8; 2] {
+    let words =
+        bytes.chunks(2).map(|word| u32::from(word[0]) << 8 | u32::from(*word.get(1).unwrap_or(&0)));
+    let sum = words.fold(0, |sum, word| ((sum + word) & 0xffff) + ((sum + word) >> 16));
+    let [_, _, high, low] = (!sum).to_be_bytes();
+    [high, low]
+}
+
+impl Echo {
+    /// Needs a group in `net.ipv4.ping_group_range`, or `CAP_NET_RAW`.
+    pub fn open(host: IpAddr, source: Option<IpAddr>) -> Result<Echo> {
+        let is_ipv6 = host.is_ipv6();
+        let (family, protocol, level, discovery) = match is_ipv6 {
+            true => {
+                (AddressFamily::INET6, ipproto::ICMPV6, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER)
+            }
+            false => (AddressFamily::INET, ipproto::ICMP, libc::IPPROTO_IP, libc::IP_MTU_DISCOVER),
+        };
+        let open =
+            |kind| rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC, Some(protocol));
+        let (socket, is_raw) = match open(SocketType::DGRAM) {
+            Err(rustix::io::Errno::ACCESS) => (open(SocketType::RAW)?, true),
+            socket => (socket?, false),
+        };
+        crate::packet::option(&socket, level, discovery, &libc::IP_PMTUDISC_DO)?;
+        report_all(&socket, is_ipv6)?;
+        if let Some(source) = source {
+            rustix::net::bind(&socket, &SocketAddr::new(source, 0))?;
+        }
+        rustix::net::connect(&socket, &SocketAddr::new(host, 0))?;
+        Ok(Echo { socket: socket.into(), is_ipv6, is_raw })
+    }
+
+    /// The source of its requests.
+    pub fn source(&self) -> Result<IpAddr> {
+        Ok(self.socket.local_addr()?.ip())
+    }
+
+    /// Sends a request with so many bytes of data, and waits for the reply with that sequence number.
+    pub fn ping(&self, sequence: u16, size: usize, patience: Duration) -> Result<()> {
+        let (request, reply) = if self.is_ipv6 { (128, 129) } else { (8, 0) };
+        let mut message =
+            [&[request, 0, 0, 0, 0, 0][..], &sequence.to_be_bytes(), &vec![0; size]].concat();
+        let sum = checksum(&message);
+        message[2..4].copy_from_slice(&sum);
+        let (until, mut buffer) = (Instant::now() + patience, [0; 128]);
+        self.socket.send(&message)?;
+        while let Some(left) =
+            until.checked_duration_since(Instant::now()).filter(|left| !left.is_zero())
+        {
+            self.socket.set_read_timeout(Some(left))?;
+            match self.socket.recv(&mut buffer) {
+                Ok(_) => {}
+                Err(error) if crate::would_block(&error) => break,
+                Err(error) => return Err(error),
+            }
+            let header =
+                if self.is_raw && !self.is_ipv6 { usize::from(buffer[0] & 0xf) * 4 } else { 0 };
+            if buffer[header] == reply && buffer[header + 6..header + 8] == sequence.to_be_bytes() {
+                return Ok(());
+            }
+        }
+        Err(std::io::ErrorKind::TimedOut.into())
+    }
 }

@@ -10,6 +10,7 @@
 
 pub mod beneath;
 mod bpf;
+pub mod capture;
 pub mod clock;
 pub mod cmdline;
 pub mod confine;
@@ -32,6 +33,7 @@ pub mod module;
 pub mod mount;
 pub mod neighbour;
 pub mod netlink;
+pub mod nflog;
 pub mod nftables;
 pub mod packet;
 pub mod poll;

@@ -144,6 +144,11 @@ impl Route {
         Ok(Route { fd, sequence: 0, datagram: vec![0; DATAGRAM] })
     }
 
+    /// For a socket that has subscribed to events by a request.
+    pub(crate) fn into_events(self) -> Events {
+        Events { fd: self.fd }
+    }
+
     /// Makes the kernel end each part of a dump after one page.
     pub(crate) fn with_small_parts(mut self) -> Route {
         self.datagram.truncate(4096);
@@ -222,13 +227,26 @@ impl Route {
 
     /// Requests all objects of a kind. Calls `each` with the payload of each.
     pub fn dump(&mut self, kind: u16, payload: &[u8], mut each: impl FnMut(&[u8])) -> Result<()> {
+        self.try_dump(kind, payload, |object| {
+            each(object);
+            Ok(())
+        })
+    }
+
+    /// The same, until `each` fails. The socket is of no more use after that.
+    pub(crate) fn try_dump(
+        &mut self,
+        kind: u16,
+        payload: &[u8],
+        mut each: impl FnMut(&[u8]) -> Result<()>,
+    ) -> Result<()> {
         self.send(kind, NLM_F_DUMP, payload)?;
         loop {
             for message in self.receive(1)? {
                 match message.kind {
                     NLMSG_DONE => return Ok(()),
                     NLMSG_ERROR => return verdict(&message),
-                    _ => each(message.payload),
+                    _ => each(message.payload)?,
                 }
             }
         }

@@ -1,10 +1,10 @@
 //! Notices that the peer of a TCP connection is gone. See tcp(7).
 
-use std::net::TcpStream;
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::fd::AsRawFd as _;
 use std::time::Duration;
 
-use rustix::net::sockopt;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 
 use crate::{Result, check};
 
@@ -23,4 +23,18 @@ pub fn is_acknowledged(socket: &TcpStream) -> Result<bool> {
     // SAFETY: this request writes one int.
     check(unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) })?;
     Ok(bytes == 0)
+}
+
+/// Connects, from a chosen address if there is one.
+pub fn connect(to: SocketAddr, source: Option<IpAddr>, patience: Duration) -> Result<TcpStream> {
+    let family = if to.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let socket = rustix::net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    if let Some(source) = source {
+        rustix::net::bind(&socket, &SocketAddr::new(source, 0))?;
+    }
+    sockopt::set_socket_timeout(&socket, sockopt::Timeout::Send, Some(patience))?;
+    match rustix::net::connect(&socket, &to) {
+        Err(rustix::io::Errno::INPROGRESS) => Err(std::io::ErrorKind::TimedOut.into()),
+        result => Ok(result.map(|()| socket.into())?),
+    }
 }

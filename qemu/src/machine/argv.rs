@@ -56,6 +56,8 @@ pub enum Watchdog {
     Ipmi,
     /// No device. The kernel uses its software watchdog.
     Missing,
+    /// The chipset's timer, disabled by its strap: the driver finds it, but it never resets the machine.
+    Disabled,
 }
 
 impl Watchdog {
@@ -63,7 +65,7 @@ impl Watchdog {
     /// fires, and its driver cannot notice. So a machine without a watchdog needs an older type.
     fn machine(self, wanted: &str) -> &str {
         match self {
-            Self::I6300esb | Self::Tco => wanted,
+            Self::I6300esb | Self::Tco | Self::Disabled => wanted,
             Self::Ipmi | Self::Missing => "pc",
         }
     }
@@ -77,6 +79,7 @@ impl Watchdog {
                 &[["-device", "ipmi-bmc-sim,id=bmc"], ["-device", "isa-ipmi-kcs,bmc=bmc"]]
             }
             Self::Missing => &[],
+            Self::Disabled => &[["-global", "ICH9-LPC.noreboot=true"]],
         }
     }
 }

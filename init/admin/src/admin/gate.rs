@@ -30,6 +30,8 @@ struct Open {
 pub(super) struct Peer {
     pub(super) address: IpAddr,
     operator: Arc<AtomicBool>,
+    /// Whether a part of a stream was sent since the last look.
+    pub(super) is_streaming: Arc<AtomicBool>,
 }
 
 impl Peer {
@@ -65,7 +67,7 @@ impl Connections {
         let gone = gone.map(|(at, _)| at).map(|at| self.0.remove(at).address);
         let (place, held) = oneshot::channel();
         let operator = Arc::default();
-        let peer = Peer { address, operator: Arc::clone(&operator) };
+        let peer = Peer { address, operator: Arc::clone(&operator), is_streaming: Arc::default() };
         self.0.push(Open { address, operator, place });
         (peer, held, gone)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 pub const CONNECTIONS: usize = 32;
 /// Connections at once from one source. A browser with stuck connections closes only its own.
 pub const CONNECTIONS_PER_SOURCE: usize = 12;
-/// Longest life of a connection, whatever happens on it. It frees the place of a client that reads
+/// Longest life of a connection, unless a stream flows on it. It frees the place of a client that reads
 /// nothing.
 pub const CONNECTION_LIFE: Duration = Duration::from_secs(60);
 /// Time to receive a request's head.
@@ -107,3 +107,11 @@ pub const PROXY_LOOK: Duration = Duration::from_secs(3);
 pub const USAGE: Duration = Duration::from_secs(3);
 /// Time between two looks at the certificates' dates.
 pub const EXPIRY: Duration = Duration::from_secs(15);
+/// Kinds of dropped packets that are kept.
+pub const DROPS: usize = 200;
+/// Bytes of a request for a capture, with the longest filter.
+pub const CAPTURE: usize = 96 << 10;
+/// Time in which a process must begin a stream. An earlier one may still be ending.
+pub const STREAM_START: Duration = Duration::from_secs(6);
+/// Pause before a stream is offered to its process again.
+pub const STREAM_RETRY: Duration = Duration::from_millis(200);

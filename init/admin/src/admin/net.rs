@@ -12,6 +12,7 @@ use kodo_sys::netlink::Route;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use super::app::lock;
 use super::limits;
 use super::reply::{Failure, Json};
 use super::routes::{App, Operator};
@@ -24,7 +25,21 @@ pub(super) async fn show(_: Operator, State(app): State<Arc<App>>) -> Result<Jso
 }
 
 pub(super) async fn filter(_: Operator, State(app): State<Arc<App>>) -> Json<kodo_api::Filter> {
-    Json((*app.node.told().filter).clone())
+    let (mut filter, drops) = ((*app.node.told().filter).clone(), lock(&app.node.drops).clone());
+    // The drops are worth showing while a NIC resets, too.
+    let ports =
+        if drops.0.is_empty() { Vec::new() } else { blocking(ports).await.unwrap_or_default() };
+    for (link, drop) in drops.0 {
+        let port = ports.iter().find(|(_, index)| *index == link).map(|(name, _)| name.clone());
+        filter.drops.push(kodo_api::FilterDrop { port: port.unwrap_or_default(), ..drop });
+    }
+    Json(filter)
+}
+
+/// The name of each port, and the index of its topmost link.
+pub(super) fn ports() -> io::Result<Vec<(String, u32)>> {
+    let links = inventory::links(&mut Route::open(limits::FILE_TIMEOUT)?)?;
+    Ok(links.into_iter().filter_map(|link| Some((link.alias?, link.state.index))).collect())
 }
 
 /// Runs a function that asks the kernel about links.

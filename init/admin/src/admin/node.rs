@@ -33,6 +33,7 @@ pub(super) struct Node {
     /// The engine's configuration without its keys, for predictions.
     pub(super) engine: Mutex<Option<Box<kodo_engine::Config>>>,
     pub(super) output: Mutex<Outputs>,
+    pub(super) drops: Mutex<super::drops::Drops>,
     /// The events on the state partition, until the journal takes them. Empty if it has none.
     pub(super) stored: Mutex<Option<Bytes>>,
 }
@@ -104,9 +105,9 @@ pub(super) enum NoAnswer {
 
 impl Node {
     pub(super) fn new(fd: OwnedFd, kernel_log: Option<OwnedFd>) -> io::Result<Node> {
-        let (pending, told, engine, stored) = Default::default();
+        let (pending, told, engine, drops, stored) = Default::default();
         let output = Mutex::new(Outputs::new(kernel_log));
-        Ok(Node { channel: Channel::new(fd)?, pending, told, engine, output, stored })
+        Ok(Node { channel: Channel::new(fd)?, pending, told, engine, output, drops, stored })
     }
 
     /// Adds a line to the node's log. If PID 1 is gone, [`Node::pump`] notices.
@@ -126,6 +127,17 @@ impl Node {
         {
             let _ = self.channel.send_with(datagram, &memory).await;
         }
+    }
+
+    /// Has the far end of a stream's channel passed to its process.
+    pub(super) async fn pass_stream(
+        &self,
+        process: kodo_processes::Process,
+        channel: OwnedFd,
+    ) -> io::Result<()> {
+        self.channel
+            .send_with(kodo_channel::encode(&ToNode::Stream(process), &mut [0; 8])?, &channel)
+            .await
     }
 
     /// Sends a request and waits for the answer.
@@ -273,6 +285,11 @@ impl Node {
                     let report =
                         memory.and_then(|it| kodo_channel::memory::decode::<api::Filter>(it).ok());
                     self.told().filter = report.unwrap_or_default().into();
+                    continue;
+                }
+                FromNode::Dropped(packets) => {
+                    let (mut drops, now) = (lock(&self.drops), super::app::now_ms());
+                    packets.iter().for_each(|packet| drops.add(now, packet.clone()));
                     continue;
                 }
                 FromNode::Peerings(all, trial) => {

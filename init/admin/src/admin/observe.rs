@@ -53,7 +53,7 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Parameters<T> {
     }
 }
 
-fn bad(why: String) -> Failure {
+pub(super) fn bad(why: String) -> Failure {
     Failure::new(StatusCode::BAD_REQUEST, why, "docs/openapi.json lists the parameters")
 }
 

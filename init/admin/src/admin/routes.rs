@@ -18,6 +18,7 @@ use kodo_node::fact::Fact;
 use kodo_node::io::{Refused, Reply, Request as Ask};
 use kodo_settings::admin::TlsMode;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 pub(super) use super::access::{Member, Operator, OperatorOrMember};
@@ -219,6 +220,7 @@ pub(super) fn router(app: Arc<App>) -> Router {
         .route(api::FILTER, get(super::net::filter))
         .merge(super::files::routes())
         .merge(super::archive::routes())
+        .merge(super::diagnosis::routes())
         .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
         .layer(DefaultBodyLimit::max(limits::BODY))
@@ -331,10 +333,8 @@ fn misshapen(error: &serde_json::Error) -> Failure {
 async fn volume(
     State(app): Shared,
     Operator(operator): Operator,
-    body: Result<Bytes, BytesRejection>,
+    Posted(order): Posted<api::VolumeOrder>,
 ) -> Answer<()> {
-    let body = body.map_err(|rejection| unread(&rejection, limits::BODY))?;
-    let order = serde_json::from_slice(&body).map_err(|error| misshapen(&error))?;
     let result = app.node.have_done(|token| ToNode::Volume { token, operator, order }, None);
     done(result.await?, "`kodo volume NAME` shows it on every node")
 }
@@ -384,6 +384,21 @@ async fn wrong_method() -> Failure {
         "this endpoint does not support this method",
         "use GET for status and log, and POST for commands",
     )
+}
+
+/// A body of JSON, with at most so many bytes.
+pub(super) struct Posted<T, const LIMIT: usize = { limits::BODY }>(pub(super) T);
+
+impl<T: DeserializeOwned, const LIMIT: usize> FromRequest<Arc<App>> for Posted<T, LIMIT> {
+    type Rejection = Failure;
+
+    async fn from_request(mut request: Request, app: &Arc<App>) -> Result<Self, Failure> {
+        DefaultBodyLimit::max(LIMIT).apply(&mut request);
+        let body = Bytes::from_request(request, app)
+            .await
+            .map_err(|rejection| unread(&rejection, LIMIT))?;
+        serde_json::from_slice(&body).map(Posted).map_err(|error| misshapen(&error))
+    }
 }
 
 /// A body of any bytes.

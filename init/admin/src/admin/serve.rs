@@ -4,6 +4,7 @@
 //! negotiates or IPv6 still looks for duplicates, the child tries it again until it does.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
@@ -68,11 +69,19 @@ async fn listen(
         if let Some(gone) = gone {
             app.events.happened(Nuisance::Crowd, gone);
         }
+        let is_streaming = Arc::clone(&peer.is_streaming);
         let connection = negotiate(stream, app.tls(), transport, peer, router.clone());
         // No client is left to be told why the connection ended.
-        tokio::spawn(async {
+        tokio::spawn(async move {
+            let life = async {
+                sleep(limits::CONNECTION_LIFE).await;
+                while is_streaming.swap(false, Ordering::Relaxed) {
+                    sleep(limits::CONNECTION_LIFE).await;
+                }
+            };
             tokio::select! {
-                _ = timeout(limits::CONNECTION_LIFE, connection) => {}
+                _ = connection => {}
+                () = life => {}
                 _ = place => {}
             }
         });

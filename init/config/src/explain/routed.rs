@@ -4,22 +4,28 @@ use super::bounds::Bounds;
 use super::page::{Page, ms};
 use crate::cluster::{Cluster, Group, Member};
 
-pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
+/// The longest time in which a router notices a silent node, if there are routers.
+pub(super) fn detection(cluster: &Cluster) -> Option<core::time::Duration> {
     let timeouts = cluster.bgp.iter().flat_map(|speaker| {
         speaker
             .peers
             .iter()
             .map(|peer| if peer.session.bfd { speaker.bfd * 3 } else { peer.session.hold_time })
     });
-    let Some(noticed) = timeouts.max() else { return };
-    let is_routed = |group: &&Group| {
-        group
-            .members
-            .iter()
-            .any(|member| matches!(member, Member::Vip(at) if cluster.vips[*at].routed))
-    };
-    let (clones, others): (Vec<_>, Vec<_>) =
-        cluster.groups.iter().filter(is_routed).partition(|group| group.clones.is_some());
+    timeouts.max()
+}
+
+pub(super) fn is_routed(cluster: &Cluster, group: &Group) -> bool {
+    group.members.iter().any(|member| matches!(member, Member::Vip(at) if cluster.vips[*at].routed))
+}
+
+pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
+    let Some(noticed) = detection(cluster) else { return };
+    let (clones, others): (Vec<_>, Vec<_>) = cluster
+        .groups
+        .iter()
+        .filter(|group| is_routed(cluster, group))
+        .partition(|group| group.clones.is_some());
     let names = |groups: &[&Group]| {
         Vec::from_iter(groups.iter().map(|group| group.name.as_str())).join(", ")
     };

@@ -52,29 +52,28 @@ pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
     }
 }
 
+/// Whether the old node of a group answers until the new one does.
+pub(super) fn moves_unnoticed(cluster: &Cluster, group: &Group) -> bool {
+    let promoted = group.promotes.map(|of| &cluster.groups[of].members);
+    let mut services = promoted.into_iter().flatten().filter_map(|member| member.service());
+    // A volume is mounted on one node at a time.
+    let mounts = group.members.iter().any(|member| member.volume().is_some());
+    !group.guarded
+        && group.clones.is_none()
+        && !services.any(|at| cluster.services[at].promotable)
+        && !mounts
+        && !super::routed::is_routed(cluster, group)
+}
+
+/// How long a carrier must stay down before groups fail over.
+pub(super) fn cable_patience(cluster: &Cluster) -> core::time::Duration {
+    kodo_engine::limits::CUT_OFF.min(cluster.timing.warntime)
+}
+
 /// Explains planned moves.
 fn moved(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
     let other = other(cluster);
-    let told = |group: &Group| {
-        let promoted = group.promotes.map(|of| &cluster.groups[of].members);
-        let mut services = promoted.into_iter().flatten().filter_map(|member| member.service());
-        services.any(|at| cluster.services[at].promotable)
-    };
-    // A volume is mounted on one node at a time.
-    let mounts = |group: &Group| group.members.iter().any(|member| member.volume().is_some());
-    let is_routed = |group: &Group| {
-        group
-            .members
-            .iter()
-            .any(|member| matches!(member, Member::Vip(at) if cluster.vips[*at].routed))
-    };
-    let gapless = |group: &&Group| {
-        !group.guarded
-            && group.clones.is_none()
-            && !told(group)
-            && !mounts(group)
-            && !is_routed(group)
-    };
+    let gapless = |group: &&Group| moves_unnoticed(cluster, group);
     let names: Vec<&str> =
         cluster.groups.iter().filter(gapless).map(|group| group.name.as_str()).collect();
     let others = cluster.groups.iter().any(|group| group.clones.is_none() && !gapless(&group));
@@ -114,7 +113,7 @@ fn moved(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
             Show(kodo_engine::limits::PING_SILENCE * bounds.deadtime + cluster.timing.warntime)
         ),
     };
-    let patience = kodo_engine::limits::CUT_OFF.min(cluster.timing.warntime);
+    let patience = cable_patience(cluster);
     let wait = format!("{} + stop + S", ms(patience));
     page.case("The active node's LAN cable is pulled, another path is up", &wait, &lan);
     networks(page, cluster, patience);

@@ -1,14 +1,15 @@
 //! The rules for the packets that a node routes.
 
-use core::net::{IpAddr, SocketAddr};
-
 use kodo_settings::filter::{Chain, DATAGRAMS, FORWARDED};
 
+use super::condition::{
+    Action, Condition, Selection, Side, Tracking, and, any_of, by_version, sockets,
+};
 use super::implied;
 use super::nat::Nat;
-use super::rules::{NO_SYN, Rules, and, sockets};
-use super::traffic::{Traffic, any, covers, family, links};
-use super::values::{Mss, Network};
+use super::rules::Rules;
+use super::traffic::{Traffic, covers, links};
+use super::values::{IpProtocol, Mss, Network, Ports};
 use crate::cluster::{Balancer, Cluster, Forward, Nic, NicRole, Protocol};
 
 const OPEN: &str = "open connections";
@@ -20,23 +21,6 @@ fn networks(nic: &Nic) -> [Vec<Network>; 2] {
     [nic.addresses.iter().map(|address| Network::of(*address)).collect(), routed.collect()]
 }
 
-/// The conditions for an ICMP error about a packet to one of these servers. The quoted destination lies
-/// 16 or 24 bytes after the error's header.
-fn errors_about(servers: &[SocketAddr]) -> Vec<String> {
-    let (mut ipv4, mut ipv6) = (Vec::new(), Vec::new());
-    for server in servers {
-        match server.ip() {
-            IpAddr::V4(address) => ipv4.push(format!("{:#x}", address.to_bits())),
-            IpAddr::V6(address) => ipv6.push(format!("{:#x}", address.to_bits())),
-        }
-    }
-    let errors = [
-        any("icmp type { destination-unreachable, time-exceeded } @th,192,32", ipv4),
-        any("icmpv6 type 1-3 @th,256,128", ipv6),
-    ];
-    errors.into_iter().flatten().collect()
-}
-
 impl Rules<'_> {
     pub(super) fn forward(&mut self) {
         let (filter, node, own) = (self.filter, self.node, self.filter.lines.own);
@@ -45,15 +29,18 @@ impl Rules<'_> {
         }
         self.chain = Chain::Forward;
         if let Some(mss) = filter.clamp_mss {
-            self.clamp_mss(vec![String::new()], mss);
+            self.clamp_mss(vec![Vec::new()], mss);
         }
         let [first, rest] = self.written();
-        match first.is_empty() {
-            true => self.add(own, OPEN, ["ct state established,related"], "accept"),
+        let open: &[_] = match first.is_empty() {
+            true => &[Tracking::EstablishedOrRelated],
             // The packets of clients go on, so that a new rule also denies their open connections.
-            false => self.add(own, OPEN, ["ct direction reply", "ct state related"], "accept"),
-        }
-        self.add(own, "the crossover", any("oifgroup", links(node, NicRole::Crossover)), "drop");
+            false => &[Tracking::Reply, Tracking::Related],
+        };
+        self.add(own, OPEN, any_of(open.iter().copied().map(Condition::Tracked)), Action::Accept);
+        let crossover =
+            Condition::Link(Side::Destination, links(node, NicRole::Crossover).collect());
+        self.add(own, "the crossover", any_of([crossover]), Action::Drop);
         if filter.drops {
             self.drop_forged_sources();
         }
@@ -61,31 +48,35 @@ impl Rules<'_> {
             self.admit_answers(balancer, *line);
         }
         self.drop_invalid();
-        for (protocols, mark) in
-            [("tcp", FORWARDED), ("!= { tcp, sctp, dccp }", FORWARDED | DATAGRAMS)]
-        {
-            let matches = filter.gateway.map(|_| format!("ct state new meta l4proto {protocols}"));
-            self.add(own, "replication", matches, &format!("ct mark set {mark}"));
+        if filter.gateway.is_some() {
+            let with_states = vec![IpProtocol::TCP, IpProtocol::SCTP, IpProtocol::DCCP];
+            for (protocols, mark) in [
+                (Condition::Protocol(vec![IpProtocol::TCP]), FORWARDED),
+                (Condition::NotProtocol(with_states), FORWARDED | DATAGRAMS),
+            ] {
+                let new = vec![Condition::Tracked(Tracking::New), protocols];
+                self.add(own, "replication", vec![new], Action::MarkConnection(mark));
+            }
         }
         self.add_written(&first);
-        self.add(own, OPEN, first.first().map(|_| "ct state established"), "accept");
+        self.add(
+            own,
+            OPEN,
+            any_of(first.first().map(|_| Condition::Tracked(Tracking::Established))),
+            Action::Accept,
+        );
         self.admit_forwarded_ports();
         self.add_written(&rest);
         self.drop_the_rest();
     }
 
     /// Lowers the segment size that these packets announce.
-    fn clamp_mss(&mut self, packets: Vec<String>, mss: Mss) {
-        let size = match mss {
-            Mss::Mtu => "rt mtu".to_owned(),
-            Mss::Bytes(bytes) => bytes.to_string(),
-        };
-        let matches = and(packets, "tcp flags & (syn | rst) == syn");
+    fn clamp_mss(&mut self, packets: Selection, mss: Mss) {
         self.add(
             self.filter.lines.own,
             "MSS clamping",
-            matches,
-            &format!("tcp option maxseg size set {size}"),
+            and(packets, &[Condition::Syn]),
+            Action::ClampMss(mss),
         );
     }
 
@@ -131,18 +122,20 @@ impl Rules<'_> {
             let mut sources =
                 if from.from.is_empty() { Vec::new() } else { from.matches(self.node) };
             for network in routed {
-                let ip = family(network.0.address);
-                let parts = any(
-                    &format!("{ip} saddr !="),
-                    others.iter().filter(|other| network.covers(**other)),
-                );
-                sources.push(
-                    format!("{ip} saddr {network} {}", parts.unwrap_or_default()).trim().to_owned(),
-                );
+                let parts = others.iter().copied().filter(|other| network.covers(*other));
+                sources.push(vec![
+                    Condition::Address(Side::Source, vec![network]),
+                    Condition::NotAddress(Side::Source, parts.collect()),
+                ]);
             }
             // With direct routing, a real server answers from the VIP.
-            let elsewhere = format!("iifgroup != {} fib saddr type != local", link + 1);
-            self.add(self.filter.lines.own, "forged source", and(sources, &elsewhere), "drop");
+            let elsewhere = [Condition::ArrivesBeside(link + 1), Condition::ForeignSource];
+            self.add(
+                self.filter.lines.own,
+                "forged source",
+                and(sources, &elsewhere),
+                Action::Drop,
+            );
         }
     }
 
@@ -154,11 +147,16 @@ impl Rules<'_> {
         let from = servers.iter().map(|server| server.ip().into()).collect();
         let hosts = Traffic { from, ..Traffic::default() }.matches(self.node);
         let mut matches = match (balancer.protocol, implied::has_all_ports(balancer)) {
-            (Protocol::Ftp, _) => [and(hosts.clone(), NO_SYN), and(hosts, "tcp sport 20")].concat(),
-            (Protocol::Tcp, true) => and(hosts, NO_SYN),
-            (Protocol::Udp, true) => and(hosts, "meta l4proto udp"),
-            (Protocol::Tcp, false) => and(sockets('s', "tcp", &servers), NO_SYN),
-            (Protocol::Udp, false) => sockets('s', "udp", &servers),
+            (Protocol::Ftp, _) => {
+                let active_data = Condition::Port(IpProtocol::TCP, Side::Source, Ports::each([20]));
+                [and(hosts.clone(), &[Condition::NoSyn]), and(hosts, &[active_data])].concat()
+            }
+            (Protocol::Tcp, true) => and(hosts, &[Condition::NoSyn]),
+            (Protocol::Udp, true) => and(hosts, &[Condition::Protocol(vec![IpProtocol::UDP])]),
+            (Protocol::Tcp, false) => {
+                and(sockets(IpProtocol::TCP, Side::Source, &servers), &[Condition::NoSyn])
+            }
+            (Protocol::Udp, false) => sockets(IpProtocol::UDP, Side::Source, &servers),
         };
         if balancer.forward == Forward::Nat {
             // Connection tracking does not know these flows. IPVS translates the errors after this chain.
@@ -168,42 +166,39 @@ impl Rules<'_> {
                 .iter()
                 .find(|vip| vip.addresses.iter().any(|cidr| cidr.address == balancer.address));
             let to_clients = Traffic { lans: [None, vip.map(|vip| vip.lan)], ..Traffic::default() };
+            let addresses = Vec::from_iter(servers.iter().map(core::net::SocketAddr::ip));
+            let errors =
+                any_of(by_version(&addresses, |address| address).map(Condition::ErrorAbout));
             for leaves in to_clients.matches(self.node) {
-                matches.extend(and(errors_about(&servers), &leaves));
+                matches.extend(and(errors.clone(), &leaves));
             }
         }
-        self.add(line, &format!("answers of balancer {}", balancer.name), matches, "accept");
+        self.add(line, &format!("answers of balancer {}", balancer.name), matches, Action::Accept);
     }
 
     /// An invalid packet is not translated, and would leave with its private address. But between a host and
     /// a router on one LAN, the node sees only one direction, and so takes most of TCP for invalid.
     fn drop_invalid(&mut self) {
         let (own, node) = (self.filter.lines.own, self.node);
-        let turns = any(
-            "iifgroup . oifgroup !=",
-            links(node, NicRole::Lan).map(|link| format!("{link} . {link}")),
-        );
+        let routed = any_of([Condition::ChangesLink(links(node, NicRole::Lan).collect())]);
         let may_turn = |nat: &&Nat| {
             !covers(&self.networks_beside(nat.lan), &nat.inside())
                 || self.networks_beside(nat.lan).is_empty()
         };
         let translated = self.filter.nat.iter().filter(may_turn).flat_map(|nat| nat.leaving(node));
-        let matches = turns
-            .into_iter()
-            .chain(translated)
-            .map(|packets| format!("ct state invalid {packets}"));
-        self.add(own, "invalid", Vec::from_iter(matches), "drop");
+        let invalid = |packets| [vec![Condition::Tracked(Tracking::Invalid)], packets].concat();
+        let matches = routed.into_iter().chain(translated).map(invalid).collect();
+        self.add(own, "invalid", matches, Action::Drop);
     }
 
     /// One-to-one NAT opens nothing.
     fn admit_forwarded_ports(&mut self) {
         let tables = self.filter.nat.iter().filter(|nat| nat.to.is_some() && !nat.is_one_to_one);
         let Some(first) = tables.clone().next() else { return };
-        let of = |ip| {
-            let addresses =
-                tables.clone().map(|nat| nat.address).filter(|address| family(*address) == ip);
-            any(&format!("ct status dnat ct original {ip} daddr"), addresses)
-        };
-        self.add(first.line, "port forwarding", ["ip", "ip6"].into_iter().filter_map(of), "accept");
+        let addresses =
+            by_version(&Vec::from_iter(tables.map(|nat| nat.address)), |address| address);
+        let matches =
+            addresses.map(|addresses| vec![Condition::Forwarded, Condition::SentTo(addresses)]);
+        self.add(first.line, "port forwarding", matches.into(), Action::Accept);
     }
 }

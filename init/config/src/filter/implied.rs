@@ -111,6 +111,11 @@ pub(super) fn addresses(nodes: &[Node]) -> Vec<Network> {
         .collect()
 }
 
+/// A file without a filter has no [`Lines`].
+fn or_zero(lines: &[u32]) -> impl Iterator<Item = &u32> {
+    lines.iter().chain(core::iter::repeat(&0))
+}
+
 pub(super) fn listeners(
     cluster: &Cluster,
     Filter { lines, admin_from, snmp_from, clients, .. }: &Filter,
@@ -120,13 +125,13 @@ pub(super) fn listeners(
         traffic.from.extend(clients.of(&name));
         all.push(Listener { line: *line, name, traffic });
     };
-    for (it, line) in cluster.balancers.iter().zip(&lines.balancers) {
+    for (it, line) in cluster.balancers.iter().zip(or_zero(&lines.balancers)) {
         let mut traffic = Traffic { to: vec![it.address.into()], ..none() };
         *(if it.protocol == Protocol::Udp { &mut traffic.udp } else { &mut traffic.tcp }) =
             if has_all_ports(it) { vec![Ports::ALL] } else { Ports::each(it.ports.clone()) };
         add(line, format!("balancer {}", it.name), traffic);
     }
-    for (it, line) in cluster.proxies.iter().zip(&lines.proxies) {
+    for (it, line) in cluster.proxies.iter().zip(or_zero(&lines.proxies)) {
         let at = |port| Traffic {
             to: it.addresses.iter().map(|address| (*address).into()).collect(),
             tcp: Ports::each([port]),
@@ -155,7 +160,7 @@ pub(super) fn listeners(
             it.port() == port && (it.ip().is_loopback() || nodes.contains(&it.ip().into()))
         })
     };
-    for (it, line) in cluster.services.iter().zip(&lines.services) {
+    for (it, line) in cluster.services.iter().zip(or_zero(&lines.services)) {
         let tcp = Ports::each(it.ports().filter(|port| !is_proxied(*port)));
         let udp = if matches!(it.probe.kind, ProbeKind::Dns(_)) { tcp.clone() } else { Vec::new() };
         if !tcp.is_empty() {

@@ -1,8 +1,10 @@
 //! `[filter]` and `[[nat]]`: their keys and checks here, and the rules that they give in `rules`.
 
+mod condition;
 mod forward;
 mod implied;
 pub(crate) mod nat;
+pub mod packet;
 mod rules;
 pub mod script;
 mod tracking;
@@ -20,7 +22,7 @@ pub(crate) use self::implied::{Clients, Lines};
 use self::nat::Nat;
 use self::traffic::Traffic;
 use self::values::{IpProtocol, Mss, Ports};
-pub use self::values::{Network, PROTOCOLS};
+pub use self::values::{Network, PROTOCOLS, protocol_name, protocol_number};
 use crate::changes::each;
 use crate::check::{plain, take_all, value};
 use crate::cluster::{Cluster, Group, Member, NicRole};

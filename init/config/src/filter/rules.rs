@@ -2,26 +2,41 @@
 //!
 //! None can cut a heartbeat: packet sockets get their frames before any of these chains.
 
-use core::net::SocketAddr;
-
 use kodo_settings::filter::{Chain, Rule, Ruleset};
 
+use super::condition::{Action, Condition, Selection, Side, Tracking, and, any_of, sockets};
 use super::implied::{self, Listener};
-use super::traffic::{Traffic, any, family, links};
+use super::traffic::{Traffic, links};
 use super::values::{IpProtocol, Ports};
 use super::{Filter, WrittenRule};
 use crate::cluster::{Cluster, NicRole, Node, Protocol};
 
-/// A segment that cannot open a connection.
-pub(super) const NO_SYN: &str = "tcp flags & (ack | rst) != 0";
 /// The kernel's range for the node's own requests.
 pub(super) const EPHEMERAL: Ports = Ports(32768, 60999);
-const ICMP: [&str; 2] = [
-    "icmp type { echo-reply, destination-unreachable, time-exceeded, parameter-problem }",
-    // Errors, echo replies, multicast listeners, and neighbours (RFC 4890, 4.4).
-    "icmpv6 type { 1-4, 129-132, 135-136, 143 }",
-];
-const PING: [&str; 2] = ["icmp type echo-request", "icmpv6 type echo-request"];
+const ICMP: [IpProtocol; 2] = [IpProtocol::ICMP, IpProtocol::ICMPV6];
+
+/// A [`Rule`] before it is printed.
+pub(super) struct TypedRule {
+    pub(super) chain: Chain,
+    pub(super) line: u32,
+    pub(super) reason: String,
+    pub(super) conditions: Vec<Condition>,
+    pub(super) action: Action,
+    is_public: bool,
+}
+
+impl TypedRule {
+    pub(super) fn printed(&self) -> Rule {
+        Rule {
+            chain: self.chain,
+            line: self.line,
+            reason: self.reason.clone(),
+            matches: Vec::from_iter(self.conditions.iter().map(ToString::to_string)).join(" "),
+            action: self.action.to_string(),
+            is_public: self.is_public,
+        }
+    }
+}
 
 pub(super) struct Rules<'a> {
     pub(super) cluster: &'a Cluster,
@@ -29,7 +44,7 @@ pub(super) struct Rules<'a> {
     pub(super) node: &'a Node,
     pub(super) listeners: Vec<Listener>,
     pub(super) chain: Chain,
-    pub(super) all: Vec<Rule>,
+    pub(super) all: Vec<TypedRule>,
 }
 
 impl Cluster {
@@ -37,68 +52,50 @@ impl Cluster {
     #[must_use]
     pub fn ruleset(&self, node: &Node) -> Option<Ruleset> {
         let filter = self.filter.as_ref()?;
-        let mut rules = Rules {
-            cluster: self,
-            filter,
-            node,
-            listeners: implied::listeners(self, filter),
-            chain: Chain::Input,
-            all: Vec::new(),
-        };
-        rules.input();
-        rules.forward();
-        rules.translate();
-        rules.exempt_from_tracking();
-        rules.all.sort_by_key(|it| it.chain);
         Some(Ruleset {
             file: self.file_hash(),
             admin_port: self.admin.as_ref().map(|it| it.port),
-            rules: rules.all,
+            rules: Rules::of(self, filter, node).iter().map(TypedRule::printed).collect(),
             translations: filter.translations(),
         })
     }
 }
 
-/// The conditions that a packet's source (`s`) or destination (`d`) is one of these.
-pub(super) fn sockets(side: char, protocol: &str, all: &[SocketAddr]) -> Vec<String> {
-    let of = |ip| {
-        any(
-            &format!("{ip} {side}addr . {protocol} {side}port"),
-            all.iter()
-                .filter(|it| family(it.ip()) == ip)
-                .map(|it| format!("{} . {}", it.ip(), it.port())),
-        )
-    };
-    ["ip", "ip6"].into_iter().filter_map(of).collect()
-}
-
-/// Adds a condition to each of these.
-pub(super) fn and(all: impl IntoIterator<Item = String>, more: &str) -> Vec<String> {
-    all.into_iter().map(|it| format!("{it} {more}").trim().to_owned()).collect()
-}
-
 impl<'a> Rules<'a> {
-    pub(super) fn add(
-        &mut self,
-        line: u32,
-        reason: &str,
-        matches: impl IntoIterator<Item = impl Into<String>>,
-        action: &str,
-    ) {
-        self.all.extend(matches.into_iter().map(|it| Rule {
-            chain: self.chain,
-            line,
-            reason: reason.to_owned(),
-            matches: it.into(),
-            action: action.to_owned(),
-            is_public: false,
-        }));
+    /// All rules of a node, by chain.
+    pub(super) fn of(cluster: &'a Cluster, filter: &'a Filter, node: &'a Node) -> Vec<TypedRule> {
+        let listeners = implied::listeners(cluster, filter);
+        let mut rules =
+            Rules { cluster, filter, node, listeners, chain: Chain::Input, all: Vec::new() };
+        rules.input();
+        rules.forward();
+        rules.translate();
+        rules.exempt_from_tracking();
+        rules.all.sort_by_key(|rule| rule.chain);
+        rules.all
+    }
+
+    pub(super) fn add(&mut self, line: u32, reason: &str, packets: Selection, action: Action) {
+        for mut conditions in packets {
+            conditions.retain(|condition| !condition.is_trivial());
+            if !conditions.iter().any(Condition::is_impossible) {
+                let (chain, reason) = (self.chain, reason.to_owned());
+                self.all.push(TypedRule {
+                    chain,
+                    line,
+                    reason,
+                    conditions,
+                    action,
+                    is_public: false,
+                });
+            }
+        }
     }
 
     /// Adds a rule that admits other hosts than the nodes.
-    fn admit(&mut self, line: u32, reason: &str, matches: Vec<String>) {
+    fn admit(&mut self, line: u32, reason: &str, packets: Selection) {
         let first = self.all.len();
-        self.add(line, reason, matches, "accept");
+        self.add(line, reason, packets, Action::Accept);
         self.all[first..].iter_mut().for_each(|rule| rule.is_public = true);
     }
 
@@ -115,19 +112,23 @@ impl<'a> Rules<'a> {
     pub(super) fn add_written(&mut self, rules: &[&WrittenRule]) {
         for WrittenRule { line, denies, traffic, .. } in rules {
             match denies {
-                true => self.add(*line, "denied", traffic.matches(self.node), "drop"),
+                true => self.add(*line, "denied", traffic.matches(self.node), Action::Drop),
                 false => self.admit(*line, "allowed", traffic.matches(self.node)),
             }
         }
     }
 
     pub(super) fn drop_the_rest(&mut self) {
-        self.add(self.filter.lines.own, "all else", self.filter.drops.then_some(""), "drop");
+        self.add(
+            self.filter.lines.own,
+            "all else",
+            Vec::from_iter(self.filter.drops.then(Vec::new)),
+            Action::Drop,
+        );
     }
 
     /// Only IPVS knows the ports of data connections. It is offered all, and what it leaves is dropped.
     fn passive_ftp(&mut self) {
-        const OFFERED: u32 = 21;
         for (it, line) in self
             .cluster
             .balancers
@@ -136,7 +137,7 @@ impl<'a> Rules<'a> {
             .filter(|it| it.0.protocol == Protocol::Ftp)
         {
             self.chain = Chain::AfterBalancers;
-            self.add(*line, "not passive FTP", [format!("meta mark {OFFERED}")], "drop");
+            self.add(*line, "not passive FTP", any_of([Condition::Offered]), Action::Drop);
             self.chain = Chain::Input;
             self.add(
                 *line,
@@ -148,7 +149,7 @@ impl<'a> Rules<'a> {
                     ..Traffic::default()
                 }
                 .matches(self.node),
-                &format!("meta mark set {OFFERED} accept"),
+                Action::OfferToBalancers,
             );
         }
     }
@@ -169,48 +170,54 @@ impl<'a> Rules<'a> {
                 "unknown to NAT",
                 and(
                     Traffic { to, ..Traffic::default() }.matches(node),
-                    &format!("ct state new {NO_SYN}"),
+                    &[Condition::Tracked(Tracking::New), Condition::NoSyn],
                 ),
-                "drop",
+                Action::Drop,
             );
         }
         if !filter.drops {
             return;
         }
         self.clamp_mss_of_balancers();
-        self.add(own, "open connections", [NO_SYN, "ct state established,related"], "accept");
-        self.add(own, "the node itself", ["iif lo"], "accept");
+        self.add(
+            own,
+            "open connections",
+            any_of([Condition::NoSyn, Condition::Tracked(Tracking::EstablishedOrRelated)]),
+            Action::Accept,
+        );
+        self.add(own, "the node itself", any_of([Condition::Loopback]), Action::Accept);
         self.add(
             filter.lines.nodes,
             "the crossover",
-            any("iifgroup", links(node, NicRole::Crossover)),
-            "accept",
+            any_of([Condition::Link(Side::Source, links(node, NicRole::Crossover).collect())]),
+            Action::Accept,
         );
         let peers = Traffic {
             from: implied::addresses(&cluster.nodes),
             udp: Ports::each([cluster.udp_port]),
-            protocols: vec![IpProtocol(6)],
+            protocols: vec![IpProtocol::TCP],
             ..Traffic::default()
         };
-        self.add(filter.lines.nodes, "the other nodes", peers.matches(node), "accept");
+        self.add(filter.lines.nodes, "the other nodes", peers.matches(node), Action::Accept);
+        let answers = |servers: &[_], ports| {
+            let to_ports = Condition::Port(IpProtocol::UDP, Side::Destination, ports);
+            and(sockets(IpProtocol::UDP, Side::Source, servers), &[to_ports])
+        };
         self.add(
             own,
             "answers",
-            and(
-                sockets('s', "udp", &implied::vital_servers(cluster)),
-                &format!("udp dport {EPHEMERAL}"),
-            ),
-            "accept",
+            answers(&implied::vital_servers(cluster), vec![EPHEMERAL]),
+            Action::Accept,
         );
         // These would only be counted as drops.
         let witness = Vec::from_iter(cluster.witness.iter().map(|it| (it.address, it.port).into()));
         self.add(
             own,
             "the witness",
-            and(sockets('s', "udp", &witness), &format!("udp dport {}", kodo_node::WITNESS_PORT)),
-            "accept",
+            answers(&witness, Ports::each([kodo_node::WITNESS_PORT])),
+            Action::Accept,
         );
-        self.add(own, "ICMP", ICMP, "accept");
+        self.add(own, "ICMP", any_of(ICMP.map(Condition::VitalIcmp)), Action::Accept);
         // No rule of the file can cut the node off from its routers.
         let (routers, clients): (Vec<_>, Vec<_>) = implied::listeners(cluster, filter)
             .into_iter()
@@ -218,7 +225,7 @@ impl<'a> Rules<'a> {
         let [first, rest] = self.written();
         self.admit_listeners(&routers);
         self.add_written(&first);
-        self.add(own, "ping", PING, "accept");
+        self.add(own, "ping", any_of(ICMP.map(Condition::Ping)), Action::Accept);
         self.admit_listeners(&clients);
         self.add_written(&rest);
         self.passive_ftp();
@@ -240,7 +247,7 @@ impl<'a> Rules<'a> {
                     *line,
                     "not in `from`",
                     Traffic { from: Vec::new(), ..traffic.clone() }.matches(self.node),
-                    "drop",
+                    Action::Drop,
                 );
             }
         }

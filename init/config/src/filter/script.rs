@@ -1,11 +1,22 @@
 //! Prints rules as scripts for `nft`.
 
 use core::fmt::Write as _;
+use core::hash::{Hash as _, Hasher as _};
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use kodo_settings::filter::{Chain, Rule};
 
 const TRIAL: &str = "kodo-trial";
+/// The counters of all dropped packets: those for the node, and those for other hosts.
+pub const DROPPED: [&str; 2] = ["dropped_input", "dropped_forward"];
+/// The NFLOG group that gets the beginnings of dropped packets, each with the name of its rule's counter.
+pub const LOG_GROUP: u16 = 1;
+/// Each rule has a limit of its own, so that a scan does not hide the drops of other rules.
+const LOG: &str = "limit rate 10/second burst 30 packets log snaplen 64";
+
+/// Packets and bytes, by the name of their counter.
+pub type Counts = BTreeMap<String, [u64; 2]>;
 
 /// A chain's name, and its place in the kernel.
 #[must_use]
@@ -26,18 +37,53 @@ fn table(name: &str, content: &str) -> String {
     format!("table inet {name}\ndelete table inet {name}\ntable inet {name} {{\n{content}}}\n")
 }
 
-/// The script that loads these rules, and ends a trial. The n-th rule counts in the counter `rN`.
+/// The name of each rule's counter. It stays the same when other rules change.
+#[must_use]
+pub fn counters(rules: &[Rule]) -> Vec<String> {
+    let mut occurrences = BTreeMap::<_, u32>::new();
+    let mut names = Vec::new();
+    for Rule { chain, matches, action, .. } in rules {
+        let content = (hook(*chain).0, matches, action);
+        let (occurrence, mut hasher) =
+            (occurrences.entry(content).or_default(), std::hash::DefaultHasher::new());
+        *occurrence += 1;
+        (content, *occurrence).hash(&mut hasher);
+        names.push(format!("r{:016x}", hasher.finish()));
+    }
+    names
+}
+
+/// The script that loads these rules, and ends a trial.
 #[must_use]
 pub fn script(rules: &[Rule]) -> String {
-    let (mut text, mut numbers) =
-        (String::from_iter((0..rules.len()).map(|n| format!("counter r{n} {{ }}\n"))), 0..);
-    for rules in rules.chunk_by(|one, other| one.chain == other.chain) {
-        let (name, hook) = hook(rules[0].chain);
-        let lines = rules
-            .iter()
-            .zip(&mut numbers)
-            .map(|(it, n)| format!("{} counter name r{n} {}\n", it.matches, it.action));
-        let _ = writeln!(text, "chain {name} {{\ntype {hook}\n{}}}", String::from_iter(lines));
+    script_with_counts(rules, &Counts::new())
+}
+
+/// The same with counters that go on from these values.
+#[must_use]
+pub fn script_with_counts(rules: &[Rule], counts: &Counts) -> String {
+    let (names, mut text, mut chains) =
+        (counters(rules), String::new(), BTreeMap::<Chain, String>::new());
+    for name in names.iter().map(String::as_str).chain(DROPPED) {
+        let [packets, bytes] = counts.get(name).copied().unwrap_or_default();
+        let _ = writeln!(text, "counter {name} {{ packets {packets} bytes {bytes} }}");
+    }
+    for (Rule { chain, matches, action, .. }, name) in rules.iter().zip(&names) {
+        let mut action = action.clone();
+        if action == "drop" {
+            let total = DROPPED[usize::from(*chain == Chain::Forward)];
+            let _ = writeln!(
+                text,
+                "chain {name} {{\n{LOG} group {LOG_GROUP} prefix \"{name}\"\ncounter name {total} drop\n}}"
+            );
+            action = format!("goto {name}");
+        }
+        let _ =
+            writeln!(chains.entry(*chain).or_default(), "{matches} counter name {name} {action}");
+    }
+    for (chain, lines) in chains {
+        let (name, hook) = hook(chain);
+        let _ = writeln!(text, "chain {name} {{\ntype {hook}\n{lines}}}");
     }
     table("kodo-filter", &text) + &table(TRIAL, "")
 }

@@ -6,14 +6,13 @@ use std::collections::BTreeSet;
 
 use kodo_settings::filter::Chain;
 
+use super::condition::{Action, Condition, Side, and, any_of, sockets};
 use super::implied;
 use super::nat::Nat;
-use super::rules::{EPHEMERAL, Rules, and, sockets};
-use super::traffic::{any, family};
-use super::values::Ports;
+use super::rules::{EPHEMERAL, Rules};
+use super::values::{IpProtocol, Ports};
 use crate::cluster::Protocol;
 
-const SKIP: &str = "notrack accept";
 /// The balancers' connection table.
 const IPVS: Ports = Ports(8848, 8850);
 
@@ -72,39 +71,41 @@ impl Rules<'_> {
         let udp = Vec::from_iter(
             udp.filter(|it| *it != Ports::ALL).chain([IPVS]).chain(Ports::each([cluster.udp_port])),
         );
-        for (chain, own, far, is_local) in [
-            (Chain::RawInput, 'd', 's', "fib daddr type != unicast"),
-            (Chain::RawOutput, 's', 'd', ""),
+        for (chain, own, is_local) in [
+            (Chain::RawInput, Side::Destination, &[Condition::NotRouted][..]),
+            (Chain::RawOutput, Side::Source, &[]),
         ] {
             self.chain = chain;
             for address in &tracked {
                 let (vip, [tcp, udp]) =
-                    (format!("{} {own}addr {address}", family(*address)), self.served(*address));
-                self.add(
-                    line,
-                    "listeners",
-                    any(&format!("{vip} tcp {own}port"), tcp)
-                        .into_iter()
-                        .chain(any(&format!("{vip} udp {own}port"), udp)),
-                    SKIP,
-                );
-                self.add(line, "NAT or FTP", [vip], "accept");
+                    (Condition::Address(own, vec![(*address).into()]), self.served(*address));
+                let listeners =
+                    [(IpProtocol::TCP, tcp), (IpProtocol::UDP, udp)].map(|(protocol, ports)| {
+                        vec![vip.clone(), Condition::Port(protocol, own, ports)]
+                    });
+                self.add(line, "listeners", listeners.into(), Action::SkipTracking);
+                self.add(line, "NAT or FTP", any_of([vip]), Action::Accept);
             }
-            let all = ["meta l4proto != udp".to_owned()]
-                .into_iter()
-                .chain(any(&format!("udp {own}port"), &udp));
+            let own_udp = |ports| Condition::Port(IpProtocol::UDP, own, ports);
+            let mut all =
+                any_of([Condition::NotProtocol(vec![IpProtocol::UDP]), own_udp(udp.clone())]);
             // A service may ask from any port, and only tracking admits the answers to those.
-            let vital = and(
-                sockets(far, "udp", &implied::vital_servers(cluster)),
-                &format!("udp {own}port {EPHEMERAL}"),
-            );
+            let vital = sockets(IpProtocol::UDP, own.opposite(), &implied::vital_servers(cluster));
+            all.extend(and(vital, &[own_udp(vec![EPHEMERAL])]));
             // BFD is never answered, so a full table would evict its entry.
-            let bfd = any("udp dport", implied::BFD)
-                .filter(|_| chain == Chain::RawOutput && !cluster.bgp.is_empty());
-            self.add(line, "the node's own", and(all.chain(vital).chain(bfd), is_local), SKIP);
+            if chain == Chain::RawOutput && !cluster.bgp.is_empty() {
+                all.push(vec![Condition::Port(
+                    IpProtocol::UDP,
+                    Side::Destination,
+                    Ports::each(implied::BFD),
+                )]);
+            }
+            self.add(line, "the node's own", and(all, is_local), Action::SkipTracking);
         }
         self.chain = Chain::RawInput;
-        for (protocol, name) in [(Protocol::Tcp, "tcp"), (Protocol::Udp, "udp")] {
+        for (protocol, number) in
+            [(Protocol::Tcp, IpProtocol::TCP), (Protocol::Udp, IpProtocol::UDP)]
+        {
             let mut all = Vec::from_iter(
                 cluster
                     .balancers
@@ -129,8 +130,8 @@ impl Rules<'_> {
             self.add(
                 line,
                 "real servers",
-                ['s', 'd'].map(|side| sockets(side, name, &all)).concat(),
-                SKIP,
+                [Side::Source, Side::Destination].map(|side| sockets(number, side, &all)).concat(),
+                Action::SkipTracking,
             );
         }
     }

@@ -1,10 +1,11 @@
-//! A selection of packets, and its spelling for nftables.
+//! Packets, as the cluster file selects them.
 
 use core::fmt::{self, Display};
 use core::net::IpAddr;
 
 use serde::Serialize;
 
+use super::condition::{Condition, Selection, Side, and, any_of, by_version};
 use super::values::{IpProtocol, Network, Ports};
 use crate::changes::each;
 use crate::cluster::{Cluster, NicRole, Node};
@@ -21,22 +22,6 @@ pub(super) struct Traffic {
     pub(super) protocols: Vec<IpProtocol>,
 }
 
-pub(super) fn family(address: IpAddr) -> &'static str {
-    if address.is_ipv4() { "ip" } else { "ip6" }
-}
-
-/// The condition that a field has one of these values, if there are any.
-pub(super) fn any(field: &str, values: impl IntoIterator<Item = impl Display>) -> Option<String> {
-    let mut all = Vec::from_iter(values.into_iter().map(|it| it.to_string()));
-    all.sort();
-    all.dedup();
-    match &all[..] {
-        [] => None,
-        [one] if !one.contains(' ') => Some(format!("{field} {one}")),
-        _ => Some(format!("{field} {{ {} }}", all.join(", "))),
-    }
-}
-
 /// Whether these networks have all addresses of the others. An empty list means all addresses.
 pub(super) fn covers(own: &[Network], others: &[Network]) -> bool {
     own.is_empty()
@@ -51,42 +36,30 @@ pub(super) fn links(node: &Node, role: NicRole) -> impl Iterator<Item = usize> {
 
 impl Traffic {
     /// The conditions of the rules that select it on a node: one for each family and protocol.
-    pub(super) fn matches(&self, node: &Node) -> Vec<String> {
-        let mut ports = String::new();
-        for (field, lan) in ["iifgroup", "oifgroup"].into_iter().zip(self.lans) {
-            match lan.map(|lan| links(node, NicRole::Lan).nth(lan)) {
-                Some(Some(link)) => ports += &format!("{field} {link} "),
-                Some(None) => return Vec::new(),
-                None => {}
-            }
+    pub(super) fn matches(&self, node: &Node) -> Selection {
+        let mut on_links = Vec::new();
+        for (side, lan) in [Side::Source, Side::Destination].into_iter().zip(self.lans) {
+            let link = lan.map(|lan| Vec::from_iter(links(node, NicRole::Lan).nth(lan)));
+            on_links.extend(link.map(|link| Condition::Link(side, link)));
         }
-        let side = |ip: &str, field: &str, all: &[Network]| match all {
-            [] => Some(String::new()),
-            _ => any(&format!("{ip} {field}"), all.iter().filter(|it| family(it.0.address) == ip))
-                .map(|it| it + " "),
+        let [from, to] =
+            [&self.from, &self.to].map(|all| by_version(all, |network| network.0.address));
+        let mut addressed = Vec::from_iter(from.into_iter().zip(to).map(|(from, to)| {
+            let from = (!self.from.is_empty()).then_some(Condition::Address(Side::Source, from));
+            let to = (!self.to.is_empty()).then_some(Condition::Address(Side::Destination, to));
+            Vec::from_iter(on_links.iter().cloned().chain(from).chain(to))
+        }));
+        addressed.dedup();
+        let kinds = match self.has_all_protocols() {
+            true => vec![Vec::new()],
+            false => any_of([
+                Condition::Port(IpProtocol::TCP, Side::Destination, self.tcp.clone()),
+                Condition::Port(IpProtocol::UDP, Side::Destination, self.udp.clone()),
+                Condition::Protocol(self.protocols.clone()),
+            ]),
         };
-        let mut addresses =
-            Vec::from_iter(["ip", "ip6"].into_iter().filter_map(|ip| {
-                Some(side(ip, "saddr", &self.from)? + &side(ip, "daddr", &self.to)?)
-            }));
-        addresses.dedup();
-        let mut kinds = Vec::from_iter(
-            [
-                any("tcp dport", &self.tcp),
-                any("udp dport", &self.udp),
-                any("meta l4proto", &self.protocols),
-            ]
-            .into_iter()
-            .flatten(),
-        );
-        kinds.resize(kinds.len().max(1), String::new());
-        let ports = &ports;
-        addresses
-            .iter()
-            .flat_map(|at| {
-                kinds.iter().map(move |kind| format!("{ports}{at}{kind}").trim_end().to_owned())
-            })
-            .collect()
+        let all = kinds.iter().flat_map(|kind| and(addressed.clone(), kind));
+        all.filter(|conditions| !conditions.iter().any(Condition::is_impossible)).collect()
     }
 
     /// Whether it selects every port and protocol.
@@ -96,13 +69,12 @@ impl Traffic {
 
     /// The ports that it selects of TCP and of UDP.
     pub(super) fn ports(&self) -> [&[Ports]; 2] {
-        [(IpProtocol(6), &self.tcp), (IpProtocol(17), &self.udp)].map(
-            |(protocol, ports)| match self.has_all_protocols() || self.protocols.contains(&protocol)
-            {
+        [(IpProtocol::TCP, &self.tcp), (IpProtocol::UDP, &self.udp)].map(|(protocol, ports)| {
+            match self.has_all_protocols() || self.protocols.contains(&protocol) {
                 true => &[Ports::ALL][..],
                 false => ports,
-            },
-        )
+            }
+        })
     }
 
     /// Whether both select some port.

@@ -1,14 +1,13 @@
 //! The rules of `[[nat]]`.
 
-use core::net::SocketAddr;
-
 use kodo_settings::filter::{Chain, Forwarding, SourceNat, Translations};
 
 use super::Filter;
+use super::condition::{Action, Condition, Selection, Side, and};
 use super::nat::Nat;
-use super::rules::{Rules, and};
-use super::traffic::{Traffic, any, family};
-use super::values::Network;
+use super::rules::Rules;
+use super::traffic::Traffic;
+use super::values::{IpProtocol, Network};
 use crate::cluster::Node;
 
 impl Nat {
@@ -21,12 +20,21 @@ impl Nat {
     }
 
     /// The conditions for the packets of these hosts that are translated.
-    pub(super) fn leaving(&self, node: &Node) -> Vec<String> {
+    pub(super) fn leaving(&self, node: &Node) -> Selection {
         let traffic =
             Traffic { from: self.inside(), lans: [None, Some(self.lan)], ..Traffic::default() };
-        let except =
-            any(&format!("{} daddr !=", family(self.address)), &self.except).unwrap_or_default();
-        if traffic.from.is_empty() { Vec::new() } else { and(traffic.matches(node), &except) }
+        let except = self
+            .except
+            .iter()
+            .copied()
+            .filter(|network| network.0.address.is_ipv4() == self.address.is_ipv4());
+        let except = Some(Condition::NotAddress(Side::Destination, except.collect()))
+            .filter(|except| !except.is_trivial());
+        if traffic.from.is_empty() {
+            Vec::new()
+        } else {
+            and(traffic.matches(node), except.as_slice())
+        }
     }
 }
 
@@ -64,12 +72,12 @@ impl Filter {
 impl Rules<'_> {
     pub(super) fn translate(&mut self) {
         for nat in self.filter.ordered_nat() {
-            let (ip, node) = (family(nat.address), self.node);
+            let node = self.node;
             self.translate_source(nat, nat.leaving(node), true);
             let Some(host) = nat.to else { continue };
             self.chain = Chain::DestinationNat;
             let reason = if nat.is_one_to_one { "one-to-one NAT" } else { "port forwarding" };
-            self.add(nat.line, reason, nat.traffic.matches(node), &format!("dnat {ip} to {host}"));
+            self.add(nat.line, reason, nat.traffic.matches(node), Action::Dnat(host));
             // The host would answer its neighbours directly.
             let near = node
                 .nics
@@ -77,11 +85,11 @@ impl Rules<'_> {
                 .flat_map(|nic| &nic.addresses)
                 .find(|own| own.contains(host.address));
             let neighbours = near.map(|own| {
-                format!(
-                    "ct status dnat {ip} saddr {} {ip} daddr {}",
-                    Network::of(*own),
-                    host.address
-                )
+                vec![
+                    Condition::Forwarded,
+                    Condition::Address(Side::Source, vec![Network::of(*own)]),
+                    Condition::Address(Side::Destination, vec![host.address.into()]),
+                ]
             });
             self.translate_source(nat, Vec::from_iter(neighbours), false);
         }
@@ -90,33 +98,32 @@ impl Rules<'_> {
     fn translate_source(
         &mut self,
         Nat { line, address, is_one_to_one, .. }: &Nat,
-        packets: Vec<String>,
+        packets: Selection,
         keeps_ports: bool,
     ) {
         // The node's own packets keep their source, because a standby lacks the VIP.
-        let packets = and(packets, "fib saddr type != local");
+        let packets = and(packets, &[Condition::ForeignSource]);
         self.chain = Chain::SourceNat;
         if self
             .all
             .iter()
-            .any(|rule| rule.chain == Chain::SourceNat && packets.contains(&rule.matches))
+            .any(|rule| rule.chain == Chain::SourceNat && packets.contains(&rule.conditions))
         {
             return;
         }
-        let snat = format!("snat {} to", family(*address));
         if let Some(free) = self.free_ports(*address).filter(|_| !is_one_to_one) {
-            let action = format!("{snat} {}-{}", SocketAddr::new(*address, free.0), free.1);
             // The range's own ports stay in it, and those of listeners must go there.
             let replaceable = self.served(*address).concat().into_iter().chain([free]);
-            let ports = any("th sport", replaceable).filter(|_| keeps_ports).unwrap_or_default();
+            let mut with_ports = vec![Condition::Protocol(vec![IpProtocol::TCP, IpProtocol::UDP])];
+            with_ports.extend(keeps_ports.then(|| Condition::SourcePort(replaceable.collect())));
             self.add(
                 *line,
                 "source NAT",
-                and(packets.clone(), &format!("meta l4proto {{ tcp, udp }} {ports}")),
-                &action,
+                and(packets.clone(), &with_ports),
+                Action::Snat(*address, Some(free)),
             );
         }
         // Without a range, the kernel keeps a free port, and replaces a reserved one by another reserved one.
-        self.add(*line, "source NAT", packets, &format!("{snat} {address}"));
+        self.add(*line, "source NAT", packets, Action::Snat(*address, None));
     }
 }

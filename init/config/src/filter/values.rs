@@ -124,9 +124,35 @@ pub const PROTOCOLS: [(&str, u8); 10] = [
     ("sctp", 132),
 ];
 
+/// The name of an IP protocol, or else its number.
+#[must_use]
+pub fn protocol_name(number: u8) -> String {
+    let known = PROTOCOLS.iter().find(|(_, known)| *known == number);
+    known.map_or_else(|| number.to_string(), |(name, _)| (*name).to_owned())
+}
+
+/// Reads the name or the number of an IP protocol.
+///
+/// # Errors
+/// The mistake, and the known names.
+pub fn protocol_number(text: &str) -> Result<u8, String> {
+    let explained =
+        |error: ParseError| format!("{}: {}", error.message, error.help.unwrap_or_default());
+    IpProtocol::parse(&text.to_lowercase()).map(|protocol| protocol.0).map_err(explained)
+}
+
 /// The number of an IP protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct IpProtocol(pub(crate) u8);
+
+impl IpProtocol {
+    pub(crate) const ICMP: IpProtocol = IpProtocol(1);
+    pub(crate) const TCP: IpProtocol = IpProtocol(6);
+    pub(crate) const UDP: IpProtocol = IpProtocol(17);
+    pub(crate) const DCCP: IpProtocol = IpProtocol(33);
+    pub(crate) const ICMPV6: IpProtocol = IpProtocol(58);
+    pub(crate) const SCTP: IpProtocol = IpProtocol(132);
+}
 
 impl fmt::Display for IpProtocol {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,9 +1,14 @@
 //! Hands the admin process's requests to the parts of the loop that they concern.
 
+use std::os::fd::{AsFd, OwnedFd};
+
 use kodo_node::io::{Input, Token};
 use kodo_processes::Process;
 use kodo_processes::admin::ToNode;
+use kodo_processes::spec::Start;
+use kodo_sys::seqpacket;
 
+use super::processes::Phase;
 use super::reload::Asked;
 use super::{OWN_TOKEN, Pid1};
 
@@ -40,8 +45,20 @@ impl Pid1 {
             ToNode::Handed { token, node } => {
                 self.read_update(Asked::by_node(token, node), memory);
             }
+            ToNode::Stream(process) => self.pass_stream(process, memory.as_ref()),
             ToNode::Ask { .. } => {}
         }
+    }
+
+    /// Gives the channel of a stream to its process. After a failure, the admin process tries again.
+    fn pass_stream(&mut self, process: Process, channel: Option<&OwnedFd>) {
+        if process.spec().start != Start::ForStreams {
+            return;
+        }
+        if matches!(self.processes.state(process).phase, Phase::Down) {
+            let _ = seqpacket::pair().and_then(|pair| self.launch(process, pair));
+        }
+        self.processes.tell_with(process, &true, channel.map(AsFd::as_fd));
     }
 
     /// Whether a reply belongs to a request of this process.

@@ -96,6 +96,8 @@ pub enum ToNode {
     ),
     /// Events for the state partition are attached, as memory.
     Journal,
+    /// The channel of a [stream](crate::streams) is attached, for this process. It is closed if that fails.
+    Stream(crate::Process),
 }
 
 /// A step of a rolling upgrade, answered by [`FromNode::Done`].
@@ -150,6 +152,8 @@ pub enum FromNode {
     Bonds(Vec<DegradedBond>),
     /// A [`kodo_api::Filter`] is attached, as memory.
     Filter,
+    /// Some of the packets that the filter has dropped.
+    Dropped(Vec<DroppedPacket>),
     /// New states of the BGP sessions.
     Peerings(Vec<kodo_api::Peering>, Option<kodo_api::PeeringTrial>),
     /// Which nodes have the forwarded connections.
@@ -185,6 +189,19 @@ pub enum FromNode {
     Missing(Vec<crate::Process>),
     /// New list of the channels whose last delivery has failed for good, each with the reason.
     FailedChannels(Vec<(String, String)>),
+}
+
+/// A packet that the filter has dropped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DroppedPacket {
+    /// As in the [`kodo_api::FilterRule`] that has dropped it.
+    pub chain: String,
+    pub line: u32,
+    pub reason: String,
+    /// The index of the link on which it arrived.
+    pub link: u32,
+    /// Its beginning, from the IP header on.
+    pub head: Vec<u8>,
 }
 
 /// The child's settings, and the engine's configuration without its keys.

@@ -38,20 +38,39 @@ fn socket(address: &str, port: &str) -> Option<SocketAddr> {
     Some(SocketAddr::new(address, u16::from_str_radix(port, 16).ok()?))
 }
 
-/// Reads a line of `ip_vs_conn_seq_show` in `net/netfilter/ipvs/ip_vs_conn.c`.
+/// A line of `ip_vs_conn_seq_show` in `net/netfilter/ipvs/ip_vs_conn.c`.
+#[derive(Clone, Copy)]
+pub(crate) struct Listed<'a> {
+    /// 0 for a sticky client of a balancer with a mark.
+    pub(crate) protocol: u8,
+    pub(crate) client: SocketAddr,
+    pub(crate) vip: SocketAddr,
+    pub(crate) server: SocketAddr,
+    pub(crate) state: &'a str,
+    /// In seconds.
+    pub(crate) expires: u32,
+}
+
+impl Listed<'_> {
+    pub(crate) fn parse(line: &str) -> Option<Listed<'_>> {
+        let words = Vec::from_iter(line.split_ascii_whitespace());
+        let [protocol, from, from_port, to, to_port, at, at_port, state, expires, ..] = words[..]
+        else {
+            return None;
+        };
+        let (client, vip, server) =
+            (socket(from, from_port)?, socket(to, to_port)?, socket(at, at_port)?);
+        let protocol = match protocol {
+            "TCP" => TCP,
+            "UDP" => UDP,
+            _ => 0,
+        };
+        Some(Listed { protocol, client, vip, server, state, expires: expires.parse().ok()? })
+    }
+}
+
 fn parse(line: &str, balancers: &[Balancer]) -> Option<Connection> {
-    let words = Vec::from_iter(line.split_ascii_whitespace());
-    let [protocol, from, from_port, to, to_port, at, at_port, state, expires, ..] = words[..]
-    else {
-        return None;
-    };
-    let (client, vip, server) =
-        (socket(from, from_port)?, socket(to, to_port)?, socket(at, at_port)?);
-    let protocol = match protocol {
-        "TCP" => TCP,
-        "UDP" => UDP,
-        _ => 0,
-    };
+    let Listed { protocol, client, vip, server, state, expires } = Listed::parse(line)?;
     // A sticky client of a balancer with a mark has that mark in the place of the VIP.
     let leading = match vip.ip() {
         IpAddr::V4(address) => address.to_bits(),
@@ -81,7 +100,7 @@ fn parse(line: &str, balancers: &[Balancer]) -> Option<Connection> {
         state,
         timeout: match balancer.sticky.filter(|_| kind == TEMPLATE) {
             Some(time) => super::seconds(time),
-            None => expires.parse().ok()?,
+            None => expires,
         },
     })
 }

@@ -5,7 +5,7 @@
 //! unprivileged, talks to the servers. A restarted helper adopts the kernel's rules and connections.
 
 mod kernel;
-mod listing;
+pub(crate) mod listing;
 mod peers;
 mod relay;
 mod report;

@@ -1,5 +1,7 @@
 //! The generated rules in this kernel, on a gateway between two namespaces.
 
+mod explained;
+
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 
@@ -75,17 +77,17 @@ impl Site {
     fn drops(&self, tables: &str, reason: &str, send: impl FnOnce()) {
         let (rules, began) = (self.load(tables).rules, std::time::Instant::now());
         send();
-        let mut dropped = 0;
-        while dropped == 0 {
+        let names = script::counters(&rules);
+        loop {
+            let counts = self.node.enter(counts).unwrap();
+            if rules
+                .iter()
+                .zip(&names)
+                .any(|(rule, name)| rule.reason == reason && counts[name][0] > 0)
+            {
+                return;
+            }
             assert!(began.elapsed() < SOON, "nothing is dropped as `{reason}`");
-            let mut count = |name: &str, [packets, _]: [u64; 2]| {
-                dropped += if rules[name[1..].parse::<usize>().unwrap()].reason == reason {
-                    packets
-                } else {
-                    0
-                };
-            };
-            self.node.enter(|| nftables::counters(TICK, &mut count)).unwrap();
         }
     }
 }
@@ -125,7 +127,7 @@ fn nftables_accepts_the_rules() {
     }
     let mut counters = 0;
     node.enter(|| nftables::counters(TICK, |_, _| counters += 1)).unwrap();
-    assert_eq!(counters, rules.len());
+    assert_eq!(counters, rules.len() + script::DROPPED.len());
 }
 
 #[test]
@@ -292,4 +294,35 @@ fn answers_of_name_servers_reach_any_port_and_errors_of_real_servers_their_clien
     let client = raw(outside, ipproto::ICMP);
     raw(inside, ipproto::ICMP).send_to(error.as_flattened(), "192.168.0.2:0").unwrap();
     client.recv(&mut [0; 128]).unwrap();
+}
+
+#[test]
+fn drops_are_sampled_and_their_counters_survive_other_rules() {
+    let Some(site @ Site { node, outside, .. }) = &Site::new(FORWARD) else { return };
+    let (rules, group) = (
+        site.load(FORWARD).rules,
+        node.enter(|| nflog::Group::bind(script::LOG_GROUP, TICK)).unwrap(),
+    );
+    let deciding = rules.iter().position(|rule| rule.reason == "all else").unwrap();
+    let name = &script::counters(&rules)[deciding];
+    let (client, began, mut logged) =
+        (socket(outside, "0.0.0.0:9"), std::time::Instant::now(), Vec::new());
+    while node.enter(counts).unwrap()[name][0] < 1000 || logged.is_empty() {
+        assert!(began.elapsed() < SOON);
+        client.send_to(&[0; 1000], "192.168.0.1:8008").unwrap();
+        logged.extend(group.take(DROPS));
+    }
+    assert!(logged.len() as u64 <= 40 + 10 * began.elapsed().as_secs(), "{}", logged.len());
+    assert_eq!(
+        (&logged[0].prefix, logged[0].head.len(), &logged[0].head[22..24]),
+        (name, 64, &8008_u16.to_be_bytes()[..])
+    );
+
+    let cluster = namespaces::gateway(&format!("{FORWARD}[[filter.allow]]\nudp = [8080]\n"));
+    let (before, new) =
+        (node.enter(counts).unwrap(), cluster.ruleset(&cluster.nodes[0]).unwrap().rules);
+    node.nft(&script_with_counts(&new, &before));
+    let after = node.enter(counts).unwrap();
+    assert_eq!((after[name], after[script::DROPPED[0]]), (before[name], before[name]));
+    assert_eq!(after.len(), before.len() + 1);
 }

@@ -356,6 +356,9 @@ impl Helper {
         let id = ServiceId(u8::try_from(position).unwrap_or(u8::MAX));
         // Its last output is reported before its end.
         self.output(position)?;
+        if let Some(text) = self.services[position].memory_kill() {
+            self.trouble(&text)?;
+        }
         self.pid1.send(&FromSvc::LastOutput(self.observers.last.clone()))?;
         self.pid1.send(&FromSvc::Exited(id, exit))?;
         if let Some((token, says)) = self.services[position].awaited.take() {

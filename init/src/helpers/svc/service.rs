@@ -25,7 +25,7 @@ use kodo_sys::root::{Home, Root};
 use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::threads::{self, Doing};
 
-use super::cgroup::{Cgroup, Tree};
+use super::cgroup::{Cgroup, Tree, figure};
 use super::output::Lines;
 use super::talk::Talk;
 use crate::helpers::volume::MOUNTED;
@@ -62,6 +62,8 @@ pub(super) struct Service {
     words: Option<OwnedFd>,
     /// The programs that run beside the main process.
     companions: Vec<(Purpose, process::Child)>,
+    /// How often its processes were killed for lack of memory, and how often it reached its own limit.
+    memory_events: [u64; 2],
 }
 
 /// What a program beside the main process does.
@@ -119,6 +121,7 @@ impl Service {
             awaited: None,
             words: None,
             companions: Vec::new(),
+            memory_events: [0; 2],
         })
     }
 
@@ -336,6 +339,21 @@ impl Service {
     /// The main process has ended. If a hook still runs, its request is answered when it ends.
     pub(super) fn main_ended(&mut self) {
         (self.main, self.words, self.roles) = (None, None, None);
+    }
+
+    /// The message if the kernel has killed the service for lack of memory since the last call.
+    pub(super) fn memory_kill(&mut self) -> Option<String> {
+        let event = |key| figure(&self.cgroup.path, "memory.events", key).unwrap_or(0);
+        let events = [event("oom_kill "), event("oom ")];
+        let [kills, at_own_limit] = std::mem::replace(&mut self.memory_events, events);
+        let cause = match events[1] > at_own_limit {
+            true => "it has reached its limit: raise `memory`",
+            false => {
+                "the services have used all of it: see `kodo processes`, and set `memory` or add some"
+            }
+        };
+        (events[0] > kills)
+            .then(|| format!("service {} was killed for lack of memory; {cause}", self.setup.name))
     }
 
     /// Asks the main process to end, or to stop its agent. Succeeds if there is none. If a

@@ -38,6 +38,14 @@ impl Parse for Size {
     }
 }
 
+/// Reads a size from a command line.
+///
+/// # Errors
+/// How to write one.
+pub fn parse_size(text: &str) -> Result<u64, String> {
+    Size::parse(text).map(|size| size.0).map_err(|error| error.help.unwrap_or(error.message))
+}
+
 /// Writes a size in the largest unit that needs no fraction.
 pub(crate) fn show(bytes: u64) -> String {
     let whole = |shift: &u32| bytes.trailing_zeros() >= *shift && bytes > 0;

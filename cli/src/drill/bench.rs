@@ -1,0 +1,246 @@
+//! What all steps of `kodo drill all` share: orders, waits for health, and the judgement of outages.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use kodo_api::{self as api, GroupState, Health, Order, Prediction, Status};
+use kodo_config::Cluster;
+use kodo_config::explain::Outages;
+
+use super::Options;
+use super::probe::{Probe, Target};
+use super::report::{Outage, Report, Step, milliseconds};
+use crate::apply::nodes::Node;
+use crate::terminal::{Progress, say};
+
+/// Pause between two looks at the cluster.
+const LOOK: Duration = Duration::from_millis(500);
+/// How long the cluster must stay healthy. It is longer than a probe's timeout.
+const STEADY: Duration = Duration::from_secs(3);
+/// The outage that still counts as none: one lost packet.
+const UNNOTICED: Duration = Duration::from_secs(1);
+
+/// The error is the cause, and what to do.
+pub(super) type Outcome<T = ()> = Result<T, String>;
+
+pub(super) struct Client {
+    pub(super) name: String,
+    pub(super) target: Target,
+    pub(super) promised: Outages,
+    pub(super) probe: Probe,
+}
+
+pub(super) struct Bench<'a> {
+    pub(super) asked: &'a Options,
+    pub(super) cluster: &'a Cluster,
+    /// In the order of the file, each with its status from before the test.
+    pub(super) nodes: &'a [Node],
+    pub(super) clients: Vec<Client>,
+    pub(super) report: Report,
+    pub(super) is_interrupted: Arc<AtomicBool>,
+}
+
+/// What `kodo explain timing` promises for a planned move.
+pub(super) fn planned(outages: &Outages) -> Option<Duration> {
+    (!outages.moves_unnoticed).then_some(Duration::ZERO)
+}
+
+pub(super) fn status(node: &Node) -> Outcome<Status> {
+    node.client.status().map_err(|_| format!("{} does not answer", node.name))
+}
+
+pub(super) fn order(node: &Node, order: &Order) -> Outcome {
+    node.client.order(order).map(drop).map_err(|failure| failure.to_string())
+}
+
+fn holder<'s>(status: &'s Status, group: &str) -> Option<&'s String> {
+    status.groups.iter().find(|other| other.name == group)?.holder.as_ref()
+}
+
+impl Bench<'_> {
+    pub(super) fn say(&self, text: &str) {
+        if self.asked.json { eprint!("{text}") } else { say(text) }
+    }
+
+    /// Repeats `look` until it succeeds. Its error is shown as the progress, and given to `late` in the end.
+    pub(super) fn wait<T>(
+        &self,
+        patience: Duration,
+        mut look: impl FnMut() -> Outcome<T>,
+        late: impl FnOnce(String) -> String,
+    ) -> Outcome<T> {
+        let (began, mut progress) = (
+            Instant::now(),
+            std::io::IsTerminal::is_terminal(&std::io::stderr()).then(Progress::new),
+        );
+        while !self.is_interrupted.load(Ordering::Relaxed) {
+            match look() {
+                Ok(value) => return Ok(value),
+                Err(state) if began.elapsed() >= patience => return Err(late(state)),
+                Err(state) => progress
+                    .iter_mut()
+                    .for_each(|progress| progress.say(&format!("{state:.70}"), began.elapsed())),
+            }
+            std::thread::sleep(LOOK);
+        }
+        Err("the test was interrupted".to_owned())
+    }
+
+    /// Waits for the usual time, for something that the cluster does by itself.
+    pub(super) fn expect<T>(&self, look: impl FnMut() -> Outcome<T>) -> Outcome<T> {
+        let timeout = self.asked.timeout;
+        self.wait(timeout, look, |state| {
+            format!("after {} s: {state}\n  try: kodo status, kodo log", timeout.as_secs())
+        })
+    }
+
+    /// Whether every client has had an answer since then.
+    pub(super) fn is_served_after(&self, time: Instant) -> Outcome {
+        let unserved = self.clients.iter().find(|client| !client.probe.is_answered_after(time));
+        unserved.map_or(Ok(()), |client| Err(format!("no answer to {}", client.target)))
+    }
+
+    fn is_healthy(&self) -> Outcome {
+        self.nodes.iter().try_for_each(|node| {
+            let status = status(node)?;
+            // The crashes of this test are no reason for a quarantine.
+            if status.nodes.iter().any(|other| other.name == node.name && other.quarantined) {
+                order(node, &Order::Standby { node: node.name.clone(), on: false })?;
+            }
+            let moving = status
+                .groups
+                .iter()
+                .find(|group| matches!(group.state, GroupState::Starting | GroupState::Stopping));
+            match (status.health, moving) {
+                (Health::Healthy, None) => Ok(()),
+                (Health::Healthy, Some(group)) => {
+                    Err(format!("{} is {} on {}", group.name, group.state.word(), node.name))
+                }
+                (Health::Degraded, _) => Err(status.concerns.first().cloned().unwrap_or_default()),
+            }
+        })
+    }
+
+    /// Waits until all nodes have been healthy, and all clients served, for a while.
+    pub(super) fn settle(&self) -> Outcome {
+        let mut since = None;
+        self.expect(|| {
+            self.is_healthy().inspect_err(|_| since = None)?;
+            let since = *since.get_or_insert_with(Instant::now);
+            self.is_served_after(since)?;
+            (since.elapsed() >= STEADY)
+                .then_some(())
+                .ok_or_else(|| "the cluster is healthy".to_owned())
+        })
+    }
+
+    /// Carries out a step, waits for health, and compares the outages with what is promised. The action returns a remark.
+    pub(super) fn step(
+        &mut self,
+        (node, name): (&Node, &str),
+        promised: impl Fn(&Outages) -> Option<Duration>,
+        action: impl FnOnce(&mut Self) -> Outcome<String>,
+    ) -> Outcome {
+        self.clients.iter().for_each(|client| client.probe.reset());
+        let remark = action(self).and_then(|remark| self.settle().map(|()| remark));
+        let (mut outages, mut excess) = (Vec::new(), None);
+        for client in &self.clients {
+            let (measured, promised) = (client.probe.outage(), promised(&client.promised));
+            let outage = Outage {
+                probe: client.name.clone(),
+                measured_ms: milliseconds(measured),
+                promised_ms: promised.map(milliseconds),
+            };
+            if measured > promised.map_or(UNNOTICED, |promised| promised + self.asked.start_time) {
+                excess = Some(format!(
+                    "the clients waited too long. {}\n  try: `kodo timeline` shows where the time went; if the group needs it to start, pass --start-time",
+                    outage.text()
+                ));
+            }
+            outages.push(outage);
+        }
+        let failure = remark.as_ref().err().cloned().or(excess);
+        let step = Step {
+            node: node.name.clone(),
+            name: name.to_owned(),
+            outages,
+            remark: remark.unwrap_or_default(),
+            passed: failure.is_none(),
+        };
+        self.say(&step.text());
+        self.report.steps.push(step);
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// Moves a group, and waits until it is there.
+    fn move_group(&self, group: &str, node: &Node, once: bool) -> Outcome {
+        order(node, &Order::Move { group: group.to_owned(), node: node.name.clone(), once })?;
+        self.expect(|| match holder(&status(node)?, group) == Some(&node.name) {
+            true => Ok(()),
+            false => Err(format!("{group} is not on {}", node.name)),
+        })
+    }
+
+    /// Whether a group is elsewhere, and the cluster would move it to this node without stopping another for good.
+    fn can_move(&self, group: &str, node: &Node) -> Outcome<bool> {
+        let path = format!("{}?event=move&value={group}={}", api::SIMULATE, node.name);
+        let Prediction { refused, steps } =
+            node.client.get(&path).map_err(|failure| failure.to_string())?;
+        let arrives = steps
+            .iter()
+            .any(|step| step.action == "start" && step.group == group && step.node == node.name);
+        Ok(refused.is_none() && arrives && steps.iter().all(|step| step.action != "down"))
+    }
+
+    /// The step that moves all groups to a node, as far as the cluster file allows that.
+    pub(super) fn gather(&mut self, node: &Node) -> Outcome {
+        let (cluster, mut movable) = (self.cluster, Vec::new());
+        for group in cluster.groups.iter().filter(|group| group.clones.is_none()) {
+            movable.extend(self.can_move(&group.name, node)?.then_some(&group.name));
+        }
+        if movable.is_empty() {
+            return Ok(());
+        }
+        self.step((node, "planned move to it"), planned, |bench| {
+            for group in movable {
+                if bench.can_move(group, node)? {
+                    bench.move_group(group, node, true)?;
+                }
+            }
+            Ok(String::new())
+        })
+    }
+
+    /// Moves each group back to its node, with the preference that it had.
+    pub(super) fn restore(&self) -> Outcome {
+        let was_interrupted = self.is_interrupted.swap(false, Ordering::Relaxed);
+        if was_interrupted {
+            self.say("waiting for health, to move the groups back; Ctrl-C twice more ends that\n");
+            self.settle()?;
+        }
+        let mut has_moved = false;
+        for group in self.nodes[0].status.groups.iter().filter(|group| group.clones.is_none()) {
+            let Some(home) =
+                self.nodes.iter().find(|node| group.holder.as_ref() == Some(&node.name))
+            else {
+                continue;
+            };
+            let wish = group.placement.as_ref().and_then(|facts| facts.prefer.as_ref());
+            let was_preferred = wish.is_some_and(|wish| !wish.once && wish.node == home.name);
+            let advice = |why| {
+                format!(
+                    "{} is not moved back: {why}\n  try: later, `kodo move --once {0} {}`",
+                    group.name, home.name
+                )
+            };
+            let is_home = holder(&status(home).map_err(advice)?, &group.name) == Some(&home.name);
+            if !is_home || was_preferred {
+                self.move_group(&group.name, home, !was_preferred).map_err(advice)?;
+                has_moved = true;
+            }
+        }
+        let has_failed = self.report.steps.iter().any(|step| !step.passed);
+        if has_moved && !has_failed { self.settle() } else { Ok(()) }
+    }
+}

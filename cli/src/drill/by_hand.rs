@@ -1,0 +1,108 @@
+//! The steps of `kodo drill all` in which the operator pulls a cable or the power.
+
+use std::time::{Duration, Instant};
+
+use kodo_api::{self as api, ClusterRole, PathState};
+use kodo_config::cluster::PathKind;
+use kodo_config::explain::Outages;
+
+use super::bench::{Bench, Outcome, status};
+use crate::apply::nodes::Node;
+
+/// What is pulled.
+#[derive(Clone, Copy)]
+enum Pulled<'a> {
+    Power,
+    /// The cable of the path with this name.
+    Lan(&'a str),
+    Heartbeat(&'a str),
+}
+
+impl Pulled<'_> {
+    fn name(self) -> String {
+        match self {
+            Pulled::Power => "power".to_owned(),
+            Pulled::Lan(path) | Pulled::Heartbeat(path) => format!("{path} cable"),
+        }
+    }
+
+    fn promised(self, outages: &Outages) -> Option<Duration> {
+        match self {
+            Pulled::Power => Some(outages.node),
+            Pulled::Lan(_) => Some(outages.cable),
+            Pulled::Heartbeat(_) => None,
+        }
+    }
+
+    /// Whether another node sees it.
+    fn is_seen(self, node: &api::Node) -> bool {
+        match self {
+            Pulled::Power => node.role == ClusterRole::Dead,
+            Pulled::Lan(name) | Pulled::Heartbeat(name) => {
+                node.paths.iter().any(|path| path.name == name && path.state == PathState::Down)
+            }
+        }
+    }
+}
+
+fn pull(bench: &mut Bench<'_>, [node, observer]: [&Node; 2], pulled: Pulled<'_>) -> Outcome {
+    let what = format!("the {} of {}", pulled.name(), node.name);
+    bench.gather(node)?;
+    bench.step(
+        (node, &format!("{} pulled", pulled.name())),
+        |outages| pulled.promised(outages),
+        |bench| {
+            bench.say(&format!("-> Pull {what} now.\n"));
+            let is_pulled = || {
+                let is_seen = status(observer)?
+                    .nodes
+                    .iter()
+                    .any(|other| other.name == node.name && pulled.is_seen(other));
+                is_seen.then(Instant::now).ok_or_else(|| format!("waiting until {what} is pulled"))
+            };
+            let pulled_at = bench.wait(bench.asked.timeout, is_pulled, |_| {
+                format!("{} has not seen that {what} was pulled", observer.name)
+            })?;
+            bench
+                .expect(|| bench.is_served_after(pulled_at))
+                .map_err(|why| format!("{why}; connect {what} again"))?;
+            bench.say(&format!("-> Connect {what} again.\n"));
+            Ok(String::new())
+        },
+    )
+}
+
+/// Without `--by-hand`, it only adds the steps to the report as untested.
+pub(super) fn all(bench: &mut Bench<'_>) -> Outcome {
+    let (nodes, cluster) = (bench.nodes, bench.cluster);
+    let mut steps = Vec::new();
+    for (position, node) in nodes.iter().enumerate() {
+        steps.push(([node, &nodes[usize::from(position == 0)]], Pulled::Power));
+        for path in
+            cluster.paths.iter().filter(|path| path.ends.iter().any(|end| end.node == position))
+        {
+            let Some(other) = path.ends.iter().find(|end| end.node != position) else { continue };
+            match path.kind {
+                PathKind::Lan => steps.push(([node, &nodes[other.node]], Pulled::Lan(&path.name))),
+                // One end of a cable is enough.
+                PathKind::Crossover | PathKind::Serial
+                    if path.ends.len() > 2 || position < other.node =>
+                {
+                    steps.push(([node, &nodes[other.node]], Pulled::Heartbeat(&path.name)));
+                }
+                PathKind::Crossover | PathKind::Serial | PathKind::Disk => {}
+            }
+        }
+    }
+    if bench.asked.by_hand {
+        return steps.into_iter().try_for_each(|(nodes, pulled)| pull(bench, nodes, pulled));
+    }
+    for steps in steps.chunk_by(|one, other| one.0[0].name == other.0[0].name) {
+        let pulled = Vec::from_iter(steps.iter().map(|(_, pulled)| pulled.name())).join(", ");
+        bench
+            .report
+            .untested
+            .push(format!("{}: {pulled}; that needs a hand (--by-hand)", steps[0].0[0].name));
+    }
+    Ok(())
+}

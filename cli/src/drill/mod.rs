@@ -1,0 +1,236 @@
+//! `kodo drill all`: checks that the test can run, has the steps carried out, and writes the report.
+
+mod bench;
+mod by_hand;
+mod probe;
+mod report;
+mod steps;
+
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Write as _};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use clap::{Args, Subcommand};
+use kodo_api::{self as api, DrillKind, Health};
+use kodo_config::Cluster;
+use kodo_config::admin::TlsMode;
+use kodo_config::explain::Outages;
+
+use self::bench::{Bench, Client};
+use self::probe::{Probe, Target};
+use self::report::{Hardware, Report, milliseconds};
+use crate::access::Access;
+use crate::apply::nodes::{self, Node};
+use crate::certificates::Certificates;
+use crate::exit::Error;
+use crate::terminal::{agrees, catch_interrupt, print};
+
+/// The interval of the attempts at each VIP, for up to four of them.
+const INTERVAL: Duration = Duration::from_millis(25);
+
+/// Arguments of `kodo drill`.
+#[derive(Debug, Args)]
+#[command(subcommand_negates_reqs = true, disable_help_subcommand = true)]
+pub(crate) struct Asked {
+    /// The kind of failure.
+    #[arg(required = true)]
+    pub(crate) kind: Option<DrillKind>,
+    #[command(subcommand)]
+    pub(crate) all: Option<All>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum All {
+    /// The acceptance test: a planned move and every drill on each node in turn.
+    ///
+    /// This host probes the VIPs meanwhile, so run it in the clients' network. Each outage is printed beside
+    /// what `kodo explain timing` promises. It stops at the first failure, moves the groups back, and
+    /// writes a report with the hardware. Every node is reset three times.
+    All(Options),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// The cluster file that the nodes run.
+    #[arg(default_value = "cluster.toml")]
+    file: PathBuf,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+    /// Also have cables and power pulled: it says what to do, waits for that, and measures.
+    #[arg(long)]
+    by_hand: bool,
+    /// Also probe this TCP port, such as one behind a gateway; may be given several times.
+    #[arg(long, value_name = "ADDR:PORT")]
+    probe: Vec<SocketAddr>,
+    /// S: the time that a group may need to stop and start.
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = kodo_config::time::parse)]
+    start_time: Duration,
+    /// How long to wait for a boot, for health, and for a hand.
+    #[arg(long, value_name = "TIME", default_value = "10min", value_parser = kodo_config::time::parse)]
+    timeout: Duration,
+    /// The new file for the report [default: drill-CLUSTER-TIME.txt]
+    #[arg(long, value_name = "FILE")]
+    report: Option<PathBuf>,
+    /// Print the report as JSON, and the steps on standard error.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Finds all nodes. They must be healthy, and run this file.
+fn find(asked: &Options, cluster: &Cluster, access: &Access) -> Result<Vec<Node>, Error> {
+    let refused = |why: String| Err(Error::Refused(format!("nothing was tested: {why}")));
+    let file = asked.file.display();
+    if cluster.runners().count() < 2 {
+        return refused("a failover needs two nodes that can run groups".to_owned());
+    } else if !cluster.drills {
+        return refused(format!(
+            "drills are off\n  try: drills = true in [cluster], and `kodo apply {file}`"
+        ));
+    }
+    let certificates = Certificates::of(cluster, &asked.file)
+        .filter(|certificates| certificates.mode() == TlsMode::Required);
+    let login = access.login_or(certificates.as_ref().map(Certificates::authority).as_deref())?;
+    let nodes = nodes::find(
+        cluster,
+        nodes::places(cluster, &access.addresses()?).map_err(Error::Refused)?,
+        &login,
+    )?;
+    if !nodes.missing.is_empty() {
+        let (missing, silent) = (
+            nodes.missing.join(", "),
+            String::from_iter(nodes.silent.iter().map(|why| format!("  {why}\n"))),
+        );
+        return Err(Error::Unknown(format!(
+            "nothing was tested: no answer from {missing}\n{silent}  try: name all nodes in --node, or none"
+        )));
+    }
+    for Node { name, status, client, .. } in &nodes.found {
+        if !client.get::<api::Overview>(api::OVERVIEW)?.operator {
+            return refused("the token is a viewer's\n  try: an operator's token".to_owned());
+        } else if status.file != api::hash(cluster.file_hash()) {
+            return refused(format!("{name} runs another cluster file\n  try: kodo diff {file}"));
+        } else if status.watchdog.is_none() {
+            return refused(format!(
+                "{name} has no watchdog, so a hang would last until its power is cut\n  try: {}",
+                steps::WATCHDOG_ADVICE
+            ));
+        } else if status.health != Health::Healthy {
+            return refused(format!(
+                "the cluster is not healthy: {}\n  try: kodo status",
+                status.concerns.join("; ")
+            ));
+        }
+    }
+    Ok(nodes.found)
+}
+
+/// Starts a client for each group that this host reaches, and for each `--probe`.
+fn clients(asked: &Options, cluster: &Cluster, report: &mut Report) -> Result<Vec<Client>, Error> {
+    let (mut chosen, mut worst) =
+        (Vec::new(), Outages { moves_unnoticed: true, ..Outages::default() });
+    for group in &cluster.groups {
+        let (outages, targets) = (Outages::of(cluster, group), Target::of(cluster, group));
+        worst = Outages {
+            moves_unnoticed: worst.moves_unnoticed
+                && (outages.moves_unnoticed || targets.is_empty()),
+            service: worst.service.max(outages.service),
+            node: worst.node.max(outages.node),
+            cable: worst.cable.max(outages.cable),
+        };
+        // The first attempt may have to wait for ARP.
+        match targets.iter().find(|target| target.attempt().or_else(|_| target.attempt()).is_ok()) {
+            Some(target) => chosen.push((group.name.clone(), *target, outages)),
+            None => report.untested.extend(targets.first().map(|target| {
+                format!("the outages of {}: this host gets no answer to {target}", group.name)
+            })),
+        }
+    }
+    for address in &asked.probe {
+        let target = Target::Connect(*address);
+        target.attempt().map_err(|why| {
+            Error::Refused(format!("nothing was tested: cannot connect to {address}: {why}"))
+        })?;
+        chosen.push((address.to_string(), target, worst));
+    }
+    if chosen.is_empty() {
+        return Err(Error::Refused("nothing was tested: this host reaches no VIP\n  try: a host in the clients' network, or --probe ADDR:PORT".to_owned()));
+    }
+    let interval = INTERVAL * u32::try_from(chosen.len().div_ceil(4)).unwrap_or(1);
+    Ok(chosen
+        .into_iter()
+        .map(|(name, target, promised)| Client {
+            name,
+            target,
+            promised,
+            probe: Probe::start(target, interval),
+        })
+        .collect())
+}
+
+fn confirm(asked: &Options, cluster: &Cluster) -> Result<(), Error> {
+    let question = format!(
+        "This moves all groups of {}, kills their services, and crashes each node three times.\nClients lose their connections. Begin?",
+        cluster.name
+    );
+    match asked.yes {
+        false if !io::stdin().is_terminal() => {
+            Err(Error::Usage("drill all needs --yes when there is no terminal".to_owned()))
+        }
+        false if !agrees(&question) => Err(Error::Refused("nothing was tested".to_owned())),
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn run(asked: &Options, access: &Access) -> Result<(), Error> {
+    let cluster = crate::offline::loaded(&asked.file).map_err(Error::Drawn)?;
+    let nodes = find(asked, &cluster, access)?;
+    let mut report = Report {
+        time: crate::show::time_of_day(milliseconds(
+            SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
+        )),
+        cluster: cluster.name.clone(),
+        deadtime_ms: milliseconds(cluster.timing.deadtime),
+        machines: nodes.iter().map(Hardware::of).collect(),
+        ..Report::default()
+    };
+    confirm(asked, &cluster)?;
+    let clients = clients(asked, &cluster, &mut report)?;
+    let usual =
+        || format!("drill-{}-{}.txt", cluster.name, report.time[..19].replace(':', "")).into();
+    let path = asked.report.clone().unwrap_or_else(usual);
+    let unwritten = |why| Error::Refused(format!("cannot write {}: {why}", path.display()));
+    let mut file = File::create_new(&path).map_err(unwritten)?;
+
+    let mut bench = Bench {
+        asked,
+        cluster: &cluster,
+        nodes: &nodes,
+        clients,
+        report,
+        is_interrupted: catch_interrupt(),
+    };
+    for Client { name, target, .. } in &bench.clients {
+        bench.say(&format!("{name} is probed by {target}\n"));
+    }
+    bench.say(&format!(
+        "S is the time in which a group stops and starts; {} is allowed (--start-time)\n\n",
+        kodo_config::time::Show(asked.start_time)
+    ));
+    let tested = steps::all(&mut bench).and_then(|()| by_hand::all(&mut bench));
+    let failures = Vec::from_iter(tested.err().into_iter().chain(bench.restore().err()));
+    bench.say(&bench.report.untested_text());
+    let mut report = bench.report;
+    (report.passed, report.failure) =
+        (failures.is_empty(), Some(failures.join("\n")).filter(|text| !text.is_empty()));
+    file.write_all(report.text().as_bytes()).map_err(unwritten)?;
+    let verdict =
+        if report.passed { "PASSED, and the groups are where they were" } else { "FAILED" };
+    print(&match asked.json {
+        true => format!("{:#}\n", serde_json::json!(report)),
+        false => format!("\n{verdict}. The report is {}.\n", path.display()),
+    })?;
+    report.failure.map_or(Ok(()), |why| Err(Error::Refused(why)))
+}

@@ -1,0 +1,119 @@
+//! `kodo explain packet`: what a node would do with a described packet.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use clap::Args;
+use kodo_config::cluster::Endpoint;
+use kodo_config::filter::packet::{Journey, Packet, follow};
+use kodo_config::filter::script::hook;
+use kodo_config::filter::{protocol_name, protocol_number};
+use kodo_settings::filter::{Chain, Rule};
+use kodo_sys::conntrack::{TCP, UDP};
+use serde_json::json;
+
+use crate::exit::Error;
+use crate::show::endpoint;
+use crate::table::table;
+use crate::terminal::print;
+
+/// The port of a client that was named without one.
+const CLIENT_PORT: u16 = 50_000;
+const ICMP: [u8; 2] = [1, 58];
+
+/// Arguments of `kodo explain packet`.
+#[derive(Debug, Args)]
+pub(crate) struct Asked {
+    /// The cluster file.
+    file: PathBuf,
+    /// tcp, udp, icmp (a ping), esp, gre, or the number of an IP protocol.
+    #[arg(value_parser = protocol_number)]
+    protocol: u8,
+    /// The client's address, with or without a port.
+    #[arg(value_parser = address)]
+    from: Endpoint,
+    /// The address to which the client sends; for TCP and UDP with a port.
+    #[arg(value_parser = address)]
+    to: Endpoint,
+    /// The node's port on which it arrives, such as lan2 [default: where the route to FROM leads]
+    #[arg(long, value_name = "NAME")]
+    port: Option<String>,
+    /// The node that it reaches [default: the node that has the address TO, or else the first]
+    #[arg(long, value_name = "NODE")]
+    on: Option<String>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+fn address(text: &str) -> Result<Endpoint, &'static str> {
+    Endpoint::read(text)
+        .ok_or("write an address such as 192.168.0.33, 192.168.0.33:80 or [fd00::33]:80")
+}
+
+fn packet(Asked { protocol, from, to, .. }: &Asked) -> Result<Packet, &'static str> {
+    let has_ports = [TCP, UDP].contains(protocol);
+    let protocol =
+        if ICMP.contains(protocol) { ICMP[usize::from(to.address.is_ipv6())] } else { *protocol };
+    let ports = match (has_ports, from.port, to.port) {
+        _ if from.address.is_ipv4() != to.address.is_ipv4() => {
+            return Err("FROM and TO need the same IP version");
+        }
+        (true, from, Some(to)) => [from.unwrap_or(CLIENT_PORT), to],
+        (true, _, None) => return Err("TO needs a port, as in 192.168.0.33:80 or [fd00::33]:80"),
+        (false, None, None) => [0, 0],
+        (false, ..) => return Err("only tcp and udp have ports"),
+    };
+    Ok(Packet {
+        protocol,
+        from: SocketAddr::new(from.address, ports[0]),
+        to: SocketAddr::new(to.address, ports[1]),
+    })
+}
+
+pub(crate) fn run(asked: &Asked) -> Result<(), Error> {
+    let packet = packet(asked).map_err(|why| Error::Usage(why.to_owned()))?;
+    let (cluster, _) = crate::offline::drawn(&asked.file)?;
+    let owner = cluster.nodes.iter().find(|node| {
+        node.nics.iter().flat_map(|nic| &nic.addresses).any(|cidr| cidr.address == packet.to.ip())
+    });
+    let node = match &asked.on {
+        Some(name) => cluster.nodes.iter().find(|node| node.name == *name),
+        None => owner.or(cluster.runners().next()),
+    };
+    let unknown = || {
+        Error::Usage(format!(
+            "the cluster file has no node {:?}",
+            asked.on.clone().unwrap_or_default()
+        ))
+    };
+    let node = node.ok_or_else(unknown)?;
+    let Journey { port, rules, fate, text } =
+        follow(&cluster, node, packet, asked.port.as_deref()).map_err(Error::Refused)?;
+    let printed = |rule: &Rule| format!("{} {}", rule.matches, rule.action).trim().to_owned();
+    if asked.json {
+        let rules = Vec::from_iter(rules.iter().map(|rule| {
+            json!({"chain": hook(rule.chain).0, "line": rule.line, "reason": rule.reason, "rule": printed(rule)})
+        }));
+        return print(&format!(
+            "{:#}\n",
+            json!({"node": node.name, "port": port, "rules": rules, "fate": fate, "text": text})
+        ));
+    }
+    // Those of the raw chain only exempt it from connection tracking.
+    let rows = rules.iter().filter(|rule| rule.chain != Chain::RawInput).map(|rule| {
+        vec![
+            hook(rule.chain).0.to_owned(),
+            format!("line {}", rule.line),
+            rule.reason.clone(),
+            printed(rule),
+        ]
+    });
+    let (protocol, from, to) =
+        (protocol_name(packet.protocol), endpoint(packet.from), endpoint(packet.to));
+    print(&format!(
+        "{protocol} {from} -> {to} arrives at {} on {port}\n{}{text}\n",
+        node.name,
+        table(rows)
+    ))
+}

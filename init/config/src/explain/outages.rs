@@ -1,0 +1,51 @@
+//! The outages on the page about timing, as numbers.
+
+use core::time::Duration;
+
+use super::bounds::Bounds;
+use super::{routed, waits};
+use crate::cluster::{Cluster, Group};
+
+/// How long the clients of a group wait at most, apart from the time in which members stop and start.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Outages {
+    /// Whether they do not wait at all in a planned move.
+    pub moves_unnoticed: bool,
+    /// After a crash of its services.
+    pub service: Duration,
+    /// After a power loss, a kernel panic or a hang of its node.
+    pub node: Duration,
+    /// After the LAN cable of its node is pulled.
+    pub cable: Duration,
+}
+
+impl Outages {
+    /// Those of one group.
+    #[must_use]
+    pub fn of(cluster: &Cluster, group: &Group) -> Outages {
+        let promoted = group.promotes.map(|clone| &cluster.groups[clone]);
+        let services = promoted
+            .into_iter()
+            .chain([group])
+            .flat_map(|group| &group.members)
+            .filter_map(|member| member.service());
+        let [_, takeover] = Bounds::new(cluster).takeover(group.guarded);
+        let withdrawal = routed::detection(cluster).filter(|_| routed::is_routed(cluster, group));
+        let node =
+            takeover.max(withdrawal.map_or(Duration::ZERO, |time| time + cluster.timing.deadtime));
+        let has_other_path = cluster.paths.iter().any(|path| !path.public);
+        Outages {
+            moves_unnoticed: waits::moves_unnoticed(cluster, group),
+            service: services
+                .map(|service| cluster.services[service].backoff_min)
+                .max()
+                .unwrap_or_default(),
+            node,
+            cable: if has_other_path && withdrawal.is_none() {
+                waits::cable_patience(cluster)
+            } else {
+                node
+            },
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Messages of the processes that answer with a stream.
+//!
+//! The admin process makes a channel for each stream, and PID 1 passes its far end on. The first message
+//! in it is the task, and the first one back is a [`Begin`]. Each later datagram is a part of the stream.
+
+use kodo_api::{Capture, ConnectionKind};
+use kodo_settings::network::Cidr;
+use serde::{Deserialize, Serialize};
+
+/// Bytes of a part.
+pub const PART: usize = 32 << 10;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Begin {
+    Accepted,
+    /// The process has as many tasks as it can have.
+    Busy,
+    Refused(String),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CaptureTask {
+    pub request: Capture,
+    /// The name of each port, and the index of its link.
+    pub links: Vec<(String, u32)>,
+    /// Its packets are left out.
+    pub api_port: u16,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ConnectionsTask {
+    pub kinds: Vec<ConnectionKind>,
+    pub network: Option<Cidr>,
+    pub port: Option<u16>,
+    pub protocol: Option<u8>,
+    pub limit: Option<u64>,
+    /// The flows that are listed are also deleted.
+    pub deletes: bool,
+}

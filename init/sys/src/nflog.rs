@@ -1,0 +1,73 @@
+//! Packets that nftables logs to a group (`linux/netfilter/nfnetlink_log.h`).
+
+use std::time::Duration;
+
+use rustix::net::netlink::NETFILTER;
+
+use crate::Result;
+use crate::netlink::{Events, Messages, Route, attribute, find, number};
+
+const PACKET: u16 = 0x400;
+const CONFIGURE: u16 = 0x401;
+// `enum nfulnl_attr_config`, and the command that binds.
+const COMMAND: u16 = 1;
+const BIND: u8 = 1;
+// `enum nfulnl_attr_type`.
+const ARRIVAL_LINK: u16 = 4;
+const PAYLOAD: u16 = 9;
+const PREFIX: u16 = 10;
+
+/// One logged packet.
+#[derive(Clone, Debug)]
+pub struct Logged {
+    /// The text that its rule gives it.
+    pub prefix: String,
+    /// The index of the link on which it arrived.
+    pub link: u32,
+    /// Its beginning, from the IP header on.
+    pub head: Vec<u8>,
+}
+
+/// The receiver of a group. It needs `CAP_NET_ADMIN`. What does not fit into its socket is lost.
+#[derive(Debug)]
+pub struct Group(Events);
+
+fn read(payload: &[u8]) -> Option<Logged> {
+    let all = payload.get(4..)?;
+    Some(Logged {
+        prefix: str::from_utf8(find(all, PREFIX)?).ok()?.trim_end_matches('\0').to_owned(),
+        link: number(all, ARRIVAL_LINK).map_or(0, u32::from_be),
+        head: find(all, PAYLOAD)?.to_vec(),
+    })
+}
+
+impl Group {
+    /// Becomes the receiver. The kernel collects packets for up to a second.
+    pub fn bind(group: u16, patience: Duration) -> Result<Group> {
+        let mut socket = Route::of(Some(NETFILTER), patience)?;
+        socket.request(
+            CONFIGURE,
+            0,
+            &[&[0, 0][..], &group.to_be_bytes(), &attribute(COMMAND, &[BIND])].concat(),
+        )?;
+        Ok(Group(socket.into_events()))
+    }
+
+    /// The packets that have arrived. It stops once it has `most`.
+    #[must_use]
+    pub fn take(&self, most: usize) -> Vec<Logged> {
+        let (mut all, mut buffer) = (Vec::new(), [0; 16 << 10]);
+        while all.len() < most {
+            match self.0.receive(&mut buffer) {
+                Ok(length) => {
+                    let packets =
+                        Messages::new(&buffer[..length]).filter(|message| message.kind == PACKET);
+                    all.extend(packets.filter_map(|message| read(message.payload)));
+                }
+                Err(error) if crate::errno(&error) == libc::ENOBUFS => {}
+                Err(_) => break,
+            }
+        }
+        all
+    }
+}
