@@ -460,6 +460,15 @@ pub(crate) enum Command {
     /// `kodo keygen --tls cluster.toml` creates a certificate authority and a certificate for each
     /// node, in tls/ beside the cluster file. Run it again after adding a node or an address.
     Keygen(crate::keygen::Keygen),
+    /// Recover a lost cluster file, key file and other secrets from an image. Needs no node.
+    ///
+    /// An image has neither the operators' tokens nor tls/authority.key.
+    Recover {
+        /// A kodo.img, or a node's boot disk such as /dev/sdb.
+        image: PathBuf,
+        /// A new directory for the files.
+        directory: PathBuf,
+    },
     /// Print the completions for a shell: `source <(kodo completions bash)`.
     Completions {
         /// The shell.

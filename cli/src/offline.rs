@@ -216,7 +216,7 @@ fn style(terminal: bool) -> Style {
 }
 
 /// Creates a file that only its owner can read.
-fn create(path: &Path, text: &str) -> io::Result<()> {
+pub(crate) fn create(path: &Path, text: &str) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).create_new(true).mode(SECRET_MODE).open(path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()

@@ -162,6 +162,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         Command::Witness(options) => return Ok(witness::run(&options)),
         Command::Cable(asked) => return cable::run(&asked),
         Command::Keygen(asked) => crate::keygen::run(&asked),
+        Command::Recover { image, directory } => update::recover::run(&image, &directory),
         Command::Completions { shell } => manual::completions(shell),
         Command::Man { directory } => manual::man_pages(&directory),
     };

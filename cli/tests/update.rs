@@ -28,8 +28,11 @@ fn archive(files: &[(&str, &[u8])]) -> Vec<u8> {
 
 /// A slot with a UEFI program whose only section is an initramfs of three archives.
 fn slot(key: &Key) -> Vec<u8> {
+    slot_of(key, b"[cluster]\nkey_file = 'k'\nunknown = 1\n[[node]]\nname = 'node1'\n")
+}
+
+fn slot_of(key: &Key, file: &[u8]) -> Vec<u8> {
     let hex: String = key.0.iter().map(|byte| format!("{byte:02x}")).collect();
-    let file = b"[cluster]\nkey_file = 'k'\nunknown = 1\n[[node]]\nname = 'node1'\n";
     let packed = |archive: Vec<u8>| zstd::encode_all(&archive[..], 1).unwrap();
     let initrd = [
         archive(&[("srv/key.pem", SECRET)]),
@@ -173,4 +176,29 @@ fn a_damaged_image_is_not_sent() {
     let (code, text, node) = update(true, &slot, &[]);
     assert!(code == 64 && text.contains("damaged"), "{text}");
     assert!(node.uploaded.is_empty());
+}
+
+#[test]
+fn lost_key_file_is_recovered_inside_the_new_directory() {
+    let example = include_str!("../../image/examples/web.toml");
+    let key_line = example.lines().find(|line| line.starts_with("key = ")).unwrap();
+    let text = example.replace(key_line, "key_file = '../secrets/web.key'");
+    let home = tempfile::tempdir().unwrap();
+    let image =
+        [vec![0; usize::try_from(PLACE).unwrap()], slot_of(&key(1), text.as_bytes())].concat();
+    std::fs::write(home.path().join("kodo.img"), image).unwrap();
+    let recover = || {
+        Command::new(env!("CARGO_BIN_EXE_kodo"))
+            .args(["recover", "kodo.img", "found"])
+            .current_dir(&home)
+            .output()
+            .unwrap()
+    };
+    assert!(recover().status.success());
+    let read = |name: &str| std::fs::read_to_string(home.path().join("found").join(name)).unwrap();
+    assert_eq!(
+        (read("cluster.toml"), read("secrets/web.key")),
+        (text, kodo_config::secrets::hex(&key(1).0))
+    );
+    assert_eq!(recover().status.code(), Some(1), "it overwrites nothing");
 }

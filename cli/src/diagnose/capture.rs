@@ -70,6 +70,9 @@ struct Summary {
 /// Has tcpdump compile an expression. Reading an empty file, it needs no privileges.
 fn compile(expression: &str) -> Result<Vec<(u16, u8, u8, u32)>, Error> {
     const EMPTY_ETHERNET_FILE: [u32; 6] = [0xa1b2_c3d4, 0x0004_0002, 0, 0, 262_144, 1];
+    if expression.split(|c: char| !c.is_alphanumeric()).any(|word| word == "vlan") {
+        return Err(Error::Usage("a filter does not see VLAN tags\n  try: --port with the VLAN's port; `kodo net` lists them".to_owned()));
+    }
     let run = |program: &str| {
         let (input, mut writer) = io::pipe()?;
         writer.write_all(EMPTY_ETHERNET_FILE.map(u32::to_le_bytes).as_flattened())?;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use kodo_api::{self as api, GroupState, Health, Order, Prediction, Status};
 use kodo_config::Cluster;
+use kodo_config::cluster::SplitBrain;
 use kodo_config::explain::Outages;
 
 use super::Options;
@@ -144,6 +145,14 @@ impl Bench<'_> {
     ) -> Outcome {
         self.clients.iter().for_each(|client| client.probe.reset());
         let remark = action(self).and_then(|remark| self.settle().map(|()| remark));
+        let bmcs = self
+            .cluster
+            .nodes
+            .iter()
+            .flat_map(|node| &node.fences)
+            .filter(|_| self.cluster.split_brain == SplitBrain::Fence);
+        let allowance =
+            self.asked.start_time + bmcs.map(|bmc| bmc.timeout).max().unwrap_or_default();
         let (mut outages, mut excess) = (Vec::new(), None);
         for client in &self.clients {
             let (measured, promised) = (client.probe.outage(), promised(&client.promised));
@@ -152,7 +161,7 @@ impl Bench<'_> {
                 measured_ms: milliseconds(measured),
                 promised_ms: promised.map(milliseconds),
             };
-            if measured > promised.map_or(UNNOTICED, |promised| promised + self.asked.start_time) {
+            if measured > promised.map_or(UNNOTICED, |promised| promised + allowance) {
                 excess = Some(format!(
                     "the clients waited too long. {}\n  try: `kodo timeline` shows where the time went; if the group needs it to start, pass --start-time",
                     outage.text()
@@ -173,9 +182,8 @@ impl Bench<'_> {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Moves a group, and waits until it is there.
-    fn move_group(&self, group: &str, node: &Node, once: bool) -> Outcome {
-        order(node, &Order::Move { group: group.to_owned(), node: node.name.clone(), once })?;
+    /// Waits until a group is on a node.
+    fn await_move(&self, group: &str, node: &Node) -> Outcome {
         self.expect(|| match holder(&status(node)?, group) == Some(&node.name) {
             true => Ok(()),
             false => Err(format!("{group} is not on {}", node.name)),
@@ -205,7 +213,11 @@ impl Bench<'_> {
         self.step((node, "planned move to it"), planned, |bench| {
             for group in movable {
                 if bench.can_move(group, node)? {
-                    bench.move_group(group, node, true)?;
+                    order(
+                        node,
+                        &Order::Move { group: group.clone(), node: node.name.clone(), once: true },
+                    )?;
+                    bench.await_move(group, node)?;
                 }
             }
             Ok(String::new())
@@ -219,7 +231,8 @@ impl Bench<'_> {
             self.say("waiting for health, to move the groups back; Ctrl-C twice more ends that\n");
             self.settle()?;
         }
-        let mut has_moved = false;
+        // One group may have to make room for another, so all are ordered back before any is awaited.
+        let mut moves = Vec::new();
         for group in self.nodes[0].status.groups.iter().filter(|group| group.clones.is_none()) {
             let Some(home) =
                 self.nodes.iter().find(|node| group.holder.as_ref() == Some(&node.name))
@@ -227,20 +240,29 @@ impl Bench<'_> {
                 continue;
             };
             let wish = group.placement.as_ref().and_then(|facts| facts.prefer.as_ref());
-            let was_preferred = wish.is_some_and(|wish| !wish.once && wish.node == home.name);
-            let advice = |why| {
-                format!(
-                    "{} is not moved back: {why}\n  try: later, `kodo move --once {0} {}`",
-                    group.name, home.name
-                )
-            };
-            let is_home = holder(&status(home).map_err(advice)?, &group.name) == Some(&home.name);
-            if !is_home || was_preferred {
-                self.move_group(&group.name, home, !was_preferred).map_err(advice)?;
-                has_moved = true;
-            }
+            let once = !wish.is_some_and(|wish| !wish.once && wish.node == home.name);
+            let ordered = status(home).and_then(|status| {
+                match once && holder(&status, &group.name) == Some(&home.name) {
+                    true => Ok(()),
+                    false => order(
+                        home,
+                        &Order::Move { group: group.name.clone(), node: home.name.clone(), once },
+                    ),
+                }
+            });
+            moves.push((&group.name, home, ordered));
         }
-        let has_failed = self.report.steps.iter().any(|step| !step.passed);
-        if has_moved && !has_failed { self.settle() } else { Ok(()) }
+        let failures = Vec::from_iter(moves.into_iter().filter_map(|(group, home, ordered)| {
+            let why = ordered.and_then(|()| self.await_move(group, home)).err()?;
+            Some(format!(
+                "{group} is not moved back: {why}\n  try: later, `kodo move --once {group} {}`",
+                home.name
+            ))
+        }));
+        match failures.is_empty() {
+            true if self.report.steps.iter().all(|step| step.passed) => self.settle(),
+            true => Ok(()),
+            false => Err(failures.join("\n")),
+        }
     }
 }

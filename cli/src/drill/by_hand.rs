@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use kodo_api::{self as api, ClusterRole, PathState};
-use kodo_config::cluster::PathKind;
+use kodo_config::cluster::{Cluster, NicRole, PathKind, SplitBrain, Transport};
 use kodo_config::explain::Outages;
 
 use super::bench::{Bench, Outcome, status};
@@ -77,7 +77,23 @@ pub(super) fn all(bench: &mut Bench<'_>) -> Outcome {
     let (nodes, cluster) = (bench.nodes, bench.cluster);
     let mut steps = Vec::new();
     for (position, node) in nodes.iter().enumerate() {
-        steps.push(([node, &nodes[usize::from(position == 0)]], Pulled::Power));
+        match cluster.split_brain {
+            SplitBrain::Fence => bench.report.untested.push(format!(
+                "{}: power; without it the BMC cannot confirm, and nothing fails over",
+                node.name
+            )),
+            _ => steps.push(([node, &nodes[usize::from(position == 0)]], Pulled::Power)),
+        }
+        let own = &cluster.nodes[position];
+        for (port, _) in
+            Cluster::ports(own, NicRole::Lan).filter(|(_, nic)| nic.heartbeat == Transport::None)
+        {
+            bench.report.untested.push(format!(
+                "{}: {} cable, which has no heartbeats",
+                node.name,
+                Cluster::port_name(own, port)
+            ));
+        }
         for path in
             cluster.paths.iter().filter(|path| path.ends.iter().any(|end| end.node == position))
         {

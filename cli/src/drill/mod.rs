@@ -133,19 +133,25 @@ fn clients(asked: &Options, cluster: &Cluster, report: &mut Report) -> Result<Ve
         (Vec::new(), Outages { moves_unnoticed: true, ..Outages::default() });
     for group in &cluster.groups {
         let (outages, targets) = (Outages::of(cluster, group), Target::of(cluster, group));
-        worst = Outages {
-            moves_unnoticed: worst.moves_unnoticed
-                && (outages.moves_unnoticed || targets.is_empty()),
-            service: worst.service.max(outages.service),
-            node: worst.node.max(outages.node),
-            cable: worst.cable.max(outages.cable),
-        };
-        // The first attempt may have to wait for ARP.
-        match targets.iter().find(|target| target.attempt().or_else(|_| target.attempt()).is_ok()) {
-            Some(target) => chosen.push((group.name.clone(), *target, outages)),
-            None => report.untested.extend(targets.first().map(|target| {
-                format!("the outages of {}: this host gets no answer to {target}", group.name)
-            })),
+        let name = &group.name;
+        if targets.is_empty() {
+            continue;
+        } else if (0..cluster.nodes.len()).filter(|node| group.may_run(*node)).count() < 2 {
+            report.untested.push(format!("the outages of {name}: only one node may run it"));
+            continue;
+        }
+        worst = worst.worst(outages);
+        for target in targets {
+            // The first attempt may have to wait for ARP.
+            match target.attempt().or_else(|_| target.attempt()) {
+                Ok(()) => {
+                    chosen.push((name.clone(), target, outages));
+                    break;
+                }
+                Err(why) => {
+                    report.untested.push(format!("{name} by {target}: from this host, {why}"));
+                }
+            }
         }
     }
     for address in &asked.probe {
@@ -156,7 +162,10 @@ fn clients(asked: &Options, cluster: &Cluster, report: &mut Report) -> Result<Ve
         chosen.push((address.to_string(), target, worst));
     }
     if chosen.is_empty() {
-        return Err(Error::Refused("nothing was tested: this host reaches no VIP\n  try: a host in the clients' network, or --probe ADDR:PORT".to_owned()));
+        return Err(Error::Refused(format!(
+            "this host reaches no VIP{}  try: a host in the clients' network, or --probe ADDR:PORT",
+            report.untested_text()
+        )));
     }
     let interval = INTERVAL * u32::try_from(chosen.len().div_ceil(4)).unwrap_or(1);
     Ok(chosen
@@ -196,8 +205,23 @@ pub(crate) fn run(asked: &Options, access: &Access) -> Result<(), Error> {
         machines: nodes.iter().map(Hardware::of).collect(),
         ..Report::default()
     };
+    for group in &nodes[0].status.groups {
+        let wish = group.placement.as_ref().and_then(|facts| facts.prefer.as_ref());
+        if let Some(wish) =
+            wish.filter(|wish| !wish.once && group.holder.as_ref() != Some(&wish.node))
+        {
+            eprintln!(
+                "note: the test ends the effect of the earlier `kodo move {} {}`",
+                group.name, wish.node
+            );
+        }
+    }
     confirm(asked, &cluster)?;
     let clients = clients(asked, &cluster, &mut report)?;
+    report.probes = clients
+        .iter()
+        .map(|Client { name, target, .. }| format!("{name} is probed by {target}"))
+        .collect();
     let usual =
         || format!("drill-{}-{}.txt", cluster.name, report.time[..19].replace(':', "")).into();
     let path = asked.report.clone().unwrap_or_else(usual);
@@ -212,9 +236,7 @@ pub(crate) fn run(asked: &Options, access: &Access) -> Result<(), Error> {
         report,
         is_interrupted: catch_interrupt(),
     };
-    for Client { name, target, .. } in &bench.clients {
-        bench.say(&format!("{name} is probed by {target}\n"));
-    }
+    bench.say(&bench.report.probes.iter().map(|line| format!("{line}\n")).collect::<String>());
     bench.say(&format!(
         "S is the time in which a group stops and starts; {} is allowed (--start-time)\n\n",
         kodo_config::time::Show(asked.start_time)

@@ -17,6 +17,8 @@ pub(super) struct Report {
     pub(super) cluster: String,
     pub(super) deadtime_ms: u64,
     pub(super) machines: Vec<Hardware>,
+    /// How the outages are measured.
+    pub(super) probes: Vec<String>,
     pub(super) steps: Vec<Step>,
     /// What the test has not shown.
     pub(super) untested: Vec<String>,
@@ -149,6 +151,7 @@ impl Report {
             self.cluster, self.deadtime_ms, self.time
         );
         text.extend(self.machines.iter().map(|machine| machine.text() + "\n"));
+        text.extend(self.probes.iter().map(|line| format!("{line}\n")));
         text.extend(self.steps.iter().map(Step::text));
         text += &self.untested_text();
         if let Some(failure) = &self.failure {

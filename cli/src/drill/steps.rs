@@ -124,6 +124,20 @@ fn hang(bench: &mut Bench<'_>, node: &Node, reboot: Duration) -> Outcome<String>
         ));
         return Ok(format!("fenced; back after {} s", took.as_secs()));
     }
+    let delay = took.saturating_sub(reboot);
+    if delay > Duration::from_millis(watchdog.timeout_ms) + MARGIN {
+        let doubt = format!(
+            "{} needed {} s longer than after a panic, so its watchdog ({name}, {timeout}) may fire late",
+            node.name,
+            delay.as_secs()
+        );
+        if bench.cluster.groups.iter().any(|group| group.guarded) {
+            return Err(format!(
+                "{doubt}; guarded groups rely on its time\n  try: watch its console during `kodo drill pid1-stuck`"
+            ));
+        }
+        bench.report.untested.push(format!("the time of the reset: {doubt}"));
+    }
     if name == "Software Watchdog" {
         bench.report.untested.push(format!(
             "a frozen kernel on {}: its software watchdog cannot reset that",

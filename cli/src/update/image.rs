@@ -10,8 +10,9 @@ use std::io::{self, Read, Seek as _, SeekFrom};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use kodo_config::Secret;
 use kodo_config::filter::Network;
-use kodo_config::secrets::parse_keys;
+use kodo_config::secrets::{self, parse_keys};
 use kodo_engine::Key;
 use kodo_sealed::slot::{Incoming, Label, PAGE, PLACE, signer};
 use object::read::pe::PeFile64;
@@ -170,6 +171,29 @@ impl NodeTable {
         let ip = |value: &toml::Value| value.as_str()?.split('/').next()?.parse::<IpAddr>().ok();
         values.filter_map(ip).map(|ip| SocketAddr::new(ip, port)).collect()
     }
+}
+
+/// The text of a file that the image's cluster file names.
+pub(super) fn carried(
+    image: &Files,
+    keys: &[Key],
+    secret: Secret,
+    path: &str,
+) -> Result<String, String> {
+    let name = format!("etc/kodo/{}", secrets::carried(secret, path));
+    let bytes = image.get(&name).ok_or("it is not in the image")?.clone();
+    match secret {
+        Secret::Sealed => kodo_sealed::open_secret(keys, bytes).ok_or("another key".into()),
+        _ => kodo_config::text::decode(bytes),
+    }
+}
+
+/// The files of the image in slot a, and its cluster keys.
+pub(super) fn read_files(path: &Path) -> Result<(Files, Vec<Key>), String> {
+    let slot = read_slot(path).map_err(|error| error.to_string())?;
+    let (_, bytes) = slot.ok_or("this is not a kodo.img, or its first slot is empty")?;
+    let files = files(&bytes).map_err(|error| error.to_string())?;
+    contents(&files).map(|(_, keys)| (files, keys))
 }
 
 /// The name and the bytes of the image in slot a.

@@ -5,6 +5,7 @@
 mod image;
 mod machine;
 mod precedence;
+pub(crate) mod recover;
 mod report;
 mod served;
 #[cfg(test)]

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use kodo_api::{self as api, Active, FileRead, Status};
 use kodo_config::files::{self, Listing, is_certificate};
 use kodo_config::words::and;
-use kodo_config::{Bundle, Cluster, Secret, secrets};
+use kodo_config::{Bundle, Cluster};
 use kodo_engine::Key;
 use kodo_sealed::manifest::{AnyUpdate, Manifest};
 use kodo_tls::Validity;
 
-use super::image::{CLUSTER_FILE, Files};
+use super::image::{CLUSTER_FILE, Files, carried};
 use crate::client::Client;
 use crate::offline::random;
 
@@ -28,14 +28,7 @@ pub(super) struct Configuration {
 impl Configuration {
     /// `None` if this release cannot read the image's cluster file.
     pub(super) fn of(image: &Files, keys: &[Key]) -> Option<Configuration> {
-        let load = |secret, path: &str| {
-            let name = format!("etc/kodo/{}", secrets::carried(secret, path));
-            let bytes = image.get(&name).ok_or("it is not in the image")?.clone();
-            match secret {
-                Secret::Sealed => kodo_sealed::open_secret(keys, bytes).ok_or("another key".into()),
-                _ => kodo_config::text::decode(bytes),
-            }
-        };
+        let load = |secret, path: &str| carried(image, keys, secret, path);
         let text = str::from_utf8(image.get(CLUSTER_FILE)?).ok()?;
         let (bundle, cluster) = Cluster::gather(CLUSTER_FILE, text, &load).ok()?;
         let listing = |name: &String| {

@@ -16,6 +16,7 @@ use kodo_sys::conntrack::{Entry, TCP, Table, Tuple};
 
 use super::{Lines, sockets};
 use crate::helpers::balancer::listing::Listed;
+use crate::helpers::balancer::table::{Key, Page};
 
 /// Lists at once.
 const TASKS: usize = 2;
@@ -24,13 +25,14 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const ENOUGH: io::ErrorKind = io::ErrorKind::QuotaExceeded;
 
 pub(crate) fn run(pid1: Link) -> Result<()> {
-    super::serve(pid1, TASKS, |task: &ConnectionsTask, stream| {
+    super::serve(pid1, TASKS, |task: &ConnectionsTask, mut stream| {
+        let mut helper = stream.attached.take().map(Link::from);
         stream.lines(|lines| {
             task.kinds.iter().try_for_each(|kind| {
                 let mut list = List { task, lines, left: task.limit.unwrap_or(u64::MAX) };
                 let listed = match kind {
                     ConnectionKind::Socket => list.sockets(),
-                    ConnectionKind::Balanced => list.balanced(),
+                    ConnectionKind::Balanced => list.balanced(helper.take()),
                     ConnectionKind::Flow => list.flows(),
                 };
                 listed.or_else(|error| if error.kind() == ENOUGH { Ok(()) } else { Err(error) })
@@ -63,9 +65,9 @@ fn flow(tuple: Tuple, entry: &Entry) -> Connection {
 
 /// `None` for a connection that has ended, and for those of the balancer helper itself.
 fn balanced(
-    Listed { protocol, client, vip, server, state, expires }: Listed<'_>,
+    Listed { protocol, client, vip, server, state, expires }: Listed,
 ) -> Option<Connection> {
-    let state = match state {
+    let state = match &*state {
         _ if client.port() == 0 => "sticky",
         "ESTABLISHED" => "established",
         "UDP" => "active",
@@ -132,13 +134,26 @@ impl List<'_> {
         })
     }
 
-    fn balanced(&mut self) -> Result<()> {
+    fn balanced(&mut self, mut helper: Option<Link>) -> Result<()> {
+        let mut page = |cursor: Key| {
+            let helper = helper.as_mut().ok_or(io::ErrorKind::NotConnected)?;
+            helper.send(&cursor).and_then(|()| helper.expect::<Page>()).map(|(page, _)| page)
+        };
+        // A helper without a table closes the channel.
+        if let Ok(mut current) = page(Key::default()) {
+            while let (listed, Some(cursor)) = current {
+                listed.into_iter().try_for_each(|listed| self.offer(balanced(listed)).map(drop))?;
+                current = page(cursor)?;
+            }
+            return Ok(());
+        }
         self.file("ip_vs_conn", |line| balanced(Listed::parse(line)?))
     }
 
     fn flows(&mut self) -> Result<()> {
         let mut deletions = Table::open(PATIENCE)?;
-        // Every entry is in the dump, so the kernel ends each part of it soon.
+        // A node without a standby has none yet. That fails only while the table is full.
+        let _ = crate::conntrack::add_spacers();
         Table::open(PATIENCE)?.list(|found| {
             let is_selected =
                 self.offer(found.as_ref().map(|(tuple, entry)| flow(*tuple, entry)))?;

@@ -28,7 +28,11 @@ const LOOK: Duration = Duration::from_millis(100);
 const PROGRESS: Duration = Duration::from_secs(1);
 
 /// The channel of a task that is neither accepted nor refused yet.
-struct Stream(Link);
+struct Stream {
+    link: Link,
+    /// What came with the task.
+    attached: Option<OwnedFd>,
+}
 
 /// The bytes of an accepted stream.
 struct Parts(Channel);
@@ -46,12 +50,12 @@ impl Write for Parts {
 
 impl Stream {
     fn refuse(mut self, why: String) -> Result<()> {
-        self.0.send(&Begin::Refused(why))
+        self.link.send(&Begin::Refused(why))
     }
 
     fn accept(mut self) -> Result<BufWriter<Parts>> {
-        self.0.send(&Begin::Accepted)?;
-        Ok(BufWriter::with_capacity(PART, Parts(Channel::from_fd(self.0.into_fd()))))
+        self.link.send(&Begin::Accepted)?;
+        Ok(BufWriter::with_capacity(PART, Parts(Channel::from_fd(self.link.into_fd()))))
     }
 
     /// Accepts the task, and writes the lines of `work`, and then its end or its error.
@@ -102,7 +106,8 @@ fn begin<T: DeserializeOwned>(
     work: impl FnOnce(&T, Stream) -> Result<()>,
 ) -> Result<()> {
     let mut link = Link::from(channel);
-    work(&link.expect()?.0, Stream(link))
+    let (task, attached) = link.expect()?;
+    work(&task, Stream { link, attached })
 }
 
 /// Runs each task in a thread, and returns when all have ended. The reader sees an error as a cut stream.
@@ -129,7 +134,7 @@ fn serve<T: DeserializeOwned>(
                                 .spawn_scoped(scope, || begin(channel, &work))?,
                         );
                     } else {
-                        let _ = begin(channel, |_: &T, mut stream| stream.0.send(&Begin::Busy));
+                        let _ = begin(channel, |_: &T, mut stream| stream.link.send(&Begin::Busy));
                     }
                 }
                 Incoming::Message(_, None) | Incoming::Ping => {}

@@ -11,6 +11,7 @@ use kodo_config::filter::{Network, protocol_number};
 use kodo_engine::surface::Level;
 use kodo_node::fact::Fact;
 use kodo_processes::Process;
+use kodo_processes::admin::ToNode;
 use kodo_processes::streams::{CaptureTask, ConnectionsTask};
 
 use super::app::App;
@@ -109,10 +110,19 @@ fn task(
 }
 
 async fn connections(
-    reader: Reader,
+    mut reader: Reader,
     Parameters(selection): Parameters<Selection>,
 ) -> Result<Response, Failure> {
     let task = task(&reader.app, &selection)?;
+    let entries =
+        reader.app.node.told().balancing.entries.as_ref().map_or(0, |entries| entries.used);
+    if entries > limits::KERNEL_LIST
+        && task.kinds.contains(&ConnectionKind::Balanced)
+        && let Ok((near, far)) = kodo_sys::seqpacket::pair()
+        && reader.app.node.pass(&ToNode::BalancerList, far.into()).await.is_ok()
+    {
+        reader.attached = Some(near.into());
+    }
     reader.answer(Process::Connections, &task, JSON_LINES).await
 }
 

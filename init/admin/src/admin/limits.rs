@@ -115,3 +115,6 @@ pub const CAPTURE: usize = 96 << 10;
 pub const STREAM_START: Duration = Duration::from_secs(6);
 /// Pause before a stream is offered to its process again.
 pub const STREAM_RETRY: Duration = Duration::from_millis(200);
+/// Entries up to which the kernel lists the balancers' table. Its time grows with their square, so
+/// beyond that the balancer helper lists its copy.
+pub const KERNEL_LIST: u64 = 30_000;

@@ -129,15 +129,9 @@ impl Node {
         }
     }
 
-    /// Has the far end of a stream's channel passed to its process.
-    pub(super) async fn pass_stream(
-        &self,
-        process: kodo_processes::Process,
-        channel: OwnedFd,
-    ) -> io::Result<()> {
-        self.channel
-            .send_with(kodo_channel::encode(&ToNode::Stream(process), &mut [0; 8])?, &channel)
-            .await
+    /// Has the far end of a channel passed to another process.
+    pub(super) async fn pass(&self, message: &ToNode, channel: OwnedFd) -> io::Result<()> {
+        self.channel.send_with(kodo_channel::encode(message, &mut [0; 8])?, &channel).await
     }
 
     /// Sends a request and waits for the answer.

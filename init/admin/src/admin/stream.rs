@@ -1,6 +1,7 @@
 //! Relays the [stream](kodo_processes::streams) of another process to a client, one part at a time.
 
 use std::io;
+use std::os::fd::OwnedFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,6 +15,7 @@ use axum::response::{IntoResponse as _, Response};
 use hyper::body::Frame;
 use kodo_channel::{Channel, DATAGRAM};
 use kodo_processes::Process;
+use kodo_processes::admin::ToNode;
 use kodo_processes::streams::{Begin, PART};
 use serde::Serialize;
 use tokio::sync::mpsc;
@@ -29,6 +31,8 @@ use super::{Token, limits};
 pub(super) struct Reader {
     pub(super) app: Arc<App>,
     pub(super) token: Token,
+    /// It goes to the process with the task.
+    pub(super) attached: Option<OwnedFd>,
     peer: Peer,
 }
 
@@ -38,7 +42,7 @@ impl FromRequestParts<Arc<App>> for Reader {
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Reader, Failure> {
         let User(token) = User::from_request_parts(parts, app).await?;
         let peer = parts.extensions.get::<Peer>().cloned().ok_or_else(Failure::mismatched)?;
-        Ok(Reader { app: Arc::clone(app), token, peer })
+        Ok(Reader { app: Arc::clone(app), token, attached: None, peer })
     }
 }
 
@@ -107,14 +111,19 @@ impl Reader {
     async fn offer(&self, process: Process, task: &impl Serialize) -> io::Result<(Begin, Channel)> {
         let ((near, far), mut buffer) = (kodo_sys::seqpacket::pair()?, vec![0; DATAGRAM]);
         let channel = Channel::new(near.into())?;
-        channel.send(kodo_channel::encode(task, &mut buffer)?).await?;
-        self.app.node.pass_stream(process, far.into()).await?;
+        let task = kodo_channel::encode(task, &mut buffer)?;
+        match &self.attached {
+            Some(attached) => channel.send_with(task, attached).await?,
+            None => channel.send(task).await?,
+        }
+        self.app.node.pass(&ToNode::Stream(process), far.into()).await?;
         let (begin, _) = channel.recv(&mut buffer).await?.ok_or(io::ErrorKind::BrokenPipe)?;
         Ok((kodo_channel::decode(begin)?, channel))
     }
 
     /// Ends with the stream, with the client's connection, or when the token is revoked.
-    async fn relay(self, channel: Channel, parts: mpsc::Sender<Bytes>) -> Option<()> {
+    async fn relay(mut self, channel: Channel, parts: mpsc::Sender<Bytes>) -> Option<()> {
+        self.attached = None;
         let mut buffer = vec![0; PART];
         while self.app.config().tokens.contains(&self.token) {
             let (part, _) = tokio::select! {

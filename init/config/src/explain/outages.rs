@@ -20,9 +20,36 @@ pub struct Outages {
 }
 
 impl Outages {
-    /// Those of one group.
+    /// Those of one group, which waits for the groups that start before it.
     #[must_use]
     pub fn of(cluster: &Cluster, group: &Group) -> Outages {
+        let mut needed = vec![group];
+        let is_in = |groups: &[&Group], position: usize| {
+            groups.iter().any(|group| group.name == cluster.groups[position].name)
+        };
+        while let Some(order) = cluster
+            .orders
+            .iter()
+            .find(|order| is_in(&needed, order.then) && !is_in(&needed, order.first))
+        {
+            needed.push(&cluster.groups[order.first]);
+        }
+        let own = Outages { moves_unnoticed: needed.len() == 1, ..Outages::default() };
+        needed.iter().map(|group| Outages::alone(cluster, group)).fold(own, Outages::worst)
+    }
+
+    /// The longer one of each.
+    #[must_use]
+    pub fn worst(self, other: Outages) -> Outages {
+        Outages {
+            moves_unnoticed: self.moves_unnoticed && other.moves_unnoticed,
+            service: self.service.max(other.service),
+            node: self.node.max(other.node),
+            cable: self.cable.max(other.cable),
+        }
+    }
+
+    fn alone(cluster: &Cluster, group: &Group) -> Outages {
         let promoted = group.promotes.map(|clone| &cluster.groups[clone]);
         let services = promoted
             .into_iter()

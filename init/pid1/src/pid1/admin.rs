@@ -5,6 +5,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use kodo_node::io::{Input, Token};
 use kodo_processes::Process;
 use kodo_processes::admin::ToNode;
+use kodo_processes::balancer::ToBalancer;
 use kodo_processes::spec::Start;
 use kodo_sys::seqpacket;
 
@@ -46,7 +47,14 @@ impl Pid1 {
                 self.read_update(Asked::by_node(token, node), memory);
             }
             ToNode::Stream(process) => self.pass_stream(process, memory.as_ref()),
-            ToNode::Ask { .. } => {}
+            ToNode::BalancerList if self.processes.is_idle(Process::Balancer) => {
+                self.processes.tell_with(
+                    Process::Balancer,
+                    &ToBalancer::List,
+                    memory.as_ref().map(AsFd::as_fd),
+                );
+            }
+            ToNode::Ask { .. } | ToNode::BalancerList => {}
         }
     }
 

@@ -98,6 +98,8 @@ pub enum ToNode {
     Journal,
     /// The channel of a [stream](crate::streams) is attached, for this process. It is closed if that fails.
     Stream(crate::Process),
+    /// A channel for [`ToBalancer::List`](crate::balancer::ToBalancer::List) is attached.
+    BalancerList,
 }
 
 /// A step of a rolling upgrade, answered by [`FromNode::Done`].

@@ -17,6 +17,8 @@ pub enum ToBalancer {
     Checker,
     /// PID 1's end of the channel to the admin process is attached. Reports go there from now on.
     Observer,
+    /// A channel is attached on which the connections process asks for pages of the helper's table.
+    List,
     /// The cluster has changed.
     Cluster(Situation),
     /// The VIP of a balancer is being bound.

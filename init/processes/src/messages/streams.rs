@@ -27,6 +27,7 @@ pub struct CaptureTask {
     pub api_port: u16,
 }
 
+/// If a channel is attached, the balancer helper lists its table there in place of the kernel.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ConnectionsTask {
     pub kinds: Vec<ConnectionKind>,

@@ -39,20 +39,20 @@ fn socket(address: &str, port: &str) -> Option<SocketAddr> {
 }
 
 /// A line of `ip_vs_conn_seq_show` in `net/netfilter/ipvs/ip_vs_conn.c`.
-#[derive(Clone, Copy)]
-pub(crate) struct Listed<'a> {
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) struct Listed {
     /// 0 for a sticky client of a balancer with a mark.
     pub(crate) protocol: u8,
     pub(crate) client: SocketAddr,
     pub(crate) vip: SocketAddr,
     pub(crate) server: SocketAddr,
-    pub(crate) state: &'a str,
+    pub(crate) state: String,
     /// In seconds.
     pub(crate) expires: u32,
 }
 
-impl Listed<'_> {
-    pub(crate) fn parse(line: &str) -> Option<Listed<'_>> {
+impl Listed {
+    pub(crate) fn parse(line: &str) -> Option<Listed> {
         let words = Vec::from_iter(line.split_ascii_whitespace());
         let [protocol, from, from_port, to, to_port, at, at_port, state, expires, ..] = words[..]
         else {
@@ -65,7 +65,14 @@ impl Listed<'_> {
             "UDP" => UDP,
             _ => 0,
         };
-        Some(Listed { protocol, client, vip, server, state, expires: expires.parse().ok()? })
+        Some(Listed {
+            protocol,
+            client,
+            vip,
+            server,
+            state: state.to_owned(),
+            expires: expires.parse().ok()?,
+        })
     }
 }
 
@@ -83,7 +90,7 @@ fn parse(line: &str, balancers: &[Balancer]) -> Option<Connection> {
     let mut candidates = balancers.iter().filter(is_its);
     let exact = candidates.clone().find(|balancer| balancer.ports.contains(&vip.port()));
     let balancer = exact.or_else(|| candidates.next())?;
-    let (kind, state) = match state {
+    let (kind, state) = match &*state {
         "ESTABLISHED" => (0, 1),
         "FIN_WAIT" => (0, 4),
         "CLOSE_WAIT" => (0, 7),

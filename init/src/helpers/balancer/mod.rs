@@ -10,7 +10,7 @@ mod peers;
 mod relay;
 mod report;
 mod rules;
-mod table;
+pub(crate) mod table;
 mod transfer;
 
 use std::collections::BTreeSet;
@@ -46,6 +46,9 @@ const ADOPT: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
 const KEY_PID1: u64 = 0;
 const KEY_PEERS: u64 = 1;
 const KEY_CHECKER: u64 = 2;
+const KEY_LISTS: u64 = 3;
+/// Lists of the table at once: more than the connections process has.
+const LISTS: usize = 8;
 
 fn seconds(time: Duration) -> u32 {
     time.as_secs().try_into().unwrap_or(u32::MAX)
@@ -75,6 +78,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let mut helper = Helper {
         pid1,
         checker: None,
+        lists: Vec::new(),
         admin: None,
         poller,
         ipvs,
@@ -105,6 +109,8 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
 struct Helper {
     pid1: Link,
     checker: Option<Link>,
+    /// The channels on which the connections process asks for pages of the table.
+    lists: Vec<Link>,
     /// The admin process, and the report that it has.
     admin: Option<(Link, kodo_processes::admin::Balancing)>,
     poller: Poller,
@@ -155,6 +161,9 @@ impl Helper {
             if ready.iter().any(|wake| wake.key == KEY_CHECKER) {
                 self.hear_checker()?;
             }
+            if ready.iter().any(|wake| wake.key == KEY_LISTS) {
+                self.answer_lists();
+            }
             let mut request = None;
             if ready.iter().any(|wake| wake.key == KEY_PID1) {
                 match self.pid1.receive_one()? {
@@ -181,6 +190,17 @@ impl Helper {
             Some(Ok(Some(verdicts))) => self.checked(verdicts).and_then(|()| self.update()),
             _ => self.set_checker(None),
         }
+    }
+
+    /// Sends one page to each list that has asked for one.
+    fn answer_lists(&mut self) {
+        let (now, Some(relay)) = (seconds(clock::boottime()), &self.relay) else { return };
+        self.lists.retain_mut(|list| match list.take() {
+            Ok(cursor) => {
+                cursor.is_some_and(|cursor| list.offer(&relay.table.page(now, cursor), None))
+            }
+            Err(error) => kodo_sys::would_block(&error),
+        });
     }
 
     fn set_checker(&mut self, new: Option<OwnedFd>) -> Result<()> {
@@ -302,6 +322,16 @@ impl Helper {
                 self.health = self.entries().filter_map(kept).collect();
             }
             ToBalancer::Checker => return self.set_checker(attached),
+            ToBalancer::List => {
+                let has_table = self.relay.as_ref().is_some_and(|relay| relay.listing.is_none());
+                if let Some(list) =
+                    attached.filter(|_| has_table && self.lists.len() < LISTS).map(Link::from)
+                {
+                    self.poller.add(&list, KEY_LISTS, Interest::Read)?;
+                    self.lists.push(list);
+                }
+                return Ok(());
+            }
             ToBalancer::Observer => {
                 self.admin = attached.map(|it| (it.into(), Default::default()));
                 return self.report(now);

@@ -10,6 +10,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use kodo_sys::ipvs::DATAGRAM;
 
+use super::listing::Listed;
 use super::rules::TCP;
 
 /// Bytes of a message's header, and of an entry before its addresses.
@@ -30,6 +31,9 @@ const SWEEPS: usize = 60;
 
 /// An IPv4 address is mapped.
 type Address = [u8; 16];
+
+/// The result of [`Table::page`]. The last one has no cursor.
+pub(crate) type Page = (Vec<Listed>, Option<Key>);
 
 /// What many entries have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,8 +59,19 @@ pub(super) struct Connection {
 }
 
 /// Identifies a connection, or a sticky client. `service` is a number of [`Table::services`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Key {
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    serde::Serialize,
+    serde::Deserialize,
+)]
+pub(crate) struct Key {
     /// The client's port and the VIP's, as one number that is quick to compare.
     ports: u32,
     service: u16,
@@ -235,6 +250,32 @@ impl Table {
         });
     }
 
+    /// The next entries after `cursor` as the kernel would list them, and the cursor for the rest.
+    pub(super) fn page(&self, now: u32, cursor: Key) -> Page {
+        const ENTRIES: usize = 500;
+        const ESTABLISHED: u8 = 1;
+        let part = self.entries.range((Excluded(cursor), Unbounded)).take(ENTRIES);
+        let listed = part.clone().filter(|(_, entry)| entry.expires > now).map(|(key, entry)| {
+            let Service { address, protocol, .. } = self.services.values[usize::from(key.service)];
+            let [client_port, port] =
+                [key.ports >> 16, key.ports & 0xffff].map(|port| port.try_into().unwrap_or(0));
+            let state = match (protocol, entry.state) {
+                (TCP, ESTABLISHED) => "ESTABLISHED",
+                (TCP, _) => "FIN_WAIT",
+                _ => "UDP",
+            };
+            Listed {
+                protocol,
+                client: (IpAddr::from(key.client).to_canonical(), client_port).into(),
+                vip: (address, port).into(),
+                server: (self.servers.values[usize::from(entry.server[0])], entry.server[1]).into(),
+                state: state.to_owned(),
+                expires: entry.expires - now,
+            }
+        });
+        (listed.collect(), part.last().map(|(key, _)| *key))
+    }
+
     /// A message with the next entries of some services after `cursor`, which is moved on. `None` at
     /// the table's end.
     pub(super) fn write(
@@ -339,6 +380,23 @@ mod tests {
         assert_eq!(copy.entries.len(), 50_000);
         copy.forget(|_| true, SERVER.into(), 8080);
         assert!(copy.entries.is_empty());
+    }
+
+    #[test]
+    fn pages_have_each_connection_once() {
+        let mut table = Table::new(ID, 2000);
+        (0..1200).for_each(|client| table.read(0, &message(client, 0, 1)));
+        let (mut all, mut cursor) = (Vec::new(), Some(Key::default()));
+        while let Some((page, next)) = cursor.map(|cursor| table.page(100, cursor)) {
+            all.extend(page);
+            cursor = next;
+        }
+        let Listed { client, vip, server, state, expires, .. } = &all[1];
+        assert_eq!(
+            format!("{client} {vip} {server} {state} {expires}"),
+            "0.0.0.1:40000 192.168.0.33:80 10.1.0.21:8080 ESTABLISHED 800"
+        );
+        assert_eq!(all.len(), 1200);
     }
 
     #[test]

@@ -12,6 +12,8 @@ mod busy;
 mod cables;
 mod database;
 mod deaths;
+mod diagnosis;
+mod drills;
 mod edge;
 mod fencing;
 mod filter;

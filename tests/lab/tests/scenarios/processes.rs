@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use kodo_processes::Process;
-use kodo_processes::spec::{Death, Hang};
+use kodo_processes::spec::{Death, Hang, Start};
 use kodo_qemu::{Mark, Watchdog};
 use kodo_tests_lab::hosts::Host;
 use kodo_tests_lab::records::{SOON, cluster};
@@ -165,7 +165,10 @@ fn task(story: &Story, process: Process) -> Option<bool> {
 }
 
 fn tasks(story: &Story) {
-    for process in declared(Death::TaskFails) {
+    // Those for streams run only while an operator reads: see `diagnosis.rs`.
+    for process in
+        declared(Death::TaskFails).filter(|process| process.spec().start != Start::ForStreams)
+    {
         for (number, why) in [(KILL, ""), (STOP, "it hangs")] {
             let before = signal(story, ACTIVE, number, process);
             match task(story, process) {

@@ -47,7 +47,7 @@ fn explanations_agree_with_nftables() {
     node.sysctl("netfilter/nf_conntrack_checksum", 0);
     for host in [outside, inside] {
         // An answer would raise other counters.
-        host.nft("table inet silent {\nchain all {\ntype filter hook prerouting priority 0; policy drop\n}\n}\n");
+        host.nft("table inet silent {\nchain arriving {\ntype filter hook prerouting priority 0; policy drop;\n}\n}\n");
     }
     let (cluster, rules) = (namespaces::gateway(TABLES), site.load(TABLES).rules);
     let names = script::counters(&rules);

@@ -1,0 +1,282 @@
+//! An operator on the LAN looks into a gateway with a balancer, by the `kodo` command alone.
+
+use std::net::{SocketAddrV4, UdpSocket};
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use kodo_config::secrets::{hex, sha256};
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::load::{Flood, Packet, saturate};
+use kodo_tests_lab::traffic::{Echo, Running, echo_server, web_server};
+use kodo_tests_lab::{Cluster, DIRECTORS, Story, TOKEN, Told, command};
+use serde_json::Value;
+
+const SOON: Duration = Duration::from_secs(60);
+const VIP: [u8; 4] = [192, 168, 0, 33];
+const NODE1: &str = "--node 192.168.0.18";
+const TABLES: &str = r#"[filter]
+allow = [{ forward = true, from_lan = 2 }]
+
+[[nat]]
+vip = "outside"
+udp = [2222]
+to = "10.1.0.21:9"
+
+[[balancer]]
+name = "datagrams"
+vip = "outside"
+protocol = "udp"
+port = 7000
+probe = { kind = "none" }
+server = [{ address = "10.1.0.22" }]
+
+[watchdog]"#;
+const GATEWAY: Cluster = DIRECTORS.serving(&[]).with(&[
+    ("gateway =", "forward = true\ngateway ="),
+    ("port = 21\nprotocol = \"ftp\"", "port = 7000\nprobe = { kind = \"none\" }"),
+    ("[watchdog]", TABLES),
+]);
+
+struct Site {
+    story: Story,
+    outside: Host,
+    inside: Host,
+    home: tempfile::TempDir,
+    _servers: [Running; 2],
+}
+
+impl Site {
+    /// Boots the pair, and applies TLS and a viewer's token.
+    fn start(cluster: Cluster, memory_mb: u32) -> Option<Site> {
+        if let Some(reason) = hosts::obstacle() {
+            kodo_tests_skip::skip(reason);
+            return None;
+        }
+        let story = Story::sized(cluster, memory_mb);
+        let outside = Host::join(&story.lab, "lan", "outside", &["192.168.0.50/24"]);
+        let inside = Host::join(&story.lab, "lan2", "inside", &["10.1.0.21/24", "10.1.0.22/24"]);
+        inside.ip("route add default via 10.1.0.1");
+        let _servers = [web_server(&inside, 80, "server"), echo_server(&inside, 7000, "server")];
+        let site = Site {
+            story: story.up(),
+            outside,
+            inside,
+            home: tempfile::tempdir().expect("a directory"),
+            _servers,
+        };
+        let viewer = format!(
+            "[[admin.token]]\nname = 'v'\nrole = 'viewer'\nsha256 = '{}'\n",
+            hex(&sha256("viewer"))
+        );
+        let text = std::fs::read_to_string(site.story.cluster_file()).expect("the file");
+        std::fs::write(
+            site.path("cluster.toml"),
+            text.replace("tls = \"off\"", "tls = \"both\"") + &viewer,
+        )
+        .expect("written");
+        site.done("keygen --tls cluster.toml");
+        site.done("apply --yes cluster.toml");
+        Some(site)
+    }
+
+    fn path(&self, name: &str) -> std::path::PathBuf {
+        self.home.path().join(name)
+    }
+
+    fn command(&self, token: &str, words: &str) -> Command {
+        let mut kodo = Command::new(command());
+        kodo.args(words.split(' '))
+            .current_dir(self.home.path())
+            .env("KODO_TOKEN", token)
+            .env("KODO_NODE", "192.168.0.18,192.168.0.19");
+        kodo
+    }
+
+    fn kodo(&self, token: &str, words: &str) -> Told {
+        let mut kodo = self.command(token, words);
+        let output = self.outside.run(&mut kodo);
+        self.story.note_kodo(&kodo, output)
+    }
+
+    #[track_caller]
+    fn done(&self, words: &str) -> String {
+        let Told { code, text } = self.kodo(TOKEN, words);
+        assert_eq!(code, 0, "{text}");
+        text
+    }
+
+    /// Waits until a command prints a line with all these parts.
+    fn shows(&self, words: &str, parts: &[&str]) {
+        self.story.waits(words, SOON, |_| {
+            self.done(words)
+                .lines()
+                .any(|line| parts.iter().all(|part| line.contains(part)))
+                .then_some(())
+        });
+    }
+}
+
+/// One field of each packet in a capture.
+fn tshark(file: &Path, field: &str) -> String {
+    let output = Command::new("tshark")
+        .args(["-n", "-T", "fields", "-e", field, "-r"])
+        .arg(file)
+        .output()
+        .expect("tshark");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("text")
+}
+
+#[test]
+fn operator_sees_packets_flows_and_drops_and_a_viewer_only_looks() {
+    let Some(site @ Site { story, outside, .. }) = &Site::start(GATEWAY, 192) else { return };
+    let _open = Echo::open(outside, (VIP, 7000).into(), 1);
+    let client = outside.enter(|| UdpSocket::bind("0.0.0.0:4000")).expect("a free port");
+    let datagrams = Running::on(outside, move || {
+        [2222, 2223].iter().for_each(|port| {
+            drop(client.send_to(b"private", SocketAddrV4::new(VIP.into(), *port)));
+        });
+        std::thread::sleep(Duration::from_millis(100));
+    });
+
+    site.shows(
+        "filter --drops",
+        &["lan ", "udp 192.168.0.50:4000 -> 192.168.0.33:2223", "all else"],
+    );
+    site.shows(
+        "explain packet cluster.toml udp 192.168.0.50 192.168.0.33:2222",
+        &["forwarded on lan2 to 10.1.0.21:9"],
+    );
+    site.shows(
+        "connections --port 2222",
+        &["flow", "192.168.0.50:4000", "to 10.1.0.21:9", "unanswered", "node1 node2"],
+    );
+    site.shows(
+        "connections --address 10.1.0.20/30",
+        &["balanced", "192.168.0.33:7000", "established", "node1 node2"],
+    );
+    site.shows("connections --kind socket", &["192.168.0.19:5580", "kodo-admin", "listening"]);
+    site.shows("processes", &["kodo-conntrack"]);
+    site.shows("ping -c 1 10.1.0.21", &["node2: 10.1.0.21 replies", "from 10.1.0.12"]);
+    site.done("connect 10.1.0.22:80");
+    for (words, cause) in [
+        ("connect 10.1.0.22:81", "refused"),
+        ("lookup shop.test", "no name server"),
+        (&format!("capture {NODE1} -w a"), "needs TLS"),
+    ] {
+        let told = site.kodo(TOKEN, words);
+        assert!(told.code == 1 && told.text.contains(cause));
+    }
+
+    let capture = format!("capture {NODE1} --ca tls/authority.crt");
+    assert!(
+        site.done(&format!("{capture} -c 8 -w nat udp dst port 2222 or 9"))
+            .contains("8 packets captured, 0 lost")
+    );
+    let ports = tshark(&site.path("nat"), "udp.dstport");
+    assert!(
+        ports.contains("2222\n9\n") && ports.lines().all(|port| ["2222", "9"].contains(&port)),
+        "{ports}"
+    );
+    site.shows("log", &["operator operator: capture on lan, lan2 udp dst port 2222 or 9"]);
+
+    drop(datagrams);
+    for words in [
+        format!("{capture} -w b"),
+        "connections --delete --yes --port 2222".into(),
+        "ping 10.1.0.21".into(),
+        "connect 10.1.0.21:80".into(),
+        "lookup a".into(),
+    ] {
+        let told = site.kodo("viewer", &words);
+        assert!(told.code == 1 && told.text.contains("viewer"));
+    }
+    assert!(site.kodo("viewer", "connections --port 2222").text.contains("1 connections"));
+    assert!(site.done("connections --delete --yes --port 2222").contains("node1: 1 flows deleted"));
+    assert!(site.done("connections --port 2222").contains("0 connections"));
+
+    assert!(!site.done("support all.tar.gz").contains("missing"));
+    let archive =
+        Command::new("tar").arg("-xzOf").arg(site.path("all.tar.gz")).output().expect("tar").stdout;
+    let archive = String::from_utf8_lossy(&archive);
+    assert!(
+        ["192.168.0.33:2223", "\"balanced\"", "kodo-filter"]
+            .iter()
+            .all(|view| archive.contains(view))
+            && !archive.contains("private")
+    );
+    story.waits("the end of the idle processes", SOON, |_| {
+        let all = site.done("processes --json");
+        ["kodo-capture", "kodo-connection", "kodo-net-test"]
+            .iter()
+            .all(|name| !all.contains(name))
+            .then_some(())
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
+    const FLOWS: u64 = 500_000;
+    let prompt = GATEWAY.changed().with(&[("profile = \"lab\"", "profile = \"prompt\"")]);
+    let Some(site @ Site { story, outside, inside, .. }) = &Site::start(prompt, 1400) else {
+        return;
+    };
+    let before = story.now();
+    let undisturbed = || {
+        assert!(story.nodes().iter().all(|node| {
+            ["is dead", "failover", "director: stop"]
+                .iter()
+                .all(|text| !story.said(node, text, before))
+        }))
+    };
+
+    let flood = saturate(outside, VIP.into());
+    // Longer than the life of an ordinary connection to the API.
+    let summary =
+        site.done(&format!("capture {NODE1} --ca tls/authority.crt --time 70s --json -w flood"));
+    drop(flood);
+    let summary: Value =
+        serde_json::from_str(summary.lines().next().expect("a line")).expect("JSON");
+    let kept = tshark(&site.path("flood"), "tcp.port");
+    assert!(
+        summary["packets"] == kept.lines().count()
+            && summary["packets"].as_u64() > Some(1000)
+            && !kept.contains("5580")
+    );
+    undisturbed();
+
+    // A stray segment from the inside is taken for a connection.
+    let tables = [
+        ("flow", "conntrack-table", inside, [192, 168, 0, 50], Packet::Ack),
+        ("balanced", "ipvs-table", outside, VIP, Packet::Udp),
+    ];
+    for host in [inside, outside] {
+        host.ip("route add blackhole 172.16.0.0/16");
+    }
+    for (kind, table, host, to, packet) in tables {
+        let mut packets = Flood::new(host, SocketAddrV4::new(to.into(), 7000), packet);
+        story.waits("a large table", 10 * SOON, |_| {
+            packets.send(20_000, 5000);
+            let status = story.admin("node1").status().ok()?;
+            status["limits"]
+                .as_array()?
+                .iter()
+                .any(|limit| {
+                    limit["kind"] == table && limit["used"].as_u64() > Some(FLOWS + 20_000)
+                })
+                .then_some(())
+        });
+        let began = Instant::now();
+        let list = outside.run(&mut site.command(TOKEN, &format!("connections --kind {kind}")));
+        let count = String::from_utf8_lossy(&list.stdout).lines().count() as u64;
+        println!(">> {count} connections of the kind {kind} listed in {:?}", began.elapsed());
+        assert!(
+            list.status.success() && count > FLOWS,
+            "{}",
+            String::from_utf8_lossy(&list.stderr)
+        );
+        undisturbed();
+    }
+}
