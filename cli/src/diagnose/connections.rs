@@ -238,7 +238,7 @@ fn show(nodes: &[Node], merged: &Merged, json: bool) -> io::Result<()> {
     if !json {
         writeln!(
             out,
-            "{} connections on {}",
+            "{} in all, on {}",
             merged.0.len(),
             nodes.iter().map(|node| &node.status.node).join(", ")
         )?;
@@ -282,7 +282,7 @@ fn delete(asked: &Asked, nodes: &[Node], selection: &Selection) -> Result<(), Er
         )?;
         crate::terminal::say(&match asked.json {
             true => format!("{}\n", serde_json::json!({"node": node, "deleted": count})),
-            false => format!("{node}: {count} flows deleted\n"),
+            false => format!("{node}: {count} deleted\n"),
         });
     }
     Ok(())

@@ -143,6 +143,8 @@ fn protocol_name(protocol: &IpProtocol) -> String {
     match *protocol {
         IpProtocol::TCP => "tcp".to_owned(),
         IpProtocol::UDP => "udp".to_owned(),
+        IpProtocol::DCCP => "dccp".to_owned(),
+        IpProtocol::SCTP => "sctp".to_owned(),
         other => other.to_string(),
     }
 }

@@ -130,7 +130,8 @@ fn tshark(file: &Path, field: &str) -> String {
 
 #[test]
 fn operator_sees_packets_flows_and_drops_and_a_viewer_only_looks() {
-    let Some(site @ Site { story, outside, .. }) = &Site::start(GATEWAY, 192) else { return };
+    let Some(site) = Site::start(GATEWAY, 192) else { return };
+    let Site { story, outside, .. } = &site;
     let _open = Echo::open(outside, (VIP, 7000).into(), 1);
     let client = outside.enter(|| UdpSocket::bind("0.0.0.0:4000")).expect("a free port");
     let datagrams = Running::on(outside, move || {
@@ -192,9 +193,9 @@ fn operator_sees_packets_flows_and_drops_and_a_viewer_only_looks() {
         let told = site.kodo("viewer", &words);
         assert!(told.code == 1 && told.text.contains("viewer"));
     }
-    assert!(site.kodo("viewer", "connections --port 2222").text.contains("1 connections"));
-    assert!(site.done("connections --delete --yes --port 2222").contains("node1: 1 flows deleted"));
-    assert!(site.done("connections --port 2222").contains("0 connections"));
+    assert!(site.kodo("viewer", "connections --port 2222").text.contains("1 in all"));
+    assert!(site.done("connections --delete --yes --port 2222").contains("node1: 1 deleted"));
+    assert!(site.done("connections --port 2222").contains("0 in all"));
 
     assert!(!site.done("support all.tar.gz").contains("missing"));
     let archive =
@@ -213,6 +214,7 @@ fn operator_sees_packets_flows_and_drops_and_a_viewer_only_looks() {
             .all(|name| !all.contains(name))
             .then_some(())
     });
+    site.story.measured();
 }
 
 #[test]
@@ -220,16 +222,15 @@ fn operator_sees_packets_flows_and_drops_and_a_viewer_only_looks() {
 fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
     const FLOWS: u64 = 500_000;
     let prompt = GATEWAY.changed().with(&[("profile = \"lab\"", "profile = \"prompt\"")]);
-    let Some(site @ Site { story, outside, inside, .. }) = &Site::start(prompt, 1400) else {
-        return;
-    };
+    let Some(site) = Site::start(prompt, 1400) else { return };
+    let Site { story, outside, inside, .. } = &site;
     let before = story.now();
     let undisturbed = || {
         assert!(story.nodes().iter().all(|node| {
             ["is dead", "failover", "director: stop"]
                 .iter()
                 .all(|text| !story.said(node, text, before))
-        }))
+        }));
     };
 
     let flood = saturate(outside, VIP.into());
@@ -279,4 +280,5 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
         );
         undisturbed();
     }
+    site.story.measured();
 }

@@ -14,7 +14,7 @@ const TABLES: &str = "[filter]\nadmin_from = '10.1.0.0/24'\nclamp_mss = 1300\n\
     [[filter.allow]]\nforward = true\nto = '10.1.0.22'\nudp = [2222]\n[[filter.allow]]\nudp = [53]\nfrom_lan = 2\n\
     [[nat]]\nvip = 'outside'\nfrom = '10.0.0.0/8'\nexcept = '198.51.100.0/24'\n\
     [[nat]]\nvip = 'outside'\ntcp = [2222]\nto = '10.1.0.21:22'\n\
-    [[nat]]\nvip = 'outside'\nfrom = '192.168.0.0/24'\nudp = [2222]\nprotocols = ['esp']\nto = '10.1.0.21'\n\
+    [[nat]]\nvip = 'outside'\nfrom = '192.168.0.0/24'\nudp = [2222]\nprotocols = ['esp']\nto = '10.1.0.23'\n\
     [[nat]]\nvip = 'outside'\naddress = '192.168.0.34'\nto = '10.1.0.22'\none_to_one = true\n";
 
 /// The first packet of a connection, without checksums.
@@ -44,9 +44,11 @@ fn explanations_agree_with_nftables() {
     ] {
         node.ip(command);
     }
+    node.sysctl("ipv6/conf/all/disable_ipv6", 1);
     node.sysctl("netfilter/nf_conntrack_checksum", 0);
     for host in [outside, inside] {
-        // An answer would raise other counters.
+        // Answers and neighbour discovery would raise other counters.
+        host.sysctl("ipv6/conf/all/disable_ipv6", 1);
         host.nft("table inet silent {\nchain arriving {\ntype filter hook prerouting priority 0; policy drop;\n}\n}\n");
     }
     let (cluster, rules) = (namespaces::gateway(TABLES), site.load(TABLES).rules);
