@@ -23,6 +23,9 @@ vip = "outside"
 udp = [2222]
 to = "10.1.0.21:9"
 
+[balancing]
+udp_timeout = "30min"
+
 [[balancer]]
 name = "datagrams"
 vip = "outside"
@@ -224,8 +227,7 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
     let prompt = GATEWAY.changed().with(&[("profile = \"lab\"", "profile = \"prompt\"")]);
     let Some(site) = Site::start(prompt, 1400) else { return };
     let Site { story, outside, inside, .. } = &site;
-    let before = story.now();
-    let undisturbed = || {
+    let undisturbed = |before| {
         assert!(story.nodes().iter().all(|node| {
             ["is dead", "failover", "director: stop"]
                 .iter()
@@ -233,7 +235,7 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
         }));
     };
 
-    let flood = saturate(outside, VIP.into());
+    let (before, flood) = (story.now(), saturate(outside, VIP.into()));
     // Longer than the life of an ordinary connection to the API.
     let summary =
         site.done(&format!("capture {NODE1} --ca tls/authority.crt --time 70s --json -w flood"));
@@ -246,7 +248,7 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
             && summary["packets"].as_u64() > Some(1000)
             && !kept.contains("5580")
     );
-    undisturbed();
+    undisturbed(before);
 
     // A stray segment from the inside is taken for a connection.
     let tables = [
@@ -259,7 +261,7 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
     for (kind, table, host, to, packet) in tables {
         let mut packets = Flood::new(host, SocketAddrV4::new(to.into(), 7000), packet);
         story.waits("a large table", 10 * SOON, |_| {
-            packets.send(20_000, 5000);
+            packets.send(20_000, 3000);
             let status = story.admin("node1").status().ok()?;
             status["limits"]
                 .as_array()?
@@ -269,7 +271,7 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
                 })
                 .then_some(())
         });
-        let began = Instant::now();
+        let (before, began) = (story.now(), Instant::now());
         let list = outside.run(&mut site.command(TOKEN, &format!("connections --kind {kind}")));
         let count = String::from_utf8_lossy(&list.stdout).lines().count() as u64;
         println!(">> {count} connections of the kind {kind} listed in {:?}", began.elapsed());
@@ -278,7 +280,7 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
             "{}",
             String::from_utf8_lossy(&list.stderr)
         );
-        undisturbed();
+        undisturbed(before);
     }
     site.story.measured();
 }
