@@ -30,12 +30,12 @@ pub(crate) fn show(node: &str, net: &Net) -> String {
         table(addresses),
         table(routes),
         table(shortened(neighbours.collect(), NEIGHBOURS).into_iter()),
-        peerings(&net.bgp)
+        peerings(node, &net.bgp)
     )
 }
 
 /// The table of a node's BGP sessions, if it has any.
-pub(crate) fn peerings(all: &[kodo_api::Peering]) -> String {
+pub(crate) fn peerings(node: &str, all: &[kodo_api::Peering]) -> String {
     let rows = all.iter().map(|it| {
         vec![
             it.peer.to_string(),
@@ -49,7 +49,7 @@ pub(crate) fn peerings(all: &[kodo_api::Peering]) -> String {
             it.state.clone(),
         ]
     });
-    if all.is_empty() { String::new() } else { format!("\nBGP\n{}\n", table(rows)) }
+    if all.is_empty() { String::new() } else { format!("\nBGP of {node}\n{}\n", table(rows)) }
 }
 
 fn link(link: &NetLink) -> Vec<String> {

@@ -10,7 +10,7 @@ use kodo_image::program::Programs;
 use crate::access::Access;
 use crate::cli::{Alert, Apply, Cli, Command, Explain, Switch};
 use crate::client::{Client, Failure};
-use crate::diagnose::{capture, connections, net_test, processes};
+use crate::diagnose::{capture, connections, net_test, on_each, processes};
 use crate::exit::{DONE, Error};
 use crate::terminal::{agrees, print};
 use crate::{
@@ -144,20 +144,14 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         Command::Hw => {
             access.each()?.try_for_each(|(node, _)| print(&hardware::found(&node.status()?)))
         }
-        Command::Net { json } => access.each()?.try_for_each(|(node, named)| match json {
+        Command::Net { json } => on_each(access, |node, named| match json {
             true => print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::NET)?)),
-            false => print(&net::show(&named.to_string(), &node.get(kodo_api::NET)?)),
+            false => print(&net::show(named, &node.get(kodo_api::NET)?)),
         }),
-        Command::Filter { drops, json } => {
-            access.each()?.try_for_each(|(node, named)| match json {
-                true => print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::FILTER)?)),
-                false => print(&crate::filter::show(
-                    &named.to_string(),
-                    &node.get(kodo_api::FILTER)?,
-                    drops,
-                )),
-            })
-        }
+        Command::Filter { drops, json } => on_each(access, |node, named| match json {
+            true => print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::FILTER)?)),
+            false => print(&crate::filter::show(named, &node.get(kodo_api::FILTER)?, drops)),
+        }),
         Command::BootServer(asked) => boot_server::run(&asked).map_err(Error::Usage),
         Command::Witness(options) => return Ok(witness::run(&options)),
         Command::Cable(asked) => return cable::run(&asked),

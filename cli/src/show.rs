@@ -74,7 +74,7 @@ fn facts(status: &Status) -> String {
         let timeout = span(watchdog.timeout_ms);
         let _ = writeln!(out, "watchdog: {}, {timeout}", watchdog.name);
     }
-    out += &crate::net::peerings(&status.bgp);
+    out += &crate::net::peerings(&status.node, &status.bgp);
     if let Some(witness) = &status.witness {
         let _ = writeln!(out, "witness: {}", self::witness(witness));
     }

@@ -253,7 +253,7 @@ fn check_all_are_named(nodes: &[Node]) -> Result<(), Error> {
     };
     match nodes[0].status.nodes.iter().find(is_missing) {
         Some(member) => Err(Error::Refused(format!(
-            "{} would keep its copies; nothing was deleted\n  try: name all nodes in --node or KODO_NODE",
+            "nothing was deleted: {} was not named or does not answer, and would keep its copies\n  try: name all nodes in --node or KODO_NODE; if it has just failed, repeat the command",
             member.name
         ))),
         None => Ok(()),
@@ -282,6 +282,9 @@ fn delete(asked: &Asked, nodes: &[Node], selection: &Selection) -> Result<(), Er
         )?;
         crate::terminal::say(&match asked.json {
             true => format!("{}\n", serde_json::json!({"node": node, "deleted": count})),
+            false if count == 0 => format!(
+                "{node}: no such flow; sockets and balanced connections are never deleted\n"
+            ),
             false => format!("{node}: {count} deleted\n"),
         });
     }
@@ -306,9 +309,7 @@ pub(crate) fn run(asked: &Asked, access: &Access) -> Result<(), Error> {
         return delete(asked, &nodes, &selection);
     }
     show(&nodes, &list(&nodes, &selection)?, asked.json).map_err(|_| Error::Closed)?;
-    silent.map_or(Ok(()), |error| {
-        Err(error.followed_by("the list lacks the connections of these nodes"))
-    })
+    silent.map_or(Ok(()), |error| Err(super::beside_answers(&error)))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::exit::Error;
 
 /// Runs a command on each named node, also after a failure. The result is the first error.
-fn on_each(
+pub(crate) fn on_each(
     access: &Access,
     mut run: impl FnMut(&Client, &str) -> Result<(), Error>,
 ) -> Result<(), Error> {
@@ -21,7 +21,18 @@ fn on_each(
             result => errors.extend(result.err()),
         }
     }
-    errors.into_iter().reduce(|first, later| first.followed_by(later.text())).map_or(Ok(()), Err)
+    let has_answers = errors.iter().filter(|error| matches!(error, Error::Unknown(_))).count()
+        < access.node.len();
+    let errors = errors.into_iter().map(|error| match error {
+        Error::Unknown(_) if has_answers => beside_answers(&error),
+        error => error,
+    });
+    errors.reduce(|first, later| first.followed_by(later.text())).map_or(Ok(()), Err)
+}
+
+/// The error about silent nodes, if others have answered.
+fn beside_answers(silence: &Error) -> Error {
+    Error::Unknown(silence.text().replace("no node answered", "not every node answered"))
 }
 
 fn json(value: &impl serde::Serialize) -> String {

@@ -91,13 +91,13 @@ pub(crate) fn lookup(Lookup { name, json }: Lookup, access: &Access) -> Result<(
 /// Fails unless every attempt on every node succeeds.
 fn run(test: &NetTest, success: &str, json: bool, access: &Access) -> Result<(), Error> {
     super::on_each(access, |client, named| {
-        let (node, mut attempts, mut failed) =
-            (client.status().map_or_else(|_| named.to_owned(), |status| status.node), 0, 0);
+        let (node, mut has_failed) =
+            (client.status().map_or_else(|_| named.to_owned(), |status| status.node), false);
         client.stream("POST", api::NET_TEST, super::json(test).into())?.lines(
             &node,
             |line: Line<Attempt>| {
                 let Line::Item(attempt) = line else { return Ok(()) };
-                (attempts, failed) = (attempts + 1, failed + u32::from(attempt.error.is_some()));
+                has_failed |= attempt.error.is_some();
                 let (addresses, time) =
                     (attempt.addresses.iter().join(", "), attempt.duration_us as f64 / 1000.0);
                 let source =
@@ -112,10 +112,10 @@ fn run(test: &NetTest, success: &str, json: bool, access: &Access) -> Result<(),
                 })
             },
         )?;
-        if failed == 0 {
+        if !has_failed {
             Ok(())
         } else {
-            Err(Error::Refused(format!("{failed} of {attempts} attempts of {node} have failed")))
+            Err(Error::Refused(format!("the test has failed on {node}")))
         }
     })
 }

@@ -46,7 +46,9 @@ pub(crate) fn run(image: &Path, directory: &Path) -> Result<(), Error> {
             }
         ));
     }
-    say("These are the files of the image's build: `kodo diff` shows what was applied since.\n");
+    say(
+        "Add the services' own files and tls/authority.crt. Then `kodo diff` shows what was applied since the image was built.\n",
+    );
     let incomplete = "this release refuses that cluster file, so some of its secrets may be missing\n  try: the `kodo` that built the image";
     is_complete.then_some(()).ok_or_else(|| Error::Refused(incomplete.to_owned()))
 }

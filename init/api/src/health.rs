@@ -120,7 +120,9 @@ fn check_network(status: &Status, concerns: &mut Vec<Problem>) {
     for Node { name, .. } in
         status.nodes.iter().filter(|_| !status.bgp.is_empty()).filter(is_cut_off)
     {
-        let text = format!("{name} has no BGP session, or does not reach the public network");
+        let text = format!(
+            "{name} has no BGP session, or does not reach the public network: see `kodo net`"
+        );
         concerns.push(Reason::Reported.of("", text).at(name));
     }
 }

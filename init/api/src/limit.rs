@@ -59,9 +59,11 @@ impl LimitKind {
             Self::Processes => {
                 ("processes", "processes and threads", "no more start; raise `pids`")
             }
-            Self::Memory => {
-                ("memory", "of memory", "a service is killed; raise `memory`, or add memory")
-            }
+            Self::Memory => (
+                "memory",
+                "of memory",
+                "a service is killed; see `kodo processes`, and raise `memory` or add memory",
+            ),
             Self::IpvsTable => (
                 "ipvs-table",
                 "entries of the connection table",

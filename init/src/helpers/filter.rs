@@ -134,6 +134,10 @@ impl Helper {
                         .spawn(move || stale::remove(&old, &translations));
                 }
                 self.counters = script::counters(&rules);
+                // Until then, no line of the cluster file is to blame for a drop.
+                if is_open && self.drops.is_none() {
+                    self.drops = nflog::Group::bind(script::LOG_GROUP, TICK).ok();
+                }
                 (self.summary, self.rules) = (
                     FilterSummary { file: kodo_api::hash(file), ..FilterSummary::default() },
                     rules.into_iter().map(shown).collect(),
@@ -151,9 +155,6 @@ impl Helper {
 
     /// Passes dropped packets on unread: the admin process parses them.
     fn report_drops(&mut self) {
-        if self.drops.is_none() {
-            self.drops = nflog::Group::bind(script::LOG_GROUP, TICK).ok();
-        }
         let logged = self.drops.iter().flat_map(|group| group.take(DROPS));
         let dropped = Vec::from_iter(logged.filter_map(|nflog::Logged { prefix, link, head }| {
             let rule = &self.rules[self.counters.iter().position(|name| *name == prefix)?];

@@ -96,7 +96,7 @@ impl Reader {
         Err(match is_busy {
             true => Failure::new(
                 StatusCode::CONFLICT,
-                format!("the {name} process is busy with other requests"),
+                format!("the node cannot {job} now: earlier requests for that still run"),
                 "end those, or wait for them; `kodo log` names the operator of a capture",
             ),
             false => Failure::new(

@@ -347,7 +347,7 @@ impl Service {
         let events = [event("oom_kill "), event("oom ")];
         let [kills, at_own_limit] = std::mem::replace(&mut self.memory_events, events);
         let cause = match events[1] > at_own_limit {
-            true => "it has reached its limit: raise `memory`",
+            true => "it has reached its limit: raise `memory`, unless it leaks",
             false => {
                 "the services have used all of it: see `kodo processes`, and set `memory` or add some"
             }
