@@ -259,8 +259,22 @@ fn kodo(nodes: &[&Node], words: &[&str], file: &Path) -> (i32, String) {
         .stdin(Stdio::null())
         .output()
         .unwrap();
-    let text = [stdout, stderr].concat();
-    (status.code().unwrap(), String::from_utf8(text).unwrap())
+    let [stdout, stderr] = [stdout, stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    // Every file here has the example's secrets, which the commands warn about.
+    let is_about_secrets = |line: &&str| {
+        line.ends_with("of the published example\n") || line.ends_with("explains each warning.\n")
+    };
+    let errors = stderr.split_inclusive('\n').filter(|line| !is_about_secrets(line));
+    (status.code().unwrap(), stdout + &String::from_iter(errors))
+}
+
+#[test]
+fn diff_shows_the_warnings_of_the_new_file() {
+    let rules = "[filter]\n[[filter.allow]]\ntcp = [2222]\n[[filter.deny]]\ntcp = [2222]\n";
+    let old = written("unwarned.toml", &example());
+    let new = written("warned.toml", &(example() + rules));
+    let (_, text) = kodo(&[], &["diff", old.to_str().unwrap()], &new);
+    assert!(text.contains("warning: this rule never"), "{text}");
 }
 
 #[test]
