@@ -235,6 +235,7 @@ fn rooted(
             directory: format!("/srv/{}", service.name),
             writable: root.writable.clone(),
             environment: launch.environment,
+            watches_certificates: service.proxies_of.is_none(),
             work: launch.directory,
             volume: volumes::of_service(cluster, service),
         }),

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use super::balancer::Balancer;
 use super::drbd::Resource;
 use super::fence::Fence;
-use super::network::{Medium, Route, Vip};
+use super::network::{Interface, Medium, Route, Vip};
 use super::pound::Proxy;
 use super::storage::Mirror;
 use super::time::Time;
@@ -28,8 +28,10 @@ const NOTE_MAX: usize = 4_000;
 pub(crate) const NODES_MAX: usize = kodo_engine::limits::NODES + 1;
 /// Limit of names: several times as many as a cluster has. Later ones are left out anyway.
 const NAMES_MAX: usize = 2_048;
-/// Limit of groups, tables and routes: more than a cluster has.
+/// Limit of groups and routes: more than a cluster has.
 const KEPT_MAX: usize = 256;
+/// Limit of constraints and firewall rules: more than a node has room for.
+const TABLES_MAX: usize = 2_048;
 
 /// The place of a directive in a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,7 +100,7 @@ impl fmt::Display for Note {
 }
 
 /// Why the files cannot become a cluster file.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Fault {
     place: Option<Place>,
     what: String,
@@ -182,12 +184,15 @@ pub(crate) struct Draft {
     pub(crate) balancers: Vec<Balancer>,
     pub(crate) proxies: Vec<Proxy>,
     pub(crate) chains: Vec<crate::firewall::Chain>,
+    /// The interfaces of keepalived's `use_vmac` and `use_ipvlan`, each with the one below it.
+    pub(crate) virtual_macs: Vec<(String, Interface)>,
     /// keepalived's checks that no service has taken over yet.
     pub(crate) watches: Vec<crate::site::Watch>,
     /// The files of services, relative to the cluster file.
     pub(crate) files: Vec<crate::Source>,
     /// The servers that those files name.
-    pub(crate) hosts: Vec<IpAddr>,
+    pub(crate) hosts: Vec<(IpAddr, Place)>,
+    pub(crate) listeners: Vec<crate::site::Listener>,
     pub(crate) dns: Vec<IpAddr>,
     pub(crate) timing: Option<Timing>,
     pub(crate) ping: Vec<(IpAddr, Place)>,
@@ -223,7 +228,7 @@ impl Draft {
         let balanced = self.balancers.iter().flat_map(Balancer::addresses);
         balanced
             .chain(self.proxies.iter().flat_map(Proxy::addresses))
-            .chain(self.hosts.iter().chain(&self.dns).copied())
+            .chain(self.hosts.iter().map(|(address, _)| address).chain(&self.dns).copied())
     }
 
     /// Removes the VIPs for which `why` returns a reason, with a note.
@@ -390,11 +395,21 @@ impl Draft {
     }
 
     pub(crate) fn table(&mut self, table: Table) {
-        if self.tables.len() < KEPT_MAX {
+        if self.tables.len() < TABLES_MAX {
             self.tables.push(table);
         } else {
-            self.dropped(&table.place, &table.was, "too many constraints");
+            self.lose_table(&table, "there are too many rules");
         }
+    }
+
+    /// Reports a table that is missing in the new file.
+    pub(crate) fn lose_table(&mut self, table: &Table, why: &str) {
+        let weight = match table.header {
+            "[[filter.deny]]" => Weight::Opened,
+            "[filter]" | "[[filter.allow]]" | "[[nat]]" => Weight::Lost,
+            _ => Weight::Dropped,
+        };
+        self.say(weight, &table.place, &table.was, why);
     }
 
     pub(crate) fn mirror(&mut self, mirror: Mirror) {

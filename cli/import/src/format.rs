@@ -29,6 +29,7 @@ pub(crate) enum Format {
     Pound,
     /// The rules of iptables or nftables.
     Firewall,
+    Conntrackd,
     /// The configuration of a server that a recipe runs.
     Site(crate::site::Program),
     /// An init script, or one of Heartbeat's resource scripts.
@@ -47,7 +48,7 @@ const CIB: &str = "run `cibadmin -Q > cib.xml` on a node, and pass that file";
 
 /// Unsupported files: how their lines begin, what they are, and what to do. A beginning in lower
 /// case matches in any case.
-const OTHERS: [(&[&str], &str, &str); 5] = [
+const OTHERS: [(&[&str], &str, &str); 6] = [
     (
         &[
             "Cluster Name:",
@@ -84,6 +85,18 @@ const OTHERS: [(&[&str], &str, &str); 5] = [
         "run `ipvsadm --save -n > ipvsadm.rules` on the active director, and pass that file",
     ),
     (
+        &[
+            "-P INPUT ",
+            "-P FORWARD ",
+            "-P PREROUTING ",
+            "Chain INPUT (",
+            "Chain FORWARD (",
+            "Chain PREROUTING (",
+        ],
+        "this is the listing of one of iptables' tables",
+        "run `iptables-save > rules.v4` on the active node, and pass that file",
+    ),
+    (
         &["schema = ", "[cluster]", "[[node]]"],
         "this is already a cluster file",
         "run `kodo check` on it",
@@ -93,12 +106,29 @@ const OTHERS: [(&[&str], &str, &str); 5] = [
 impl Format {
     /// The format of a file. `nodes` are the names in the given `ha.cf` files.
     pub(crate) fn of(path: &str, text: &str, nodes: &[&str]) -> Result<Self, Fault> {
+        let has_interpreter = text.starts_with("#!");
+        match Self::by_content(path, text, nodes) {
+            _ if scripts::is_script(text) => Ok(Self::Script),
+            // Any command with an address looks like a line of `haresources`.
+            Ok(Self::HaResources)
+                if has_interpreter && Self::named(path) != Some(Self::HaResources) =>
+            {
+                Ok(Self::Script)
+            }
+            Err(_) if has_interpreter || crate::firewall::advice_for_script(text).is_some() => {
+                Ok(Self::Script)
+            }
+            format => format,
+        }
+    }
+
+    fn by_content(path: &str, text: &str, nodes: &[&str]) -> Result<Self, Fault> {
         let refuse = |what, next| Err(Fault::new(&Place::new(path, 1), what, next));
         if text.trim_start().starts_with('<') {
             return Ok(Self::Cib);
         }
-        if scripts::is_script(text) {
-            return Ok(Self::Script);
+        if crate::firewall::is_ruleset(text) {
+            return Ok(Self::Firewall);
         }
         for (place, line) in numbered(path, text) {
             let lower = line.to_ascii_lowercase();
@@ -138,7 +168,16 @@ impl Format {
                 || nodes.iter().any(|node| is_same_host(node, words[0]))
         };
         Ok(match named {
-            _ if crate::firewall::is_ruleset(text) => Self::Firewall,
+            _ if lines.iter().any(|words| {
+                is_in(
+                    "iptables ip6tables",
+                    words[0].trim_start_matches("/usr").trim_start_matches("/sbin/"),
+                )
+            }) =>
+            {
+                Self::Script
+            }
+            _ if crate::conntrackd::is_conntrackd(text) => Self::Conntrackd,
             _ if let Some(program) = crate::site::Program::of(name, text) => Self::Site(program),
             _ if pound::is_pound(name, text) => Self::Pound,
             _ if piranha::is_piranha(text) => Self::Piranha,
@@ -163,11 +202,19 @@ impl Format {
                     "the format of this file is not recognised",
                     "pass ha.cf and haresources under these names, cib.xml, the output of `crm \
                      configure show`, DRBD's *.res, every node's keepalived.conf, ldirectord.cf, \
-                     lvs.cf, pound.cfg, haproxy.cfg, nginx.conf, unbound.conf with the files that they name, \
+                     lvs.cf, conntrackd.conf, pound.cfg, haproxy.cfg, nginx.conf, unbound.conf with the files that they name, \
                      or the output of `ipvsadm --save -n`, `iptables-save` or `nft list ruleset`",
                 );
             }
         })
+    }
+
+    /// Whether a file of it can add nothing to the result, without its reader reporting that.
+    pub(crate) fn may_be_idle(self) -> bool {
+        !matches!(
+            self,
+            Self::AuthKeys | Self::Firewall | Self::Conntrackd | Self::Site(_) | Self::Script
+        )
     }
 
     /// Its defaults that a cluster file does not keep.
@@ -184,6 +231,9 @@ impl Format {
             }
             Self::Pound => {
                 "connecting to a server may take 5s, not 15s; servers are checked every 2s, not 30s; an emergency server has its route's timeout, not 120s; no X-SSL header is set"
+            }
+            Self::Firewall => {
+                "a packet is not forwarded if it is invalid, or if its source belongs to another LAN; nothing is rejected with an answer; a rule for ping applies to all ICMP requests"
             }
             _ => return None,
         })

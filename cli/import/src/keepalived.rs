@@ -103,7 +103,7 @@ pub(crate) fn read(
     }
     let has_scripts = !draft.watches.is_empty();
     let forwarding = views.iter().find_map(|view| routes::forwarding(&view.blocks));
-    draft.forwards = forwarding.map(|line| line.place.clone());
+    draft.forwards = draft.forwards.take().or(forwarding.map(|line| line.place.clone()));
     let slowest = views.iter().flat_map(|view| &view.instances);
     if let Some((advert, place)) = slowest.map(|it| it.advert.clone()).max() {
         let source = match &place {

@@ -14,6 +14,7 @@ mod assignment;
 mod authkeys;
 mod balancer;
 mod cib;
+mod conntrackd;
 mod corosync;
 mod draft;
 mod drbd;
@@ -36,15 +37,16 @@ mod site;
 mod storage;
 mod text;
 mod time;
+mod tree;
 mod write;
 
-use draft::{Draft, Place};
+use draft::{Draft, Place, Weight};
 
 pub use draft::{Fault, Note};
 use format::Format;
 use scripts::Scripts;
 pub use site::haproxy::unfit_haproxy_lines;
-pub use site::{Find, Found};
+pub use tree::{Find, Found};
 pub use write::{Known, NodeOption};
 
 /// Largest file that is read: far larger than any real one, and small enough to be harmless.
@@ -107,6 +109,53 @@ pub fn import_with(files: &[Source], known: &Known, find: Find<'_>) -> Result<Im
     let nodes: Vec<&str> = files.clone().filter(is_hacf).flat_map(hacf::nodes).collect();
     let files: Vec<(File<'_>, Result<Format, Fault>)> =
         files.map(|(path, text)| ((path, text), Format::of(path, text, &nodes))).collect();
+    let (text, mut draft) = write::write(read(&files, find)?, known)?;
+    report_idle(&mut draft, &text, &files, known, find);
+    draft.notes.sort_by_cached_key(|note| (note.weight, note.place.clone()));
+    Ok(Imported {
+        text: text + &write::comments(&draft.notes),
+        notes: draft.notes,
+        files: draft.files,
+    })
+}
+
+/// Reports the files of each format without which the cluster file would be the same.
+fn report_idle(
+    draft: &mut Draft,
+    text: &str,
+    files: &[Recognised<'_>],
+    known: &Known,
+    find: Find<'_>,
+) {
+    let mut tried = Vec::new();
+    for format in files.iter().filter_map(|(_, format)| format.as_ref().ok()) {
+        if !format.may_be_idle() || tried.contains(format) {
+            continue;
+        }
+        tried.push(*format);
+        let (own, others): (Vec<_>, Vec<_>) =
+            files.iter().cloned().partition(|(_, own)| own.as_ref().ok() == Some(format));
+        let without = read(&others, find).and_then(|draft| write::write(draft, known));
+        if !without.is_ok_and(|(other, _)| other == text) {
+            continue;
+        }
+        for ((path, _), _) in own {
+            if !draft
+                .notes
+                .iter()
+                .any(|note| note.weight <= Weight::Lost && note.place.file == path)
+            {
+                let why = "nothing of it is in the cluster file: pass the file that was in use, with the files that it includes or that refer to it";
+                draft.lost(&Place::new(path, 1), "this file", why);
+            }
+        }
+    }
+}
+
+/// A file with its format, or with the reason why it has none.
+type Recognised<'a> = (File<'a>, Result<Format, Fault>);
+
+fn read(files: &[Recognised<'_>], find: Find<'_>) -> Result<Draft, Fault> {
     let of = |wanted: Option<Format>| -> Vec<File<'_>> {
         let files = files.iter();
         let files = files.filter(|(_, format)| format.as_ref().ok().copied() == wanted);
@@ -174,6 +223,7 @@ pub fn import_with(files: &[Source], known: &Known, find: Find<'_>) -> Result<Im
             }
         }
     }
+    included.extend(firewall::read(&mut draft, &of(Some(Format::Firewall)), &of(None), find)?);
     let keepalived = of(Some(Format::Keepalived));
     // A pattern such as `*.conf` also matches a server's includes.
     let is_foreign =
@@ -185,18 +235,17 @@ pub fn import_with(files: &[Source], known: &Known, find: Find<'_>) -> Result<Im
     included.extend(keepalived::read(&mut draft, &keepalived, &parts)?);
     included.extend(site::read(&mut draft, |it| of(Some(Format::Site(it))), &of(None), find));
     piranha::read(&mut draft, &of(Some(Format::Piranha)))?;
-    firewall::read(&mut draft, &of(Some(Format::Firewall)))?;
+    of(Some(Format::Conntrackd)).into_iter().for_each(|file| conntrackd::read(&mut draft, file));
     drbd::read(&mut draft, &of(Some(Format::Drbd)))?;
     let authkeys = of(Some(Format::AuthKeys));
     for ((path, _), format) in files {
-        if !included.contains(path) {
-            format?;
+        if !included.contains(*path) {
+            format.clone()?;
         }
     }
     for (path, text) in authkeys {
         authkeys::read(&mut draft, path, text);
     }
     scripts.unused(&mut draft);
-    let (text, draft) = write::write(draft, known)?;
-    Ok(Imported { text, notes: draft.notes, files: draft.files })
+    Ok(draft)
 }

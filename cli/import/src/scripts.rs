@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::File;
-use super::agents::{is_plain, is_word, needs_root};
-use super::draft::{Draft, Place, Service, Words, listed, quoted, shorten};
+use super::agents::{is_in, is_plain, is_word, needs_root};
+use super::draft::{Draft, Place, Service, Weight, Words, listed, quoted, shorten};
 
 /// The kind of a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,8 +30,21 @@ struct Script {
 #[derive(Debug, Default)]
 pub(crate) struct Scripts(BTreeMap<String, Vec<Script>>);
 
+/// Whether this is certainly a script. `#!` alone does not show it: other files begin so too.
 pub(crate) fn is_script(text: &str) -> bool {
-    text.starts_with("#!") || text.contains("### BEGIN INIT INFO")
+    let interpreter = text.lines().next().filter(|line| line.starts_with("#!"));
+    let is_shell_code = |line: &str| {
+        let first = line.split_whitespace().next().unwrap_or_default();
+        let variable = first.split_once('=').map(|(name, _)| name);
+        is_in("case if for echo exec exit cat source .", first)
+            || line.contains("<<")
+            || variable.is_some_and(|name| {
+                !name.is_empty() && name.chars().all(|c| c.is_ascii_uppercase() || c == '_')
+            })
+    };
+    text.contains("### BEGIN INIT INFO")
+        || (interpreter.is_some_and(|line| !line.contains("nft "))
+            && crate::text::lines("", text).any(|(_, line)| is_shell_code(line)))
 }
 
 impl Scripts {
@@ -39,6 +52,13 @@ impl Scripts {
         let mut scripts = Self::default();
         for (path, text) in files {
             let name = path.rsplit('/').next().unwrap_or(path);
+            let advice = crate::firewall::advice_for_script(text);
+            if let Some(advice) = advice {
+                let why = format!(
+                    "a script's rules are not imported, so its filter and its NAT are missing: {advice}"
+                );
+                draft.say(Weight::Opened, &Place::new(path, 1), &shorten(name), &why);
+            }
             let kind = if text.contains("### BEGIN INIT INFO") || path.contains("init.d/") {
                 Some(Kind::Lsb)
             } else {
@@ -61,7 +81,7 @@ impl Scripts {
                 text: (*text).to_owned(),
                 kind,
                 program: program.filter(|path| path.starts_with('/') && is_word(path)),
-                used: false,
+                used: advice.is_some(),
             });
         }
         scripts
@@ -133,8 +153,11 @@ impl Scripts {
     pub(crate) fn unused(self, draft: &mut Draft) {
         for (name, scripts) in self.0 {
             for script in scripts.into_iter().filter(|script| !script.used) {
-                let why = "no resource in the other files starts this script";
-                draft.note(&Place::new(&script.path, 1), &shorten(&name), why);
+                let (place, name) = (Place::new(&script.path, 1), shorten(&name));
+                match script.text.contains("conntrackd") {
+                    true => draft.note(&place, &name, "built in: the nodes replicate forwarded connections without conntrackd"),
+                    false => draft.lost(&place, &name, "no resource in the other files starts this script, so it does not run: add its program as a `[[service]]` if it is needed"),
+                }
             }
         }
     }

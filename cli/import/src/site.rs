@@ -6,18 +6,16 @@
 pub(crate) mod haproxy;
 mod nginx;
 mod service;
-mod tree;
 mod unbound;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::draft::{Draft, Place, shorten};
+use super::tree::{Find, Tree};
 use super::{File, text};
 
 pub(crate) use service::Watch;
-use tree::Tree;
-pub use tree::{Find, Found};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Program {
@@ -46,15 +44,19 @@ impl Program {
                 it.split([' ', '\t', '{']).next().is_some_and(|first| words.contains(&first))
             })
         };
-        let has_statements = lines().any(|it| it.ends_with(';') || it.ends_with("; }"));
+        let has_statements =
+            lines().any(|it| it.ends_with(';') || it.contains("; }") || it.contains(";}"));
         match () {
             () if has(&["frontend", "listen"])
-                && has(&["bind", "defaults"])
-                && !has(&["events", "location"]) =>
+                && has(&["bind", "defaults", "balance"])
+                && !has(&["events", "location"])
+                && !nginx::is_site(text) =>
             {
                 Some(Program::Haproxy)
             }
-            () if has(&["events"]) && has_statements => Some(Program::Nginx),
+            () if has_statements && (nginx::is_whole(text) || nginx::is_site(text)) => {
+                Some(Program::Nginx)
+            }
             () if has(&["server:"])
                 || (name.contains("unbound") && has(&["include:", "include-toplevel:"])) =>
             {
@@ -72,7 +74,9 @@ struct Site<'a> {
     /// The port of the health check.
     port: u16,
     /// Where it listens. `None` means all addresses.
-    listeners: BTreeSet<(Option<IpAddr>, u16)>,
+    addresses: BTreeSet<Option<IpAddr>>,
+    /// Its TCP ports, except large ranges.
+    ports: BTreeSet<u16>,
     packages: BTreeSet<String>,
     /// Files of packages that it needs.
     keep: BTreeSet<String>,
@@ -86,13 +90,32 @@ struct Site<'a> {
 /// The ports of the listeners that are added for health checks begin here.
 const HEALTH_PORT: u16 = 5590;
 
-/// Splits `HOST:PORT`, `[HOST]:PORT`, `:PORT` or `PORT`.
-fn host_and_port(text: &str) -> (&str, Option<u16>) {
-    let (host, port) = text.rsplit_once(':').unwrap_or(("", text));
-    match port.split('-').next().and_then(|it| it.parse().ok()).filter(|it| *it > 0) {
-        Some(port) => (host.trim_matches(['[', ']']), Some(port)),
+/// Limit of the ports of one range that become `other_ports`. A larger one gets a rule.
+const LISTED_PORTS: u16 = 64;
+/// Parts of the paths at which ACME clients keep certificates.
+const RENEWED: [&str; 6] = ["letsencrypt", "certbot", "acme", "dehydrated", ".lego", ".getssl"];
+
+/// Splits `HOST:PORT`, `[HOST]:PORT`, `:PORT` or `PORT`. A port may be a range.
+fn host_and_ports(text: &str) -> (&str, Option<(u16, u16)>) {
+    let (host, ports) = text.rsplit_once(':').unwrap_or(("", text));
+    let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
+    match first
+        .parse()
+        .ok()
+        .zip(last.parse().ok())
+        .filter(|(first, last)| (1..=*last).contains(first))
+    {
+        Some(ports) => (host.trim_matches(['[', ']']), Some(ports)),
         None => (text.trim_matches(['[', ']']), None),
     }
+}
+
+/// Ports on which a program listens, and which its service's keys do not open in a filter.
+#[derive(Clone, Debug)]
+pub(crate) struct Listener {
+    pub(crate) place: Place,
+    pub(crate) ports: (u16, u16),
+    pub(crate) is_udp: bool,
 }
 
 /// A line as a comment with the reason, and the line that takes its place, if any.
@@ -118,13 +141,38 @@ impl Site<'_> {
         })
     }
 
-    fn listen(&mut self, host: &str, port: u16) {
-        self.listeners.insert((host.parse().ok().filter(|it: &IpAddr| !it.is_unspecified()), port));
+    /// Carries over a certificate.
+    fn certificate(&mut self, place: &Place, path: &str) {
+        self.refer(place, path);
+        if RENEWED.iter().any(|part| path.contains(part)) {
+            self.lose_renewal(place, path);
+        }
+    }
+
+    fn lose_renewal(&mut self, place: &Place, what: &str) {
+        let why = "nothing renews the certificate any more, because no ACME client runs beside a service: renew it on your host and run `kodo apply`, or let a `[[proxy]]` with `acme` serve HTTPS (docs/proxy.md)";
+        self.draft.lost(place, what, why);
+    }
+
+    fn listen(
+        &mut self,
+        place: &Place,
+        host: &str,
+        ports @ (first, last): (u16, u16),
+        is_udp: bool,
+    ) {
+        let address = host.parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
+        let is_listed = !is_udp && last - first < LISTED_PORTS;
+        self.addresses.insert(address);
+        self.ports.extend((first..=last).filter(|_| is_listed));
+        if !is_listed && !address.is_some_and(|address| address.is_loopback()) {
+            self.draft.listeners.push(Listener { place: place.clone(), ports, is_udp });
+        }
     }
 
     /// Notes a server to which the program connects.
     fn server(&mut self, place: &Place, written: &str) {
-        let (host, port) = host_and_port(written);
+        let (host, ports) = host_and_ports(written);
         let address = host.parse::<IpAddr>().ok();
         if address
             .is_some_and(|it| it.is_loopback() || self.draft.vips().any(|vip| vip.address == it))
@@ -132,11 +180,11 @@ impl Site<'_> {
             || host.starts_with('/')
             || host.starts_with("unix:")
         {
-            if !self.listeners.iter().any(|it| Some(it.1) == port) {
+            if !ports.is_some_and(|(port, _)| self.ports.contains(&port)) {
                 self.draft.lost(place, &format!("the server {}", shorten(written)), "it ran on the old machine itself: unless it was imported too, add it as a `[[service]]` that listens on 127.0.0.1");
             }
         } else if let Some(address) = address {
-            self.draft.hosts.push(address);
+            self.draft.hosts.push((address, place.clone()));
         } else if !host.is_empty() && !host.contains('$') {
             self.resolves = Some(place.clone());
         }
@@ -158,24 +206,33 @@ pub(crate) fn read<'a>(
     let count = Program::ALL.iter().filter(|it| !of(**it).is_empty()).count();
     for program in Program::ALL {
         let files = of(program);
-        let Some(main) = files.iter().find(|it| it.0.ends_with(program.file())).or(files.first())
-        else {
-            continue;
-        };
+        let is_whole = |file: &&File<'_>| program != Program::Nginx || nginx::is_whole(file.1);
+        let wholes = || files.iter().filter(is_whole);
+        let Some(first) = files.first() else { continue };
+        let frame = nginx::frame(&files);
+        let framed = (first.0, &*frame);
+        let main = wholes()
+            .find(|file| file.0.ends_with(program.file()))
+            .or(wholes().next())
+            .unwrap_or(&framed);
         let given = [others, &files].concat();
-        let (listeners, packages, keep, writable) = Default::default();
+        let path = format!("/etc/{}/{}", program.name(), program.file());
+        let (addresses, ports, packages, keep, writable) = Default::default();
         let mut site = Site {
             draft,
-            tree: Tree::new(program, *main, &given, find),
+            tree: Tree::new(&path, *main, &given, find),
             port: HEALTH_PORT + program as u16,
-            listeners,
+            addresses,
+            ports,
             packages,
             keep,
             writable,
             resolves: None,
             is_incomplete: false,
         };
-        let path = format!("/etc/{}/{}", program.name(), program.file());
+        if wholes().next().is_none() {
+            nginx::add_sites(&mut site, &files);
+        }
         match program {
             Program::Haproxy => haproxy::adapt(&mut site, &path),
             Program::Nginx => nginx::adapt(&mut site, &path),
@@ -183,15 +240,18 @@ pub(crate) fn read<'a>(
         }
         name_servers(&mut site);
         used.extend(others.iter().filter(|it| site.tree.uses(it)).map(|it| it.0.to_owned()));
-        for (path, _) in files.iter().filter(|it| !site.tree.uses(it)) {
-            site.draft.lost(
-                &Place::new(path, 1),
-                "this file",
-                &format!(
+        for file in files.iter().filter(|file| !site.tree.uses(file)) {
+            let why = match is_whole(&file) {
+                true => format!(
                     "{} differs, and is the one imported: all nodes run the same files",
                     main.0
                 ),
-            );
+                false => format!(
+                    "no `include` of {} names it: pass a copy of the whole /etc/nginx",
+                    main.0
+                ),
+            };
+            site.draft.lost(&Place::new(file.0, 1), "this file", &why);
         }
         service::add(site, program, Place::new(main.0, 1), count == 1);
     }
@@ -203,7 +263,9 @@ pub(crate) fn read<'a>(
 fn name_servers(site: &mut Site<'_>) {
     let Some(place) = site.resolves.clone() else { return };
     let has_hosts = site.tree.add("/etc/hosts").is_ok();
-    let text = site.tree.peek("/etc/resolv.conf");
+    let text = String::from_iter(
+        site.tree.texts("/etc/resolv.conf").into_iter().flatten().map(|(_, text)| text),
+    );
     let values = |key| {
         text::lines("", &text).filter_map(move |(_, line)| line.strip_prefix(key)).map(str::trim)
     };

@@ -13,6 +13,7 @@ mod notes;
 mod refused;
 mod render;
 mod sections;
+mod sites;
 mod timing;
 mod volumes;
 
@@ -24,7 +25,8 @@ use std::str::FromStr;
 use kodo_engine::limits;
 use kodo_node::limits as node;
 use network::Network;
-use refused::{refusal, validate};
+pub(crate) use notes::comments;
+use refused::validate;
 
 use super::draft::{Draft, Fault, Group, Member, Note, Place, Weight};
 
@@ -68,7 +70,7 @@ pub struct Known {
     pub gateway: Option<IpAddr>,
 }
 
-/// The cluster file, and the draft with all notes.
+/// The cluster file without its notes, and the draft with them.
 pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), Fault> {
     volumes::name_peer(&mut draft);
     let known = &told(&mut draft, known)?;
@@ -115,7 +117,9 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
     network::forward(&mut network, &mut draft);
     let network = &network;
     pingable(&mut draft, network);
-    filter::add(&mut draft, network);
+    filter::add(&mut draft, network)?;
+    sites::open_listeners(&mut draft);
+    sites::report_local_servers(&mut draft, network);
     let tables = std::mem::take(&mut draft.tables);
     refused::udp_port(&mut draft, network);
     refused::pings(&mut draft, network);
@@ -131,24 +135,13 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
             "correct the old files, or start from an example with `kodo init`",
         ));
     }
-    for table in tables {
-        draft.tables.push(table);
-        if let Err(why) = validate(&draft, network)
-            && let Some(table) = draft.tables.pop()
-        {
-            draft.dropped(&table.place, &table.was, &refusal(&why));
-        }
-    }
+    refused::tables(&mut draft, network, &tables);
     let remarks: Vec<Note> = draft.vips().flat_map(|vip| vip.remarks.clone()).collect();
     for Note { weight, place, what, why } in remarks {
         draft.say(weight, &place, &what, &why);
     }
     let tables = balancing::sections(&mut draft);
-    let mut text = sections::with_accepted(&mut draft, network, tables);
-    // Lost addresses and services come first. Notes of one kind follow the order of the files.
-    let order = |note: &Note| (note.weight, note.place.clone());
-    draft.notes.sort_by_cached_key(order);
-    text.push_str(&notes::comments(&draft.notes));
+    let text = sections::with_accepted(&mut draft, network, tables);
     Ok((text, draft))
 }
 

@@ -11,6 +11,7 @@
 //! bytes, and the number of probes at once is limited too. At that limit, further requests wait in
 //! the socket, and PID 1's own timeout applies to them.
 
+pub mod certificates;
 pub mod haproxy;
 pub mod servers;
 mod tls;

@@ -13,9 +13,6 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::Error;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-/// Warn only with fewer days left. ACME clients renew a service's certificate 30 days before its end.
-const SOON: i64 = 14;
-
 /// The client's side of every handshake.
 pub(crate) struct Client(TlsConnector);
 
@@ -43,5 +40,5 @@ impl Client {
 /// ended.
 pub(crate) fn days_left(stream: &TlsStream<TcpStream>) -> Option<i64> {
     let shown = stream.get_ref().1.peer_certificates()?;
-    kodo_tls::Validity::of(shown.first()?)?.due().filter(|days| *days < SOON)
+    crate::certificates::overdue(kodo_tls::Validity::of(shown.first()?)?)
 }

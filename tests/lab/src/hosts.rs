@@ -6,9 +6,9 @@
 use std::fs::File;
 use std::io::{BufReader, Read, Write};
 use std::net::Shutdown;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::net::UnixStream;
-use std::process::{Child, Command, Output};
+use std::process::{Child, Command, Output, Stdio};
 use std::thread;
 
 use kodo_qemu::Lab;
@@ -53,6 +53,37 @@ impl Host {
         let mut host = Host { namespace, cables: Vec::new() };
         host.wire(lab, (switch, name), &nic, addresses);
         host
+    }
+
+    /// A host without a NIC, and without IPv6.
+    pub fn alone() -> Host {
+        let (namespace, _) =
+            thread::spawn(namespace).join().expect("no panic").expect("a network namespace");
+        let host = Host { namespace, cables: Vec::new() };
+        host.sysctl("ipv6/conf/default/disable_ipv6", "1");
+        host.ip("link set lo up");
+        host
+    }
+
+    /// Connects two hosts directly, by a NIC of this name on each.
+    pub fn link(&self, other: &Host, name: &str) {
+        let there = format!("/proc/{}/fd/{}", std::process::id(), other.namespace.as_raw_fd());
+        self.ip(&format!("link add {name} type veth peer name {name} netns {there}"));
+        for end in [self, other] {
+            end.ip(&format!("link set {name} up"));
+        }
+    }
+
+    /// Runs a program of `/usr/sbin` with this input, and returns its output. It must succeed.
+    pub fn feed(&self, line: &str, input: &str) -> String {
+        let mut words = line.split(' ');
+        let mut command = Command::new(format!("/usr/sbin/{}", words.next().unwrap_or_default()));
+        command.args(words).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = self.enter(|| command.spawn()).expect(line);
+        child.stdin.take().expect("a pipe").write_all(input.as_bytes()).expect("its input");
+        let output = child.wait_with_output().expect(line);
+        assert!(output.status.success(), "{line}\n{input}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
     /// Connects one more NIC, `eth1` and so on.

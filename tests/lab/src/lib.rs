@@ -11,6 +11,7 @@
 
 pub mod brought;
 pub mod controllers;
+pub mod firewall;
 pub mod hosts;
 mod http;
 mod image;

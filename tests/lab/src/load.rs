@@ -239,7 +239,7 @@ impl Flood {
 }
 
 /// RFC 1071, for an even number of bytes.
-fn checksum(bytes: &[u8]) -> [u8; 2] {
+pub(crate) fn checksum(bytes: &[u8]) -> [u8; 2] {
     let add = |sum: u16, word: &[u8]| {
         let (sum, carry) = sum.overflowing_add(u16::from_be_bytes([word[0], word[1]]));
         sum + u16::from(carry)

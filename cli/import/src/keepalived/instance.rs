@@ -44,6 +44,7 @@ impl Instance {
         let mut state = None;
         let mut priority = None;
         let mut delay = None;
+        let mut virtual_mac = None;
         let mut nopreempt = false;
         let mut instance = Self {
             name: block.word(1).to_owned(),
@@ -71,6 +72,11 @@ impl Instance {
                 "preempt_delay" if let Some(time) = Time::read(value) => delay = Some(time),
                 "preempt_delay" if value.parse::<f64>().is_ok_and(|delay| delay <= 0.0) => {}
                 "interface" | "dev" => instance.interface = Interface::parse(value),
+                "use_vmac" | "use_ipvlan" => {
+                    virtual_mac = Some(if value == "name" { line.word(2) } else { value });
+                    let why = reason("vrrp_instance", line.word(0)).unwrap_or(NO_EQUIVALENT);
+                    draft.note(&line.place, &shown(line), why);
+                }
                 "virtual_routes" => routes::read(draft, line),
                 // Read below, or with the blocks that they name.
                 "unicast_peer" | "track_script" | "track_process" => {}
@@ -96,6 +102,22 @@ impl Instance {
                 Ok(address) => drop(instance.peers.insert(address)),
                 Err(_) => draft.note(&peer.place, &shown(peer), "not a numeric address"),
             }
+        }
+        if let Some((name, lower)) = virtual_mac.zip(instance.interface.clone()) {
+            // Without a name, keepalived makes one from the router id.
+            let is_name = name.starts_with(char::is_alphabetic)
+                && !name.contains(':')
+                && !crate::agents::is_in("bridge private vepa netlink_notify_msg", name);
+            let name = if is_name {
+                name.to_owned()
+            } else {
+                format!("vrrp.{}", instance.router.as_deref().unwrap_or(""))
+            };
+            instance
+                .vips
+                .iter_mut()
+                .for_each(|vip| _ = vip.interface.take_if(|own| own.name == name));
+            draft.virtual_macs.push((name, lower));
         }
         for vip in &mut instance.vips {
             vip.interface = vip.interface.take().or_else(|| instance.interface.clone());

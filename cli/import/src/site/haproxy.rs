@@ -1,16 +1,18 @@
 //! Adapts `haproxy.cfg`.
 
-use super::tree::absolute;
-use super::{CONFINED, Site, host_and_port, replaced};
+mod obsolete;
+
+use obsolete::{Rewrite, raw_words, rewrite};
+
+use super::{CONFINED, Site, host_and_ports, replaced};
 use crate::agents::is_in;
 use crate::draft::Place;
 use crate::text::uncommented;
+use crate::tree::absolute;
 
 const SECTIONS: &str = "global defaults frontend backend listen peers resolvers userlist mailers cache program ring http-errors fcgi-app log-forward";
 /// The word after each of these is a file.
 const BEFORE_FILES: &str = "crt crt-list ca-file ca-verify-file crl-file ssl-dh-param-file tls-ticket-keys lua-load -f file lf-file config";
-/// Directives that HAProxy 2.1 removed.
-const REMOVED: &str = "block clitimeout contimeout srvtimeout appsession reqadd reqdel reqidel reqrep reqirep reqdeny reqideny reqallow reqiallow rspadd rspdel rspidel rsprep rspirep";
 
 /// Each line with its number, its section and its words.
 fn lines(text: &str) -> impl Iterator<Item = (usize, &str, &str, Vec<&str>)> {
@@ -22,6 +24,12 @@ fn lines(text: &str) -> impl Iterator<Item = (usize, &str, &str, Vec<&str>)> {
         section = words.first().copied().filter(|it| is_in(SECTIONS, it)).unwrap_or(section);
         (number, line, section, words)
     })
+}
+
+/// The words of the lines between the one with this number and the next section.
+fn section_after(text: &str, number: usize) -> Vec<Vec<&str>> {
+    let lines = text.lines().skip(number).map(|line| raw_words(uncommented(line)));
+    lines.take_while(|words| !words.first().is_some_and(|word| is_in(SECTIONS, word))).collect()
 }
 
 fn is_path(address: &str) -> bool {
@@ -73,9 +81,18 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
         })
     };
     let bases = ["crt-base", "ca-base"].map(|key| global(key).unwrap_or("/"));
+    let (mut own, mut has_default_check) = (Vec::new(), false);
     for (number, line, section, words) in lines(&text) {
+        if words.first().is_some_and(|word| is_in(SECTIONS, word)) {
+            own = section_after(&text, number);
+        }
+        let has_check = || own.iter().any(|words| words.starts_with(&["option", "httpchk"]));
+        has_default_check = if section == "defaults" { has_check() } else { has_default_check };
         let (place, change) = (Place { line: number, ..start.clone() }, change(section, &words));
-        out += &change.map_or(line.to_owned(), |(new, why)| replaced(line, new, why));
+        out += &match change {
+            Some((new, why)) => replaced(line, new, why),
+            None => modernize(site, &place, (section, &own), line),
+        };
         out.push('\n');
         match words[..] {
             ["log", ..] if change.is_some() => site.lose_log(&place),
@@ -84,21 +101,22 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
                 "stats socket",
                 "no program on a node can use it: for statistics, use `stats enable` in a frontend",
             ),
-            ["bind", all, ..] | ["peer", _, all] => all.split(',').for_each(|at| bind(site, at)),
+            ["bind" | "dgram-bind", all, ..]
+            | ["peer", _, all]
+            | ["frontend" | "listen", _, all, ..] => {
+                all.split(',').for_each(|at| bind(site, &place, at, words[0] == "dgram-bind"));
+            }
             ["server" | "nameserver", _, at, ..] | ["server-template", _, _, at, ..] => {
                 servers.push((place.clone(), at));
+            }
+            ["http-check", "expect", ..] if has_default_check && !has_check() => {
+                site.is_incomplete = true;
+                let why = "since HAProxy 2.2 it hides the request of `defaults`, and all servers fail: repeat `option httpchk` and `http-check send` before it";
+                site.draft.lost(&place, "http-check expect", why);
             }
             ["parse-resolv-conf"] => site.resolves = Some(place.clone()),
             ["peers", ..] => {
                 site.draft.guessed(&place, "peers", "each peer's name must be its node's `name`");
-            }
-            [word, ..] if is_in(REMOVED, word) => {
-                site.is_incomplete = true;
-                site.draft.lost(
-                    &place,
-                    word,
-                    "HAProxy 2.6 does not start with this line: rewrite it",
-                );
             }
             [word, ..] if is_in("external-check program", word) || words.contains(&"usesrc") => {
                 site.draft.lost(
@@ -122,15 +140,49 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
     site.tree.write(path, out);
 }
 
+/// The line, or what takes its place if its syntax is obsolete.
+fn modernize(
+    site: &mut Site<'_>,
+    place: &Place,
+    (section, lines): (&str, &[Vec<&str>]),
+    line: &str,
+) -> String {
+    let words = raw_words(uncommented(line));
+    match rewrite(section, lines, &words) {
+        None => line.to_owned(),
+        Some(Rewrite::Unknown) => {
+            site.is_incomplete = true;
+            let directive = words
+                [..words.len().min(if is_in("option mode", words[0]) { 2 } else { 1 })]
+                .join(" ");
+            site.draft.lost(
+                place,
+                &directive,
+                "HAProxy 2.6 and later do not start with this line: rewrite it",
+            );
+            line.to_owned()
+        }
+        Some(Rewrite::To(new)) => {
+            site.draft.note(
+                place,
+                words[0],
+                "obsolete syntax was rewritten: the file has the old line in a comment",
+            );
+            let indent = &line[..line.len() - line.trim_start().len()];
+            replaced(line, &new.join(&format!("\n{indent}")), "obsolete syntax")
+        }
+    }
+}
+
 fn without_family(address: &str) -> &str {
     address.rsplit('@').next().unwrap_or(address)
 }
 
-fn bind(site: &mut Site<'_>, at: &str) {
+fn bind(site: &mut Site<'_>, place: &Place, at: &str, is_udp: bool) {
     if is_path(at) {
         site.writable.insert(absolute(without_family(at), ".."));
-    } else if let (host, Some(port)) = host_and_port(without_family(at)) {
-        site.listen(host, port);
+    } else if let (host, Some(ports)) = host_and_ports(without_family(at)) {
+        site.listen(place, host, ports, is_udp || at.starts_with("quic") || at.starts_with("udp"));
     }
 }
 
@@ -143,7 +195,7 @@ fn files(
 ) {
     let certificate = |site: &mut Site<'_>, name: &str| {
         let path = absolute(certificates, name);
-        site.refer(place, &path);
+        site.certificate(place, &path);
         // The key may be in a file of its own.
         let _ = site.tree.add(&format!("{path}.key"));
     };

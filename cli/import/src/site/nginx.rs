@@ -1,11 +1,13 @@
 //! Adapts `nginx.conf` and its includes.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::tree::absolute;
-use super::{CONFINED, Site, host_and_port, replaced};
+use super::{CONFINED, Site, host_and_ports, replaced};
+use crate::File;
 use crate::agents::is_in;
 use crate::draft::Place;
+use crate::tree::absolute;
 
 /// Directives that end with one of these name a file.
 const FILES: [&str; 8] = [
@@ -20,6 +22,12 @@ const FILES: [&str; 8] = [
 ];
 /// Includes that Debian's package has.
 const PACKAGED: &str = "mime.types fastcgi.conf fastcgi_params proxy_params scgi_params uwsgi_params koi-utf koi-win win-utf snippets/fastcgi-php.conf";
+const DIRECTIVES: &str = include_str!("nginx-directives.txt");
+/// The modules that pass requests on. Each buffers bodies in files unless it is told not to.
+const UPSTREAMS: [&str; 4] = ["proxy", "fastcgi", "uwsgi", "scgi"];
+/// Where site files are put that came without an `nginx.conf`.
+const SITES: &str = "/etc/nginx/sites-enabled";
+const LITTLE_ROOM: &str = "this directory is in memory, holds 16 MB, and is empty at each start";
 /// Limit of nested includes.
 const DEPTH: usize = 16;
 
@@ -64,16 +72,93 @@ fn statements(text: &str) -> Vec<Statement> {
     all
 }
 
+/// Each statement with the number of blocks around it.
+fn outline(text: &str) -> impl Iterator<Item = (usize, Statement)> {
+    let mut depth = 0_usize;
+    statements(text).into_iter().map(move |statement| {
+        let outer = depth;
+        depth = (depth + usize::from(statement.end == '{'))
+            .saturating_sub((statement.end == '}').into());
+        (outer, statement)
+    })
+}
+
+fn has(text: &str, depth: usize, name: &str, end: char) -> bool {
+    outline(text).any(|(own, statement)| {
+        own == depth
+            && statement.end == end
+            && statement.words.first().is_some_and(|word| word == name)
+    })
+}
+
+/// Whether this is a whole configuration.
+pub(super) fn is_whole(text: &str) -> bool {
+    has(text, 0, "events", '{')
+}
+
+/// Whether this is a file of `sites-enabled` or `conf.d`.
+pub(super) fn is_site(text: &str) -> bool {
+    let has_server = has(text, 1, "listen", ';')
+        || has(text, 1, "server_name", ';')
+        || has(text, 1, "location", '{');
+    (has(text, 0, "server", '{') && has_server)
+        || (has(text, 0, "upstream", '{') && has(text, 1, "server", ';'))
+}
+
+/// The old path of each site file that differs from those before it.
+fn site_paths<'a>(files: &[File<'a>]) -> Vec<(String, File<'a>)> {
+    let mut paths: Vec<(String, File<'a>)> = Vec::new();
+    for file in files {
+        let name = file.0.rsplit('/').next().unwrap_or(file.0);
+        let path =
+            format!("{SITES}/{}", name.replace(|c: char| !c.is_alphanumeric() && c != '.', "-"));
+        if paths.iter().all(|(known, other)| *known != path && other.1 != file.1) {
+            paths.push((path, *file));
+        }
+    }
+    paths
+}
+
+/// An `nginx.conf` for site files that came without one.
+pub(super) fn frame(files: &[File<'_>]) -> String {
+    let includes =
+        site_paths(files).into_iter().map(|(path, _)| ["    include ", &path, ";\n"].concat());
+    format!(
+        "# kodo: written for the site files, which came without nginx.conf\nworker_processes auto;\nevents {{\n    worker_connections 4096;\n}}\n\
+         http {{\n    include /etc/nginx/mime.types;\n    default_type application/octet-stream;\n    sendfile on;\n{}}}\n",
+        String::from_iter(includes)
+    )
+}
+
+pub(super) fn add_sites(site: &mut Site<'_>, files: &[File<'_>]) {
+    for (path, file) in site_paths(files) {
+        let why = "nginx.conf was not given, so its settings are nginx's defaults: pass it too";
+        site.draft.guessed(&Place::new(file.0, 1), "the settings around this site", why);
+        site.tree.place(path, file);
+    }
+}
+
 /// What all files have together.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent findings")]
 struct Seen {
     /// The open blocks.
     blocks: Vec<String>,
     has_http: bool,
     has_access_log: bool,
     has_stream: bool,
+    takes_large_bodies: bool,
     upstreams: Vec<String>,
     servers: Vec<(Place, String)>,
+    /// The directives that stand directly in `http`.
+    in_http: BTreeSet<String>,
+    /// The first place at which each module passes requests on.
+    passes: BTreeMap<&'static str, Place>,
+    /// Whether a module is loaded whose directives are not known.
+    has_other_module: bool,
+    unknown: Vec<(Place, String)>,
+    /// A location that answers the challenges of an ACME client.
+    challenge: Option<Place>,
 }
 
 pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
@@ -82,6 +167,17 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
     for (place, server) in seen.servers.iter().filter(|it| !seen.upstreams.contains(&it.1)) {
         site.server(place, server);
     }
+    for (place, name) in &seen.unknown {
+        site.is_incomplete |= !seen.has_other_module;
+        match seen.has_other_module {
+            true => site.draft.guessed(place, name, "this directive is taken for one of a module that `load_module` names"),
+            false => site.draft.lost(place, name, "Debian's nginx does not start with this directive: remove it, or write the `load_module` line of a module that Debian packages, and import again"),
+        }
+    }
+    if let Some(place) = &seen.challenge {
+        site.lose_renewal(place, "/.well-known/acme-challenge");
+    }
+    report_buffers(site, &seen);
     let mut text = format!("daemon off; pid /run/nginx/nginx.pid;   # kodo: {CONFINED}\n");
     if seen.has_stream && !site.packages.contains("libnginx-mod-stream") {
         text += &(module(site, "ngx_stream_module.so") + "   # kodo: Debian has it as a module\n");
@@ -94,14 +190,40 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
     site.tree.write(path, text);
 }
 
+fn report_buffers(site: &mut Site<'_>, seen: &Seen) {
+    for (module, place) in &seen.passes {
+        let why = "bodies pass through instead of waiting in files, because a node has no disk for them: a slow client keeps its server busy";
+        site.draft.note(place, &format!("{module}_pass"), why);
+        // These protocols tell the server a body's length first, which nginx knows only after the last chunk.
+        if *module != "proxy" && seen.takes_large_bodies {
+            let why = format!(
+                "uploads wait in files, and a node has 16 MB for those of all clients. If no client sends chunked bodies, write `{module}_request_buffering off`"
+            );
+            site.draft.lost(place, "large uploads", &why);
+        }
+    }
+}
+
 fn end_of_http(site: &Site<'_>, seen: &Seen) -> String {
     let log = if seen.has_access_log {
         ""
     } else {
         "    access_log off;   # kodo: a node has no log files\n"
     };
+    let answers = seen.passes.keys().map(|module| format!("{module}_max_temp_file_size 0"));
+    // HTTP/1.0 has no chunks, so nginx would buffer a body of unknown length.
+    let requests = ["proxy_request_buffering off", "proxy_http_version 1.1"].map(str::to_owned);
+    let settings =
+        answers.chain(requests.into_iter().filter(|_| seen.passes.contains_key("proxy")));
+    let settings = settings.filter(|setting| {
+        setting.split(' ').next().is_some_and(|name| !seen.in_http.contains(name))
+    });
+    let buffers =
+        String::from_iter(settings.map(|setting| {
+            ["    ", &setting, ";   # kodo: a node has no disk for bodies\n"].concat()
+        }));
     format!(
-        "{log}    server {{ listen 127.0.0.1:{}; access_log off; return 200; }}   # kodo: for the node's health check\n",
+        "{log}{buffers}    server {{ listen 127.0.0.1:{}; access_log off; return 200; }}   # kodo: for the node's health check\n",
         site.port
     )
 }
@@ -117,13 +239,33 @@ fn module(site: &mut Site<'_>, path: &str) -> String {
 
 fn file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
     let ((start, text), mut out, mut done) = (site.tree.read(path), String::new(), 0);
-    for Statement { words, end, span, line } in statements(&text) {
+    let all = statements(&text);
+    let secure = with_ssl_on(&all);
+    for (position, Statement { words, end, span, line }) in all.into_iter().enumerate() {
         let (place, words) =
             (Place { line, ..start.clone() }, Vec::from_iter(words.iter().map(String::as_str)));
         let mut new = text[span.clone()].to_owned();
+        let is_data = seen
+            .blocks
+            .last()
+            .is_some_and(|block| is_in("map geo types split_clients charset_map", block));
+        if let Some(name) = words.first().filter(|_| !is_data) {
+            let is_known = |known: &str| known == *name;
+            let is_code = seen.blocks.iter().any(|block| block.ends_with("_block"));
+            if !is_code
+                && *name != "ssl"
+                && !DIRECTIVES.lines().skip(1).flat_map(str::split_whitespace).any(is_known)
+            {
+                seen.unknown.push((place.clone(), crate::draft::shorten(name)));
+            }
+            seen.in_http.extend((seen.blocks == ["http"]).then(|| (*name).to_owned()));
+        }
         match (end, &words[..]) {
             ('{', [name, rest @ ..]) => {
                 seen.has_stream |= *name == "stream";
+                if rest.iter().any(|word| word.contains("acme-challenge")) {
+                    seen.challenge.get_or_insert_with(|| place.clone());
+                }
                 seen.upstreams.extend(
                     rest.first().filter(|_| *name == "upstream").map(|it| (*it).to_owned()),
                 );
@@ -141,9 +283,12 @@ fn file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
                 }
             }
             // These blocks hold data, not directives.
-            _ if seen.blocks.last().is_some_and(|it| is_in("map geo types split_clients", it)) => {}
+            _ if is_data => {}
             _ => {
-                if let Some((instead, why)) = directive(site, seen, &place, &words) {
+                let change = directive(site, seen, &place, &words);
+                if let Some((instead, why)) =
+                    change.or_else(|| modernize(site, &place, &words, secure.contains(&position)))
+                {
                     new = replaced(&new.replace('\n', " "), &instead, why)
                         + if text[span.end..].starts_with('\n') { "" } else { "\n" };
                 }
@@ -153,6 +298,57 @@ fn file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
         done = span.end;
     }
     site.tree.write(path, out + &text[done..]);
+}
+
+/// The positions of the statements in each `server` block that has `ssl on`.
+fn with_ssl_on(all: &[Statement]) -> BTreeSet<usize> {
+    let (mut open, mut secure) = (Vec::<Vec<usize>>::new(), BTreeSet::new());
+    for (position, statement) in all.iter().enumerate() {
+        match statement.end {
+            '{' => open.push(Vec::new()),
+            '}' => secure.extend(
+                open.pop()
+                    .filter(|own| own.iter().any(|own| all[*own].words == ["ssl", "on"]))
+                    .into_iter()
+                    .flatten(),
+            ),
+            _ => open.last_mut().into_iter().for_each(|own| own.push(position)),
+        }
+    }
+    secure
+}
+
+/// What takes the place of a directive whose syntax is obsolete. `is_secure`: its block has `ssl on`.
+fn modernize(
+    site: &mut Site<'_>,
+    place: &Place,
+    words: &[&str],
+    is_secure: bool,
+) -> Option<(String, &'static str)> {
+    let new = match words {
+        ["ssl", "on"] if !is_secure => {
+            site.is_incomplete = true;
+            site.draft.lost(
+                place,
+                "ssl on",
+                "nginx 1.25 removed it: write `ssl` in the `listen` lines instead",
+            );
+            return None;
+        }
+        ["ssl", _] => String::new(),
+        ["listen", ..] if words.contains(&"spdy") || (is_secure && !words.contains(&"ssl")) => {
+            let mut new = Vec::from_iter(words.iter().copied().filter(|word| *word != "spdy"));
+            new.extend((is_secure && !words.contains(&"ssl")).then_some("ssl"));
+            new.join(" ") + ";"
+        }
+        _ => return None,
+    };
+    site.draft.note(
+        place,
+        words[0],
+        "obsolete syntax was rewritten: the file has the old line in a comment",
+    );
+    Some((new, "obsolete syntax"))
 }
 
 fn include(site: &mut Site<'_>, place: &Place, pattern: &str) -> Vec<String> {
@@ -170,6 +366,16 @@ fn include(site: &mut Site<'_>, place: &Place, pattern: &str) -> Vec<String> {
         site.keep.insert(pattern);
         Vec::new()
     })
+}
+
+/// Whether a directive makes nginx write whole bodies to files.
+fn needs_disk(name: &str, value: &str) -> bool {
+    match name.split_once('_').filter(|(module, _)| UPSTREAMS.contains(module)) {
+        Some((_, "request_buffering" | "store")) => value != "off",
+        Some((_, "max_temp_file_size")) => value != "0",
+        Some((_, "http_version")) => value == "1.0",
+        _ => is_in("client_body_in_file_only dav_methods mirror", name) && value != "off",
+    }
 }
 
 /// Reads a directive. Returns what takes its place, and why, if it cannot work on a node.
@@ -197,19 +403,45 @@ fn directive(
             site.lose_log(place);
             return Some((String::new(), "a node has no log files"));
         }
-        "load_module" => return Some((module(site, value), "Debian's path")),
+        "load_module" => {
+            seen.has_other_module |= !value.ends_with("ngx_stream_module.so");
+            return Some((module(site, value), "Debian's path"));
+        }
+        "listen" if let Some(path) = value.strip_prefix("unix:") => {
+            _ = site.writable.insert(absolute(path, ".."));
+        }
         "listen" => {
-            let (host, port) = host_and_port(value);
-            site.listen(host, port.unwrap_or(80));
+            let (host, ports) = host_and_ports(value);
+            site.listen(
+                place,
+                host,
+                ports.unwrap_or((80, 80)),
+                rest.contains(&"udp") || rest.contains(&"quic"),
+            );
+        }
+        "client_max_body_size" => seen.takes_large_bodies = true,
+        "ssl_certificate" => site.certificate(place, value),
+        _ if needs_disk(name, value) => {
+            site.draft.lost(place, &format!("{name} {value}"), "it keeps bodies in files, and a node has 16 MB for those of all clients: larger ones fail. Remove this line");
         }
         "server" | "proxy_pass" | "fastcgi_pass" | "uwsgi_pass" | "scgi_pass" | "grpc_pass" => {
+            let module =
+                UPSTREAMS.into_iter().find(|module| name.strip_suffix("_pass") == Some(module));
+            if let Some(module) =
+                module.filter(|_| seen.blocks.first().is_some_and(|block| block == "http"))
+            {
+                seen.passes.entry(module).or_insert_with(|| place.clone());
+            }
             let address = value.rsplit("://").next().unwrap_or(value);
             let host = address.split(['/', '$']).next().filter(|it| *it != "unix:");
             seen.servers.push((place.clone(), host.unwrap_or(address).to_owned()));
         }
         "root" | "alias" => _ = site.refer(place, &absolute("/usr/share/nginx", value)),
         _ if name.ends_with("_cache_path") || name.ends_with("_temp_path") => {
-            site.draft.note(place, name, "this directory is in memory, and empty at each start");
+            match name.ends_with("_cache_path") {
+                true => site.draft.lost(place, name, &format!("{LITTLE_ROOM}: set `max_size=8m`, and do not cache larger answers, which would be cut off")),
+                false => site.draft.note(place, name, LITTLE_ROOM),
+            }
             site.writable.insert(absolute("/usr/share/nginx", value));
         }
         _ if FILES.iter().any(|it| name.ends_with(it)) => _ = site.refer(place, value),

@@ -22,7 +22,7 @@ pub(crate) struct Watch {
 
 /// `is_alone`: no other program is imported, so a script that names none watched this one.
 pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool) {
-    let Site { draft, tree, port, listeners, .. } = site;
+    let Site { draft, tree, port, addresses, ports, .. } = site;
     let recipe = program.name();
     let is_own = |it: &Watch| it.text.contains(recipe) || (is_alone && it.process.is_none());
     let watches = Vec::from_iter(draft.watches.extract_if(.., |it| is_own(it)));
@@ -44,7 +44,7 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool
     };
     let mut words =
         vec![("files", format!("\"{directory}\"   # {remark}")), ("files_at", quoted("/"))];
-    let others = BTreeSet::from_iter(listeners.iter().map(|it| it.1).filter(|it| *it != port));
+    let others = BTreeSet::from_iter(ports.into_iter().filter(|other| *other != port));
     words.extend(
         (!others.is_empty()).then(|| ("other_ports", format!("{:?}", Vec::from_iter(others)))),
     );
@@ -69,9 +69,8 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool
             return known.words.extend(words);
         }
     }
-    let public = Vec::from_iter(
-        listeners.iter().map(|it| it.0).filter(|it| !it.is_some_and(|it| it.is_loopback())),
-    );
+    let public =
+        Vec::from_iter(addresses.into_iter().filter(|it| !it.is_some_and(|it| it.is_loopback())));
     if draft.vips().next().is_none() {
         let mut vips = Vec::from_iter(
             BTreeSet::from_iter(public.iter().flatten())

@@ -5,7 +5,8 @@ use crate::agents::is_in;
 use crate::draft::Place;
 use crate::text::uncommented;
 
-const FILES: &str = "root-hints trust-anchor-file trusted-keys-file tls-cert-bundle tls-service-key tls-service-pem zonefile";
+const FILES: &str =
+    "root-hints trust-anchor-file trusted-keys-file tls-cert-bundle tls-service-key zonefile";
 
 pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
     let (mut files, mut interfaces) = (vec![main.to_owned()], Vec::new());
@@ -22,7 +23,7 @@ pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
             match key {
                 "include" | "include-toplevel" => files.extend(site.refer(&place, value)),
                 "port" if let Ok(port @ 1..) = value.parse() => site.port = port,
-                "interface" | "ip-address" => interfaces.push(value.to_owned()),
+                "interface" | "ip-address" => interfaces.push((place.clone(), value.to_owned())),
                 "forward-addr" | "stub-addr" => {
                     site.server(&place, value.split('@').next().unwrap_or(value));
                 }
@@ -43,6 +44,7 @@ pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
                         "the root file system is read-only",
                     ));
                 }
+                "tls-service-pem" if !value.is_empty() => site.certificate(&place, value),
                 _ if is_in(FILES, key)
                     && !value.is_empty()
                     && !value.starts_with("/usr/share/dns/") =>
@@ -62,11 +64,11 @@ pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
         );
     // Without `interface`, Unbound listens on loopback.
     let mut is_checked = interfaces.is_empty();
-    for written in &interfaces {
+    for (place, written) in &interfaces {
         let (host, port) = written.split_once('@').unwrap_or((written, ""));
         let port = port.parse().unwrap_or(site.port);
         is_checked |= port == site.port && is_in("0.0.0.0 127.0.0.1 lo", host);
-        site.listen(host, port);
+        site.listen(place, host, (port, port), false);
     }
     if !is_checked {
         text += "    interface: 127.0.0.1   # kodo: for the node's health check\n";

@@ -75,6 +75,13 @@ impl Port {
     }
 }
 
+/// What firewall rules can name of a LAN.
+pub(super) struct Lan<'a> {
+    pub(super) interface: Option<&'a Interface>,
+    /// With those behind its routers.
+    pub(super) networks: Vec<Cidr>,
+}
+
 /// The ports of the nodes. The LANs with VIPs come first.
 #[derive(Debug, Default)]
 pub(super) struct Network {
@@ -102,10 +109,25 @@ impl Network {
         network
     }
 
-    /// The LAN of an old interface, from 0.
-    pub(super) fn lan_of(&self, name: &str) -> Option<usize> {
-        let interface = Interface::parse(name)?;
-        self.ports.iter().filter(|it| !it.crossover).position(|it| it.is(&interface))
+    pub(super) fn lans(&self) -> impl Iterator<Item = Lan<'_>> {
+        self.ports.iter().filter(|port| !port.crossover).map(|port| {
+            let routed = port.routes.iter().filter_map(|route| route.to);
+            let networks = port.nets.iter().map(|net| net.of).chain(routed).collect();
+            Lan { interface: port.interface.as_ref(), networks }
+        })
+    }
+
+    pub(super) fn is_crossover(&self, name: &str) -> bool {
+        let is_it = |interface: Interface| {
+            self.ports.iter().any(|port| port.crossover && port.is(&interface))
+        };
+        Interface::parse(name).is_some_and(is_it)
+    }
+
+    /// Whether a node has this address.
+    pub(super) fn is_own(&self, address: IpAddr) -> bool {
+        let ends = self.ports.iter().flat_map(|port| &port.ends);
+        ends.flat_map(|end| &end.addresses).any(|own| own.address == address)
     }
 
     /// Whether the nodes have a LAN address of the same family.

@@ -9,7 +9,7 @@ use super::super::draft::Note;
 const WIDTH: usize = 96;
 
 /// All notes as comments, grouped by reason. Lost addresses and services come first.
-pub(super) fn comments(notes: &[Note]) -> String {
+pub(crate) fn comments(notes: &[Note]) -> String {
     if notes.is_empty() {
         return "\n# Everything was imported.\n".to_owned();
     }

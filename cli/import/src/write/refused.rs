@@ -2,7 +2,7 @@
 
 use kodo_config::{Cluster, Diagnostic, Secret, Severity};
 
-use super::super::draft::{Draft, Group, Place, Words};
+use super::super::draft::{Draft, Group, Place, Table, Words};
 use super::super::time::Time;
 use super::network::Network;
 use super::render::render;
@@ -92,6 +92,30 @@ pub(super) fn volumes(draft: &mut Draft, network: &Network) {
             let what = format!("the file system at {}", volume.mount);
             draft.lost(&volume.place, &what, &refusal(&why));
         }
+    }
+}
+
+/// Adds the tables that the checker accepts. It tries many at once, because each run reads them all.
+pub(super) fn tables(draft: &mut Draft, network: &Network, tables: &[Table]) {
+    let (mut rest, mut count) = (tables, tables.len());
+    while let Some(first) = rest.first() {
+        let (kept, tried) = (draft.tables.len(), count.clamp(1, rest.len()));
+        draft.tables.extend_from_slice(&rest[..tried]);
+        let Err(why) = validate(draft, network) else {
+            (rest, count) = (&rest[tried..], 2 * tried);
+            continue;
+        };
+        draft.tables.truncate(kept);
+        count = tried / 2;
+        if tried > 1 {
+            continue;
+        }
+        if why.contains("a node has room for") {
+            let why = "a node has no room for more rules: combine earlier ones, since each takes lists of networks and ports";
+            return rest.iter().for_each(|table| draft.lose_table(table, why));
+        }
+        draft.lose_table(first, &refusal(&why));
+        rest = &rest[1..];
     }
 }
 

@@ -1,6 +1,6 @@
 //! A gateway pair with its rules of iptables or nftables.
 
-use crate::{fault_of, has, lacks, notes_of, tables, text_of};
+use crate::{fault_of, has, lacks, notes_of, tables, text_of, words_of};
 
 const PAIR: (&str, &str) = (
     "keepalived.conf",
@@ -70,14 +70,68 @@ fn with(rule: &str) -> String {
     }
 }
 
+/// The tables that one more rule gives.
+fn tables_of(rule: &str) -> Vec<String> {
+    let (before, after) = (
+        tables(&text_of(&[PAIR, ("rules", NFT)]), "filter"),
+        text_of(&[PAIR, ("rules", &with(rule))]),
+    );
+    lacks(&after, &["# What the new"]);
+    tables(&after, "filter").into_iter().filter(|table| !before.contains(table)).collect()
+}
+
+#[test]
+fn rules_as_people_write_them_are_converted() {
+    for (rule, expected) in [
+        ("-s 10.6.0.7/32 -j DROP", &["deny: forward=true from=[10.6.0.7]"][..]),
+        (
+            "! -s 128.0.0.0/1 -p udp -m udp --dport 1024: -j ACCEPT",
+            &["allow: forward=true from=[0.0.0.0/1] udp=[1024-65535]"],
+        ),
+        (
+            "-p udp -j office",
+            &["allow: forward=true from_lan=2 to_lan=1 from=[10.6.0.0/24] protocols=[udp]"],
+        ),
+        (
+            "-p tcp --tcp-flags SYN,RST SYN -j TCPMSS --clamp-mss-to-pmtu",
+            &["filter: clamp_mss=mtu"],
+        ),
+        ("tcp flags & (fin|syn) == fin|syn drop", &[]),
+        ("tcp flags != syn / fin,syn,rst,ack ct state new drop", &[]),
+        ("ct state vmap { established : accept, invalid: drop }", &[]),
+        (
+            "iif { wan0 } tcp dport { ssh, http-alt } log prefix \"a; }\" level info accept",
+            &["allow: forward=true from_lan=1 from=[0.0.0.0/0] tcp=[22, 8080]"],
+        ),
+        (
+            "tcp dport vmap { 1 : drop, 2:accept }",
+            &[
+                "deny: forward=true from=[0.0.0.0/0] tcp=[1]",
+                "allow: forward=true from=[0.0.0.0/0] tcp=[2]",
+            ],
+        ),
+        (
+            "ip daddr . udp dport { 10.6.0.3 . 53, 10.6.0.4 . ntp } accept",
+            &[
+                "allow: forward=true to=[10.6.0.3] udp=[53]",
+                "allow: forward=true to=[10.6.0.4] udp=[123]",
+            ],
+        ),
+    ] {
+        assert_eq!(tables_of(rule), expected, "{rule}");
+    }
+}
+
 #[test]
 fn a_rule_that_may_drop_is_reported_first() {
     for rule in [
-        "-s 10.6.0.7/32 -j DROP",
-        "-p udp -j office",
         "-m set --match-set bad dst -j REJECT",
+        "-j NFQUEUE",
+        "counter xt target \"REJECT\"",
+        "icmp type timestamp-request drop",
         "ip daddr @bad drop",
-        "tcp dport vmap { 1 : drop, 2 : accept }",
+        "meta mark 1 drop",
+        "ip saddr $nowhere drop",
     ] {
         let files = [PAIR, ("rules", &with(rule))];
         has(&notes_of(&files)[0], &[rule, "a later rule may allow what it dropped"]);
@@ -87,11 +141,9 @@ fn a_rule_that_may_drop_is_reported_first() {
 #[test]
 fn a_rule_is_never_imported_without_one_of_its_conditions() {
     for rule in [
-        "! -s 10.6.0.7/32 -j ACCEPT",
         "-p udp --sport 53 -j ACCEPT",
         "-i tun+ -j ACCEPT",
         "-m limit --limit 1/sec -j ACCEPT",
-        "ip saddr != 10.6.0.7 accept",
         "ip saddr @admins accept",
         "th dport 53 accept",
         "tcp dport 22 limit rate 1/second accept",
@@ -100,6 +152,102 @@ fn a_rule_is_never_imported_without_one_of_its_conditions() {
         assert_eq!(tables(&text_of(&files), "filter").len(), 3, "{rule}");
         has(&notes_of(&files)[0], &[rule]);
     }
+}
+
+#[test]
+fn debians_first_line_changes_nothing() {
+    let text =
+        text_of(&[PAIR, ("nftables.conf", &format!("#!/usr/sbin/nft -f\nflush ruleset\n{NFT}"))]);
+    let plain = text_of(&[PAIR, ("nftables.conf", NFT)]);
+    for kind in ["filter", "nat"] {
+        assert_eq!(tables(&text, kind), tables(&plain, kind));
+    }
+    has(&text, &["[[nat]]", "forward = true   #"]);
+}
+
+#[test]
+fn sets_variables_and_includes_are_resolved() {
+    let main = "include \"/etc/nftables.d/*.nft\"\nadd table inet f\n\
+                add chain inet f through { type filter hook forward priority 0; policy drop; }\n\
+                add set inet f relays { type ipv4_addr; }\nadd element inet f relays { $first, 10.6.0.26 }\n\
+                add rule inet f through ip saddr @relays tcp dport 25 accept\n\
+                insert rule inet f through iifname $both oifname wan0 udp dport 53 accept\n";
+    let three = ("keepalived.conf", &*PAIR.1.replace(" }\n}", " 10.7.0.1/24 dev guest0\n }\n}"));
+    let names = ("names.nft", "define first = 10.6.0.25\ndefine both = { lan0, \"guest0\" }\n");
+    assert_eq!(
+        tables(&text_of(&[three, ("nftables.conf", main), names]), "filter")[1..],
+        [
+            "allow: forward=true from_lan=2 to_lan=1 udp=[53]",
+            "allow: forward=true from_lan=3 to_lan=1 udp=[53]",
+            "allow: forward=true from=[10.6.0.25, 10.6.0.26] tcp=[25]",
+        ]
+    );
+    has(&notes_of(&[three, ("nftables.conf", main)])[0], &["nftables.d/*.nft: it was not found"]);
+}
+
+#[test]
+fn keepaliveds_own_interfaces_stand_for_their_lans() {
+    let instance = |name, id, vmac, vip| {
+        format!(
+            "vrrp_instance {name} {{\n interface {name}\n virtual_router_id {id}\n use_vmac {vmac}\n virtual_ipaddress {{\n {vip}\n }}\n}}\n"
+        )
+    };
+    let pair = "vrrp_sync_group gate {\n group {\n wan0\n lan0\n }\n}\n".to_owned()
+        + &instance("wan0", 7, "front", "203.0.113.9/28")
+        + &instance("lan0", 8, "", "10.6.0.1/24");
+    let text = text_of(&[
+        ("keepalived.conf", &pair),
+        ("rules", &NFT.replace("wan0", "front").replace("lan0", "vrrp.8")),
+    ]);
+    has(&tables(&text, "filter").concat(), &["from_lan=2 to_lan=1"]);
+    has(&tables(&text, "nat").concat(), &["address=203.0.113.9 from=[10.6.0.0/24]"]);
+    lacks(&text, &["# What the new"]);
+}
+
+#[test]
+fn masquerading_needs_no_interface() {
+    let text =
+        text_of(&[PAIR, ("rules", &NFT.replace("oifname \"wan0\" masquerade", "masquerade"))]);
+    assert_eq!(tables(&text, "nat"), tables(&text_of(&[PAIR, ("rules", NFT)]), "nat"));
+}
+
+#[test]
+fn a_script_of_rules_is_named_first() {
+    let commands = "iptables -P FORWARD DROP\niptables -A FORWARD -i lan0 -j ACCEPT\n";
+    for script in [
+        format!("#!/bin/sh\n{commands}"),
+        commands.to_owned(),
+        format!("#!/bin/bash\nIPT=/sbin/{}", commands.replace("iptables -", "iptables\n$IPT -")),
+    ] {
+        has(&notes_of(&[PAIR, ("wall", &script)])[0], &["wall:1: ", "`iptables-save > rules.v4`"]);
+    }
+    has(
+        &fault_of(&[PAIR, ("wall", "-P INPUT ACCEPT\n-P FORWARD DROP\n")]),
+        &["`iptables-save > rules.v4`"],
+    );
+}
+
+#[test]
+fn conntrackds_link_becomes_the_crossover() {
+    let conntrackd = "Sync {\n Mode NOTRACK {\n }\n UDP Default {\n IPv4_address 172.31.9.1\n IPv4_Destination_Address 172.31.9.2\n Interface sync0\n }\n}\n\
+                      General {\n Filter From Userspace {\n Address Ignore {\n IPv4_address 10.6.0.8\n }\n }\n}\n";
+    let text = words_of(&[PAIR, ("rules", NFT), ("conntrackd.conf", conntrackd)]);
+    has(&text, &["role = \"crossover\"", "172.31.9.1/", "172.31.9.2/"]);
+    lacks(&text, &["10.6.0.8"]);
+}
+
+#[test]
+fn all_rules_are_kept_that_a_node_has_room_for() {
+    let rules = |count: u16| {
+        let lines = (0..count).map(|number| {
+            format!("ip daddr 10.6.0.{} tcp dport {} accept", number % 200 + 20, 1000 + number)
+        });
+        with(&Vec::from_iter(lines).join("\n"))
+    };
+    assert_eq!(tables(&text_of(&[PAIR, ("rules", &rules(550))]), "filter").len(), 553);
+    let many = rules(1500);
+    let text = text_of(&[PAIR, ("rules", &many)]);
+    has(&text, &["[[nat]]", "no room for more rules", "tcp dport 2499 accept"]);
 }
 
 #[test]

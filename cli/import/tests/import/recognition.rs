@@ -18,7 +18,7 @@ const FOREIGN: &[&str] = &[
     "auto eth0\niface eth0 inet static\n address 10.1.0.11/24\n gateway 10.1.0.1\n",
     "Port 22\nListenAddress 10.1.0.11\nListenAddress ::\n",
     "uid = nobody\ngid = nogroup\nlogfile /var/log/x\ndebug 1\n",
-    "user www-data;\nhttp {\nserver {\nlocation / {\nroot /var/www;\n}\n}\n}\n",
+    "options {\ndirectory \"/var/cache/bind\";\n};\nserver 10.1.0.2 {\nbogus yes;\n};\n",
     "global\n user haproxy\n group haproxy\nbackend b\n server a 10.1.0.21:80\n",
     "service {\n name = imap\n}\nglobal {\n locking_type = 1\n}\n",
     "order hosts,bind\nmulti on\n",
@@ -66,6 +66,26 @@ fn haresources_under_another_name_needs_evidence() {
     assert_eq!(nodes_of(&[("old", "fir 10.1.0.9\n"), ("cf", "node ash fir\n")]), ["ash", "fir"]);
     has(&fault_of(&[("old", "oak 10.1.0.9\n")]), &["not recognised", "under these names"]);
     has(&fault_of(&[("haresources", "Address 10.1.0.9\nEnd\n")]), &["haresources:2: "]);
+}
+
+#[test]
+fn the_first_line_does_not_decide_the_format() {
+    for first in ["#!/usr/sbin/keepalived -f", "#! managed by hand", "#!/bin/sh"] {
+        let text =
+            format!("{first}\nvrrp_instance a {{\n virtual_ipaddress {{\n 10.1.0.9/24\n }}\n}}\n");
+        has(&super::words_of(&[("old", &text)]), &["10.1.0.9/24"]);
+    }
+}
+
+#[test]
+fn a_file_that_adds_nothing_is_named_first() {
+    for file in [
+        ("idle", "#!/bin/sh\nip address add 10.1.0.9/24 dev eth0\n"),
+        ("idle", "global_defs {\n router_id a\n}\n"),
+        ("idle", "flush ruleset\n"),
+    ] {
+        has(&super::notes_of(&[PAIR[0], PAIR[1], file])[0], &["idle:1: "]);
+    }
 }
 
 #[test]

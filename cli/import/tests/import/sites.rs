@@ -1,5 +1,7 @@
 //! keepalived in front of a server whose own configuration is carried over.
 
+use std::process::Command;
+
 use kodo_import::Known;
 
 use crate::{Files, cluster_of, has, lacks, made, notes_of, sources, tables, text_of};
@@ -109,6 +111,123 @@ fn a_watched_program_is_imported_or_is_the_first_loss() {
         &warnings(&own.replace("[service.probe]", "[service.probe]\nkind = \"dns\"")),
         &["nothing answers"],
     );
+}
+
+#[test]
+fn obsolete_haproxy_syntax_is_rewritten_so_that_haproxy_starts() {
+    let old = "defaults\n mode http\n contimeout 4000\n clitimeout 9s\n srvtimeout 9s\n redispatch\n option forceclose\n\
+               listen shop 0.0.0.0:80,:81\n bind-process 1\n block if { path_beg /admin }\n reqadd X-Share:\\ 5%\\ off\n rspidel ^Server:.*$\n\
+               option httpchk HEAD / HTTP/1.1\\r\\nHost:\\ shop\n server one 10.4.0.31:8000 check\n";
+    let files = [("keepalived.conf", &*keepalived("haproxy")), ("haproxy.cfg", old)];
+    let new = carried(&files, "haproxy-files/etc/haproxy/haproxy.cfg");
+    has(
+        &new,
+        &[
+            "listen shop\n    bind 0.0.0.0:80,:81 ",
+            "timeout connect 4000",
+            "add-header X-Share '5%% off'",
+            "del-header Server",
+            "hdr Host 'shop'",
+        ],
+    );
+    has(&text_of(&files), &["other_ports = [80, 81]"]);
+    lacks(&text_of(&files), &["# What the new"]);
+    let unknown = format!("{old} reqirep ^Host:.* Host:\\ shop\n");
+    has(&notes_of(&[files[0], ("haproxy.cfg", &unknown)]).concat(), &["haproxy.cfg:15: reqirep: "]);
+
+    // These would run in another order than before.
+    let unordered = format!("{old} reqidel ^X-Share:\n");
+    has(
+        &notes_of(&[files[0], ("haproxy.cfg", &unordered)])[..3].concat(),
+        &["block: ", "reqadd: ", "reqidel: "],
+    );
+
+    let accepts = |text: &str| {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, text).expect("written");
+        let checked =
+            Command::new("/usr/sbin/haproxy").args(["-c", "-f"]).arg(file.path()).output();
+        Some(checked.ok()?.status.success())
+    };
+    match accepts(old).zip(accepts(&new)) {
+        Some(verdicts) => assert_eq!(verdicts, (false, true), "{new}"),
+        None => kodo_tests_skip::skip("needs HAProxy"),
+    }
+}
+
+#[test]
+fn nginx_directives_are_rewritten_or_named() {
+    let with = |line: &str| NGINX.replace("8080;", &format!("8080;\n{line}"));
+    let text = carried(&[("nginx.conf", &with("ssl on;"))], "nginx-files/etc/nginx/nginx.conf");
+    has(&text, &["listen 8080 ssl;", "# kodo: obsolete syntax; was: ssl on;"]);
+    for (line, name) in [
+        ("vhost_traffic_status on;", "vhost_traffic_status: "),
+        ("proxy_request_buffering on;", "16 MB"),
+    ] {
+        has(&notes_of(&[("nginx.conf", &with(line))])[0], &["nginx.conf:6: ", name]);
+    }
+    has(&text_of(&[("nginx.conf", &with("sticky cookie a;"))]), &["\"nginx-files\"   # REPLACE"]);
+}
+
+#[test]
+fn nginx_passes_bodies_on_without_files() {
+    let path = "nginx-files/etc/nginx/nginx.conf";
+    has(
+        &carried(&[("nginx.conf", NGINX)], path),
+        &["proxy_request_buffering off;", "proxy_max_temp_file_size 0;", "proxy_http_version 1.1;"],
+    );
+    // nginx refuses a directive that stands twice.
+    let own = NGINX.replace("http {", "http { proxy_http_version 1.1;");
+    assert_eq!(carried(&[("nginx.conf", &own)], path).matches("proxy_http_version").count(), 1);
+}
+
+#[test]
+fn a_site_file_alone_gets_a_configuration_around_it() {
+    let site = (
+        "shop.example",
+        "server {\n listen 8080;\n location / { proxy_pass http://10.4.0.31; }\n}\n",
+    );
+    has(
+        &carried(&[site], "nginx-files/etc/nginx/nginx.conf"),
+        &["include /etc/nginx/sites-enabled/shop.example;"],
+    );
+    assert_eq!(carried(&[site], "nginx-files/etc/nginx/sites-enabled/shop.example"), site.1);
+    has(&text_of(&[site]), &["other_ports = [8080]"]);
+    has(&notes_of(&[site, ("nginx.conf", NGINX)])[0], &["shop.example:1: this file: no `include`"]);
+}
+
+#[test]
+fn port_ranges_and_udp_listeners_reach_the_filter() {
+    let nginx = "events {}\nstream {\n server { listen 514 udp; listen 7000-7002; listen 40000-41000; proxy_pass 10.4.0.31:514; }\n}\n";
+    let rules = "*filter\n:INPUT DROP [0:0]\nCOMMIT\n";
+    let text = text_of(&[
+        ("keepalived.conf", &keepalived("nginx")),
+        ("nginx.conf", nginx),
+        ("rules.v4", rules),
+    ]);
+    has(&text, &["other_ports = [7000, 7001, 7002]"]);
+    assert_eq!(tables(&text, "filter")[1..], ["allow: udp=[514]", "allow: tcp=[40000-41000]"]);
+}
+
+#[test]
+fn a_certificate_of_an_acme_client_is_named_first() {
+    let nginx = NGINX
+        .replace("8080;", "443 ssl; ssl_certificate /etc/letsencrypt/live/shop/fullchain.pem;");
+    let notes = notes_of(&[("nginx.conf", &nginx), ("fullchain.pem", "a certificate\n")]);
+    has(&notes[0], &["fullchain.pem: nothing renews", "`acme`"]);
+}
+
+#[test]
+fn a_server_on_an_old_machine_is_named_first() {
+    let pair = keepalived("haproxy").replace(
+        " track_script",
+        " unicast_src_ip 10.4.0.21\n unicast_peer {\n 10.4.0.22\n }\n track_script",
+    );
+    let notes = notes_of(&[("keepalived.conf", &pair), ("haproxy.cfg", HAPROXY)]);
+    for (note, address) in notes.iter().zip(["10.4.0.21", "10.4.0.22"]) {
+        has(note, &[&format!("the server {address}: it ran on one of the old machines")]);
+    }
+    lacks(&notes.concat(), &["the server 10.4.0.23"]);
 }
 
 fn warnings(text: &str) -> String {

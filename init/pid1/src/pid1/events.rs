@@ -101,6 +101,7 @@ impl Pid1 {
                     disk.output = lines;
                 }
             }
+            FromSvc::Certificate(service, days) => self.reload.files.file_expires(service, days),
             FromSvc::Trouble(text) => self.note(Level::Alert, &text),
         }
     }

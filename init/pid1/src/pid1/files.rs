@@ -1,4 +1,4 @@
-//! PID 1's side of the files helper, and the certificates that health checks have seen.
+//! PID 1's side of the files helper, and the services' certificates that near their end.
 //!
 //! Starts the helper when it is first needed, and relays to it. Owns the order of files and
 //! processes: while the files of an update are being loaded, a node that boots does not join the
@@ -49,6 +49,8 @@ struct Observed {
     probe: Option<Token>,
     /// The days left of a certificate, from that check.
     days: Option<i64>,
+    /// The same for the certificates among its files.
+    days_of_files: Option<i64>,
     /// The routes of a proxy, from that check during a trial.
     routes: Routes,
     /// It was started, and has not passed a health check since.
@@ -81,6 +83,11 @@ impl Files {
     /// The health check under way has seen a certificate with few days left.
     pub(super) fn certificate_expires(&mut self, id: ServiceId, days: i64) {
         self.service(id).days = Some(days);
+    }
+
+    /// The svc helper has read a service's certificates. The status follows with the next health check.
+    pub(super) fn file_expires(&mut self, id: ServiceId, days: Option<i64>) {
+        self.service(id).days_of_files = days;
     }
 }
 
@@ -255,7 +262,8 @@ impl Pid1 {
         let files = &mut self.reload.files;
         let (id, health) = match input {
             Input::Exited(id, exit) => {
-                files.service(*id).days = None;
+                let service = files.service(*id);
+                (service.days, service.days_of_files) = (None, None);
                 (*id, Err(format!("it {exit}")))
             }
             Input::Probed(token, result) => {
@@ -270,7 +278,8 @@ impl Pid1 {
             _ => return,
         };
         let service = files.service(id);
-        let (days, routes) = (service.days, core::mem::take(&mut service.routes));
+        let days = service.days.into_iter().chain(service.days_of_files).min();
+        let routes = core::mem::take(&mut service.routes);
         if health.is_ok() {
             service.starting = false;
             if core::mem::take(&mut service.stale) {

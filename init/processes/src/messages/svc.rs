@@ -87,6 +87,8 @@ pub struct RootSetup {
     pub writable: Vec<String>,
     /// Environment variables as `NAME=value`, in addition to those of every service.
     pub environment: Vec<String>,
+    /// Whether its certificates are watched. A proxy has placeholders, and presents the one that expires first.
+    pub watches_certificates: bool,
     /// The working directory in it.
     pub work: String,
     /// The volume of its group, if there is one, and where the service sees it.
@@ -112,4 +114,6 @@ pub enum FromSvc {
     /// The last distinct lines of all services, for the reason of a rollback. Precedes `Exited`.
     LastOutput(Vec<String>),
     Trouble(String),
+    /// The days left of the first certificate among a service's files to expire, if they are few.
+    Certificate(ServiceId, Option<i64>),
 }

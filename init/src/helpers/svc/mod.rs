@@ -6,6 +6,7 @@
 //! output. The node decides about restarts, timeouts and their order. PID 1 itself never forks
 //! after boot, because a fork may wait for memory.
 
+mod certificates;
 mod cgroup;
 pub(crate) mod check;
 mod child;
@@ -71,6 +72,8 @@ struct Helper {
     rooms: Rooms,
     observers: Observers,
     examiner: Option<Sender<Task>>,
+    /// Started with the first service that has a root.
+    certificates: Option<Sender<certificates::Changed>>,
 }
 
 impl Helper {
@@ -89,6 +92,7 @@ impl Helper {
             rooms: Rooms::default(),
             observers: Observers::default(),
             examiner: None,
+            certificates: None,
         })
     }
 
@@ -160,7 +164,10 @@ impl Helper {
                 let starved = self.children[child as usize].is_starved(first);
                 self.pid1.send(&FromSvc::Late { child, starved })
             }
-            ToSvc::Act(token, action) => self.act(token, &action),
+            ToSvc::Act(token, action) => {
+                self.act(token, &action)?;
+                if let Action::Spawn(id, _) = action { self.read_certificates(id) } else { Ok(()) }
+            }
             ToSvc::Probe(token, id) => {
                 let asked = match self.services.get_mut(usize::from(id.0)) {
                     Some(service) => service.ask(token),
@@ -176,7 +183,7 @@ impl Helper {
                 if let Some(service) = self.services.get(usize::from(id.0)) {
                     service.reload();
                 }
-                Ok(())
+                self.read_certificates(id)
             }
             ToSvc::Observer(Process::Console) => {
                 self.observers.console = descriptor.map(Link::from);
@@ -205,6 +212,22 @@ impl Helper {
     fn assign(&self, task: Task) -> Result<()> {
         let examiner = self.examiner.as_ref();
         examiner.map_or(Ok(()), |it| it.send(task).map_err(std::io::Error::other))
+    }
+
+    /// Has a service's certificates read soon.
+    fn read_certificates(&mut self, id: ServiceId) -> Result<()> {
+        let service = self.services.get(usize::from(id.0));
+        let Some(root) = service
+            .and_then(|service| service.setup.root.as_ref())
+            .filter(|root| root.watches_certificates)
+        else {
+            return Ok(());
+        };
+        let reader = match &self.certificates {
+            Some(reader) => reader,
+            None => self.certificates.insert(certificates::start(self.pid1.try_clone()?)?),
+        };
+        reader.send((id, root.directory.clone().into())).map_err(std::io::Error::other)
     }
 
     /// Begins an action on a service. Answers at once, unless the action has an end of its own.

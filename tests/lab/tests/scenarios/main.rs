@@ -23,6 +23,8 @@ mod health;
 mod heartbeats;
 mod hostile;
 mod imported;
+mod imported_gateway;
+mod large_bodies;
 mod matrix;
 mod media;
 mod monitoring;

@@ -1,6 +1,7 @@
 //! keepalived in front of a server with its own configuration: the import does the old job.
 
 use std::net::{SocketAddr, UdpSocket};
+use std::path::Path;
 use std::time::Duration;
 
 use kodo_tests_lab::hosts::{self, Host};
@@ -81,6 +82,10 @@ fn does_its_old_job(program: &str, configuration: &str, ports @ &[port]: &'stati
     assert_eq!(Echo::working(&mut open), open.len());
     story.undisturbed(&active, before);
 
+    if program == "nginx" {
+        reports_its_certificate(&story, &configuration, &active);
+    }
+
     client.run(&mut curl(&format!("-m1 --interface {STOPS} 192.168.0.33:{port}")));
     story.served_by(&standby, SOON);
     serves("second");
@@ -92,4 +97,20 @@ fn does_its_old_job(program: &str, configuration: &str, ports @ &[port]: &'stati
     serves("second");
     assert_eq!(story.two_owners(), Duration::ZERO);
     story.measured();
+}
+
+/// The imported service's health check is plain HTTP, and sees no certificate.
+fn reports_its_certificate(story: &Story, configuration: &Path, node: &str) {
+    let etc = configuration.ancestors().nth(2).expect("a directory");
+    for days in [3, 90] {
+        let (certificate, key) = crate::reload::certificate(days);
+        for (path, text) in [("ssl/certs/shop.crt", certificate), ("ssl/private/shop.key", key)] {
+            std::fs::write(etc.join(path), text).expect("written");
+        }
+        assert_eq!(story.kodo(&["apply", "--yes", story.cluster_file()]).code, 0);
+        story.status(node, "the state of the certificate", SOON, |status| {
+            (status["concerns"].to_string().contains("expires in 2 to 3 days") == (days == 3))
+                .then_some(())
+        });
+    }
 }

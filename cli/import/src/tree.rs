@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Program;
 use crate::draft::Place;
 use crate::{File, Source, text};
 
@@ -26,13 +25,15 @@ const LINKS: usize = 4096;
 /// Limit of links in a row.
 const DEPTH: usize = 8;
 
-pub(super) struct Tree<'a> {
+pub(crate) struct Tree<'a> {
     find: Find<'a>,
     given: &'a [File<'a>],
     /// The program's directory on the old machine, and on this host. Each ends with a slash, or is empty.
     home: (String, &'a str),
     /// By their old paths.
     files: BTreeMap<String, Source>,
+    /// Given files whose old paths are known.
+    placed: BTreeMap<String, Source>,
     /// The given files that are among them.
     used: BTreeSet<&'a str>,
 }
@@ -43,7 +44,7 @@ fn split(path: &str) -> (&str, &str) {
 }
 
 /// An absolute path without `.` and `..`. A relative one is in `directory`.
-pub(super) fn absolute(directory: &str, path: &str) -> String {
+pub(crate) fn absolute(directory: &str, path: &str) -> String {
     let mut parts = Vec::new();
     for part in directory.split('/').filter(|_| !path.starts_with('/')).chain(path.split('/')) {
         match part {
@@ -56,23 +57,24 @@ pub(super) fn absolute(directory: &str, path: &str) -> String {
 }
 
 impl<'a> Tree<'a> {
-    pub(super) fn new(
-        program: Program,
+    /// `old_path` is where the old machine had the main file.
+    pub(crate) fn new(
+        old_path: &str,
         (path, text): File<'a>,
         given: &'a [File<'a>],
         find: Find<'a>,
     ) -> Self {
-        let home = format!("/etc/{}/", program.name());
         let mut tree = Tree {
             find,
             given,
-            home: (home.clone(), split(path).0),
+            home: (split(old_path).0.to_owned(), split(path).0),
             files: BTreeMap::new(),
+            placed: BTreeMap::new(),
             used: BTreeSet::new(),
         };
         tree.mark_used(text.as_bytes());
         tree.files
-            .insert(home + program.file(), Source { path: path.to_owned(), bytes: text.into() });
+            .insert(old_path.to_owned(), Source { path: path.to_owned(), bytes: text.into() });
         tree
     }
 
@@ -83,7 +85,7 @@ impl<'a> Tree<'a> {
             .extend(self.given.iter().filter(|it| Some(it.1) == text.as_deref()).map(|it| it.0));
     }
 
-    pub(super) fn uses(&self, file: &File<'_>) -> bool {
+    pub(crate) fn uses(&self, file: &File<'_>) -> bool {
         self.used.contains(file.0)
     }
 
@@ -93,6 +95,9 @@ impl<'a> Tree<'a> {
         depth: usize,
         links: &mut usize,
     ) -> Result<Vec<(String, Source)>, String> {
+        if let Some(file) = self.placed.get(pattern) {
+            return Ok(vec![(pattern.to_owned(), file.clone())]);
+        }
         let ((directory, name), (old_home, home)) = (split(pattern), &self.home);
         let root = home.strip_suffix(&old_home[1..]).map(|root| ("/", root));
         let beside = (!pattern.contains(['*', '?', '['])).then_some((directory, *home));
@@ -129,7 +134,9 @@ impl<'a> Tree<'a> {
             Some(_) => split(path).1 == name,
             None => {
                 !self.used.contains(path)
-                    && (text.contains('{') || text.contains(":\n"))
+                    && (text.contains('{')
+                        || text.contains(":\n")
+                        || split(path).1.ends_with(".nft"))
                     && glob::Pattern::new(name).is_ok_and(|it| it.matches(split(path).1))
             }
         };
@@ -147,7 +154,7 @@ impl<'a> Tree<'a> {
     }
 
     /// Adds the files that match. Returns the paths of the new ones.
-    pub(super) fn add(&mut self, pattern: &str) -> Result<Vec<String>, String> {
+    pub(crate) fn add(&mut self, pattern: &str) -> Result<Vec<String>, String> {
         let mut found = self.look(&absolute(&self.home.0, pattern), 0, &mut 0)?;
         if found.is_empty() {
             return Err("it was not found".into());
@@ -159,28 +166,35 @@ impl<'a> Tree<'a> {
         Ok(paths)
     }
 
-    /// The text of a file that is not carried over; empty if there is none.
-    pub(super) fn peek(&mut self, path: &str) -> String {
-        let found = self.look(path, 0, &mut 0).ok().and_then(|mut all| all.pop());
-        found.map_or_else(String::new, |(_, it)| {
-            self.mark_used(&it.bytes);
-            text::decode(&it.bytes)
-        })
+    /// The path on this host and the text of each file that matches. They are not carried over.
+    pub(crate) fn texts(&mut self, pattern: &str) -> Result<Vec<(String, String)>, String> {
+        let mut found = self.look(&absolute(&self.home.0, pattern), 0, &mut 0)?;
+        if found.is_empty() {
+            return Err("it was not found".into());
+        }
+        found.sort();
+        found.iter().for_each(|(_, file)| self.mark_used(&file.bytes));
+        Ok(found.into_iter().map(|(_, file)| (file.path, text::decode(&file.bytes))).collect())
+    }
+
+    /// Lets a given file be found at this old path.
+    pub(crate) fn place(&mut self, old_path: String, (path, text): File<'_>) {
+        self.placed.insert(old_path, Source { path: path.to_owned(), bytes: text.into() });
     }
 
     /// The beginning and the text of a file that was added.
-    pub(super) fn read(&self, path: &str) -> (Place, String) {
+    pub(crate) fn read(&self, path: &str) -> (Place, String) {
         self.files
             .get(path)
             .map_or_else(Default::default, |it| (Place::new(&it.path, 1), text::decode(&it.bytes)))
     }
 
-    pub(super) fn write(&mut self, path: &str, text: String) {
+    pub(crate) fn write(&mut self, path: &str, text: String) {
         self.files.entry(path.to_owned()).and_modify(|it| it.bytes = text.into_bytes());
     }
 
     /// All files, below this directory.
-    pub(super) fn below(self, directory: &str) -> impl Iterator<Item = Source> {
+    pub(crate) fn below(self, directory: &str) -> impl Iterator<Item = Source> {
         self.files
             .into_iter()
             .map(move |(path, it)| Source { path: format!("{directory}{path}"), ..it })

@@ -1,0 +1,136 @@
+//! Sets of packets. Each packet is the first of its connection.
+
+use std::ops::Index;
+
+use super::ranges::Ranges;
+
+pub(crate) const TCP: u128 = 6;
+pub(crate) const UDP: u128 = 17;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Field {
+    /// The LAN on which a packet arrives, from 0.
+    In,
+    Out,
+    /// 1 if its destination is the machine itself.
+    Local,
+    /// 1 if its destination was translated.
+    Translated,
+    From,
+    To,
+    /// It comes before `Port`, so that a difference never has ports of a protocol without any.
+    Protocol,
+    /// The destination port.
+    Port,
+}
+
+impl Field {
+    /// All values that the field can have.
+    pub(crate) fn all(self) -> Ranges {
+        match self {
+            Self::In | Self::Out | Self::From | Self::To => Ranges::span(0, u128::MAX),
+            Self::Local | Self::Translated => Ranges::span(0, 1),
+            Self::Protocol => Ranges::span(0, 255),
+            Self::Port => Ranges::span(1, 65_535),
+        }
+    }
+}
+
+/// The packets whose fields all have one of these values.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Packets([Ranges; 8]);
+
+impl Default for Packets {
+    /// All packets.
+    fn default() -> Self {
+        use Field::{From, In, Local, Out, Port, Protocol, To, Translated};
+        Self([In, Out, Local, Translated, From, To, Protocol, Port].map(Field::all))
+    }
+}
+
+impl Index<Field> for Packets {
+    type Output = Ranges;
+
+    fn index(&self, field: Field) -> &Ranges {
+        &self.0[field as usize]
+    }
+}
+
+impl Packets {
+    /// Those whose field has one of these values.
+    pub(crate) fn only(&self, field: Field, values: &Ranges) -> Self {
+        self.with(field, self[field].and(values))
+    }
+
+    /// The same, but with other values in one field.
+    pub(crate) fn with(&self, field: Field, values: Ranges) -> Self {
+        let mut changed = self.clone();
+        changed.0[field as usize] = values;
+        changed
+    }
+
+    pub(crate) fn has_all(&self, field: Field) -> bool {
+        self[field] == field.all()
+    }
+
+    /// The IP versions that source and destination share; `true` is IPv4.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = bool> {
+        [true, false].into_iter().filter(|is_ipv4| {
+            let version = Ranges::version(*is_ipv4);
+            [Field::From, Field::To].iter().all(|side| !self[*side].and(&version).is_empty())
+        })
+    }
+
+    /// Whether it has every address of its IP versions on this side.
+    pub(crate) fn has_all_addresses(&self, side: Field) -> bool {
+        self.versions().all(|is_ipv4| self[side].covers(&Ranges::version(is_ipv4)))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.iter().any(Ranges::is_empty) || self.versions().next().is_none()
+    }
+
+    /// The packets that are in both, if there are any.
+    pub(crate) fn and(&self, other: &Self) -> Option<Self> {
+        let common = Self(std::array::from_fn(|field| self.0[field].and(&other.0[field])));
+        (!common.is_empty()).then_some(common)
+    }
+
+    fn without(&self, other: &Self) -> Vec<Self> {
+        if self.and(other).is_none() {
+            return vec![self.clone()];
+        }
+        let (mut parts, mut rest) = (Vec::new(), self.clone());
+        for (field, values) in other.0.iter().enumerate() {
+            let mut outside = rest.clone();
+            outside.0[field] = rest.0[field].without(values);
+            parts.extend((!outside.is_empty()).then_some(outside));
+            rest.0[field] = rest.0[field].and(values);
+        }
+        parts
+    }
+}
+
+/// The packets that are in both lists.
+pub(crate) fn common(these: &[Packets], those: &[Packets]) -> Vec<Packets> {
+    these.iter().flat_map(|one| those.iter().filter_map(|other| one.and(other))).collect()
+}
+
+pub(crate) fn overlap(these: &[Packets], those: &[Packets]) -> bool {
+    these.iter().any(|one| those.iter().any(|other| one.and(other).is_some()))
+}
+
+/// Limit of the parts of one difference. No node has room for as many rules.
+const PARTS: usize = 2_000;
+
+/// A difference has too many parts.
+#[derive(Debug)]
+pub(crate) struct TooComplex;
+
+/// The packets of the first list that are not in the second.
+pub(crate) fn without(these: &[Packets], those: &[Packets]) -> Result<Vec<Packets>, TooComplex> {
+    those.iter().try_fold(these.to_vec(), |rest, other| {
+        let parts = Vec::from_iter(rest.iter().flat_map(|part| part.without(other)));
+        if parts.len() > PARTS { Err(TooComplex) } else { Ok(parts) }
+    })
+}

@@ -1,0 +1,137 @@
+//! A forwarded port needs no rule, and works on every LAN. This adds the rules that limit it as before.
+
+use std::net::IpAddr;
+
+use kodo_config::cluster::Endpoint;
+
+use super::Writer;
+use crate::draft::Weight;
+use crate::firewall::flatten::{Decision, judge};
+use crate::firewall::packets::{Field, Packets, TooComplex, overlap, without};
+use crate::firewall::ranges::{Ranges, network, number};
+use crate::firewall::{Hook, Rule, Verdict};
+use crate::network::Vip;
+
+pub(super) struct ForwardedPort {
+    pub(super) rule: Rule,
+    pub(super) vip: Vip,
+    pub(super) to: Endpoint,
+    /// Before their translation.
+    pub(super) packets: Packets,
+    pub(super) is_one_to_one: bool,
+}
+
+impl ForwardedPort {
+    pub(super) fn on_all_lans(&self) -> Packets {
+        self.packets.with(Field::In, Field::In.all())
+    }
+}
+
+/// The same packets, as if they had been sent straight to the host. Rules see no difference.
+fn direct(packets: &[Packets]) -> Vec<Packets> {
+    packets.iter().map(|packets| packets.with(Field::Translated, Ranges::of([0]))).collect()
+}
+
+impl Writer<'_> {
+    /// The networks on these LANs, and behind their routers.
+    pub(super) fn networks_on(&self, lans: &Ranges) -> Ranges {
+        let lans = (0..).zip(self.network.lans()).filter(|(lan, _)| lans.has(*lan));
+        lans.flat_map(|(_, lan)| lan.networks)
+            .map(|cidr| network(cidr.address, cidr.prefix))
+            .collect()
+    }
+
+    /// The LAN of a host; all LANs if none has its network.
+    fn lans_towards(&self, host: IpAddr) -> Ranges {
+        let lans = self.lans();
+        let own =
+            lans.numbers().find(|lan| self.networks_on(&Ranges::of([*lan])).has(number(host)));
+        own.map_or(lans.clone(), |lan| Ranges::of([lan]))
+    }
+
+    /// The networks on the LAN of a host.
+    pub(super) fn networks_around(&self, host: IpAddr) -> Ranges {
+        self.networks_on(&self.lans_towards(host))
+    }
+
+    /// The packets of a forwarded port from these LANs, as the filter sees them.
+    fn translated(
+        &self,
+        ForwardedPort { packets, to, .. }: &ForwardedPort,
+        lans: &Ranges,
+    ) -> Packets {
+        let ports = to.port.map_or(packets[Field::Port].clone(), |port| Ranges::of([port.into()]));
+        let fields = [
+            (Field::In, lans.clone()),
+            (Field::Out, self.lans_towards(to.address)),
+            (Field::Translated, Ranges::of([1])),
+            (Field::From, packets[Field::From].clone()),
+            (Field::To, Ranges::host(to.address)),
+            (Field::Protocol, packets[Field::Protocol].clone()),
+            (Field::Port, ports),
+        ];
+        fields.into_iter().fold(self.packets(Hook::Forward), |packets, (field, values)| {
+            packets.with(field, values)
+        })
+    }
+
+    /// Adds rules to the `new` ones, so that forwarded ports admit the clients that the `old` ones did.
+    pub(super) fn limit_forwarded_ports(
+        &mut self,
+        ports: &[ForwardedPort],
+        old: &[Decision],
+        mut new: Vec<Decision>,
+    ) -> Result<Vec<Decision>, TooComplex> {
+        let mut admitted = Vec::new();
+        for port in ports {
+            let [accepted, _] = judge(old, &[self.translated(port, &port.packets[Field::In])])?;
+            admitted.push(direct(&accepted));
+        }
+        let decision = |port: &ForwardedPort, verdict, packets: Vec<Packets>| {
+            // The host's address selects its LAN.
+            let packets =
+                packets.iter().map(|packets| packets.with(Field::Out, Field::Out.all())).collect();
+            Decision { rule: Rule { verdict, ..port.rule.clone() }, packets }
+        };
+        for (port, admitted) in ports.iter().zip(&admitted) {
+            let [allowed, denied] = judge(&new, admitted)?;
+            let closed = if port.is_one_to_one { without(admitted, &allowed)? } else { denied };
+            if !closed.is_empty() {
+                self.report(Weight::Opened, &port.rule, "its clients can also reach the host at its own address, if they have a route to it");
+                new.insert(0, decision(port, Verdict::Accept, closed));
+            }
+        }
+        let all_admitted = admitted.concat();
+        for (port, admitted) in ports.iter().zip(&admitted) {
+            let all = direct(&[self.translated(port, &self.lans())]);
+            let [allowed, denied] = judge(&new, &all)?;
+            let unwanted = without(&without(&all, &all_admitted)?, &[allowed, denied].concat())?;
+            if !unwanted.is_empty() && !port.is_one_to_one {
+                new.push(decision(port, Verdict::Drop, unwanted));
+            }
+            let [allowed, denied] = judge(&new, &all)?;
+            let open = if port.is_one_to_one { allowed } else { without(&all, &denied)? };
+            let neighbours = all[0]
+                .only(Field::In, &all[0][Field::Out])
+                .only(Field::From, &self.networks_around(port.to.address));
+            if admitted.is_empty() {
+                self.report(
+                    Weight::Lost,
+                    &port.rule,
+                    "no imported rule lets its clients pass, so the port is closed",
+                );
+            }
+            if !without(&open, admitted)?.is_empty() {
+                self.report(Weight::Different, &port.rule, "the VIP's port now works on every LAN for clients that may reach the host itself");
+            }
+            if overlap(&open, &[neighbours]) {
+                self.report(
+                    Weight::Different,
+                    &port.rule,
+                    "clients in the host's own network appear to it as the VIP",
+                );
+            }
+        }
+        Ok(new)
+    }
+}

@@ -1,0 +1,87 @@
+//! Turns the interfaces that rules name into LANs.
+
+use std::collections::BTreeSet;
+
+use super::super::network::Network;
+use crate::draft::{Draft, Place, Weight};
+use crate::firewall::packets::Field;
+use crate::firewall::ranges::Ranges;
+use crate::firewall::{Chain, Interfaces, Rule, Verdict};
+
+/// Adds each rule's LANs to its packets. Returns the rules that it has reported.
+pub(super) fn resolve(
+    draft: &mut Draft,
+    network: &Network,
+    chains: &mut [Chain],
+) -> BTreeSet<(Place, String)> {
+    let (mut reported, mut virtual_macs) = (BTreeSet::new(), BTreeSet::new());
+    let knows_all = network.lans().all(|lan| lan.interface.is_some());
+    for rule in chains.iter_mut().flat_map(|chain| &mut chain.rules) {
+        for Interfaces { side, is_negated, names } in rule.interfaces.clone() {
+            let mut all = Vec::new();
+            for name in &names {
+                let lans = lans_of(draft, network, name);
+                virtual_macs.extend(
+                    draft
+                        .virtual_macs
+                        .iter()
+                        .map(|(own, _)| own)
+                        .filter(|own| matches(name, own))
+                        .cloned(),
+                );
+                if !knows_all && name != "lo" && (lans.is_empty() || name.ends_with('*')) {
+                    rule.unknown.get_or_insert_with(|| format!("the interface {name}"));
+                    all.push((0, u128::MAX));
+                } else if lans.is_empty() && !is_negated && !rule.skips_new {
+                    report_foreign(draft, network, rule, name);
+                    reported.insert(rule.identity());
+                }
+                all.extend(lans.iter());
+            }
+            let lans = Ranges::from_iter(all);
+            let is_known =
+                rule.unknown.as_ref().is_none_or(|unknown| !unknown.starts_with("the interface"));
+            rule.packets = rule
+                .packets
+                .only(side, &if is_negated && is_known { lans.complement() } else { lans });
+        }
+    }
+    for (name, lower) in
+        draft.virtual_macs.clone().into_iter().filter(|(name, _)| virtual_macs.contains(name))
+    {
+        let why = format!("the rules for it and for {} apply to the same LAN", lower.name);
+        draft.note(&chains[0].place, &format!("keepalived's interface {name}"), &why);
+    }
+    reported
+}
+
+fn matches(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
+}
+
+fn lans_of(draft: &Draft, network: &Network, pattern: &str) -> Ranges {
+    let named = (0..).zip(network.lans()).filter(|(_, lan)| {
+        lan.interface.is_some_and(|own| {
+            let mut above = draft.virtual_macs.iter().filter(|(_, lower)| lower.is(own));
+            matches(pattern, &own.name) || above.any(|(name, _)| matches(pattern, name))
+        })
+    });
+    Ranges::of(named.map(|(number, _)| number))
+}
+
+fn report_foreign(draft: &mut Draft, network: &Network, rule: &Rule, name: &str) {
+    let is_input = rule.interfaces.iter().all(|interfaces| interfaces.side == Field::In);
+    let (weight, why) = match rule.verdict {
+        _ if name == "lo" || (is_input && network.is_crossover(name)) => {
+            (Weight::Unneeded, "built in: rules for loopback and the crossover".to_owned())
+        }
+        Verdict::Drop | Verdict::Continue | Verdict::Return => {
+            (Weight::Unneeded, format!("not needed: {name} is not one of the cluster's LANs"))
+        }
+        _ => (
+            Weight::Lost,
+            format!("{name} is not one of the cluster's LANs, which are the interfaces with a VIP"),
+        ),
+    };
+    draft.say(weight, &rule.place, &rule.text, &why);
+}

@@ -1,0 +1,52 @@
+//! Writes a set of packets as the keys of a table.
+
+use crate::draft::{Words, listed, quoted};
+use crate::firewall::packets::{Field, Packets, TCP, UDP};
+use crate::firewall::ranges::Ranges;
+
+pub(super) fn list(key: &'static str, values: &[String]) -> Option<(&'static str, String)> {
+    (!values.is_empty()).then(|| (key, format!("[{}]", listed(values))))
+}
+
+/// The networks of one side, in the IP versions of the packets.
+pub(super) fn networks(packets: &Packets, side: Field) -> Vec<String> {
+    packets.versions().flat_map(|is_ipv4| packets[side].networks(is_ipv4)).collect()
+}
+
+/// `from` and `to`, as far as they select anything.
+pub(super) fn addresses(packets: &Packets) -> Words {
+    let has_to = !packets.has_all_addresses(Field::To);
+    let has_from =
+        !packets.has_all_addresses(Field::From) || (!has_to && packets.versions().count() == 1);
+    let sides = [("from", Field::From, has_from), ("to", Field::To, has_to)];
+    let sides = sides.into_iter().filter(|(.., is_needed)| *is_needed);
+    sides.filter_map(|(key, side, _)| list(key, &networks(packets, side))).collect()
+}
+
+/// `tcp` and `udp`, or `protocols`.
+pub(super) fn ports(packets: &Packets) -> Words {
+    let protocols = &packets[Field::Protocol];
+    if packets.has_all(Field::Port) {
+        let names =
+            protocols.numbers().filter_map(|number| u8::try_from(number).ok()).map(|number| {
+                let name = kodo_config::filter::protocol_name(number);
+                if name.starts_with(char::is_numeric) { name } else { quoted(name) }
+            });
+        return vec![("protocols", format!("[{}]", Vec::from_iter(names).join(", ")))];
+    }
+    tcp_and_udp(packets)
+}
+
+pub(super) fn tcp_and_udp(packets: &Packets) -> Words {
+    let keys = [("tcp", TCP), ("udp", UDP)]
+        .into_iter()
+        .filter(|(_, number)| packets[Field::Protocol].has(*number));
+    keys.map(|(key, _)| (key, port_list(&packets[Field::Port]))).collect()
+}
+
+fn port_list(ports: &Ranges) -> String {
+    let ranges = ports.iter().map(|(first, last)| {
+        if first == last { first.to_string() } else { quoted(format!("{first}-{last}")) }
+    });
+    format!("[{}]", Vec::from_iter(ranges).join(", "))
+}

@@ -1,0 +1,328 @@
+//! Writes `[[nat]]`.
+
+use std::net::IpAddr;
+
+use kodo_config::cluster::Endpoint;
+
+use super::forwarded::ForwardedPort;
+use super::{Writer, keys};
+use crate::draft::{Weight, Words, quoted};
+use crate::firewall::flatten::Decision;
+use crate::firewall::packets::{Field, Packets, TooComplex, common, overlap, without};
+use crate::firewall::ranges::{Ranges, number};
+use crate::firewall::{Hook, Rule, Verdict};
+use crate::network::Vip;
+
+/// The hosts that appear as a VIP on its LAN, towards some destinations.
+struct SourceNat {
+    rule: Rule,
+    vip: Vip,
+    packets: Packets,
+}
+
+fn vip_keys(vip: &Vip) -> Words {
+    vec![("vip", quoted(&vip.name)), ("address", quoted(vip.address))]
+}
+
+fn lan_of(vip: &Vip) -> u128 {
+    vip.lan as u128
+}
+
+/// Whether only addresses and the outgoing LAN select these packets.
+fn is_by_address(packets: &Packets) -> bool {
+    packets.has_all(Field::Protocol) && packets.has_all(Field::Translated)
+}
+
+impl Writer<'_> {
+    /// Writes all tables, and returns the forwarded ports.
+    pub(super) fn translate(&mut self) -> Result<Vec<ForwardedPort>, TooComplex> {
+        let mut ports = Vec::new();
+        for decision in self.translations(Hook::DestinationNat)? {
+            self.add_forwarded_ports(&decision, &mut ports)?;
+        }
+        let mut sources = Vec::new();
+        for decision in self.translations(Hook::SourceNat)? {
+            self.add_sources(&decision, &ports, &mut sources);
+        }
+        for position in 0..ports.len() {
+            let (port, host) = (&ports[position], Ranges::host(ports[position].to.address));
+            let is_whole = port.to.port.is_none()
+                && port.packets.has_all(Field::Protocol)
+                && port.packets.has_all_addresses(Field::From);
+            let mut users = sources.iter().filter(|source| source.vip.address == port.vip.address);
+            let is_alone =
+                ports.iter().filter(|other| other.vip.address == port.vip.address).count() == 1;
+            if is_whole && is_alone && users.all(|source| source.packets[Field::From] == host) {
+                self.write_one_to_one(port, &mut sources);
+                ports[position].is_one_to_one = true;
+            } else {
+                self.write_forwarded_port(port, &ports[..position])?;
+            }
+        }
+        for SourceNat { rule, vip, packets } in sources {
+            let is_ipv4 = vip.address.is_ipv4();
+            let lists = [
+                ("from", packets[Field::From].networks(is_ipv4)),
+                ("except", packets[Field::To].complement().networks(is_ipv4)),
+            ];
+            let lists = lists.iter().filter_map(|(key, networks)| keys::list(key, networks));
+            self.table(&rule, "[[nat]]", vip_keys(&vip).into_iter().chain(lists).collect());
+        }
+        Ok(ports)
+    }
+
+    /// The rules of a hook that translate, each without the packets that earlier rules exempt.
+    fn translations(&mut self, hook: Hook) -> Result<Vec<Decision>, TooComplex> {
+        let mut chains =
+            Vec::from_iter(self.chains.iter().filter(|chain| chain.hook == Some(hook)));
+        chains.sort_by_key(|chain| chain.priority);
+        let mut translations = Vec::new();
+        for chain in chains {
+            let mut exempt = Vec::new();
+            for Decision { rule, packets } in self.flatten(chain, hook)? {
+                let is_expressible =
+                    |packets: &Packets| hook == Hook::DestinationNat || is_by_address(packets);
+                match (&rule.verdict, &rule.unknown) {
+                    (Verdict::Accept, None) if packets.iter().all(is_expressible) => {
+                        exempt.extend(packets);
+                    }
+                    (Verdict::Source(_) | Verdict::Destination(_), None) => {
+                        let packets = without(&packets, &exempt)?;
+                        if packets.is_empty() {
+                            self.report(
+                                Weight::Unneeded,
+                                &rule,
+                                "not needed: no packet gets this far",
+                            );
+                        }
+                        translations
+                            .extend((!packets.is_empty()).then_some(Decision { rule, packets }));
+                    }
+                    (Verdict::Accept | Verdict::Return | Verdict::Drop, _) => {
+                        self.report(
+                            Weight::Opened,
+                            &rule,
+                            "it is not imported, so later rules may translate its packets",
+                        );
+                    }
+                    (_, unknown) => {
+                        let unknown = unknown.as_deref().unwrap_or("its action");
+                        self.report(
+                            Weight::Lost,
+                            &rule,
+                            &format!("`{unknown}` cannot be expressed"),
+                        );
+                    }
+                }
+            }
+        }
+        Ok(translations)
+    }
+
+    fn add_forwarded_ports(
+        &mut self,
+        Decision { rule, packets }: &Decision,
+        ports: &mut Vec<ForwardedPort>,
+    ) -> Result<(), TooComplex> {
+        let Verdict::Destination(target) = &rule.verdict else { return Ok(()) };
+        let Some(to) = Endpoint::read(target) else {
+            self.report(Weight::Lost, rule, "`to` takes one address with at most one port");
+            return Ok(());
+        };
+        let vips = Vec::from_iter(
+            self.draft.vips().filter(|vip| vip.address.is_ipv4() == to.address.is_ipv4()).cloned(),
+        );
+        let (addresses, mut found) =
+            (Ranges::of(vips.iter().map(|vip| number(vip.address))), Vec::new());
+        let names_vips = addresses.covers(&rule.packets[Field::To]);
+        for vip in vips {
+            // A rule for an interface means the addresses of that interface.
+            let selects = |packets: &&Packets| {
+                !packets.has_all_addresses(Field::To) || packets[Field::In].has(lan_of(&vip))
+            };
+            let at_vip = [Packets::default()
+                .with(Field::To, Ranges::host(vip.address))
+                .with(Field::Translated, Ranges::of([0]))];
+            let mut own = common(&Vec::from_iter(packets.iter().filter(selects).cloned()), &at_vip);
+            found.extend((!own.is_empty()).then(|| vip.address.to_string()));
+            for earlier in ports.iter().filter(|earlier| earlier.to != to) {
+                let rest = without(&own, std::slice::from_ref(&earlier.packets))?;
+                if overlap(&rest, &[earlier.on_all_lans()]) {
+                    let why = format!(
+                        "a port is forwarded to the same host on every LAN, and {} comes first",
+                        earlier.rule.place
+                    );
+                    self.report(Weight::Lost, rule, &why);
+                }
+                // Clients that an earlier table selects need not be listed as exceptions.
+                if rest.is_empty() || earlier.packets.has_all_addresses(Field::From) {
+                    own = without(&own, &[earlier.on_all_lans()])?;
+                }
+            }
+            let new = |packets| ForwardedPort {
+                rule: rule.clone(),
+                vip: vip.clone(),
+                to,
+                packets,
+                is_one_to_one: false,
+            };
+            ports.extend(own.into_iter().map(new));
+        }
+        if found.is_empty() {
+            self.report(
+                Weight::Lost,
+                rule,
+                "it names no VIP, and no interface with one: only a VIP's ports can be forwarded",
+            );
+        } else if !names_vips {
+            let weight = if rule.packets.has_all_addresses(Field::To) {
+                Weight::Different
+            } else {
+                Weight::Lost
+            };
+            self.report(
+                weight,
+                rule,
+                &format!(
+                    "only packets to {} are forwarded, because only a VIP can be translated",
+                    found.join(" and ")
+                ),
+            );
+        }
+        Ok(())
+    }
+
+    fn write_forwarded_port(
+        &mut self,
+        port: &ForwardedPort,
+        earlier: &[ForwardedPort],
+    ) -> Result<(), TooComplex> {
+        let same_host = earlier.iter().filter(|other| other.to == port.to);
+        for packets in without(
+            &[port.on_all_lans()],
+            &Vec::from_iter(same_host.map(ForwardedPort::on_all_lans)),
+        )? {
+            let mut keys = vip_keys(&port.vip);
+            let clients = keys::list("from", &keys::networks(&packets, Field::From));
+            keys.extend(clients.filter(|_| !packets.has_all_addresses(Field::From)));
+            match port.to.port {
+                // `protocols` cannot go to another port.
+                Some(_) if packets.has_all(Field::Port) => keys.extend(keys::tcp_and_udp(&packets)),
+                _ => keys.extend(keys::ports(&packets)),
+            }
+            keys.push(("to", quoted(port.to)));
+            self.table(&port.rule, "[[nat]]", keys);
+        }
+        Ok(())
+    }
+
+    /// Also takes the host's source NAT out of `sources`.
+    fn write_one_to_one(
+        &mut self,
+        ForwardedPort { rule, vip, to, .. }: &ForwardedPort,
+        sources: &mut Vec<SourceNat>,
+    ) {
+        let first = sources.iter().find(|source| {
+            source.vip.lan == vip.lan && source.packets[Field::From].has(number(to.address))
+        });
+        if !first.is_some_and(|first| {
+            first.vip.address == vip.address && first.packets.has_all_addresses(Field::To)
+        }) {
+            let why = format!(
+                "with `one_to_one`, all of the host's own connections on that LAN appear as {}",
+                vip.address
+            );
+            self.report(Weight::Different, rule, &why);
+        }
+        sources.retain(|source| source.vip.address != vip.address);
+        let keys = [("to", quoted(to)), ("one_to_one", "true".to_owned())];
+        self.table(rule, "[[nat]]", vip_keys(vip).into_iter().chain(keys).collect());
+    }
+
+    fn add_sources(
+        &mut self,
+        Decision { rule, packets }: &Decision,
+        ports: &[ForwardedPort],
+        sources: &mut Vec<SourceNat>,
+    ) {
+        let Verdict::Source(address) = rule.verdict else { return };
+        let is_hairpin = |packets: &Packets| {
+            ports.iter().any(|port| {
+                let neighbours = self.networks_around(port.to.address);
+                let is_near = |side| neighbours.covers(&packets[side]);
+                is_near(Field::From)
+                    && (is_near(Field::To) || packets[Field::Translated] == Ranges::of([1]))
+            })
+        };
+        if packets.iter().all(is_hairpin) {
+            return self.report(Weight::Different, rule, "a forwarded port works from its host's network too, whose hosts then appear as the forwarded VIP");
+        }
+        if !packets.iter().all(is_by_address) {
+            return self.report(
+                Weight::Lost,
+                rule,
+                "source NAT depends only on addresses and LANs",
+            );
+        }
+        let (count, mut is_partial) = (sources.len(), false);
+        for (packets, lan) in packets
+            .iter()
+            .flat_map(|packets| packets[Field::Out].numbers().map(move |lan| (packets, lan)))
+        {
+            // Hosts do not reach their own LAN through a router.
+            let stays = self.networks_on(&Ranges::of([lan])).covers(&packets[Field::From]);
+            if stays && rule.packets[Field::Out] != Ranges::of([lan]) {
+                continue;
+            }
+            let vips = self.source_vips(lan, packets, address);
+            is_partial |= vips.is_empty();
+            for vip in vips {
+                let mut from = packets[Field::From].and(&Ranges::version(vip.address.is_ipv4()));
+                if !packets[Field::In].covers(&self.lans().without(&Ranges::of([lan_of(&vip)]))) {
+                    from = from.and(&self.networks_on(&packets[Field::In]));
+                    self.report(Weight::Different, rule, "the networks of the incoming interface stand for it: add those behind its routers to `from`");
+                }
+                if address.is_none() {
+                    self.report(
+                        Weight::Different,
+                        rule,
+                        &format!(
+                            "the VIP {} takes the place of the interface's own address",
+                            vip.address
+                        ),
+                    );
+                }
+                sources.extend((!from.is_empty()).then(|| SourceNat {
+                    rule: rule.clone(),
+                    vip,
+                    packets: packets.with(Field::From, from),
+                }));
+            }
+        }
+        if sources.len() == count {
+            self.report(
+                Weight::Lost,
+                rule,
+                "it names no VIP on the outgoing LAN: only a VIP can be the translated address",
+            );
+        } else if is_partial {
+            self.report(
+                Weight::Different,
+                rule,
+                "only packets that leave on the VIP's own LAN are translated",
+            );
+        }
+    }
+
+    /// The VIPs as which these packets leave on a LAN: the one with that address, or the first of each IP version.
+    fn source_vips(&self, lan: u128, packets: &Packets, address: Option<IpAddr>) -> Vec<Vip> {
+        let first = |is_ipv4| {
+            let mut vips = self
+                .draft
+                .vips()
+                .filter(|vip| lan_of(vip) == lan && vip.address.is_ipv4() == is_ipv4);
+            vips.find(|vip| address.is_none_or(|address| address == vip.address)).cloned()
+        };
+        packets.versions().filter_map(first).collect()
+    }
+}

@@ -1,0 +1,227 @@
+//! Writes `[[filter.allow]]` and `[[filter.deny]]`.
+
+use super::{Writer, keys};
+use crate::draft::{Place, Weight, Words};
+use crate::firewall::flatten::Decision;
+use crate::firewall::packets::{Field, Packets, TCP, TooComplex, common, overlap, without};
+use crate::firewall::ranges::Ranges;
+use crate::firewall::{Chain, Hook, Rule, Verdict};
+
+const VRRP: u128 = 112;
+const API_PORT: u128 = 5580;
+
+fn api() -> Packets {
+    Packets::default()
+        .with(Field::Protocol, Ranges::of([TCP]))
+        .with(Field::Port, Ranges::of([API_PORT]))
+}
+
+fn accepts(chain: &Chain) -> usize {
+    chain
+        .rules
+        .iter()
+        .filter(|rule| matches!(rule.verdict, Verdict::Accept | Verdict::Jump(_)))
+        .count()
+}
+
+/// Whether a rule selects more closely than by LAN and protocol.
+fn is_specific(Rule { packets, .. }: &Rule) -> bool {
+    !(packets.has_all_addresses(Field::From)
+        && packets.has_all_addresses(Field::To)
+        && packets.has_all(Field::Port))
+}
+
+impl Writer<'_> {
+    /// The decisions of all chains on a hook, as one list. A packet must pass every chain.
+    pub(super) fn decisions(
+        &mut self,
+        hook: Hook,
+        first: &Place,
+    ) -> Result<Vec<Decision>, TooComplex> {
+        let mut chains =
+            Vec::from_iter(self.chains.iter().filter(|chain| chain.hook == Some(hook)));
+        // Only the rules of the last chain stay as they are written.
+        chains.sort_by_key(|chain| (chain.drops, accepts(chain)));
+        let all = self.packets(hook);
+        let mut decisions = Vec::new();
+        for (position, chain) in chains.iter().enumerate() {
+            let later =
+                Vec::from_iter(chains[position + 1..].iter().map(|chain| chain.scope(&all)));
+            let (own, mut passed) = (self.flatten(chain, hook)?, Vec::new());
+            self.report_defaults(chain, hook, &own);
+            for mut decision in own {
+                if decision.is(&Verdict::Accept) {
+                    passed.extend(common(&decision.packets, &later));
+                    decision.packets = without(&decision.packets, &later)?;
+                } else {
+                    decision.packets = without(&decision.packets, &passed)?;
+                }
+                decisions.push(decision);
+            }
+        }
+        // Without a chain, the kernel accepts all. An IP version without any table may be in a file that is missing.
+        let scopes = |chains: &mut dyn Iterator<Item = &Chain>| {
+            Vec::from_iter(chains.map(|chain| chain.scope(&all)))
+        };
+        let mut unfiltered =
+            without(std::slice::from_ref(&all), &scopes(&mut chains.iter().copied()))?;
+        let unknown = without(&unfiltered, &scopes(&mut self.chains.iter()))?;
+        unfiltered = without(&unfiltered, &unknown)?;
+        if self.draft.vips().any(|vip| {
+            unknown
+                .iter()
+                .any(|packets| packets.versions().any(|is_ipv4| is_ipv4 == vip.address.is_ipv4()))
+        }) {
+            let why = "no rules were given for it, so only what the cluster file implies passes: pass the output of both `iptables-save` and `ip6tables-save`";
+            self.draft.lost(first, "the other IP version", why);
+        }
+        decisions.push(Decision { rule: Rule::policy(first, false), packets: unfiltered });
+        decisions.retain(|decision| !decision.packets.is_empty());
+        Ok(decisions)
+    }
+
+    /// Reports what a node allows although this chain may not have.
+    fn report_defaults(&mut self, chain: &Chain, hook: Hook, decisions: &[Decision]) {
+        if decisions.iter().all(|decision| decision.rule.verdict == Verdict::Accept) {
+            return;
+        }
+        let is_stateful =
+            |rule: &Rule| rule.names_established && rule.packets[Field::Protocol].has(TCP);
+        let why = match hook {
+            Hook::Input => {
+                "every host reaches the ports of services, proxies and balancers, ICMP, and the API: limit that by `from` and `admin_from`"
+            }
+            _ if chain.drops && !chain.leads_to(self.chains, is_stateful) => {
+                "answers of allowed connections always pass"
+            }
+            _ => return,
+        };
+        self.draft.say(Weight::Opened, &chain.place, "this chain", why);
+    }
+
+    /// Whether a rule that drops these packets would keep operators from the API on every LAN.
+    fn closes_api(&self, packets: &[Packets]) -> bool {
+        let closed = common(packets, &[api()]);
+        closed
+            .iter()
+            .flat_map(|packets| packets[Field::In].iter())
+            .collect::<Ranges>()
+            .covers(&self.lans())
+    }
+
+    /// The decisions that become tables, for packets that are not translated. The others are reported.
+    pub(super) fn expressible(&mut self, hook: Hook, old: &[Decision]) -> Vec<Decision> {
+        let (is_input, direct) =
+            (hook == Hook::Input, [Packets::default().with(Field::Translated, Ranges::of([0]))]);
+        let (mut new, mut allowed_later) = (Vec::new(), Vec::new());
+        for decision @ Decision { rule, .. } in old.iter().rev() {
+            let packets = common(&decision.packets, &direct);
+            // On input, the cluster file allows more than its rules.
+            let matters = overlap(&packets, &allowed_later)
+                || (is_input && (is_specific(rule) || !self.closes_api(&packets)));
+            match (&rule.verdict, &rule.unknown) {
+                (Verdict::Accept, None) if is_input && rule.is_policy => {
+                    let why = "only what the cluster file implies or allows is accepted";
+                    self.draft.dropped(&rule.place, "accepting all input", why);
+                }
+                (Verdict::Accept, _)
+                    if is_input && rule.packets[Field::Protocol] == Ranges::of([VRRP]) =>
+                {
+                    self.report(
+                        Weight::Unneeded,
+                        rule,
+                        "built in: heartbeats do not pass the filter",
+                    );
+                }
+                (Verdict::Accept, Some(unknown)) => self.report(
+                    Weight::Lost,
+                    rule,
+                    &format!("`{unknown}` cannot be expressed, so these packets are not allowed"),
+                ),
+                (Verdict::Accept | Verdict::Drop, None) if packets.is_empty() => {
+                    self.report(
+                        Weight::Unneeded,
+                        rule,
+                        "built in: a forwarded port is open unless a rule denies it",
+                    );
+                }
+                (Verdict::Accept, None) => {
+                    allowed_later.extend(packets.clone());
+                    new.push(Decision { rule: rule.clone(), packets });
+                }
+                (Verdict::Drop, None) if matters => {
+                    new.push(Decision { rule: rule.clone(), packets });
+                }
+                (Verdict::Drop, None) if rule.is_policy => {}
+                (Verdict::Drop, None) => self.report(
+                    Weight::Unneeded,
+                    rule,
+                    "built in: all that is not allowed is dropped, without an answer",
+                ),
+                (_, unknown) => {
+                    let unknown = unknown.as_deref().unwrap_or("its action");
+                    let effect = match rule.verdict {
+                        Verdict::Return => "later rules decide on its packets",
+                        _ => "a later rule may allow what it dropped",
+                    };
+                    self.report(
+                        Weight::Opened,
+                        rule,
+                        &format!(
+                            "`{unknown}` cannot be expressed: it is not imported, and {effect}"
+                        ),
+                    );
+                }
+            }
+        }
+        new.reverse();
+        new
+    }
+
+    pub(super) fn write_rules(&mut self, hook: Hook, decisions: &[Decision]) {
+        for decision @ Decision { rule, packets } in decisions {
+            let denies = decision.is(&Verdict::Drop);
+            if denies && hook == Hook::Input && overlap(packets, &[api()]) && !is_specific(rule) {
+                self.report(Weight::Different, rule, "it also keeps these hosts from the API: for operators, allow TCP port 5580 before it");
+            }
+            for keys in
+                packets.iter().flat_map(|packets| self.rule_keys(hook, packets)).collect::<Vec<_>>()
+            {
+                self.table(rule, if denies { "[[filter.deny]]" } else { "[[filter.allow]]" }, keys);
+            }
+        }
+    }
+
+    /// The keys of the tables for these packets: one for each pair of LANs.
+    fn rule_keys(&self, hook: Hook, packets: &Packets) -> Vec<Words> {
+        let lans = |key, side| match packets[side].covers(&self.lans()) {
+            true => vec![None],
+            false => Vec::from_iter(
+                packets[side].numbers().map(|lan| Some((key, (lan + 1).to_string()))),
+            ),
+        };
+        let mut selection = keys::addresses(packets);
+        if !packets.has_all(Field::Protocol) {
+            selection.extend(keys::ports(packets));
+        }
+        let forward = (hook == Hook::Forward).then(|| ("forward", "true".to_owned()));
+        let mut tables = Vec::new();
+        for from_lan in lans("from_lan", Field::In) {
+            for to_lan in lans("to_lan", Field::Out) {
+                let mut keys = Vec::from_iter(
+                    [forward.clone(), from_lan.clone(), to_lan]
+                        .into_iter()
+                        .flatten()
+                        .chain(selection.clone()),
+                );
+                // A table needs a key.
+                keys.extend(
+                    keys::list("from", &keys::networks(packets, Field::From))
+                        .filter(|_| keys.is_empty()),
+                );
+                tables.push(keys);
+            }
+        }
+        tables
+    }
+}

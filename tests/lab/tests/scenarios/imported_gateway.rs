@@ -1,0 +1,85 @@
+//! A gateway that was imported from `nftables.conf` treats packets as its old rules do.
+
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::time::Duration;
+
+use kodo_tests_lab::firewall::{self, Bench, ICMP, Probe, TCP, UDP};
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::{Story, sites};
+
+/// The VIPs and the hosts of each LAN.
+const LANS: [(&[&str], &[&str]); 2] = [
+    (&["192.168.0.33", "192.168.0.34"], &["192.168.0.50", "192.168.0.61"]),
+    (&["10.1.0.1"], &["10.1.0.21", "10.1.0.30", "10.1.0.70"]),
+];
+const KINDS: [(u8, u16); 8] =
+    [(TCP, 22), (TCP, 25), (TCP, 443), (TCP, 587), (TCP, 8080), (UDP, 53), (UDP, 5000), (ICMP, 0)];
+
+fn address(text: &str) -> Ipv4Addr {
+    text.parse().expect("an address")
+}
+
+/// From each host to each host of the other LAN, and to the outside VIPs.
+fn probes() -> Vec<Probe> {
+    let mut probes = Vec::new();
+    for (lan, from) in
+        (0..2).flat_map(|lan| LANS[lan].1.iter().map(move |from| (lan, address(from))))
+    {
+        for to in LANS[1 - lan].1.iter().chain(LANS[0].0) {
+            let probe = |(protocol, port)| Probe {
+                lan,
+                from,
+                to: SocketAddrV4::new(address(to), port),
+                protocol,
+                dscp: 0,
+            };
+            probes.extend(KINDS.map(probe));
+        }
+    }
+    probes
+}
+
+#[test]
+#[ignore = "long"]
+fn forwards_and_translates_as_the_old_rules_do() {
+    if let Some(reason) = hosts::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    let (probes, rules) = (probes(), include_str!("../../sites/gateway/nftables.conf"));
+    let mut expected = Bench::new(&LANS).try_rules("nft -f -", rules, &probes);
+    expected.retain(|_, arrival| arrival.host < LANS.len());
+    let sources = std::collections::BTreeSet::from_iter(
+        expected.values().map(|arrival| arrival.from.to_string()),
+    );
+    assert_eq!(Vec::from_iter(sources), ["192.168.0.33", "192.168.0.34", "192.168.0.50"]);
+
+    let story = Story::sized(sites::import("gateway", "nftables.conf").0.serving(&[]), 160);
+    let hosts = [("lan", 0), ("lan2", 1)].map(|(switch, lan)| {
+        let addresses = Vec::from_iter(LANS[lan].1.iter().map(|address| format!("{address}/24")));
+        Host::join(
+            &story.lab,
+            switch,
+            "host",
+            &Vec::from_iter(addresses.iter().map(String::as_str)),
+        )
+    });
+    let story = story.up();
+    hosts.iter().for_each(|host| firewall::record(host, "prerouting"));
+    let lans = [0, 1].map(|lan| (&hosts[lan], address(LANS[lan].0[0])));
+    // The lab's switch and the node's first ARP requests may drop a burst, so packets are repeated.
+    let compare = || {
+        firewall::send(&lans, &probes);
+        story.watch(Duration::from_secs(1));
+        let mut arrived = firewall::arrivals(&[&hosts[0], &hosts[1]]);
+        // The nodes ping their gateway.
+        arrived.retain(|_, arrival| LANS[arrival.host].1.contains(&&*arrival.to.ip().to_string()));
+        for (number, arrival) in &arrived {
+            assert_eq!(expected.get(number), Some(arrival), "{:?}", probes.get(*number));
+        }
+        arrived.len() == expected.len()
+    };
+    story.waits("all packets", Duration::from_secs(60), |_| compare().then_some(()));
+    assert!(compare());
+    println!(">> {} of {} packets arrive, as in the namespace", expected.len(), probes.len());
+    story.end();
+}

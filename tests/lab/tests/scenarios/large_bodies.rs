@@ -1,0 +1,79 @@
+//! An imported nginx carries bodies that are far larger than the room for its temporary files.
+
+use std::io::{self, BufRead as _, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::time::Duration;
+
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::{Story, sites};
+
+const CLIENTS: usize = 20;
+/// Each body has this many blocks of 1 MB.
+const BLOCKS: usize = 100;
+const PATIENCE: Duration = Duration::from_secs(120);
+
+fn block(number: usize) -> Vec<u8> {
+    format!("block{number:04}\n").repeat(100_000).into_bytes()
+}
+
+fn send(mut stream: &TcpStream, head: &str) -> io::Result<()> {
+    write!(stream, "{head}\r\nHost: shop\r\nContent-Length: {}\r\n\r\n", BLOCKS * block(0).len())?;
+    (0..BLOCKS).try_for_each(|number| stream.write_all(&block(number)))
+}
+
+/// Reads a whole message, with a pause after each block. Returns its first line.
+fn receive(stream: &TcpStream, pause: Duration) -> io::Result<String> {
+    stream.set_read_timeout(Some(PATIENCE))?;
+    let (mut reader, mut buffer) = (BufReader::new(stream), block(0));
+    let head = (&mut reader).lines().take_while(|line| !line.as_ref().is_ok_and(String::is_empty));
+    let head = head.take(30).collect::<io::Result<Vec<_>>>()?;
+    for number in 0..BLOCKS {
+        reader
+            .read_exact(&mut buffer)
+            .map_err(|error| io::Error::other(format!("{head:?}: block {number}: {error}")))?;
+        assert!(buffer == block(number), "block {number} is damaged");
+        std::thread::sleep(pause);
+    }
+    Ok(head[0].clone())
+}
+
+#[test]
+#[ignore = "long"]
+fn twenty_clients_upload_and_slowly_download_100_mb_each() {
+    if let Some(reason) = hosts::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    let story =
+        Story::dark_on(sites::import("uploads", "nginx.conf").0.serving(&[80]), |options| {
+            options.memory_mb = 512;
+            options.probe.connect_only();
+        });
+    let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
+    let store = Host::join(&story.lab, "lan", "store", &["192.168.0.41/24"]);
+    let listener = store.enter(|| TcpListener::bind("0.0.0.0:80")).expect("a free port");
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            std::thread::spawn(move || {
+                receive(&stream, Duration::ZERO).and_then(|_| send(&stream, "HTTP/1.1 200 OK"))
+            });
+        }
+    });
+    let story = story.up();
+    let (active, before) = (story.serving(PATIENCE), story.now());
+    let exchange = || {
+        let stream = client.enter(|| TcpStream::connect("192.168.0.33:80"))?;
+        send(&stream, "PUT /archive HTTP/1.1")?;
+        // All clients together read more slowly than the server writes.
+        receive(&stream, Duration::from_secs(2))
+    };
+    std::thread::scope(|scope| {
+        for exchange in Vec::from_iter((0..CLIENTS).map(|_| scope.spawn(exchange))) {
+            assert_eq!(
+                exchange.join().expect("no panic").expect("a whole body"),
+                "HTTP/1.1 200 OK"
+            );
+        }
+    });
+    story.undisturbed(&active, before);
+    story.end();
+}
