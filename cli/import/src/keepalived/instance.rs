@@ -74,7 +74,8 @@ impl Instance {
                 "interface" | "dev" => instance.interface = Interface::parse(value),
                 "use_vmac" | "use_ipvlan" => {
                     virtual_mac = Some(if value == "name" { line.word(2) } else { value });
-                    let why = reason("vrrp_instance", line.word(0)).unwrap_or(NO_EQUIVALENT);
+                    let why =
+                        "a VIP has its node's MAC address, and is announced after each failover";
                     draft.note(&line.place, &shown(line), why);
                 }
                 "virtual_routes" => routes::read(draft, line),

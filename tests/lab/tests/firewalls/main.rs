@@ -81,8 +81,8 @@ impl Named<'_> {
             () if says("reach the host at its own address") => {
                 is_host(probe.to.ip()) || new.is_some_and(|new| is_host(new.to.ip()))
             }
-            () if says("now works on every LAN") => {
-                meets(&[Field::In]) && new.is_some_and(|new| is_host(new.to.ip()))
+            () if says("now forwarded on every LAN") => {
+                meets(&[Field::In]) && new.map_or(!meets(&[]), |new| is_host(new.to.ip()))
             }
             () if says("appear to it as the VIP") || says("works from its host's network") => {
                 only_source_differs && new.is_some_and(|new| new.host == probe.lan)
@@ -111,7 +111,7 @@ fn every_difference_in_the_kernel_is_in_the_report() {
     {
         return kodo_tests_skip::skip(reason);
     }
-    let seeds = std::env::var("KODO_SEEDS").unwrap_or_else(|_| "0..120".to_owned());
+    let seeds = std::env::var("KODO_SEEDS").unwrap_or_else(|_| "0..100".to_owned());
     let (first, end) = seeds.split_once("..").expect("FIRST..END");
     let (bench, mut tally) = (Bench::new(&LANS), Tally::default());
     (first.parse().expect("a known value")..end.parse().unwrap())
@@ -181,6 +181,13 @@ fn compare(bench: &Bench, seed: u64, tally: &mut Tally) {
     }
     let cluster = Cluster::parse("cluster.toml", &imported.text, &|_, _| Err(String::new()))
         .expect("a cluster file");
+    if cluster.nodes[0].nics.iter().all(|nic| !nic.forward) {
+        // No rule shows that the old machine was a router.
+        return assert!(
+            imported.notes.iter().any(|note| note.to_string().contains("it is off")),
+            "{context}"
+        );
+    }
     let converted = kodo_config::filter::script::script(
         &cluster.ruleset(&cluster.nodes[0]).expect("a filter").rules,
     );

@@ -121,8 +121,10 @@ impl Writer<'_> {
                     "no imported rule lets its clients pass, so the port is closed",
                 );
             }
-            if !without(&open, admitted)?.is_empty() {
-                self.report(Weight::Different, &port.rule, "the VIP's port now works on every LAN for clients that may reach the host itself");
+            if !port.packets[Field::In].covers(&self.lans())
+                || !without(&open, admitted)?.is_empty()
+            {
+                self.report(Weight::Different, &port.rule, "the VIP's port is now forwarded on every LAN, for the clients that may reach the host itself");
             }
             if overlap(&open, &[neighbours]) {
                 self.report(
