@@ -74,6 +74,7 @@ fn twenty_clients_upload_and_slowly_download_100_mb_each() {
             );
         }
     });
-    story.undisturbed(&active, before);
+    // The lab's own client waits behind these bodies, so it shows only that nothing has moved.
+    assert_eq!((story.serving(PATIENCE), story.takeovers(before)), (active, Vec::new()));
     story.end();
 }
