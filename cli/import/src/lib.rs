@@ -104,6 +104,8 @@ pub fn import_with(files: &[Source], known: &Known, find: Find<'_>) -> Result<Im
     }
     // The order on the command line must not matter.
     texts.sort();
+    // A file that is named twice is not two nodes' files.
+    texts.dedup();
     let files = texts.iter().map(|(path, text)| (*path, text.as_str()));
     let is_hacf = |(path, text): &File<'_>| matches!(Format::of(path, text, &[]), Ok(Format::HaCf));
     let nodes: Vec<&str> = files.clone().filter(is_hacf).flat_map(hacf::nodes).collect();

@@ -110,12 +110,15 @@ fn host_and_ports(text: &str) -> (&str, Option<(u16, u16)>) {
     }
 }
 
-/// Ports on which a program listens, and which its service's keys do not open in a filter.
+/// Ports on which a program listens for other hosts.
 #[derive(Clone, Debug)]
 pub(crate) struct Listener {
     pub(crate) place: Place,
     pub(crate) ports: (u16, u16),
     pub(crate) is_udp: bool,
+    /// Its service's keys open them in a filter.
+    pub(crate) is_listed: bool,
+    pub(crate) address: Option<IpAddr>,
 }
 
 /// A line as a comment with the reason, and the line that takes its place, if any.
@@ -131,7 +134,7 @@ impl Site<'_> {
     fn refer(&mut self, place: &Place, pattern: &str) -> Vec<String> {
         self.tree.add(pattern).unwrap_or_else(|why| {
             // An include's directory is often empty.
-            self.is_incomplete |= !pattern.contains('*');
+            self.is_incomplete |= !pattern.contains('*') || why.contains("link");
             self.draft.lost(
                 place,
                 pattern,
@@ -165,8 +168,14 @@ impl Site<'_> {
         let is_listed = !is_udp && last - first < LISTED_PORTS;
         self.addresses.insert(address);
         self.ports.extend((first..=last).filter(|_| is_listed));
-        if !is_listed && !address.is_some_and(|address| address.is_loopback()) {
-            self.draft.listeners.push(Listener { place: place.clone(), ports, is_udp });
+        if !address.is_some_and(|address| address.is_loopback()) {
+            self.draft.listeners.push(Listener {
+                place: place.clone(),
+                ports,
+                is_udp,
+                is_listed,
+                address,
+            });
         }
     }
 

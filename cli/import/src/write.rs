@@ -117,8 +117,8 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
     network::forward(&mut network, &mut draft);
     let network = &network;
     pingable(&mut draft, network);
+    sites::report_listeners(&mut draft, network);
     filter::add(&mut draft, network)?;
-    sites::open_listeners(&mut draft);
     sites::report_local_servers(&mut draft, network);
     let tables = std::mem::take(&mut draft.tables);
     refused::udp_port(&mut draft, network);

@@ -144,11 +144,21 @@ impl Reader<'_, '_> {
         within: Within<'_>,
         depth: usize,
     ) -> Result<(), Fault> {
-        let files = self.tree.texts(pattern).unwrap_or_else(|why| {
-            let why = format!("{why}, so its rules are missing: pass it too, or pass the output of `nft list ruleset`");
-            self.draft.say(Weight::Opened, place, pattern, &why);
-            Vec::new()
-        });
+        let files = match self.tree.texts(pattern) {
+            Ok(files) => files,
+            // nft accepts a pattern that matches nothing.
+            Err(why) if pattern.contains('*') => {
+                let why = format!(
+                    "{why}: if the old machine had such files, their rules and their NAT are missing. Pass them too"
+                );
+                self.draft.say(Weight::Opened, place, pattern, &why);
+                Vec::new()
+            }
+            Err(why) => {
+                let remedy = "pass that file too, or pass the output of `nft list ruleset`";
+                return Err(Fault::new(place, format!("{pattern} is included, but {why}"), remedy));
+            }
+        };
         self.includes += files.len();
         files.iter().try_for_each(|(path, text)| self.file((path, text), within, depth + 1))
     }

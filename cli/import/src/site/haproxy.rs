@@ -155,12 +155,16 @@ fn modernize(
             let directive = words
                 [..words.len().min(if is_in("option mode", words[0]) { 2 } else { 1 })]
                 .join(" ");
-            site.draft.lost(
-                place,
-                &directive,
-                "HAProxy 2.6 and later do not start with this line: rewrite it",
-            );
-            line.to_owned()
+            let why = match words[0].get(..3).unwrap_or_default() {
+                "req" | "rsp" | "blo" => {
+                    "HAProxy 2.1 removed it: write an `http-request` or `http-response` rule, as `haproxy -c` suggests. Those run in the order of their lines, which the old rules did not"
+                }
+                _ => {
+                    "HAProxy 2.6 or 3.0 does not start with this line: `haproxy -c` names its replacement"
+                }
+            };
+            site.draft.lost(place, &directive, why);
+            format!("{line}   # kodo: REPLACE this obsolete line")
         }
         Some(Rewrite::To(new)) => {
             site.draft.note(

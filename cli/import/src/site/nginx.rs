@@ -240,6 +240,16 @@ fn module(site: &mut Site<'_>, path: &str) -> String {
 fn file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
     let ((start, text), mut out, mut done) = (site.tree.read(path), String::new(), 0);
     let all = statements(&text);
+    let count = |end| all.iter().filter(|statement| statement.end == end).count();
+    if count('{') != count('}') {
+        site.is_incomplete = true;
+        let end = Place { line: text.lines().count(), ..start.clone() };
+        site.draft.lost(
+            &end,
+            "the end of this file",
+            "its braces do not match, so nginx does not start: pass the whole file",
+        );
+    }
     let secure = with_ssl_on(&all);
     for (position, Statement { words, end, span, line }) in all.into_iter().enumerate() {
         let (place, words) =
@@ -420,6 +430,14 @@ fn directive(
             );
         }
         "client_max_body_size" => seen.takes_large_bodies = true,
+        _ if name.ends_with("_bind") && rest.contains(&"transparent") => {
+            site.is_incomplete = true;
+            site.draft.lost(
+                place,
+                name,
+                "nginx runs without root, and cannot use its clients' addresses: remove this line",
+            );
+        }
         "ssl_certificate" => site.certificate(place, value),
         _ if needs_disk(name, value) => {
             site.draft.lost(place, &format!("{name} {value}"), "it keeps bodies in files, and a node has 16 MB for those of all clients: larger ones fail. Remove this line");

@@ -1,12 +1,13 @@
 //! Converts firewall rules to `[filter]` and `[[nat]]`.
 //!
 //! [`interfaces`] turns interfaces into LANs, [`rules`] writes the rules for input and forwarding,
-//! [`nat`] the translations, and [`forwarded`] limits the forwarded ports as the old filter did. A rule
+//! [`nat`] the translations, and [`forwarded`] and [`listeners`] limit the ports that are open by themselves. A rule
 //! with a condition that a cluster file lacks is left out whole, and reported.
 
 mod forwarded;
 mod interfaces;
 mod keys;
+mod listeners;
 mod nat;
 mod rules;
 
@@ -49,7 +50,8 @@ impl Writer<'_> {
         self.table(&own, "[filter]", clamp);
         let ports = self.translate()?;
         let input = self.decisions(Hook::Input, first)?;
-        let input = self.expressible(Hook::Input, &input);
+        let new = self.expressible(Hook::Input, &input);
+        let input = self.limit_listeners(&input, new)?;
         self.write_rules(Hook::Input, &input);
         if self.draft.forwards.is_some() {
             let old = self.decisions(Hook::Forward, first)?;

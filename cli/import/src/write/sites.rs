@@ -1,29 +1,23 @@
 //! What the carried files of HAProxy and nginx need from the planned cluster.
 
 use super::network::Network;
-use crate::draft::{Draft, Table};
+use crate::draft::Draft;
 use crate::site::Listener;
 
-/// Opens UDP ports and large ranges in the filter, which `other_ports` cannot.
-pub(super) fn open_listeners(draft: &mut Draft) {
-    let has_filter = draft.tables.iter().any(|table| table.header == "[filter]");
-    let mut opened = Vec::new();
-    for Listener { place, ports: (first, last), is_udp } in std::mem::take(&mut draft.listeners) {
-        let ports =
-            if first == last { format!("[{first}]") } else { format!("[\"{first}-{last}\"]") };
-        let key = (if is_udp { "udp" } else { "tcp" }, ports);
-        let was = format!("{} = {}", key.0, key.1);
-        if !has_filter {
-            draft.note(&place, &was, "if you add a `[filter]`, write this in a `[[filter.allow]]`: the service's ports do not include it");
-        } else if !opened.contains(&key) {
-            opened.push(key.clone());
-            draft.table(Table {
-                place,
-                was,
-                header: "[[filter.allow]]",
-                keys: vec![key],
-                groups: Vec::new(),
-            });
+/// Reports the listeners that need more than their service gives them.
+pub(super) fn report_listeners(draft: &mut Draft, network: &Network) {
+    for Listener { place, ports: (first, last), is_udp, is_listed, address } in
+        draft.listeners.clone()
+    {
+        if let Some(address) = address.filter(|address| network.is_own(*address)) {
+            let why = "all nodes run the same files, and only one has this address: listen on a VIP, or on all addresses";
+            draft.lost(&place, &format!("listening on {address}"), why);
+        }
+        if !is_listed && draft.chains.is_empty() {
+            let ports =
+                if first == last { first.to_string() } else { format!("\"{first}-{last}\"") };
+            let key = format!("{} = [{ports}]", if is_udp { "udp" } else { "tcp" });
+            draft.note(&place, &key, "if you add a `[filter]`, write this in a `[[filter.allow]]`: the service's ports do not include it");
         }
     }
 }

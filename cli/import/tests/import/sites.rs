@@ -199,14 +199,41 @@ fn a_site_file_alone_gets_a_configuration_around_it() {
 #[test]
 fn port_ranges_and_udp_listeners_reach_the_filter() {
     let nginx = "events {}\nstream {\n server { listen 514 udp; listen 7000-7002; listen 40000-41000; proxy_pass 10.4.0.31:514; }\n}\n";
-    let rules = "*filter\n:INPUT DROP [0:0]\nCOMMIT\n";
+    let rules = "*filter\n:INPUT ACCEPT [0:0]\nCOMMIT\n";
     let text = text_of(&[
         ("keepalived.conf", &keepalived("nginx")),
         ("nginx.conf", nginx),
         ("rules.v4", rules),
     ]);
     has(&text, &["other_ports = [7000, 7001, 7002]"]);
-    assert_eq!(tables(&text, "filter")[1..], ["allow: udp=[514]", "allow: tcp=[40000-41000]"]);
+    assert_eq!(
+        tables(&text, "filter")[1..],
+        ["allow: from=[0.0.0.0/0] udp=[514]", "allow: from=[0.0.0.0/0] tcp=[40000-41000]"]
+    );
+}
+
+#[test]
+fn the_old_firewall_still_limits_a_servers_ports() {
+    let rules = "*filter\n:INPUT DROP [0:0]\n-A INPUT -s 10.0.0.0/8 -p tcp --dport 3306 -j ACCEPT\nCOMMIT\n";
+    let files = [
+        ("keepalived.conf", &*keepalived("haproxy")),
+        ("haproxy.cfg", HAPROXY),
+        ("rules.v4", rules),
+    ];
+    assert_eq!(
+        tables(&text_of(&files), "filter")[1..],
+        [
+            "allow: from=[10.0.0.0/8] tcp=[3306]",
+            "deny: from=[0.0.0.0/0] tcp=[3306]",
+            "deny: from=[0.0.0.0/0] tcp=[80]"
+        ]
+    );
+    has(&notes_of(&files).concat(), &["TCP port 80: no imported rule lets its clients in"]);
+}
+
+#[test]
+fn half_an_nginx_file_is_named_first() {
+    has(&notes_of(&[("nginx.conf", &NGINX[..NGINX.len() - 5])])[0], &["its braces do not match"]);
 }
 
 #[test]

@@ -32,6 +32,20 @@ fn direct(packets: &[Packets]) -> Vec<Packets> {
     packets.iter().map(|packets| packets.with(Field::Translated, Ranges::of([0]))).collect()
 }
 
+/// The parts of which earlier rules leave some packets undecided. They stay whole, which keeps their tables short.
+pub(super) fn undecided(
+    parts: Vec<Packets>,
+    decided: &[Packets],
+) -> Result<Vec<Packets>, TooComplex> {
+    let mut open = Vec::new();
+    for part in parts {
+        if !without(std::slice::from_ref(&part), decided)?.is_empty() {
+            open.push(part);
+        }
+    }
+    Ok(open)
+}
+
 impl Writer<'_> {
     /// The networks on these LANs, and behind their routers.
     pub(super) fn networks_on(&self, lans: &Ranges) -> Ranges {
@@ -105,8 +119,9 @@ impl Writer<'_> {
         for (port, admitted) in ports.iter().zip(&admitted) {
             let all = direct(&[self.translated(port, &self.lans())]);
             let [allowed, denied] = judge(&new, &all)?;
-            let unwanted = without(&without(&all, &all_admitted)?, &[allowed, denied].concat())?;
+            let unwanted = undecided(without(&all, &all_admitted)?, &[allowed, denied].concat())?;
             if !unwanted.is_empty() && !port.is_one_to_one {
+                self.report(Weight::Different, &port.rule, "a forwarded port is open to all, so `[[filter.deny]]` tables keep out the clients that the old rules did not let through");
                 new.push(decision(port, Verdict::Drop, unwanted));
             }
             let [allowed, denied] = judge(&new, &all)?;
@@ -124,7 +139,7 @@ impl Writer<'_> {
             if !port.packets[Field::In].covers(&self.lans())
                 || !without(&open, admitted)?.is_empty()
             {
-                self.report(Weight::Different, &port.rule, "the VIP's port is now forwarded on every LAN, for the clients that may reach the host itself");
+                self.report(Weight::Different, &port.rule, "the VIP's port is now forwarded on every LAN: the filter decides by the host's address, whichever address a client used");
             }
             if overlap(&open, &[neighbours]) {
                 self.report(

@@ -72,6 +72,8 @@ fn lans_of(draft: &Draft, network: &Network, pattern: &str) -> Ranges {
 fn report_foreign(draft: &mut Draft, network: &Network, rule: &Rule, name: &str) {
     let is_input = rule.interfaces.iter().all(|interfaces| interfaces.side == Field::In);
     let (weight, why) = match rule.verdict {
+        // The rule's other elements are imported.
+        _ if name == "lo" && rule.text.contains('{') => return,
         _ if name == "lo" || (is_input && network.is_crossover(name)) => {
             (Weight::Unneeded, "built in: rules for loopback and the crossover".to_owned())
         }

@@ -89,7 +89,7 @@ impl Writer<'_> {
             |rule: &Rule| rule.names_established && rule.packets[Field::Protocol].has(TCP);
         let why = match hook {
             Hook::Input => {
-                "every host reaches the ports of services, proxies and balancers, ICMP, and the API: limit that by `from` and `admin_from`"
+                "every host reaches ICMP, the API, and the ports of proxies, balancers and services other than HAProxy, nginx and Unbound: limit that by `from` and `admin_from`"
             }
             _ if chain.drops && !chain.leads_to(self.chains, is_stateful) => {
                 "answers of allowed connections always pass"

@@ -1,0 +1,55 @@
+//! A service's ports are open to all. This adds the rules that limit those of HAProxy and nginx as before.
+
+use super::Writer;
+use super::forwarded::undecided;
+use crate::draft::Weight;
+use crate::firewall::flatten::{Decision, judge};
+use crate::firewall::packets::{Field, TCP, TooComplex, UDP, without};
+use crate::firewall::ranges::Ranges;
+use crate::firewall::{Hook, Rule, Verdict};
+use crate::site::Listener;
+
+impl Writer<'_> {
+    /// Adds rules to the `new` ones, so that each listener has the clients that the `old` ones admitted.
+    pub(super) fn limit_listeners(
+        &mut self,
+        old: &[Decision],
+        mut new: Vec<Decision>,
+    ) -> Result<Vec<Decision>, TooComplex> {
+        // Rules for one IP version leave the other one as the cluster file implies it.
+        let versions = self.chains.iter().flat_map(|chain| {
+            chain.scope(&Default::default())[Field::From].iter().collect::<Vec<_>>()
+        });
+        let known = self.packets(Hook::Input).with(Field::From, versions.collect());
+        for Listener { place, ports: (first, last), is_udp, is_listed, .. } in
+            std::mem::take(&mut self.draft.listeners)
+        {
+            let (protocol, name) = if is_udp { (UDP, "UDP") } else { (TCP, "TCP") };
+            let all = known.with(Field::Protocol, Ranges::of([protocol]));
+            let all = [all
+                .with(Field::Port, Ranges::span(first.into(), last.into()))
+                .with(Field::Translated, Ranges::of([0]))];
+            let ([admitted, _], [allowed, denied]) = (judge(old, &all)?, judge(&new, &all)?);
+            let rule = |verdict| Rule {
+                place: place.clone(),
+                text: format!("{name} port {first}"),
+                verdict,
+                ..Rule::default()
+            };
+            if admitted.is_empty() {
+                self.report(Weight::Lost, &rule(Verdict::Drop), "no imported rule lets its clients in, so the port is closed: add a `[[filter.allow]]` if it is needed");
+            }
+            // The old policy admitted these, and no table does yet.
+            let by_policy = without(&admitted, &allowed)?;
+            let (verdict, packets) = match is_listed {
+                true => (
+                    Verdict::Drop,
+                    undecided(without(&all, &by_policy)?, &[allowed, denied].concat())?,
+                ),
+                false => (Verdict::Accept, by_policy),
+            };
+            new.extend((!packets.is_empty()).then(|| Decision { rule: rule(verdict), packets }));
+        }
+        Ok(new)
+    }
+}
