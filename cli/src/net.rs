@@ -26,12 +26,38 @@ pub(crate) fn show(node: &str, net: &Net) -> String {
         row(&[&it.address.to_string(), it.mac.as_deref().unwrap_or(""), &it.link, &it.state])
     });
     format!(
-        "{node}\n\nLINKS\n{links}\nADDRESSES\n{}\nROUTES\n{}\nNEIGHBOURS\n{}{}",
+        "{node}\n\nLINKS\n{links}{}\nADDRESSES\n{}\nROUTES\n{}\nNEIGHBOURS\n{}{}",
+        queues(&net.links),
         table(addresses),
         table(routes),
         table(shortened(neighbours.collect(), NEIGHBOURS).into_iter()),
         peerings(node, &net.bgp)
     )
+}
+
+/// The table of the processors that handle each NIC's packets. Older nodes report none.
+fn queues(links: &[NetLink]) -> String {
+    let or_dash = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
+    let rows = links.iter().filter_map(|link| {
+        let queues = link.queues.as_ref()?;
+        let handled = match (queues.threads, &*queues.rps) {
+            (true, _) => "in threads".to_owned(),
+            (false, "") => "where they arrive".to_owned(),
+            (false, rps) => format!("on {rps} (RPS)"),
+        };
+        let ring = queues.ring.map(|entries| entries.to_string()).unwrap_or_default();
+        Some(vec![
+            link.name.clone(),
+            queues.count.to_string(),
+            or_dash(&ring),
+            or_dash(&queues.interrupts),
+            handled,
+        ])
+    });
+    let head = ["name", "queues", "ring", "interrupts on processors", "packets are handled"]
+        .map(str::to_owned);
+    let rows = Vec::from_iter([head.to_vec()].into_iter().chain(rows));
+    if rows.len() == 1 { String::new() } else { format!("\nQUEUES\n{}", table(rows.into_iter())) }
 }
 
 /// The table of a node's BGP sessions, if it has any.

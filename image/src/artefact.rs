@@ -162,7 +162,7 @@ pub(crate) struct BootSerial {
 ///   one named, the serial port, is `/dev/console`.
 /// - The kernel's crypto self-tests and unconfigured security modules take half a second of an
 ///   emulated boot, and protect nothing that the node uses.
-/// - Huge pages cause compaction stalls in a real-time loop.
+/// - Huge pages cause compaction stalls in a real-time loop, so only programs that ask get them.
 /// - Without full preemption, a heartbeat waits for whatever the kernel does for another process,
 ///   such as loading a module or closing thousands of sockets.
 /// - A node that boots others keeps its initramfs for them.
@@ -174,7 +174,7 @@ pub(crate) fn append(node: Option<&str>, console: Console, starts_others: bool) 
         name.as_deref(),
         Some("panic=1 oops=panic softlockup_panic=1 nmi_watchdog=panic"),
         Some("loglevel=4 cryptomgr.notests lsm=lockdown,yama,landlock"),
-        Some("transparent_hugepage=never preempt=full"),
+        Some("transparent_hugepage=madvise preempt=full"),
         starts_others.then_some("retain_initrd"),
     ];
     words.into_iter().flatten().collect::<Vec<_>>().join(" ")

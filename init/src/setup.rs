@@ -122,6 +122,7 @@ pub(crate) fn duties(
             id: String::new(),
             plain: cluster.admin.as_ref().is_some_and(|it| it.tls.mode != TlsMode::Required),
         },
+        sysctls: cluster.sysctls(),
         fences: fences(cluster, node),
         balancers: balancers(cluster, node),
         secrets: volumes::secrets(cluster),
@@ -236,6 +237,8 @@ fn rooted(
             writable: root.writable.clone(),
             environment: launch.environment,
             watches_certificates: service.proxies_of.is_none(),
+            stays_near_nic: service.proxies_of.is_some()
+                && cluster.proxies_of(service).all(|proxy| proxy.threads.is_none()),
             work: launch.directory,
             volume: volumes::of_service(cluster, service),
         }),

@@ -26,6 +26,10 @@ pub(crate) struct Target {
     /// Pending requests, by the low bits of their sequence number.
     waiting: [Option<(u16, Now)>; limits::ECHOES],
     due: Option<Now>,
+    /// Until when requests may have a longer interval, and that interval.
+    calm: (Now, Now),
+    /// The newest request came after the longer interval.
+    was_calm: bool,
     echo: Option<u16>,
     answered: Option<Now>,
 }
@@ -43,13 +47,34 @@ impl Target {
             seq: 0,
             waiting: [None; limits::ECHOES],
             due: None,
+            calm: (Now::ZERO, config.interval),
+            was_calm: false,
             echo: None,
             answered: None,
         }
     }
 
     pub(crate) fn due(&self) -> Option<Now> {
-        self.due
+        self.schedule().map(|(due, _)| due)
+    }
+
+    /// When the next request is due, and how much earlier it may go out to share the heartbeat's wake-up.
+    fn schedule(&self) -> Option<(Now, Now)> {
+        let (due, (until, longer)) = (self.due?, self.calm);
+        let last = due.saturating_sub(self.interval);
+        let is_answered = self.hop.is_known() && self.waiting[slot(self.seq)].is_none();
+        let usual = match is_answered && last < until {
+            true => (last + longer, longer / 2),
+            // This makes up for the request that was left out, so that as many may get lost in a row.
+            false if self.was_calm => (last + self.interval / 2, Now::ZERO),
+            false => (due, self.interval / 8),
+        };
+        // The first request whose answer counts for the lease goes out at once.
+        Some(if last < until && until < usual.0 { (until, Now::ZERO) } else { usual })
+    }
+
+    pub(crate) fn calm(&mut self, until: Now, interval: Now) {
+        self.calm = (until, interval);
     }
 
     /// The port became usable or unusable. `anew` if it has another device now.
@@ -57,6 +82,7 @@ impl Target {
         if self.hop.link(up, anew) {
             self.echo = None;
             self.due = (up && self.hop.route.is_some()).then_some(now);
+            (self.calm.0, self.was_calm) = (Now::ZERO, false);
             self.timer(now);
         }
     }
@@ -70,11 +96,14 @@ impl Target {
         }
     }
 
-    /// Sends the next request when it is due, or a little earlier: so it shares the heartbeat's wake-up.
+    /// Sends the next request if it is due.
     pub(crate) fn timer(&mut self, now: Now) {
-        if self.due.is_none_or(|due| due > now.saturating_add(self.interval / 8)) {
+        if self.schedule().is_none_or(|(due, early)| due > now.saturating_add(early)) {
             return;
         }
+        self.was_calm = now < self.calm.0
+            && self.calm.1 > self.interval
+            && self.waiting[slot(self.seq)].is_none();
         self.due = Some(now.saturating_add(self.interval));
         self.hop.ask(now);
         if self.hop.is_known() {

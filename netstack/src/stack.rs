@@ -361,6 +361,11 @@ impl Stack {
         }
     }
 
+    /// Lets targets that answer be pinged at a longer `interval`, until the next request goes out at `until`.
+    pub fn calm_pings(&mut self, until: Now, interval: Now) {
+        self.targets.iter_mut().for_each(|target| target.calm(until, interval));
+    }
+
     /// When to call [`Stack::handle_timer`] next. `None` if no timer is running.
     pub fn poll_deadline(&self) -> Option<Now> {
         self.targets.iter().filter_map(Target::due).chain(self.vips.due()).min()

@@ -543,3 +543,16 @@ fn vips_of_a_new_file() {
     assert!(!lan.frames[before..].iter().any(|(_, _, frame)| names_it(frame)));
     assert!(lan.stack(node).is_stale(VIP), "the new address is free, and waits to be bound");
 }
+
+#[test]
+fn pings_are_rarer_until_their_answers_count_for_the_lease() {
+    let mut lan = Lan::new();
+    let node = lan.node(18, config(&["192.168.0.18/24"], &[], &[], &["192.168.0.1"]));
+    lan.host(1, &["192.168.0.1/24"]);
+    lan.run(ms(50));
+    let first = lan.answers(node)[0];
+    lan.stack(node).calm_pings(first + ms(430), ms(200));
+    lan.run(ms(600));
+    let sent = Vec::from_iter(lan.answers(node).iter().map(|sent| sent.saturating_sub(first)));
+    assert_eq!(sent, [0, 200, 400, 430, 530, 630].map(ms));
+}

@@ -50,7 +50,8 @@ pub use image::{
 pub use keys::KeyStep;
 pub use limit::{Limit, LimitKind};
 pub use net::{
-    BondMember, DegradedBond, LinkCounters, NET, Net, NetLink, NetNeighbour, NetRoute, Vlan,
+    BondMember, DegradedBond, LinkCounters, NET, Net, NetLink, NetNeighbour, NetQueues, NetRoute,
+    Vlan,
 };
 pub use order::{DrillKind, HaltKind, Order};
 pub use overview::{

@@ -37,6 +37,8 @@ pub enum LimitKind {
     ConntrackTable,
     /// IPv4 or IPv6 neighbours, whichever are more.
     NeighbourTable,
+    /// Connections of a proxy to the server that has most. Each takes a local port.
+    LocalPorts,
     /// A limit that only a newer node knows.
     #[serde(other)]
     Unknown,
@@ -78,6 +80,11 @@ impl LimitKind {
                 "neighbour-table",
                 "neighbour entries",
                 "further hosts are not reached; add memory",
+            ),
+            Self::LocalPorts => (
+                "local-ports",
+                "local ports for one server",
+                "further connections to it fail; add a server, or list it under a second address or port",
             ),
             Self::Unknown => ("unknown", "of an unknown limit", "work is refused"),
         }

@@ -48,6 +48,25 @@ pub struct NetLink {
     pub received: LinkCounters,
     /// What it has sent since boot.
     pub sent: LinkCounters,
+    /// For a NIC in use: where its packets are handled.
+    #[serde(default)]
+    pub queues: Option<NetQueues>,
+}
+
+/// The receive queues of a NIC. Processors are listed as in `1-3,8`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct NetQueues {
+    /// Their number.
+    pub count: u32,
+    /// The entries of each one's ring, if the driver reports them.
+    pub ring: Option<u32>,
+    /// The processors that may get the NIC's interrupts. Empty for a NIC without MSI.
+    pub interrupts: String,
+    /// The processors to which packets are passed by their flow (RPS). Empty if they stay where they arrive.
+    pub rps: String,
+    /// Whether kernel threads receive the packets, which may run on any processor.
+    pub threads: bool,
 }
 
 /// A NIC's place in a bond.

@@ -98,6 +98,9 @@ pub struct Cluster {
     /// Their timeouts.
     #[serde(skip)]
     pub balancing: Balancing,
+    /// The kernel's settings that the file changes.
+    #[serde(skip)]
+    pub sysctl: crate::sysctl::Sysctls,
     /// All proxies.
     #[serde(skip)]
     pub proxies: Vec<Proxy>,

@@ -113,6 +113,10 @@ impl Cluster {
                     digest.update(b"port");
                     digest.update(encoded(&(&node.name, at, settings)));
                 }
+                if nic.tuning != Default::default() {
+                    digest.update(b"tuning");
+                    digest.update(encoded(&(&node.name, at, nic.tuning)));
+                }
             }
             if let Some(partition) = &node.heartbeat_partition {
                 digest.update(b"heartbeat partition");
@@ -153,6 +157,10 @@ impl Cluster {
             digest.update(b"max connections");
             digest.update(encoded(&(&proxy.name, proxy.max_connections)));
         }
+        for proxy in self.proxies.iter().filter(|proxy| proxy.threads.is_some()) {
+            digest.update(b"threads");
+            digest.update(encoded(&(&proxy.name, proxy.threads)));
+        }
         let tls = self.admin.iter().map(|admin| &admin.tls).find(|tls| tls.mode != TlsMode::Off);
         let tls = tls.map(|tls| {
             let certificates = tls.certificates.iter().flatten().map(|it| &it.0);
@@ -178,6 +186,7 @@ impl Cluster {
                 "acme account",
                 (self.acme_account != Default::default()).then(|| encoded(&self.acme_account)),
             ),
+            ("sysctl", (!self.sysctl.is_empty()).then(|| encoded(&self.sysctl))),
             ("all well", (!self.all_well.is_empty()).then(|| encoded(&self.all_well))),
             (
                 "balancing",

@@ -48,6 +48,7 @@ mod read;
 mod resize;
 mod serial_number;
 mod syntax;
+pub mod sysctl;
 mod value;
 #[cfg(feature = "report")]
 mod wrap;

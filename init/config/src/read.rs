@@ -16,6 +16,7 @@ use crate::diagnostic::{Located, Severity, Sink};
 use crate::entry::Entry;
 use crate::kind::service::{self, probe, words};
 use crate::kind::{balancer, proxy, vip, volume};
+use crate::sysctl;
 use crate::{bgp, filter, hints, monitoring, raw, syntax};
 
 /// A `[[node]]` with its sub-tables.
@@ -57,6 +58,7 @@ pub(crate) struct File {
     pub(crate) synced: Vec<Entry<volume::sync::Table>>,
     pub(crate) balancers: Vec<balancer::Tables>,
     pub(crate) balancing: Option<Entry<balancer::timeouts::Table>>,
+    pub(crate) sysctl: sysctl::Sysctls,
     pub(crate) proxies: Vec<proxy::Tables>,
     pub(crate) acme: Option<Entry<proxy::acme::Table>>,
     pub(crate) filter: Option<filter::Tables>,
@@ -101,6 +103,7 @@ pub(crate) fn vocabulary() -> Vec<(&'static str, Vec<&'static str>)> {
         ("[[balancer.server]]", fields::<balancer::ServerTable>()),
         ("[balancer.probe]", fields::<balancer::check::Table>()),
         ("[balancing]", fields::<balancer::timeouts::Table>()),
+        ("[sysctl]", sysctl::KNOWN.map(|(name, ..)| name).into()),
         ("[bgp]", fields::<bgp::Table>()),
         ("[[node.bgp]]", fields::<bgp::PeerTable>()),
         ("[filter]", fields::<filter::Table>()),
@@ -187,6 +190,11 @@ pub(crate) fn file(sink: &mut Sink<'_>) -> Option<File> {
             Some(balancer::Tables { own: table.read(sink, &["probe", "server"])?, probe, servers })
         }),
         balancing: root.one(sink, "balancing", "[balancing]"),
+        sysctl: root.keys.remove("sysctl").map_or_else(Default::default, |table| {
+            let mut all = sysctl::Sysctls::new();
+            sysctl::read(sink, "", &table, &mut all);
+            all
+        }),
         acme: root.one(sink, "acme", "[acme]"),
         proxies: root.each(sink, "proxy", "[[proxy]]", |sink, mut table| {
             let routes = table.each(sink, "route", "[[proxy.route]]", |sink, mut table| {

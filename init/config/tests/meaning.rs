@@ -324,3 +324,22 @@ proptest! {
         survives(&text.replacen(*to, &format!("{key}= {}", value(from)), 1))?;
     }
 }
+
+#[test]
+fn sysctls_are_written_either_way_and_a_listeners_port_is_reserved() {
+    let parse = |table: &str| {
+        let text =
+            example().replace("port = 80\n", "port = 80\nother_ports = [443, 11211]\n") + table;
+        Cluster::parse("", &text, &secrets).unwrap()
+    };
+    let [plain, dotted, quoted] = [
+        "",
+        "[sysctl]\nnet.core.somaxconn = 0x400\n",
+        "[sysctl]\n\"net.core.somaxconn\" = \"1024\"\n",
+    ]
+    .map(parse);
+    assert!(dotted.file_hash() == quoted.file_hash() && dotted.file_hash() != plain.file_hash());
+    let all =
+        Vec::from_iter(dotted.sysctls().iter().map(|(name, value)| format!("{name}={value}")));
+    assert_eq!(all, ["net.core.somaxconn=1024", "net.ipv4.ip_local_reserved_ports=11211"]);
+}

@@ -186,6 +186,7 @@ impl Node {
             Input::Timer => self.timer(),
             Input::PowerButton => self.leave(Halt::PowerOff, "power button"),
         }
+        self.netstack.calm_pings(self.engine.renewed_until(), self.config.engine.timing.keepalive);
     }
 
     /// The next output, until `None`.

@@ -95,6 +95,7 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Outcome<(Pid1, Earl
         processes
             .send(Process::Dev, &ToDev::Setup { lines: plan.lines.clone(), watchdog, softdog })?;
         processes.send(Process::Net, &ToNet::Gate(plan.duties.vips.clone()))?;
+        processes.send(Process::Net, &ToNet::Sysctls(plan.duties.sysctls.clone()))?;
         if processes.runs(Process::Bgp) {
             processes.send(Process::Net, &ToNet::GatePeerings)?;
         }

@@ -24,7 +24,7 @@ const MOUNTS: [(&str, &str, &str, Guard); 9] = [
 const OPTIONAL: [&str; 2] = ["pstore", "efivarfs"];
 
 /// Settings below `/proc/sys`. Those that a kernel lacks are skipped.
-const SETTINGS: [(&str, &str); 22] = [
+const SETTINGS: [(&str, &str); 27] = [
     // Reset one second after a panic, and turn every serious error into a panic.
     ("kernel/panic", "1"),
     ("kernel/panic_on_oops", "1"),
@@ -56,6 +56,13 @@ const SETTINGS: [(&str, &str); 22] = [
     // A service may listen on a VIP before its node has it.
     ("net/ipv4/ip_nonlocal_bind", "1"),
     ("net/ipv6/ip_nonlocal_bind", "1"),
+    // This queue discipline sends heartbeats first, and forwarded packets cannot claim their priority.
+    ("net/core/default_qdisc", "pfifo_fast"),
+    ("net/ipv4/ip_forward_update_priority", "0"),
+    // A proxy opens many connections to each server, and each program sets its own accept queue.
+    ("net/ipv4/ip_local_port_range", "10240 65535"),
+    ("net/ipv4/tcp_tw_reuse", "1"),
+    ("net/core/somaxconn", "65535"),
 ];
 
 /// Mounts everything. Adds the errors to the log's first lines.
@@ -92,5 +99,15 @@ pub(crate) fn settle(notes: &mut Vec<(Level, String)>) {
     }
     if let Err(error) = kodo_sys::machine::ctrl_alt_del_is_a_signal() {
         notes.push((Level::Warn, format!("ctrl-alt-del: {error}")));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_range_of_local_ports_is_the_one_that_the_filter_expects() {
+        let range =
+            format!("{} {}", kodo_settings::LOCAL_PORTS.start(), kodo_settings::LOCAL_PORTS.end());
+        assert!(super::SETTINGS.contains(&("net/ipv4/ip_local_port_range", &range)));
     }
 }

@@ -162,6 +162,10 @@ pub fn enter(process: Process) -> Result<Link> {
         Share::Low => schedule::yield_to_others()?,
         Share::Normal | Share::Favoured(_) | Share::Restrained(_) => {}
     }
+    // A flood on another processor would delay a takeover, or the watchdog's feeding.
+    if matches!(process, Process::Net | Process::Feeder) {
+        kodo_sys::processors::stay_on_reserved()?;
+    }
     Ok(process::inherited(CHANNEL)?.into())
 }
 

@@ -14,3 +14,6 @@ pub mod password;
 pub mod service;
 pub mod time;
 pub mod volume;
+
+/// The ports from which a node opens connections. Its own listeners are below them.
+pub const LOCAL_PORTS: core::ops::RangeInclusive<u16> = 10_240..=u16::MAX;

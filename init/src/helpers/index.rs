@@ -178,7 +178,7 @@ fn parameters(module: &str) -> &'static str {
         // The kernel asks this program before a copy of a volume goes on alone.
         "drbd" => "usermode_helper=/lib/worker",
         // Otherwise each frame that was sent causes an interrupt, and wakes the NIC's thread.
-        "virtio_net" => "napi_tx=0",
+        "virtio_net" if kodo_sys::processors::online().len() == 1 => "napi_tx=0",
         // By default the module makes a bond of its own.
         "bonding" => "max_bonds=0",
         _ => "",

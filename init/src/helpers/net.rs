@@ -8,6 +8,8 @@
 mod gate;
 mod ip;
 mod port;
+mod queues;
+mod sysctl;
 mod vips;
 mod wire;
 
@@ -22,12 +24,15 @@ use self::gate::Gates;
 
 pub(crate) use self::ip::host_prefix;
 use self::vips::Bound;
-use kodo_channel::Link;
+use kodo_channel::{Incoming, Link};
 use kodo_processes::net::{FromNet, Lease, PortSetup, ToNet, WireSetup};
 
 /// Limit for an answer of the kernel, which comes at once or after RTNL is free. PID 1 gives up
 /// earlier.
 const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Interval at which the NICs are steered again. A driver's reset need not show as a change of carrier.
+const STEER: Duration = Duration::from_secs(10);
 
 /// The index of the loopback in every network namespace.
 const LOOPBACK: u32 = 1;
@@ -36,10 +41,22 @@ const ENODEV: i32 = 19;
 pub(crate) fn run(pid1: Link) -> Result<()> {
     let mut helper = Helper::new(pid1)?;
     helper.route.request(link::SET, 0, &link::up(LOOPBACK))?;
-    while let Some((request, _)) = helper.pid1.receive::<ToNet>()? {
-        helper.serve(request)?;
+    let mut due = (kodo_sys::processors::online().len() > 1).then_some(Duration::ZERO);
+    loop {
+        let now = kodo_sys::clock::boottime();
+        if due.is_some_and(|due| now >= due) {
+            due = Some(now + STEER);
+            Vec::from_iter(helper.nics.keys().copied())
+                .into_iter()
+                .try_for_each(|nic| helper.steer(nic))?;
+        } else if helper.pid1.is_readable_within(due.map(|due| due.saturating_sub(now)))? {
+            match helper.pid1.receive_one()? {
+                Incoming::Message(request, _) => helper.serve(request)?,
+                Incoming::Ping => {}
+                Incoming::Closed => return Ok(()),
+            }
+        }
     }
-    Ok(())
 }
 
 struct Helper {
@@ -49,16 +66,19 @@ struct Helper {
     bound: Bound,
     /// The ports that were set up: the index of each, and its lease.
     ports: BTreeMap<Port, (u32, PortSetup, Option<Lease>)>,
+    /// The NICs in use, by their indices.
+    nics: BTreeMap<u32, WireSetup>,
+    sysctls: sysctl::Sysctls,
 }
 
 impl Helper {
     fn new(pid1: Link) -> Result<Helper> {
-        let (gates, bound, ports) = Default::default();
-        Ok(Helper { pid1, route: Route::open(PATIENCE)?, gates, bound, ports })
+        let (gates, bound, ports, nics, sysctls) = Default::default();
+        Ok(Helper { pid1, route: Route::open(PATIENCE)?, gates, bound, ports, nics, sysctls })
     }
 
     fn serve(&mut self, request: ToNet) -> Result<()> {
-        let Helper { pid1, route, gates, bound, ports } = self;
+        let Helper { pid1, route, gates, bound, ports, sysctls, .. } = self;
         match request {
             ToNet::Gate(vips) => {
                 bound.list(&vips);
@@ -72,11 +92,24 @@ impl Helper {
             }
             ToNet::Ungate => gates.take_off(),
             ToNet::Nic(index, wire) => {
-                self.nic(index, &wire)?;
-                if wire.ports.iter().any(|port| port.public || port.forward) {
-                    // Not every driver can.
-                    let _ = wire::receive_in_threads(&mut self.route, index);
+                if let Ok(nic) = wire::link(route, &link::of(index))
+                    && let Err(error) = queues::size(&nic.name, wire.rings)
+                {
+                    pid1.send(&FromNet::Unusable(format!(
+                        "the size of {}'s rings: {error}",
+                        nic.name
+                    )))?;
                 }
+                self.nic(index, &wire)?;
+                self.nics.insert(index, wire);
+                self.steer(index)?;
+            }
+            ToNet::Steer(index) => self.steer(index)?,
+            ToNet::Sysctls(wanted) => {
+                sysctls
+                    .apply(&wanted)
+                    .into_iter()
+                    .try_for_each(|text| pid1.send(&FromNet::Unusable(text)))?;
             }
             ToNet::Bind(token, vip, index, addresses) => {
                 let mut renew = |gated| gates.renew(gated, pid1);
@@ -109,6 +142,16 @@ impl Helper {
             }
         }
         Ok(())
+    }
+
+    fn steer(&mut self, index: u32) -> Result<()> {
+        let (Some(wire), Ok(nic)) =
+            (self.nics.get(&index), wire::link(&mut self.route, &link::of(index)))
+        else {
+            return Ok(());
+        };
+        let turn = wire.ports.first().map_or(0, |port| port.port.0.into());
+        self.pid1.send(&FromNet::Queues(index, queues::steer(&nic.name, wire, turn)))
     }
 
     fn nic(&mut self, nic: u32, wire: &WireSetup) -> Result<()> {

@@ -11,9 +11,17 @@ use crate::helpers::net::host_prefix;
 pub(super) fn wires(cluster: &Cluster, node: &Node) -> Vec<WirePlan> {
     let mut wires: Vec<WirePlan> = Vec::new();
     for (at, nic) in node.nics.iter().enumerate() {
-        let port = port(cluster, node, at);
+        let (port, rings) =
+            (port(cluster, node, at), nic.tuning.rings.map(|size| size.map(u32::from)));
+        let is_quiet = nic.role == NicRole::Crossover && !nic.forward && cluster.volumes.is_empty();
         if let Some(wire) = wires.iter_mut().find(|wire| wire.nics == nic.nics()) {
             wire.setup.ports.push(port);
+            wire.setup.is_quiet &= is_quiet;
+            wire.setup.rings = std::array::from_fn(|side| wire.setup.rings[side].max(rings[side]));
+            wire.setup
+                .bond
+                .iter_mut()
+                .for_each(|bond| bond.hashes_ports |= nic.tuning.hashes_ports);
             continue;
         }
         let bond = nic.bond.as_ref().map(|bond| BondSetup {
@@ -23,8 +31,9 @@ pub(super) fn wires(cluster: &Cluster, node: &Node) -> Vec<WirePlan> {
                 NicId::Pci(_) | NicId::Order(_) => None,
             },
             lacp: bond.mode == BondMode::Lacp,
+            hashes_ports: nic.tuning.hashes_ports,
         });
-        let setup = WireSetup { bond, ports: vec![port] };
+        let setup = WireSetup { bond, rings, is_quiet, ports: vec![port] };
         wires.push(WirePlan { nics: nic.nics().to_vec(), setup });
     }
     wires

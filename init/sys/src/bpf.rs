@@ -129,7 +129,7 @@ pub(crate) fn map(mut map: Map) -> Result<OwnedFd> {
 }
 
 /// Sets an entry of a map. Both lengths must match the map's definition.
-pub(crate) fn update(map: BorrowedFd<'_>, key: &[u8; 16], value: &[u8; 4]) -> Result<()> {
+pub(crate) fn update(map: BorrowedFd<'_>, key: &[u8], value: &[u8]) -> Result<()> {
     let mut update =
         Update { map: number(map), key: address(key), value: address(value), ..Update::default() };
     bpf(MAP_UPDATE_ELEM, &mut update).map(drop)

@@ -66,6 +66,11 @@ impl Timer {
         Ok(())
     }
 
+    /// Takes note that the timer fired. The descriptor stays readable until the next [`Timer::arm`].
+    pub fn expired(&mut self) {
+        self.armed = None;
+    }
+
     /// Acknowledges that the timer fired, so that the descriptor is no longer readable.
     pub fn acknowledge(&mut self) {
         let mut count = [0u8; 8];

@@ -11,6 +11,7 @@
 //! CAP_NET_ADMIN, and kernel 6.6 or later.
 
 mod program;
+mod shortcut;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -63,6 +64,7 @@ const fn offset(bytes: usize) -> i16 {
 pub struct Gate {
     vips: Addresses,
     addresses: OwnedFd,
+    shortcuts: OwnedFd,
     slots: OwnedFd,
     ingress: OwnedFd,
     egress: OwnedFd,
@@ -119,13 +121,19 @@ impl Gate {
             entries: entries(VIPS),
             flags: bpf::MAPPABLE,
         })?;
-        let tables = program::Tables { addresses: addresses.as_fd(), slots: slots.as_fd() };
+        let shortcuts = shortcut::table()?;
+        let tables = program::Tables {
+            addresses: addresses.as_fd(),
+            shortcuts: shortcuts.as_fd(),
+            slots: slots.as_fd(),
+        };
         let load = |hook| bpf::load(&program::program(hook, tables, false));
         let mut gate = Gate {
             ingress: load(Hook::Ingress)?,
             egress: load(Hook::Egress)?,
             vips: Addresses::new(),
             addresses,
+            shortcuts,
             slots,
         };
         gate.renew(vips)?;
@@ -135,6 +143,8 @@ impl Gate {
     /// Changes the addresses while the gate stays attached. An address that keeps its slot also
     /// keeps its deadline, and its gate never opens in between.
     pub fn renew(&mut self, vips: Addresses) -> Result<()> {
+        let changes = shortcut::changes(&self.vips, &vips);
+        shortcut::suspend(self.shortcuts.as_fd(), &changes)?;
         for gone in self.vips.keys().filter(|vip| !vips.contains_key(vip)) {
             bpf::remove(self.addresses.as_fd(), &key(*gone))?;
         }
@@ -142,14 +152,17 @@ impl Gate {
             bpf::update(self.addresses.as_fd(), &key(*vip), &u32::from(*slot).to_ne_bytes())?;
         }
         self.vips = vips;
-        Ok(())
+        shortcut::resume(self.shortcuts.as_fd(), &changes)
     }
 
     /// Lets BGP and BFD leave only until the deadline in the slot [`PEERINGS`], on NICs that get the gate later.
     /// Also gives BFD the source ports that its standard demands.
     pub fn guard_peerings(&mut self) -> Result<()> {
-        let tables =
-            program::Tables { addresses: self.addresses.as_fd(), slots: self.slots.as_fd() };
+        let tables = program::Tables {
+            addresses: self.addresses.as_fd(),
+            shortcuts: self.shortcuts.as_fd(),
+            slots: self.slots.as_fd(),
+        };
         self.egress = bpf::load(&program::program(Hook::Egress, tables, true))?;
         Ok(())
     }

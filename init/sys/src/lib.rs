@@ -38,6 +38,7 @@ pub mod nftables;
 pub mod packet;
 pub mod poll;
 pub mod process;
+pub mod processors;
 pub mod ready;
 pub mod reservation;
 pub mod reserved_port;

@@ -93,16 +93,22 @@ pub fn vlan(name: &str, lower: u32, id: u16) -> Vec<u8> {
 /// The payload of a [`SET`] request that makes an active-backup or 802.3ad bond. It checks its
 /// members' carriers every `monitor`.
 #[must_use]
-pub fn bond(name: &str, mac: [u8; 6], lacp: bool, monitor: Duration) -> Vec<u8> {
+pub fn bond(
+    name: &str,
+    mac: [u8; 6],
+    lacp: bool,
+    hashes_ports: bool,
+    monitor: Duration,
+) -> Vec<u8> {
     let monitor = u32::try_from(monitor.as_millis()).unwrap_or(u32::MAX);
     let mut data = attribute(IFLA_BOND_MODE, &[if lacp { LACP } else { ACTIVE_BACKUP }]);
     data.extend(attribute(IFLA_BOND_MIIMON, &monitor.to_ne_bytes()));
     if lacp {
         // Fast LACP; no carrier without a member; clients behind one router spread by their IP
-        // addresses (layer2+3).
+        // addresses (layer2+3), or by their ports too (layer3+4).
         data.extend(attribute(IFLA_BOND_AD_LACP_RATE, &[1]));
         data.extend(attribute(IFLA_BOND_MIN_LINKS, &1u32.to_ne_bytes()));
-        data.extend(attribute(IFLA_BOND_XMIT_HASH_POLICY, &[2]));
+        data.extend(attribute(IFLA_BOND_XMIT_HASH_POLICY, &[if hashes_ports { 1 } else { 2 }]));
     }
     [named(name), attribute(IFLA_ADDRESS, &mac), info("bond", &data)].concat()
 }

@@ -19,6 +19,8 @@ pub enum NicModel {
     E1000,
     /// Its PCI Express successor.
     E1000e,
+    /// VMware's paravirtual card, which has a queue for each processor.
+    Vmxnet3,
 }
 
 impl NicModel {
@@ -27,6 +29,7 @@ impl NicModel {
             Self::VirtioNet => "virtio-net-pci",
             Self::E1000 => "e1000",
             Self::E1000e => "e1000e",
+            Self::Vmxnet3 => "vmxnet3",
         }
     }
 }

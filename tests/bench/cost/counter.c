@@ -1,4 +1,4 @@
-/* A QEMU plugin that counts the instructions of a guest with one processor.
+/* A QEMU plugin that counts the instructions of a guest, for each of up to four processors.
  *
  * It appends a record for each block that QEMU translates to the file DIRECTORY/PID, which the bench
  * reads while the guest runs. Compile it with -DAPI=N: 1 up to QEMU 8.2, and 2 from 9.0 on.
@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 struct record {
-    uint64_t address, instructions, runs;
+    uint64_t address, instructions, runs[4];
 };
 
 /* Several times the blocks of a boot. */
@@ -27,18 +27,19 @@ int qemu_plugin_version = API;
 static struct record *next, *end;
 
 static void on_run(unsigned processor, void *record) {
-    (void)processor;
-    ((struct record *)record)->runs++;
+    ((struct record *)record)->runs[processor % 4]++;
 }
 
 static void on_translation(uint64_t plugin, void *block) {
     (void)plugin;
-    if (next == end) {
+    /* Each processor translates in a thread of its own. */
+    struct record *record = __atomic_fetch_add(&next, sizeof *next, __ATOMIC_RELAXED);
+    if (record >= end) {
         fputs("the instruction counter is full\n", stderr);
         abort();
     }
-    *next = (struct record){qemu_plugin_tb_vaddr(block), qemu_plugin_tb_n_insns(block), 0};
-    qemu_plugin_register_vcpu_tb_exec_cb(block, on_run, 0, next++);
+    *record = (struct record){qemu_plugin_tb_vaddr(block), qemu_plugin_tb_n_insns(block), {0}};
+    qemu_plugin_register_vcpu_tb_exec_cb(block, on_run, 0, record);
 }
 
 int qemu_plugin_install(uint64_t plugin, const void *about, int count, char **options) {

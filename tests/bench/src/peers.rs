@@ -7,14 +7,18 @@ pub(crate) mod cost;
 mod image;
 mod pairs;
 mod profile;
+pub(crate) mod rates;
 mod report;
 mod rows;
+mod wrk;
 
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use kodo_qemu::{Boot, EtherType, Lab, Options};
+use kodo_tests_lab::hosts::Host;
+use kodo_tests_lab::load::Requests;
 use kodo_tests_lab::{Story, Variant, boot_json, command};
 
 use self::chain::Takeover;
@@ -55,6 +59,8 @@ pub struct Comparison<'a> {
     pub rows: &'a [String],
     /// Another `kodo` command, whose image takes the place of keepalived.
     pub beside: Option<&'a Path>,
+    /// New connections a second from a second client, during the faults.
+    pub load: u32,
     /// Measures only kodo.
     pub alone: bool,
 }
@@ -178,6 +184,10 @@ fn measure(
         Setup::List | Setup::Routed => {}
         Setup::Fast => side.false_alarms_at_10ms = false_alarms(),
     }
+    let crowd = (plan.load > 0).then(|| Host::join(lab, "lan", "crowd", &["192.168.0.51/24"]));
+    let _requests = crowd
+        .as_ref()
+        .map(|host| Requests::start(host, (lab.boot().vips[0].addr, 80).into(), plan.load));
     for (at, row) in plan.chosen(setup).filter(|_| times > 0) {
         tell(&format!("{name}: {}, a rehearsal", row.what));
         // The emulator translates code when it first runs, which takes longer than a takeover.

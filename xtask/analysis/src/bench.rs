@@ -62,23 +62,32 @@ enum What {
         /// Compare with the image that another kodo command builds, instead of keepalived
         #[arg(long, value_name = "KODO")]
         beside: Option<PathBuf>,
+        /// New connections a second from a second client, during the faults; needs root
+        #[arg(long, default_value_t = 0)]
+        load: u32,
         /// Measure only kodo
         #[arg(long, conflicts_with = "beside")]
         alone: bool,
     },
-    /// Rates and a failover beside keepalived with IPVS, and HAProxy configured by hand; needs root and wrk
+    /// Rates beside keepalived with IPVS, and HAProxy configured by hand; needs root and wrk
+    Rates {
+        /// Rounds, each with one run of kodo between two of keepalived
+        #[arg(long, default_value = "5")]
+        times: NonZeroUsize,
+        /// Seconds of each run of wrk
+        #[arg(long, default_value = "5")]
+        seconds: NonZeroUsize,
+    },
+    /// Failovers of a balancer beside keepalived with IPVS; needs root
     Balancer {
         /// Repetitions of each measurement
         #[arg(long, default_value = "2")]
         times: NonZeroUsize,
-        /// Seconds of each run of wrk
-        #[arg(long, default_value = "3")]
-        seconds: NonZeroUsize,
         /// Milliseconds between two heartbeats of both pairs
         #[arg(long, default_value = "100")]
         heartbeat: u64,
     },
-    /// Instructions of an idle node and of a connection beside keepalived, by process and function; needs root
+    /// Instructions of an idle node and of a connection beside keepalived, by process and function; needs root and wrk
     Cost {
         /// Leave out the pair with a proxy
         #[arg(long)]
@@ -86,6 +95,9 @@ enum What {
         /// The pairs to measure
         #[arg(long, value_delimiter = ',', value_parser = bench::PAIRS, default_values = bench::PAIRS)]
         pairs: Vec<String>,
+        /// The products to measure
+        #[arg(long, value_delimiter = ',', value_parser = bench::SIDES, default_values = bench::SIDES)]
+        sides: Vec<String>,
     },
     /// Cost of a mirrored volume: writes, takeover, resync, and the stall when the standby dies
     Volumes {
@@ -130,6 +142,7 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         What::Takeover { .. }
         | What::Balancer { .. }
         | What::Cost { .. }
+        | What::Rates { .. }
         | What::Modes { .. }
         | What::Peers { .. }
         | What::Quiet { .. }
@@ -151,22 +164,27 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         }
         What::Kernels { times } => show("kernels", &bench::kernels(times, tell)),
         What::Modes { times } => show("modes", &bench::modes(times, tell)),
-        What::Peers { times, quiet, loaded, ref rows, ref beside, alone } => {
+        What::Peers { times, quiet, loaded, ref rows, ref beside, load, alone } => {
             let [quiet, loaded] = [quiet, loaded.unwrap_or(quiet)].map(Duration::from_secs);
-            let plan = Comparison { times, quiet, loaded, rows, beside: beside.as_deref(), alone };
+            let plan =
+                Comparison { times, quiet, loaded, rows, beside: beside.as_deref(), load, alone };
             show("peers", &bench::peers(plan, tell)?)
         }
         What::Quiet { ref from, pairs, minutes, ref load } => {
             show("quiet", &bench::quiet(Watch { from, pairs, minutes, loads: load }, tell))
         }
-        What::Balancer { times, seconds, heartbeat } => {
+        What::Rates { times, seconds } => show(
+            "rates",
+            &bench::rates(times.get(), Duration::from_secs(seconds.get() as u64), tell)?,
+        ),
+        What::Balancer { times, heartbeat } => {
             let beat = std::time::Duration::from_millis(heartbeat);
-            show("balancer", &bench::balancer(times.get(), seconds.get(), beat, tell)?)
+            show("balancer", &bench::balancer(times.get(), beat, tell)?)
         }
-        What::Cost { no_proxy, ref pairs } => {
+        What::Cost { no_proxy, ref pairs, ref sides } => {
             let mut pairs = pairs.clone();
             pairs.retain(|it| !no_proxy || it != "proxy");
-            show("cost", &bench::cost(&pairs, &target().join("node"), tell)?)
+            show("cost", &bench::cost(&pairs, sides, &target().join("node"), tell)?)
         }
         What::Volumes { times } => show("volumes", &bench::volumes(times, tell)),
         What::Gate { rounds } => show("gate", &bench::gate(rounds, tell)?),

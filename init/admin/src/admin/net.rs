@@ -21,7 +21,11 @@ use super::routes::{App, Operator};
 static READER: Semaphore = Semaphore::const_new(1);
 
 pub(super) async fn show(_: Operator, State(app): State<Arc<App>>) -> Result<Json<Net>, Failure> {
-    blocking(read).await.map(|net| Json(Net { bgp: app.node.told().bgp.clone(), ..net }))
+    let (mut net, indices) = blocking(read).await?;
+    for (link, index) in net.links.iter_mut().zip(indices) {
+        link.queues = lock(&app.node.queues).get(&index).cloned();
+    }
+    Ok(Json(Net { bgp: app.node.told().bgp.clone(), ..net }))
 }
 
 pub(super) async fn filter(_: Operator, State(app): State<Arc<App>>) -> Json<kodo_api::Filter> {
@@ -55,7 +59,8 @@ pub(super) async fn blocking<T: Send + 'static>(read: fn() -> io::Result<T>) -> 
     })
 }
 
-fn read() -> io::Result<Net> {
+/// Also returns the index of each link.
+fn read() -> io::Result<(Net, Vec<u32>)> {
     let route = &mut Route::open(limits::FILE_TIMEOUT)?;
     let mut links = inventory::links(route)?;
     links.retain(|link| link.name != "lo");
@@ -89,6 +94,7 @@ fn read() -> io::Result<Net> {
             .collect(),
         received: counters(link.received),
         sent: counters(link.sent),
+        queues: None,
     };
     let routes = inventory::routes(route)?.into_iter().filter_map(|it| {
         Some(NetRoute { to: prefixed(it.to), via: it.via, link: name(it.link)?, metric: it.metric })
@@ -102,10 +108,11 @@ fn read() -> io::Result<Net> {
             state: it.state.into(),
         })
     });
-    Ok(Net {
+    let net = Net {
         bgp: Vec::new(),
         links: links.iter().map(link).collect(),
         routes: routes.collect(),
         neighbours: neighbours.collect(),
-    })
+    };
+    Ok((net, links.iter().map(|link| link.state.index).collect()))
 }

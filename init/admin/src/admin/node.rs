@@ -34,6 +34,8 @@ pub(super) struct Node {
     pub(super) engine: Mutex<Option<Box<kodo_engine::Config>>>,
     pub(super) output: Mutex<Outputs>,
     pub(super) drops: Mutex<super::drops::Drops>,
+    /// By the index of each NIC in use.
+    pub(super) queues: Mutex<std::collections::BTreeMap<u32, kodo_api::NetQueues>>,
     /// The events on the state partition, until the journal takes them. Empty if it has none.
     pub(super) stored: Mutex<Option<Bytes>>,
 }
@@ -105,9 +107,18 @@ pub(super) enum NoAnswer {
 
 impl Node {
     pub(super) fn new(fd: OwnedFd, kernel_log: Option<OwnedFd>) -> io::Result<Node> {
-        let (pending, told, engine, drops, stored) = Default::default();
+        let (pending, told, engine, drops, queues, stored) = Default::default();
         let output = Mutex::new(Outputs::new(kernel_log));
-        Ok(Node { channel: Channel::new(fd)?, pending, told, engine, output, drops, stored })
+        Ok(Node {
+            channel: Channel::new(fd)?,
+            pending,
+            told,
+            engine,
+            output,
+            drops,
+            queues,
+            stored,
+        })
     }
 
     /// Adds a line to the node's log. If PID 1 is gone, [`Node::pump`] notices.
@@ -259,6 +270,10 @@ impl Node {
                 }
                 FromNode::FailedChannels(channels) => {
                     self.told().failed_channels.clone_from(channels);
+                    continue;
+                }
+                FromNode::Queues(nic, queues) => {
+                    lock(&self.queues).insert(*nic, queues.clone());
                     continue;
                 }
                 FromNode::Bonds(bonds) => {

@@ -31,6 +31,16 @@ fn tables() -> impl Iterator<Item = Limit> {
     .filter_map(|(kind, used, limit)| Some(Limit::new(kind, "", used?, limit?)))
 }
 
+/// The connections to the proxies' busiest server. Several routes may have the same one.
+fn local_ports(app: &App) -> Option<Limit> {
+    let mut by_server = std::collections::BTreeMap::<String, u64>::new();
+    for (server, (connections, _)) in lock(&app.used).values().flatten() {
+        *by_server.entry(server.clone()).or_default() += connections;
+    }
+    let ports = kodo_settings::LOCAL_PORTS.len() as u64;
+    Some(Limit::new(LimitKind::LocalPorts, "", by_server.into_values().max()?, ports))
+}
+
 /// Measures for ever.
 pub(super) async fn watch(app: Arc<App>) {
     let mut near = Vec::new();
@@ -60,6 +70,7 @@ pub(super) async fn watch(app: Arc<App>) {
                 None => {}
             }
         }
+        all.extend(local_ports(&app));
         lock(&app.limits).clone_from(&all);
         let subject = |kind: LimitKind, service: &str| match service {
             "" => kind.word().to_owned(),

@@ -49,6 +49,7 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
         volumes: _,
         balancers: _,
         balancing: _,
+        sysctl: _,
         proxies: _,
         acme: _,
         acme_account: _,
@@ -119,6 +120,12 @@ pub(super) fn whole(list: &mut List, old: &Cluster, new: &Cluster) {
     list.push(MODULES.to_owned(), None, lacking.map(str::to_owned), images);
     let timeouts = |it: &Cluster| it.balancing.all().map(|(key, it)| (key, live, time(it))).into();
     list.rows("balancing", both.map(timeouts));
+    let sysctls = |cluster: &Cluster| {
+        crate::sysctl::KNOWN
+            .map(|(name, ..)| (name, live, or_none(&cluster.sysctl.get(name))))
+            .into()
+    };
+    list.rows("sysctl", both.map(sysctls));
     list.named("proxy", &old.proxies, &new.proxies);
     let [was, becomes] = both.map(|it| {
         it.acme
@@ -331,8 +338,20 @@ fn machine(node: &Node) -> Vec<Row> {
 }
 
 fn port(nic: &Nic) -> String {
-    let Nic { role, id: _, addresses, gateways, bond, vlan, mtu, routes, heartbeat, forward, dhcp } =
-        nic;
+    let Nic {
+        role,
+        id: _,
+        addresses,
+        gateways,
+        bond,
+        vlan,
+        mtu,
+        routes,
+        heartbeat,
+        forward,
+        dhcp,
+        tuning,
+    } = nic;
     let addresses = if *dhcp { "by DHCP".to_owned() } else { each(addresses) };
     let nics = each(nic.nics());
     let parts = [
@@ -342,6 +361,9 @@ fn port(nic: &Nic) -> String {
         mtu.map(|mtu| format!("MTU {mtu}")),
         (!routes.is_empty()).then(|| format!("routes {}", each(routes))),
         (*heartbeat != Transport::Ethernet).then(|| format!("heartbeat {}", heartbeat.word())),
+        tuning.rings[0].map(|entries| format!("rx_ring {entries}")),
+        tuning.rings[1].map(|entries| format!("tx_ring {entries}")),
+        tuning.hashes_ports.then(|| "bond_hash layer3+4".to_owned()),
         forward.then(|| "forwards".to_owned()),
     ];
     each(parts.into_iter().flatten())

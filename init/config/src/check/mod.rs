@@ -112,6 +112,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
         vips: resources.vips,
         volumes: resources.volumes,
         balancers: Vec::new(),
+        sysctl: file.sysctl,
         balancing: balancer::timeouts::read(sink, file.balancing),
         proxies: Vec::new(),
         acme: None,

@@ -64,7 +64,7 @@ impl Profile {
 }
 
 impl Timing {
-    /// The time between two pings. An answer renews the lease as a heartbeat does, but has to pass a
+    /// The time between two pings while a reply is missing, or no member renews the lease. An answer renews the lease as a heartbeat does, but has to pass a
     /// lossy LAN both ways. More than 100 a second are sent only if the lease needs them.
     pub(crate) fn ping_interval(&self) -> Duration {
         let half = self.keepalive / 2;

@@ -2,6 +2,7 @@
 //!
 //! None can cut a heartbeat: packet sockets get their frames before any of these chains.
 
+use kodo_settings::LOCAL_PORTS;
 use kodo_settings::filter::{Chain, Rule, Ruleset};
 
 use super::condition::{Action, Condition, Selection, Side, Tracking, and, any_of, sockets};
@@ -12,7 +13,7 @@ use super::{Filter, WrittenRule};
 use crate::cluster::{Cluster, NicRole, Node, Protocol};
 
 /// The kernel's range for the node's own requests.
-pub(super) const EPHEMERAL: Ports = Ports(32768, 60999);
+pub(super) const EPHEMERAL: Ports = Ports(*LOCAL_PORTS.start(), *LOCAL_PORTS.end());
 const ICMP: [IpProtocol; 2] = [IpProtocol::ICMP, IpProtocol::ICMPV6];
 
 /// A [`Rule`] before it is printed.

@@ -12,12 +12,14 @@ use crate::cluster::{self, Bond, BondMode, Cidr, NicId, NicRole, Route, Transpor
 use crate::diagnostic::Sink;
 use crate::entry::Entry;
 use crate::lists::too_many;
+use crate::network::port::{BondHash, Tuning};
 use crate::raw;
 
 /// 0 and 4095 are reserved (IEEE 802.1Q).
 const VLANS: RangeInclusive<u16> = 1..=4094;
 /// From what heartbeats need to the usual largest jumbo frame.
 const MTUS: RangeInclusive<u16> = kodo_netstack::limits::MTU..=9216;
+const RINGS: RangeInclusive<u16> = 64..=32_768;
 
 #[derive(Debug)]
 pub(crate) struct Nic {
@@ -35,6 +37,7 @@ pub(crate) struct Nic {
     /// As written, until [`super::wires`] fills in the default.
     pub(crate) heartbeat: Option<Spanned<Transport>>,
     pub(crate) forward: Option<Range<usize>>,
+    tuning: Tuning,
     /// Whether it has addresses, and a host may have all of them.
     pub(crate) sound: bool,
 }
@@ -75,6 +78,7 @@ impl Nic {
             heartbeat: self.transport(),
             forward: self.forward.is_some(),
             dhcp: self.dhcp.is_some(),
+            tuning: self.tuning,
         })
     }
 }
@@ -102,6 +106,7 @@ pub(crate) fn port(
     let (ids, bond) = identify(sink, &span, &mut raw);
     in_range(sink, raw.vlan.as_ref(), "a VLAN id", VLANS);
     in_range(sink, raw.mtu.as_ref(), "a supported MTU", MTUS);
+    let tuning = tuning(sink, &mut raw, bond);
     let written = raw.heartbeat.is_some();
     let heartbeat = raw.heartbeat.and_then(|text| take(sink, text));
     let role = take(sink, raw.role);
@@ -118,6 +123,7 @@ pub(crate) fn port(
         bond,
         vlan: raw.vlan,
         mtu: raw.mtu,
+        tuning,
         sound: odd == 0 && !addresses.is_empty(),
         addresses,
         dhcp,
@@ -128,6 +134,19 @@ pub(crate) fn port(
     };
     suits_role(sink, &nic, addressed);
     Some(nic)
+}
+
+fn tuning(sink: &mut Sink<'_>, raw: &mut raw::Nic, bond: Option<BondMode>) -> Tuning {
+    let rings = [&raw.rx_ring, &raw.tx_ring].map(|entries| {
+        in_range(sink, entries.as_ref(), "the size of a ring", RINGS);
+        entries.as_ref().map(|entries| *entries.get_ref())
+    });
+    let hash = raw.bond_hash.take().and_then(|hash| take(sink, hash));
+    if let Some(hash) = hash.as_ref().filter(|_| bond != Some(BondMode::Lacp)) {
+        sink.error(hash, "only a bond with LACP has a hash")
+            .help("write `bond_mode = \"802.3ad\"`, or remove this line");
+    }
+    Tuning { rings, hashes_ports: hash.is_some_and(|hash| *hash.get_ref() == BondHash::Ports) }
 }
 
 /// Reads the one way in which the port's NICs are identified.

@@ -44,6 +44,31 @@ pub struct Nic {
     /// Whether it gets its address by DHCP.
     #[serde(skip)]
     pub dhcp: bool,
+    /// Its settings for speed.
+    #[serde(skip)]
+    pub tuning: Tuning,
+}
+
+/// The settings of a port's NICs that only affect their speed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Tuning {
+    /// The entries of each ring that receives, and of each that sends.
+    pub rings: [Option<u16>; 2],
+    /// Whether an LACP bond chooses a member by ports too, and not only by addresses.
+    pub hashes_ports: bool,
+}
+
+/// By what an LACP bond chooses the member for a packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BondHash {
+    Addresses,
+    Ports,
+}
+
+impl Choice for BondHash {
+    const WHAT: &'static str = "a bond's hash";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("layer2+3", Self::Addresses), ("layer3+4", Self::Ports)];
 }
 
 /// The purpose of a network port.

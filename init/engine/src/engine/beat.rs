@@ -7,12 +7,16 @@
 //! [`limits::EXTRA_BEATS`], then as many per keepalive. A narrow or slow path carries at most one
 //! per half of its interval. While heartbeats get lost, one more goes out halfway between two
 //! ticks, because a lease spans few heartbeats.
+//!
+//! In a pair, a node that holds nothing lets its answer to a holder stand for its next heartbeat. That one goes
+//! out only if the following answer is late.
 
 use core::ops::Range;
 
 use super::Engine;
 use super::outbox::Queued;
 use crate::codec::{Acceptance, Core, GroupLine, Hears, Standing};
+use crate::config::{SplitBrain, Tie};
 use crate::schedule::Timer;
 use crate::sends::Sends;
 use crate::surface::{Frame, MemberState};
@@ -33,6 +37,10 @@ pub(super) struct Beats {
     answers: bool,
     /// The heartbeat between this tick and the next was requested.
     nudged: bool,
+    /// The paths on which an answer stands for the next heartbeat, and until when.
+    replaced: Option<(u8, Now)>,
+    /// Those of them that the last tick has left out.
+    postponed: u8,
     /// When to ask the witness.
     question: Option<Now>,
     /// The latest time in which heartbeats count as getting lost.
@@ -55,6 +63,8 @@ impl Beats {
             urgent: 0,
             answers: false,
             nudged: false,
+            replaced: None,
+            postponed: 0,
             question: None,
             lossy: None,
             paid: Now::ZERO,
@@ -106,9 +116,23 @@ impl Engine {
                 self.beats.due[n] = now + path.keepalive - keepalive / 2;
             }
         }
-        self.send_on(now, paths, false);
+        let replaced =
+            self.beats.replaced.filter(|(_, until)| now < *until && self.may_replace(now));
+        self.beats.postponed = paths & replaced.map_or(0, |(paths, _)| paths);
+        self.send_on(now, paths & !self.beats.postponed, false);
         self.beats.question = self.witness.is_some().then(|| self.question_due(now));
         true
+    }
+
+    /// Whether an answer may stand for this node's next heartbeat. That heartbeat would repeat a lost
+    /// answer, which matters where nothing else renews the holder's lease.
+    fn may_replace(&self, now: Now) -> bool {
+        let is_lossy = self.beats.lossy.as_ref().is_some_and(|lossy| now < lossy.end);
+        let by_members_alone = matches!(
+            self.rule(),
+            SplitBrain::Votes(Tie::Nobody | Tie::First | Tie::Arbiter { exclusive: true })
+        );
+        !self.holds_any() && !is_lossy && !by_members_alone && self.node_count() == 2
     }
 
     /// When to ask the witness after the tick at `now`: at once, or once the members that answer
@@ -130,6 +154,11 @@ impl Engine {
                 self.ask_witness(now);
             }
             None => {}
+        }
+        match self.beats.replaced {
+            _ if self.beats.postponed == 0 => {}
+            Some((_, until)) if now < until => self.schedule.set(Timer::Extra, until),
+            _ => self.beats.urge(),
         }
         let keepalive = self.config.timing.keepalive;
         if !self.beats.nudged && self.loses_beats(now) {
@@ -216,12 +245,21 @@ impl Engine {
     /// Queues one heartbeat on some paths.
     fn send_on(&mut self, now: Now, paths: u8, answer: bool) {
         self.beats.urgent &= !paths;
+        self.beats.postponed &= !paths;
         if paths == 0 || (self.role() == MemberState::Observer && self.is_kept_out(self.config.me))
         {
             return;
         }
         if self.wants_answers() {
             self.beats.sends.tell_apart(answer);
+        }
+        if answer {
+            let wide = self
+                .own_paths()
+                .filter(|path| !self.is_narrow(*path))
+                .fold(0, |all, path| all | 1 << path.0);
+            let until = now + self.config.timing.keepalive * 11 / 10;
+            self.beats.replaced = Some((paths & wide, until));
         }
         self.beats.seq = self.beats.sends.next(now);
         self.beats.at = now;

@@ -14,6 +14,14 @@ use crate::surface::{Event, Gone, Reject};
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId};
 use crate::{limits, operator, sends};
 
+/// A heartbeat that was accepted.
+#[derive(Clone, Copy)]
+struct Heard {
+    sender: NodeId,
+    /// It came on another path before, and this path is as alive as it was. So no stage has news.
+    is_repeat: bool,
+}
+
 impl Engine {
     /// Takes a heartbeat's bytes that arrived on `path`. Returns the sender once it has proved
     /// itself, so that the caller may trust its hardware address.
@@ -22,7 +30,8 @@ impl Engine {
     /// The reason why the frame changed nothing. Counted in [`Engine::counters`].
     pub fn handle_frame(&mut self, now: Now, path: PathId, bytes: &[u8]) -> Result<NodeId, Reject> {
         self.enter(now);
-        let result = self.hear(now, path, bytes);
+        let heard = self.hear(now, path, bytes);
+        let result = heard.map(|heard| heard.sender);
         match result {
             Ok(_) => {
                 self.rejects.counters.accepted = self.rejects.counters.accepted.saturating_add(1);
@@ -31,11 +40,13 @@ impl Engine {
                 self.rejects.counters.count(reject);
             }
         }
-        self.decide(now);
+        if !heard.is_ok_and(|heard| heard.is_repeat) {
+            self.decide(now);
+        }
         result
     }
 
-    fn hear(&mut self, now: Now, path: PathId, bytes: &[u8]) -> Result<NodeId, Reject> {
+    fn hear(&mut self, now: Now, path: PathId, bytes: &[u8]) -> Result<Heard, Reject> {
         let mut place = None;
         let opened = self.codec.open_in(bytes, &mut place);
         let beat = opened.inspect_err(|reject| self.report_reject(now, *reject, path))?;
@@ -88,7 +99,7 @@ impl Engine {
         }
     }
 
-    fn hear_peer(&mut self, now: Now, path: PathId, beat: &Beat) -> Result<NodeId, Reject> {
+    fn hear_peer(&mut self, now: Now, path: PathId, beat: &Beat) -> Result<Heard, Reject> {
         let sender = beat.core.sender;
         let arrival = Arrival {
             now,
@@ -111,6 +122,9 @@ impl Engine {
                 limits::BACKOFF * self.config.timing.deadtime
             },
         };
+        let punctual = |path: PathId| self.config.paths[path.index()].keepalive * 5 / 4;
+        let is_punctual =
+            self.detection.peers[sender.index()].paths(now, punctual) & 1 << path.0 != 0;
         let standpoint = self.detection.peers[sender.index()].hear(&arrival);
         match standpoint {
             Standpoint::News
@@ -118,9 +132,9 @@ impl Engine {
             | Standpoint::Restarted { .. }
             | Standpoint::Replaced { .. } => {
                 self.believe(&arrival, beat, standpoint);
-                Ok(sender)
+                Ok(Heard { sender, is_repeat: false })
             }
-            Standpoint::Echo => Ok(sender),
+            Standpoint::Echo => Ok(Heard { sender, is_repeat: is_punctual }),
             Standpoint::Stale { doubtful } => {
                 // Answer soon: the echo makes the sender's next heartbeat fresh.
                 let settled = self.incarnation(sender).is_some_and(|incarnation| !incarnation.late);

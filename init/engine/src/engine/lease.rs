@@ -232,6 +232,11 @@ impl Engine {
         })
     }
 
+    /// Until when some member renews the lease if nothing more arrives. Earlier pings do not extend it.
+    pub fn renewed_until(&self) -> Now {
+        self.fellows().iter().filter_map(|node| self.renews_until(node)).max().unwrap_or_default()
+    }
+
     /// Whether members answer this node's heartbeats at once. A lease that needs answers is too
     /// short to wait for two missing heartbeats before pings or the witness extend it.
     pub(super) fn is_answered(&self) -> bool {

@@ -28,7 +28,8 @@ fn a_serial_line_carries_answers_only_beside_a_single_other_path() {
         };
         ALL.map(by)
     };
-    assert_eq!(sent_in_a_second(&[]), [20, 20, 10]);
+    // On the other paths, the answers stand for the heartbeats.
+    assert_eq!(sent_in_a_second(&[]), [10, 10, 10]);
     let [lan, _, serial] = sent_in_a_second(&[CROSSOVER]);
     assert_eq!((lan, serial), (20, 20));
 }

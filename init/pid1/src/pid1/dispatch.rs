@@ -95,6 +95,7 @@ impl Pid1 {
                 self.tell_slots();
                 self.tell_devices();
                 self.tell_bonds();
+                self.ports.nics.indices().for_each(|nic| self.steer(nic));
                 self.tell_peerings();
                 if !self.missing.is_empty() {
                     self.tell_missing();

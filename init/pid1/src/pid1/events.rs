@@ -62,6 +62,11 @@ impl Pid1 {
             FromNet::Unusable(why) => {
                 self.note(Level::Alert, &format!("{why}: it cannot be used"));
             }
+            FromNet::Queues(nic, queues) => {
+                _ = self
+                    .processes
+                    .tell(Process::Admin, &kodo_processes::admin::FromNode::Queues(nic, queues))
+            }
             FromNet::Carrier(index, carrier, backup) => {
                 self.link_change(LinkChange { index, carrier, backup });
             }

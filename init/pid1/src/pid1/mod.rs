@@ -197,6 +197,10 @@ impl Pid1 {
 
     /// Runs the loop until the machine stops.
     pub(crate) fn run(&mut self) -> ! {
+        // Only now, because the helpers would have inherited it.
+        if let Err(error) = kodo_sys::processors::stay_on_reserved() {
+            self.note(Level::Alert, &format!("PID 1 has no processor of its own: {error}"));
+        }
         let mut ready = Ready::new();
         loop {
             if let Err(error) = self.turn(&mut ready) {
@@ -220,7 +224,7 @@ impl Pid1 {
         self.poller.wait(ready, None)?;
         for wake in ready.iter() {
             match Key::from_number(wake.key) {
-                Some(Key::Timer) => self.timer.acknowledge(),
+                Some(Key::Timer) => self.timer.expired(),
                 Some(Key::Signals) => self.signal(),
                 Some(Key::Links) => self.link_changes(),
                 Some(Key::Process(process)) => self.process_event(process),

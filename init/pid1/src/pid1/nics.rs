@@ -90,6 +90,11 @@ impl Pid1 {
         }
     }
 
+    /// Has a NIC's packets steered again. The answer goes on to the admin child.
+    pub(super) fn steer(&self, nic: u32) {
+        self.processes.tell(Process::Net, &ToNet::Steer(nic));
+    }
+
     /// Logs the NICs that have not appeared.
     pub(super) fn missing_nics(&mut self) {
         let missing = self.ports.nics.wanted.iter().filter(|nic| nic.index.is_none());

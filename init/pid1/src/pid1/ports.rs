@@ -249,6 +249,14 @@ impl Pid1 {
 
     /// Handles a link's state, from the kernel or from the net helper.
     pub(super) fn link_change(&mut self, change: LinkChange) {
+        let had_carrier =
+            self.ports.remembered(change.index).is_some_and(|old| old.carrier == Some(true));
+        if change.carrier == Some(true)
+            && !had_carrier
+            && self.ports.nics.indices().any(|nic| nic == change.index)
+        {
+            self.steer(change.index);
+        }
         self.ports.remember(change);
         if change.carrier.is_none() {
             self.ports.nics.forget(change.index);

@@ -422,6 +422,7 @@ impl Pid1 {
             settings,
             probe,
             fences,
+            sysctls,
             vips: _,
             gateway: _,
             uploads: _,
@@ -431,6 +432,7 @@ impl Pid1 {
         // If the helper takes no requests it is stuck, and its overdue answers show that.
         let _ = self.processes.send(Process::Svc, &ToSvc::Setup(services.clone()));
         self.processes.tell(Process::Probe, &ToProbe::Setup(probe.clone()));
+        self.processes.tell(Process::Net, &kodo_processes::net::ToNet::Sysctls(sysctls.clone()));
         let has_new_fences = *fences != staged.duties.fences;
         let changed = |it: &Process| settings.get(it) != staged.duties.settings.get(it);
         for process in Vec::from_iter(Process::ALL.into_iter().filter(changed)) {

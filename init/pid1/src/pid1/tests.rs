@@ -148,7 +148,9 @@ impl Bench {
         self.turn_until("an idle loop", |Bench { pid1, .. }| {
             pid1.poller.wait(&mut ready, Some(Duration::ZERO)).unwrap();
             let paused = pid1.processes.deadline() <= clock::boottime() + supervise::PAUSE;
-            (ready.iter().next().is_none() && !paused).then_some(())
+            // A timer that has fired stays readable until the next turn.
+            let is_idle = ready.iter().all(|wake| wake.key == Key::Timer.number());
+            (is_idle && !paused).then_some(())
         });
     }
 
@@ -313,7 +315,8 @@ fn a_bond_reports_each_member_that_it_loses_and_gets_back() {
     let mut bench = Bench::new();
     let wire = &mut bench.pid1.plan.wires[0];
     wire.nics.push(kodo_config::cluster::NicId::Mac([0x52, 0x54, 0, 0, 1, 9].into()));
-    wire.setup.bond = Some(BondSetup { name: "bond0".into(), mac: None, lacp: true });
+    wire.setup.bond =
+        Some(BondSetup { hashes_ports: false, name: "bond0".into(), mac: None, lacp: true });
     bench.pid1.ports = super::Ports::new(&bench.pid1.plan);
     bench.nic(1, 1);
     bench.nic(9, 2);

@@ -152,6 +152,8 @@ pub enum FromNode {
     Devices(Vec<Device>),
     /// New list of the bonds that have lost members.
     Bonds(Vec<DegradedBond>),
+    /// Where the packets of the NIC with this index are handled.
+    Queues(u32, kodo_api::NetQueues),
     /// A [`kodo_api::Filter`] is attached, as memory.
     Filter,
     /// Some of the packets that the filter has dropped.

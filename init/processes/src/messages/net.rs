@@ -35,12 +35,20 @@ pub enum ToNet {
     Carrier(u32),
     /// Make the kernel send the notifications that it holds back for these links.
     Hurry(Vec<u32>),
+    /// Steer this NIC's packets now, because its driver may have moved its interrupts. Answered by `Queues`.
+    Steer(u32),
+    /// Set these sysctls, and restore those of earlier requests.
+    Sysctls(std::collections::BTreeMap<String, String>),
 }
 
 /// A NIC or a bond, and the ports on it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WireSetup {
     pub bond: Option<BondSetup>,
+    /// The entries of its NICs' rings for receiving and for sending, where the file sets them.
+    pub rings: [Option<u32>; 2],
+    /// Whether it carries heartbeats, and neither clients nor a volume's data.
+    pub is_quiet: bool,
     pub ports: Vec<PortSetup>,
 }
 
@@ -50,6 +58,8 @@ pub struct BondSetup {
     /// Its hardware address. Without one it takes that of the first NIC that appears.
     pub mac: Option<[u8; 6]>,
     pub lacp: bool,
+    /// Whether LACP chooses a member by ports too.
+    pub hashes_ports: bool,
 }
 
 /// How to set up a port.
@@ -114,4 +124,6 @@ pub enum FromNet {
     Done(Token, Result<(), ActError>),
     /// A link's index, and `None` when it is gone; whether its bond leaves it unused.
     Carrier(u32, Option<bool>, bool),
+    /// Where the packets of the NIC with this index are handled.
+    Queues(u32, kodo_api::NetQueues),
 }

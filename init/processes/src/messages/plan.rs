@@ -61,6 +61,7 @@ pub struct Duties {
     /// The encoded first message of each process whose settings do not concern PID 1.
     pub settings: BTreeMap<Process, Vec<u8>>,
     pub probe: ProbeConfig,
+    pub sysctls: BTreeMap<String, String>,
     /// Signers whose images this node accepts.
     pub uploads: Uploads,
     /// Controllers of the other nodes, by `NodeId`.

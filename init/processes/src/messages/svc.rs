@@ -89,6 +89,8 @@ pub struct RootSetup {
     pub environment: Vec<String>,
     /// Whether its certificates are watched. A proxy has placeholders, and presents the one that expires first.
     pub watches_certificates: bool,
+    /// Whether it runs only on the NUMA node of the LAN's NIC, because its threads share locks.
+    pub stays_near_nic: bool,
     /// The working directory in it.
     pub work: String,
     /// The volume of its group, if there is one, and where the service sees it.

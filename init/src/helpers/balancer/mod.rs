@@ -7,6 +7,7 @@
 mod kernel;
 pub(crate) mod listing;
 mod peers;
+mod recent;
 mod relay;
 mod report;
 mod rules;
@@ -194,10 +195,10 @@ impl Helper {
 
     /// Sends one page to each list that has asked for one.
     fn answer_lists(&mut self) {
-        let (now, Some(relay)) = (seconds(clock::boottime()), &self.relay) else { return };
+        let (now, Some(relay)) = (seconds(clock::boottime()), &mut self.relay) else { return };
         self.lists.retain_mut(|list| match list.take() {
             Ok(cursor) => {
-                cursor.is_some_and(|cursor| list.offer(&relay.table.page(now, cursor), None))
+                cursor.is_some_and(|cursor| list.offer(&relay.table().page(now, cursor), None))
             }
             Err(error) => kodo_sys::would_block(&error),
         });
@@ -224,7 +225,7 @@ impl Helper {
             if self.failure.is_some() {
                 self.update()?;
             }
-            self.relay.iter_mut().for_each(|relay| relay.table.sweep(seconds(now)));
+            self.relay.iter_mut().for_each(|relay| relay.table().sweep(seconds(now)));
             self.limit_adoption(now)?;
         }
         if ticks || is_due {
@@ -252,9 +253,10 @@ impl Helper {
         let news = relay.exchange(now, self.peers.request);
         news.reports.into_iter().for_each(|it| self.peers.receive(now, &self.setup, it));
         relay.transfer.take_if(|it| self.peers.waiting(now).all(|wanted| wanted != it.request));
-        relay.listing.take_if(|listing| {
-            listing.advance(seconds(now), &self.setup.balancers, &mut relay.table)
-        });
+        if let Some(mut listing) = relay.listing.take() {
+            let is_done = listing.advance(seconds(now), &self.setup.balancers, relay.table());
+            relay.listing = (!is_done).then_some(listing);
+        }
         if relay.transfer.is_none() && relay.listing.is_none() {
             relay.transfer = self.peers.waiting(now).next().map(Transfer::new);
         }
@@ -434,7 +436,7 @@ impl Helper {
             let selected = |service| owns(&setup.balancers[position], service);
             self.relay
                 .iter_mut()
-                .for_each(|it| it.table.forget(selected, server.ip(), server.port()));
+                .for_each(|it| it.table().forget(selected, server.ip(), server.port()));
         }
         Ok(())
     }

@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 
 use super::listing::Listing;
 use super::peers::Report;
+use super::recent::Recent;
 use super::rules::UDP;
 use super::table::{self, Service, Table};
 use super::transfer::{Control, Transfer};
@@ -54,7 +55,8 @@ pub(super) struct Relay {
     id: u8,
     own: UdpSocket,
     crossover: Option<Crossover>,
-    pub(super) table: Table,
+    table: Table,
+    recent: Recent,
     /// The kernel's connections, while the table still lacks those from before this helper.
     pub(super) listing: Option<Listing>,
     /// The transfer to another node.
@@ -119,6 +121,7 @@ impl Relay {
             own,
             crossover: None,
             table: Table::new(id, limit.try_into().unwrap_or(usize::MAX)),
+            recent: Recent::new(),
             listing: Some(Listing::open()?),
             transfer: None,
             arrived: BTreeMap::new(),
@@ -141,6 +144,12 @@ impl Relay {
         let (sync, reports, control) = (open(SYNC_PORT)?, open(REPORT_PORT)?, open(CONTROL_PORT)?);
         self.crossover = Some(Crossover { sync, reports, control });
         Ok(())
+    }
+
+    /// The table, with all entries so far.
+    pub(super) fn table(&mut self) -> &mut Table {
+        self.recent.flush(&mut self.table);
+        &mut self.table
     }
 
     pub(super) fn announce(&self, report: &Report) {
@@ -167,7 +176,7 @@ impl Relay {
 
     /// Reads all sockets. `request` is this node's request for the table.
     pub(super) fn exchange(&mut self, now: Duration, request: u64) -> News {
-        let mut news = News::default();
+        let (mut news, second) = (News::default(), seconds(now));
         for _ in 0..BATCH {
             let Ok(length) = self.own.recv(&mut self.buffer) else { break };
             table::prolong(&mut self.buffer[..length], self.id);
@@ -176,15 +185,19 @@ impl Relay {
                 // A node that has missed some asks for the table.
                 let _ = crossover.sync.send_to(message, (GROUP, SYNC_PORT));
             }
-            self.table.read(seconds(now), message);
-            news.flushed |= self.table.mentions(message, IpAddr::V4(FILLER));
+            for entry in table::entries(message, self.id) {
+                self.recent.enter(second, entry, &mut self.table);
+                news.flushed |= entry[1] == UDP && table::address(entry, 1) == Some(FILLER.into());
+            }
         }
         let Some(crossover) = &self.crossover else { return news };
         // First, so that the datagrams before these messages are read in the same turn.
         let controls = messages(&crossover.control);
         for _ in 0..BATCH {
             let Ok(length) = crossover.sync.recv(&mut self.buffer) else { break };
-            self.table.read(seconds(now), &self.buffer[..length]);
+            for entry in table::entries(&self.buffer[..length], self.id) {
+                self.recent.enter(second, entry, &mut self.table);
+            }
             if let tag @ table::FIRST_TAG.. = table::tag(&self.buffer[..length]) {
                 *self.arrived.entry(tag).or_default() += 1;
             }
@@ -218,6 +231,7 @@ impl Relay {
         selected: impl Fn(Service) -> bool,
     ) -> Option<u64> {
         let transfer = self.transfer.as_mut().filter(|it| now >= it.due)?;
+        self.recent.flush(&mut self.table);
         let Some((part, sent)) = transfer.next(now, &self.table, selected) else {
             return self.transfer.take().map(|it| it.request);
         };

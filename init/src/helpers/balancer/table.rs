@@ -15,7 +15,7 @@ use super::rules::TCP;
 
 /// Bytes of a message's header, and of an entry before its addresses.
 const HEADER: usize = 8;
-const FIXED: usize = 24;
+pub(super) const FIXED: usize = 24;
 /// The place of a message's tag: the upper half of its first entry's flags, which the receiving kernel
 /// ignores. It would drop a message whose header has the spare field set.
 const TAG: usize = HEADER + 4;
@@ -25,7 +25,9 @@ pub(super) const FIRST_TAG: u16 = 2;
 const FLAGS: u16 = 0x7 | 0x80 | 0x100 | TEMPLATE;
 pub(super) const TEMPLATE: u16 = 0x1000;
 /// The states of a TCP connection that may still carry data: established, and half closed.
-const OPEN: [u8; 3] = [1, 4, 7];
+const ESTABLISHED: u8 = 1;
+const FIN_WAIT: u8 = 4;
+const CLOSE_WAIT: u8 = 7;
 /// Expired entries are removed in this many steps.
 const SWEEPS: usize = 60;
 
@@ -126,7 +128,7 @@ pub(super) struct Table {
 }
 
 /// The entries of a message.
-fn entries(message: &[u8], id: u8) -> impl Iterator<Item = &[u8]> {
+pub(super) fn entries(message: &[u8], id: u8) -> impl Iterator<Item = &[u8]> {
     let mut rest = match message.split_first_chunk::<HEADER>() {
         Some(([0, theirs, _, _, _, 1, _, _], rest)) if *theirs == id => rest,
         _ => &[],
@@ -139,6 +141,17 @@ fn entries(message: &[u8], id: u8) -> impl Iterator<Item = &[u8]> {
     })
 }
 
+fn is_template(entry: &[u8]) -> bool {
+    u16::from_be_bytes([entry[6], entry[7]]) & TEMPLATE != 0
+}
+
+/// Whether an entry reports the end of a TCP connection.
+pub(super) fn is_closed(entry: &[u8]) -> bool {
+    entry[1] == TCP
+        && !is_template(entry)
+        && !matches!(entry[9], ESTABLISHED | FIN_WAIT | CLOSE_WAIT)
+}
+
 /// Adds to the timeout of each open connection the time for which the kernel may renew it without a
 /// message (`ip_vs_sync_conn_needed`), so that no copy expires before its original.
 pub(super) fn prolong(message: &mut [u8], id: u8) {
@@ -148,8 +161,7 @@ pub(super) fn prolong(message: &mut [u8], id: u8) {
     let mut start = HEADER;
     for length in lengths {
         let entry = &mut message[start..start + length];
-        let is_open = u16::from_be_bytes([entry[6], entry[7]]) & TEMPLATE == 0
-            && (entry[1] != TCP || OPEN.contains(&entry[9]));
+        let is_open = !is_template(entry) && !is_closed(entry);
         let timeout = u32::from_be_bytes([entry[20], entry[21], entry[22], entry[23]]);
         let more = if is_open { (timeout / 2).clamp(UNREPORTED[1], UNREPORTED[0]) } else { 0 };
         entry[20..24].copy_from_slice(&timeout.saturating_add(more).to_be_bytes());
@@ -158,7 +170,7 @@ pub(super) fn prolong(message: &mut [u8], id: u8) {
 }
 
 /// The n-th address of an entry: client, VIP or server.
-fn address(entry: &[u8], n: usize) -> Option<IpAddr> {
+pub(super) fn address(entry: &[u8], n: usize) -> Option<IpAddr> {
     Some(match entry[0] {
         0 => IpAddr::from(*entry.get(FIXED + 4 * n..)?.first_chunk::<4>()?),
         _ => IpAddr::from(*entry.get(FIXED + 16 * n..)?.first_chunk::<16>()?),
@@ -183,26 +195,15 @@ impl Table {
         Table { entries: BTreeMap::new(), services, servers, limit, id, swept: Key::default() }
     }
 
-    /// Whether a message has an entry for this VIP.
-    pub(super) fn mentions(&self, message: &[u8], vip: IpAddr) -> bool {
-        entries(message, self.id).any(|entry| address(entry, 1) == Some(vip))
-    }
-
-    /// Takes a message of any node.
-    pub(super) fn read(&mut self, now: u32, message: &[u8]) {
-        for entry in entries(message, self.id) {
-            self.enter(now, entry);
-        }
-    }
-
-    fn enter(&mut self, now: u32, bytes: &[u8]) -> Option<()> {
+    /// Takes an entry of any node's message.
+    pub(super) fn enter(&mut self, now: u32, bytes: &[u8]) -> Option<()> {
         let half = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
         let word = |at: usize| u32::from(half(at)) << 16 | u32::from(half(at + 2));
         let (protocol, flags, state, timeout) = (bytes[1], half(6) & FLAGS, bytes[9], word(20));
         let service = Service { address: address(bytes, 1)?, mark: word(16), protocol };
         let (client, service) = (mapped(address(bytes, 0)?), self.services.number(service)?);
         let key = Key { ports: word(10), service, client };
-        if protocol == TCP && flags & TEMPLATE == 0 && !OPEN.contains(&state) {
+        if is_closed(bytes) {
             self.entries.remove(&key);
         } else if self.entries.len() < self.limit || self.entries.contains_key(&key) {
             let server = [self.servers.number(address(bytes, 2)?)?, half(14)];
@@ -253,7 +254,6 @@ impl Table {
     /// The next entries after `cursor` as the kernel would list them, and the cursor for the rest.
     pub(super) fn page(&self, now: u32, cursor: Key) -> Page {
         const ENTRIES: usize = 500;
-        const ESTABLISHED: u8 = 1;
         let part = self.entries.range((Excluded(cursor), Unbounded)).take(ENTRIES);
         let listed = part.clone().filter(|(_, entry)| entry.expires > now).map(|(key, entry)| {
             let Service { address, protocol, .. } = self.services.values[usize::from(key.service)];
@@ -327,6 +327,12 @@ mod tests {
 
     const ID: u8 = 7;
     const SERVER: [u8; 4] = [10, 1, 0, 21];
+
+    impl Table {
+        pub(crate) fn read(&mut self, now: u32, message: &[u8]) {
+            entries(message, self.id).for_each(|entry| _ = self.enter(now, entry));
+        }
+    }
 
     /// A message with one TCP entry for 192.168.0.33:80, and a timeout of 900 s.
     fn message(client: u32, flags: u16, state: u8) -> Vec<u8> {

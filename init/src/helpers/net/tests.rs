@@ -62,11 +62,16 @@ impl Bench {
 
     /// Sets a port up. Returns its hardware address, and what failed.
     fn set_up(&mut self, nic: u32, port: PortSetup) -> ([u8; 6], Option<String>) {
-        let mut answer = self.ask(ToNet::Nic(nic, WireSetup { bond: None, ports: vec![port] }));
+        let mut answer = self.ask(ToNet::Nic(
+            nic,
+            WireSetup { rings: [None; 2], is_quiet: false, bond: None, ports: vec![port] },
+        ));
         while let (FromNet::Socket(..), Some(_)) = answer {
             answer = self.pid1.receive().unwrap().unwrap();
         }
         let (FromNet::Ready { mac, detail, .. }, None) = answer else { panic!("{answer:?}") };
+        let queues = self.pid1.receive::<FromNet>().unwrap().unwrap().0;
+        assert!(matches!(queues, FromNet::Queues(index, _) if index == nic), "{queues:?}");
         (mac, detail)
     }
 
@@ -217,7 +222,12 @@ fn a_nic_that_is_gone_takes_no_address_and_carries_none() {
     in_new_network(|bench| {
         assert_eq!(bench.bind(0, 99, &[prefixed("192.168.0.33/32")]), Err(ActError::Absent));
         assert_eq!(bench.bind(0, 0, &[]), Ok(()));
-        let wire = WireSetup { bond: None, ports: vec![port(&[], &[])] };
+        let wire = WireSetup {
+            rings: [None; 2],
+            is_quiet: false,
+            bond: None,
+            ports: vec![port(&[], &[])],
+        };
         assert!(matches!(bench.ask(ToNet::Nic(99, wire)), (FromNet::Unusable(_), None)));
         assert!(matches!(bench.ask(ToNet::Carrier(99)), (FromNet::Carrier(99, None, _), None)));
     });

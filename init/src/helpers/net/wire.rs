@@ -28,7 +28,8 @@ pub(super) fn attach(route: &mut Route, nic: u32, wire: &WireSetup) -> Result<Op
             if known.is_none() {
                 load("bonding")?;
                 let mac = setup.mac.unwrap_or(nic.mac);
-                let bond = link::bond(&setup.name, mac, setup.lacp, Bond::MONITOR);
+                let bond =
+                    link::bond(&setup.name, mac, setup.lacp, setup.hashes_ports, Bond::MONITOR);
                 route.request(link::SET, CREATE, &bond)?;
             }
             let bond = link(route, &link::named(&setup.name))?;
@@ -54,13 +55,6 @@ pub(super) fn attach(route: &mut Route, nic: u32, wire: &WireSetup) -> Result<Op
         route.request(link::SET, 0, &link::up(index))?;
     }
     Ok(Some(index))
-}
-
-/// Moves a NIC's packet processing from interrupts to threads, which PID 1 preempts. Otherwise a
-/// flood takes all of the processor, at any priority of PID 1. The NIC must be up.
-pub(super) fn receive_in_threads(route: &mut Route, nic: u32) -> Result<()> {
-    let name = link(route, &link::of(nic))?.name;
-    std::fs::write(format!("/sys/class/net/{name}/threaded"), "1")
 }
 
 /// The index of a port's topmost link. Makes it if it is a VLAN.

@@ -11,10 +11,14 @@ use std::path::{Path, PathBuf};
 use kodo_config::cluster::Bounds;
 use kodo_processes::Process;
 use kodo_processes::spec::Share;
-use kodo_sys::Result;
+use kodo_sys::{Result, processors};
 
-/// Bytes that services leave to PID 1, its helpers and the kernel.
-const RESERVE: u64 = 48 << 20;
+/// Bytes that services leave to PID 1, its helpers and the kernel. On a large machine it is a part of the memory,
+/// because the kernel's tables and the NICs' rings grow with it.
+const RESERVE: u64 = 96 << 20;
+const RESERVED_PART: u64 = 16;
+/// A service's `pids` applies for so many processors, because servers start workers for each.
+const PROCESSORS: usize = 32;
 
 /// The branches below the root of the hierarchy.
 #[derive(Clone, Debug)]
@@ -67,12 +71,23 @@ impl Tree {
                 }
             }
         }
+        if processors::listed("/sys/devices/system/node/online").len() > 1 {
+            for directory in [self.root.clone(), self.services()] {
+                missing = fs::write(directory.join("cgroup.subtree_control"), "+cpuset")
+                    .err()
+                    .or(missing);
+            }
+        }
         // The kernel would update these figures at each task switch. Only the leaves' are read.
         for branch in [self.services(), self.children(), self.listeners()] {
             limit(&branch, "cgroup.pressure", 0)?;
         }
         let total = kodo_sys::memory::total();
-        limit(&self.services(), "memory.max", (total / 2).max(total.saturating_sub(RESERVE * 2)))?;
+        limit(
+            &self.services(),
+            "memory.max",
+            (total / 2).max(total.saturating_sub(RESERVE.max(total / RESERVED_PART))),
+        )?;
         // On a busy processor, services get the smaller share: else the log would lag by seconds.
         // `nice` has no effect between cgroups.
         limit(&self.children(), "cpu.weight", 400)?;
@@ -134,10 +149,27 @@ impl Cgroup {
     pub(super) fn bound(&self, bounds: Bounds) -> Result<()> {
         let most =
             |value: Option<u64>| value.map_or_else(|| "max".into(), |value| value.to_string());
-        limit(&self.path, "pids.max", bounds.pids)?;
+        let shares = processors::online().len().div_ceil(PROCESSORS).max(1);
+        limit(&self.path, "pids.max", bounds.pids as usize * shares)?;
         limit(&self.path, "memory.max", most(bounds.memory))?;
         let quota = bounds.cpu.map(|cpu| u64::from(cpu) * CPU_PERIOD / 100);
         limit(&self.path, "cpu.max", format_args!("{} {CPU_PERIOD}", most(quota)))
+    }
+
+    /// Confines it to the NUMA node of the first NIC in use, or frees it. Costs nothing on a machine with one node.
+    pub(super) fn place(&self, near_nic: bool) -> Result<()> {
+        let links =
+            fs::read_dir("/sys/class/net").into_iter().flatten().flatten().filter(|_| near_nic);
+        let near = links.filter_map(|link| {
+            let read = |file| fs::read_to_string(link.path().join(file)).unwrap_or_default();
+            // Its lowest flag is IFF_UP.
+            let is_used = read("flags").trim().ends_with(['1', '3']);
+            // The NIC of a bond or a VLAN has no alias.
+            let rank = (!read("ifalias").starts_with("lan"), read("ifalias"), link.file_name());
+            Some((rank, processors::near(link.file_name().to_str()?).filter(|_| is_used)?))
+        });
+        let Some((_, near)) = near.min() else { return limit(&self.path, "cpuset.cpus", "\n") };
+        limit(&self.path, "cpuset.cpus", processors::list(&near))
     }
 
     /// Kills every process in it, including those that are being forked.

@@ -148,6 +148,8 @@ impl Service {
         if self.main.is_some() {
             return Ok(false);
         }
+        // A failure only costs speed.
+        let _ = self.cgroup.place(self.setup.root.as_ref().is_some_and(|root| root.stays_near_nic));
         if !self.cgroup.is_empty() {
             return Err(std::io::Error::from_raw_os_error(EBUSY));
         }

@@ -36,7 +36,7 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 
 use Register::{R0, R1, R2, R3, R4, R5, R6, R7, R8, R9, R10};
 
-use super::{BALANCED, NEIGHBOUR, SHARED, UNTIL};
+use super::{BALANCED, NEIGHBOUR, SHARED, UNTIL, shortcut};
 use crate::bpf::Hook;
 use crate::bpf::code::{Code, Function, Instruction, Label, Register, Size, When};
 
@@ -115,6 +115,8 @@ fn in_order(value: u16) -> i32 {
 pub(super) struct Tables<'a> {
     /// Hash map from VIPs (16 bytes; IPv4 mapped, RFC 4291 section 2.5.5.2) to slot numbers.
     pub(super) addresses: BorrowedFd<'a>,
+    /// See [`shortcut`].
+    pub(super) shortcuts: BorrowedFd<'a>,
     /// An array of [`super::Slot`]s.
     pub(super) slots: BorrowedFd<'a>,
 }
@@ -173,8 +175,7 @@ pub(super) fn program(hook: Hook, tables: Tables<'_>, peerings: bool) -> Vec<Ins
     if hook == Hook::Egress {
         code.go_if(R8, When::NotEqual, in_order(0x0806), pass);
         read(&mut code, ARP_SENDER, 4, ADDRESS_IPV4, pass);
-        map_ipv4(&mut code);
-        find(&mut code, tables, pass);
+        find_ipv4(&mut code, tables, pass);
         drop_if_closed(&mut code, drop);
     }
     code.go(pass);
@@ -186,8 +187,7 @@ pub(super) fn program(hook: Hook, tables: Tables<'_>, peerings: bool) -> Vec<Ins
         raise_bfd_port(&mut code, &TCP_IPV4);
         drop_peerings(&mut code, tables, &TCP_IPV4, drop);
     }
-    map_ipv4(&mut code);
-    find(&mut code, tables, pass);
+    find_ipv4(&mut code, tables, pass);
     let plain = code.label();
     go_if_alone(&mut code, plain);
     // Twenty bytes of header, without options.
@@ -260,11 +260,34 @@ fn field(code: &mut Code, offset: i32, size: Size, short: Label) {
     read(code, offset, len, FIELD, short);
 }
 
-/// Completes an IPv4 address on the stack to ::ffff:a.b.c.d.
-fn map_ipv4(code: &mut Code) {
+/// As [`find`], for an IPv4 address.
+fn find_ipv4(code: &mut Code, tables: Tables<'_>, stranger: Label) {
+    let [hashed, found] = [code.label(), code.label()];
+    code.load(R1, Size::Byte, R10, ADDRESS_IPV4 + 3);
+    code.store(Size::Word, R10, SLOT, R1);
+    code.map(R1, tables.shortcuts.as_raw_fd());
+    code.copy(R2, R10);
+    code.add(R2, i32::from(SLOT));
+    code.call(Function::MapLookup);
+    code.go_if(R0, When::Equal, 0, hashed);
+    code.load(R1, Size::Byte, R0, shortcut::KIND);
+    code.go_if(R1, When::Equal, shortcut::NONE.into(), stranger);
+    code.go_if(R1, When::NotEqual, shortcut::ONE.into(), hashed);
+    code.load(R1, Size::Word, R0, 0);
+    code.load(R2, Size::Word, R10, ADDRESS_IPV4);
+    code.go_if_register(R1, When::NotEqual, R2, stranger);
+    code.load(R1, Size::Byte, R0, shortcut::SLOT);
+    code.store(Size::Word, R10, SLOT, R1);
+    find_slot(code, tables, stranger);
+    code.go(found);
+
+    // The hash table has it as ::ffff:a.b.c.d.
+    code.place(hashed);
     code.store_value(Size::Double, R10, ADDRESS, 0);
     code.store_value(Size::Half, R10, ADDRESS + 8, 0);
     code.store_value(Size::Half, R10, ADDRESS + 10, -1);
+    find(code, tables, stranger);
+    code.place(found);
 }
 
 /// Looks up the address on the stack. R9 = its slot, and the time is on the stack.

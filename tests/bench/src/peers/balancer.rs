@@ -1,8 +1,7 @@
-//! Compares kodo's balancer with keepalived's, and its proxy with an HAProxy that was configured by
-//! hand. Both pairs have the same kernel and machines, between the same kind of Linux hosts.
+//! Compares the failovers of kodo's balancer with keepalived's. Both pairs have the same kernel and
+//! machines, between the same kind of Linux hosts.
 
 use std::fmt;
-use std::process::Command;
 use std::time::Duration;
 
 use kodo_qemu::{Lab, Mark, Options};
@@ -31,7 +30,7 @@ route = [{ server = [{ address = "10.1.0.21:80" }, { address = "10.1.0.22:80" }]
     ),
 ];
 const VIP: [u8; 4] = [192, 168, 0, 33];
-const MEMORY_MB: u32 = 320;
+pub(super) const MEMORY_MB: u32 = 320;
 /// Established connections at each fault.
 const CONNECTIONS: usize = 100;
 /// Longer than the kernel collects new connections before it sends them to the standby.
@@ -40,11 +39,6 @@ const BATCH: Duration = Duration::from_millis(3500);
 /// The figures of one pair, one for each repetition.
 #[derive(Debug, Default, Serialize)]
 struct Side {
-    connections_per_second: Vec<u64>,
-    requests_per_second: Vec<u64>,
-    /// Milliseconds of each second that the active node's machine runs without any client. An
-    /// emulated processor lacks them for the rates.
-    idle_load: u64,
     /// After a power loss.
     pause: Outages,
     /// Connections that survived that.
@@ -69,16 +63,9 @@ struct Bench<'a> {
     _servers: [([Running; 2], Host); 2],
 }
 
-/// Measures both pairs in turn. Each run of wrk takes so many seconds, and both send a heartbeat
-/// every `beat`.
-pub fn run(
-    times: usize,
-    seconds: usize,
-    beat: Duration,
-    mut tell: impl FnMut(&str),
-) -> Result<impl Report> {
+/// Measures both pairs in turn. Both send a heartbeat every `beat`.
+pub fn run(times: usize, beat: Duration, mut tell: impl FnMut(&str)) -> Result<impl Report> {
     hosts::obstacle().map_or(Ok(()), Err)?;
-    Command::new("wrk").output().map_err(|error| format!("cannot run wrk: {error}; install it"))?;
     let hardware = |options: &mut Options| {
         (options.memory_mb, options.probe.every, options.probe.balanced) = (MEMORY_MB, ASKS, true);
     };
@@ -94,9 +81,8 @@ pub fn run(
     // A story raises this thread's priority. It comes first, so that both pairs run with that.
     let story = Story::dark_on(cluster, hardware);
     let options = story.lab.options().clone();
-    let kodo =
-        Bench::new(&story.lab, beat, &|_, _| story.settled())
-            .measure(times, seconds, |what| tell(&format!("kodo: {what}")));
+    let kodo = Bench::new(&story.lab, beat, &|_, _| story.settled())
+        .measure(times, |what| tell(&format!("kodo: {what}")));
     story.measured();
     let kodo = kodo?;
     let lab = Lab::with(peer, Options { qemu_args: Vec::new(), ..options })?;
@@ -105,7 +91,7 @@ pub fn run(
         line.unwrap_or_else(|error| panic!("{error}"));
     };
     let tell = |what: &str| tell(&format!("keepalived: {what}"));
-    let keepalived = Bench::new(&lab, beat, &ready).measure(times, seconds, tell)?;
+    let keepalived = Bench::new(&lab, beat, &ready).measure(times, tell)?;
     Ok(BalancerReport { keepalived, kodo })
 }
 
@@ -122,7 +108,7 @@ impl<'a> Bench<'a> {
         Self { lab, beat, client, ready, _servers: servers }
     }
 
-    fn measure(&self, times: usize, seconds: usize, mut tell: impl FnMut(&str)) -> Result<Side> {
+    fn measure(&self, times: usize, mut tell: impl FnMut(&str)) -> Result<Side> {
         let (lab, mut side) = (self.lab, Side::default());
         tell("boot");
         lab.power_on_all()?;
@@ -135,17 +121,6 @@ impl<'a> Bench<'a> {
             tell(&format!("power loss, {} of {times}", n + 1));
             // An outage depends on the age of the last heartbeat. Chance would spread few badly.
             self.power_loss(&mut side, self.beat.mul_f64((n as f64 + 0.5) / times as f64))?;
-        }
-        let active = answered_by(lab, |_| true);
-        lab.hold_questions(true);
-        side.idle_load = self.load(&active)?;
-        for (what, rates, port, manner) in [
-            ("requests", &mut side.requests_per_second, 8080, "keep-alive"),
-            ("connections", &mut side.connections_per_second, 80, "close"),
-        ] {
-            tell(&format!("{what} per second"));
-            self.wrk(port, manner, 1)?;
-            *rates = (0..times).map(|_| self.wrk(port, manner, seconds)).collect::<Result<_>>()?;
         }
         Ok(side)
     }
@@ -189,66 +164,18 @@ impl<'a> Bench<'a> {
         side.older_survivors.push(Echo::working(&mut connections) as u64);
         Ok(())
     }
-
-    /// Milliseconds of processor time that a machine takes in each second.
-    fn load(&self, node: &str) -> Result<u64> {
-        const SECONDS: u64 = 3;
-        const MS_PER_TICK: u64 = 10;
-        let pid = self.lab.machine(node)?.pid.ok_or("the machine is off")?;
-        let ticks = || -> Result<u64> {
-            let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-            // `utime` and `stime`, see proc(5).
-            let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-            Ok(fields.skip(11).take(2).flat_map(str::parse::<u64>).sum())
-        };
-        let before = ticks()?;
-        std::thread::sleep(Duration::from_secs(SECONDS));
-        Ok((ticks()? - before) * MS_PER_TICK / SECONDS)
-    }
-
-    /// Requests per second, with this value of `Connection`.
-    fn wrk(&self, port: u16, manner: &str, seconds: usize) -> Result<u64> {
-        let mut wrk = Command::new("wrk");
-        wrk.args(["--threads=1", "--connections=16", &format!("--duration={seconds}s")]);
-        wrk.args(["-H", "Cookie: SESSION=1", "-H", &format!("Connection: {manner}")]);
-        let done = self.client.run(wrk.arg(format!("http://192.168.0.33:{port}/")));
-        let text = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
-        let rate = text.lines().find_map(|line| line.strip_prefix("Requests/sec:"));
-        let rate = rate.and_then(|rate| rate.trim().split('.').next()?.parse().ok());
-        let is_sound = |rate: &u64| *rate > 0 && !text.contains("Non-2xx");
-        Ok(rate.filter(is_sound).ok_or(format!("wrk got no answers, or bad ones:\n{text}"))?)
-    }
-}
-
-fn median(values: &[u64]) -> u64 {
-    let mut sorted = values.to_vec();
-    sorted.sort_unstable();
-    sorted.get(sorted.len() / 2).copied().unwrap_or_default()
 }
 
 impl fmt::Display for BalancerReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        type Figure = fn(&Side) -> u64;
-        let medians: [(&str, Figure, &str); 3] = [
-            (
-                "balancer: connections per second",
-                |it| median(&it.connections_per_second),
-                ">= 0.95",
-            ),
-            ("balancer: pause after a power loss, ms", |it| it.pause.median(), "<= 0.7"),
-            ("proxy: requests per second", |it| median(&it.requests_per_second), ">= 0.95"),
-        ];
-        let title = format!("medians of {}", self.kodo.survivors.len());
-        writeln!(f, "{title:<48}{:>12}{:>8}{:>8}  target", "keepalived", "kodo", "ratio")?;
-        for (what, figure, target) in medians {
-            let (theirs, ours) = (figure(&self.keepalived), figure(&self.kodo));
-            writeln!(f, "{what:<48}{theirs:>12}{ours:>8}{:>8.2}  {target}", share(ours, theirs))?;
-        }
-        let (theirs, ours) = (self.keepalived.idle_load, self.kodo.idle_load);
+        let title = format!("median of {}", self.kodo.survivors.len());
+        writeln!(f, "{title:<48}{:>12}{:>8}{:>8}", "keepalived", "kodo", "ratio")?;
+        let (theirs, ours) = (self.keepalived.pause.median(), self.kodo.pause.median());
         writeln!(
             f,
-            "{:<48}{theirs:>12}{ours:>8}",
-            "processor time without clients, ms per second"
+            "{:<48}{theirs:>12}{ours:>8}{:>8.2}",
+            "pause after a power loss, ms",
+            share(ours, theirs)
         )?;
         write!(f, "surviving connections of {CONNECTIONS}, the fewest")?;
         for (what, [theirs, ours]) in [

@@ -1,8 +1,10 @@
-//! The instructions that the active node executes, beside keepalived's. Unlike a rate, that number
-//! depends little on the emulator and on the host's load.
+//! The instructions that the active node executes under saturation, beside keepalived's. Unlike a rate,
+//! that number depends little on the emulator and on the host's load. It does not show cache misses.
 
-use std::collections::BTreeMap;
-use std::fmt;
+mod pairs;
+mod report;
+
+use std::io::Write as _;
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::thread::sleep;
@@ -10,209 +12,183 @@ use std::time::{Duration, Instant};
 
 use kodo_qemu::{Boot, Lab, Options};
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::traffic::{Page, hide_vip, web_server};
-use kodo_tests_lab::{DIRECTORS, PAIR, Story, boot_json};
-use serde::Serialize;
+use kodo_tests_lab::traffic::{hide_vip, web_server};
+use kodo_tests_lab::{Story, boot_json};
 
+pub use self::pairs::PAIRS;
+use self::pairs::{Load, Pair};
+use self::report::{CostReport, Measured, Profile, Row};
 use super::profile::{self, Counter, Counts, Layout};
-use super::{Result, answered_by, balancer, image, rows, steady};
+use super::{Result, answered_by, image, steady, wrk};
 use crate::Report;
 
 const VIP: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 33);
-const BEAT: Duration = Duration::from_millis(100);
-/// The length of each measurement, and the time between two connections.
-const WINDOW: Duration = Duration::from_secs(12);
-const PACE: Duration = Duration::from_millis(25);
-/// Functions that are printed for each row. The JSON has all.
-const SHOWN: usize = 12;
+/// The length of each measurement, and of the run before it, in which the emulator translates code.
+const WINDOW: Duration = Duration::from_secs(8);
+const WARM_UP: Duration = Duration::from_secs(2);
+/// The entries with which the guest fills its table.
+const ENTRIES: u64 = 500_000;
 
-const BALANCER: &str = r#"[[balancer]]
-name = "direct"
-vip = "vip"
-port = 8000
-forward = "direct"
-schedule = "rr"
-server = [{ address = "192.168.0.21" }]
-probe = { kind = "tcp", interval = "2s" }
+/// What can be measured: kodo, keepalived as Debian installs it, and keepalived after an expert's tuning.
+pub const SIDES: [&str; 3] = ["kodo", "keepalived", "tuned"];
 
-[[group]]"#;
-
-const NAT: kodo_tests_lab::Variant = &[
-    ("profile = \"lab\"", "profile = \"prompt\""),
-    ("gateway =", "forward = true\ngateway ="),
-    ("port = 21\nprotocol = \"ftp\"", "port = 7000"),
-    (
-        "[[group]]",
-        "[filter]\nallow = [{ from = \"192.168.0.50\" }]\n[[nat]]\nvip = \"outside\"\ntcp = [8080]\nto = \"10.1.0.21:8000\"\n[[group]]",
-    ),
-];
-
-/// The names of the pairs.
-pub const PAIRS: [&str; 3] = ["web", "proxy", "nat"];
-
-/// Instructions by process and function.
-type Profile = BTreeMap<String, BTreeMap<String, f64>>;
-
-#[derive(Debug, Serialize)]
-struct Row {
-    what: &'static str,
-    keepalived: Profile,
-    kodo: Profile,
-}
-
-#[derive(Debug, Serialize)]
-struct CostReport(Vec<Row>);
-
-/// Measures some of [`PAIRS`]. `target` has the node's compiled programs.
-pub fn run(pairs: &[String], target: &Path, mut tell: impl FnMut(&str)) -> Result<impl Report> {
+/// Measures some of [`PAIRS`] and [`SIDES`]. `target` has the node's compiled programs.
+pub fn run(
+    pairs: &[String],
+    sides: &[String],
+    target: &Path,
+    mut tell: impl FnMut(&str),
+) -> Result<impl Report> {
     hosts::obstacle().map_or(Ok(()), Err)?;
     let (counter, mut all) = (Counter::new()?, Vec::new());
-    for pair in pairs {
-        tell("images");
-        let is_proxy = pair != "web";
-        let (peer, cluster, names): (fn(_, _) -> _, _, _) = match &**pair {
-            "nat" => (
-                image::gateway,
-                DIRECTORS.with(NAT),
-                &["an idle gateway", "a connection through NAT"][..],
-            ),
-            "web" => (
-                image::like,
-                PAIR.with([rows::KODO, &[("[[group]]", BALANCER)]].concat().leak()),
-                &["idle, a second", "a connection to nginx", "a connection through IPVS"][..],
-            ),
-            _ => (
-                image::directors,
-                DIRECTORS.with(balancer::CLUSTER),
-                &["idle directors with a proxy", "a connection through the proxy"][..],
-            ),
-        };
-        let boot = profile::with_layout(Boot::read(&boot_json(cluster))?, "init");
-        let story = Story::dark_from(cluster, boot, |options| {
-            (options.memory_mb, options.probe.every, options.probe.balanced) =
-                (384, BEAT, is_proxy);
+    for pair in pairs.iter().map(|name| Pair::named(name)) {
+        let hardware = |options: &mut Options| {
+            (options.memory_mb, options.probe.every) = (pair.memory_mb, Duration::from_millis(100));
+            options.probe.balanced = pair.has_two_lans;
             counter.attach(options);
-        });
-        tell("kodo");
-        let (kodo, mut options) =
-            (measure(&story.lab, &counter, is_proxy, target), story.lab.options().clone());
-        story.measured();
-        tell("keepalived");
-        counter.attach(&mut options);
-        let peer = peer(cluster, BEAT)?;
-        let lab =
-            Lab::with(profile::with_layout(peer, image::INIT), Options { token: None, ..options })?;
-        let sides = kodo?.into_iter().zip(measure(&lab, &counter, is_proxy, target)?);
-        all.extend(names.iter().zip(sides).map(|(what, (kodo, keepalived))| Row {
-            what,
-            keepalived,
-            kodo,
-        }));
+            options.qemu_args.extend(["-smp".to_owned(), pair.processors.to_string()]);
+        };
+        let file = std::fs::read_to_string(boot_json(pair.cluster).with_file_name("cluster.toml"))?;
+        let cluster = kodo_config::Cluster::parse("", &file, &|_, _| Err(String::new()))
+            .map_err(|_| "not a cluster file")?;
+        let run = Run {
+            pair: &pair,
+            counter: &counter,
+            target,
+            sync_id: cluster.cluster_id().to_le_bytes()[0].max(1),
+        };
+        let mut rows = Vec::from_iter(pair.rows.iter().map(|(what, _, aim)| Row::new(what, *aim)));
+        for side in SIDES.into_iter().filter(|side| sides.iter().any(|name| name == side)) {
+            tell(&format!("{}: {side}", pair.name));
+            let measured = if side == "kodo" {
+                let boot = profile::with_layout(Boot::read(&boot_json(pair.cluster))?, "init");
+                let story = Story::dark_from(pair.cluster, boot, hardware);
+                let measured = run.measure(&story.lab);
+                story.measured();
+                measured?
+            } else if side == "tuned" && !pair.can_be_tuned {
+                continue;
+            } else {
+                let (mut peer, mut options) =
+                    ((pair.peer)(pair.cluster, pair.beat)?, Options::default());
+                peer.nodes
+                    .values_mut()
+                    .filter(|_| side == "tuned")
+                    .for_each(|node| node.append += " peer.tuned=1");
+                hardware(&mut options);
+                run.measure(&Lab::with(profile::with_layout(peer, image::INIT), options)?)?
+            };
+            rows.iter_mut()
+                .zip(measured)
+                .for_each(|(row, measured)| _ = row.sides.insert(side, measured));
+        }
+        all.extend(rows);
     }
     Ok(CostReport(all))
 }
 
-/// The profile of an idle second, and that of one connection to each port without the idle cost.
-fn measure(lab: &Lab, counter: &Counter, is_proxy: bool, target: &Path) -> Result<Vec<Profile>> {
-    let client = Host::join(lab, "lan", "browser", &["192.168.0.50/24"]);
-    let server = match is_proxy {
-        true => Host::join(lab, "lan2", "server", &["10.1.0.21/24", "10.1.0.22/24"]),
-        false => Host::join(lab, "lan", "server", &["192.168.0.21/24"]),
-    };
-    if is_proxy {
-        server.ip("route add default via 10.1.0.1");
-    } else {
-        hide_vip(&server, VIP);
-    }
-    let _servers = [80, 7000, 8000].map(|port| web_server(&server, port, "server"));
-    lab.power_on_all()?;
-    answered_by(lab, |_| true);
-    steady(lab);
-    // For the last modules, and for the extra heartbeats of a boot.
-    sleep(WINDOW);
-    let (active, begun) = (answered_by(lab, |_| true), lab.now());
-    let pid = lab.machine(&active)?.pid.ok_or("the machine is off")?;
-    lab.hold_questions(true);
-    let count = |port: Option<u16>, window| -> Result<(Counts, f64, f64)> {
-        let (start, before, mut turns) = (Instant::now(), counter.read(pid)?, 0);
-        while start.elapsed() < window {
-            if let Some(port) = port
-                && !Page::fetch(&client, (VIP, port).into(), "/", "Connection: close\r\n")?
-                    .head
-                    .contains(" 200 ")
-            {
-                return Err(format!("port {port} serves no page").into());
-            }
-            turns += 1;
-            sleep((PACE * turns).saturating_sub(start.elapsed()));
-        }
-        let seconds = start.elapsed().as_secs_f64();
-        Ok((profile::between(&before, &counter.read(pid)?), seconds, turns.into()))
-    };
-    count(None, WINDOW / 12)?;
-    let (mut idle, seconds, _) = count(None, WINDOW)?;
-    idle.values_mut().for_each(|it| *it /= seconds);
-    let mut all = vec![idle];
-    for port in if is_proxy { &[8080][..] } else { &[80, 8000] } {
-        count(Some(*port), WINDOW / 12)?;
-        let (mut counts, seconds, connections) = count(Some(*port), WINDOW)?;
-        all[0].iter().for_each(|(at, idle)| *counts.entry(*at).or_default() -= idle * seconds);
-        counts.values_mut().for_each(|it| *it /= connections);
-        all.push(counts);
-    }
-    if lab.wire().tenures(VIP.into()).iter().any(|it| {
-        it.until > begun && *it.node != *active && lab.nodes().any(|node| *node == *it.node)
-    }) {
-        return Err("the VIP moved during the measurement: the host is too busy".into());
-    }
-    let own = Ipv4Addr::new(192, 168, 0, if active == "node1" { 18 } else { 19 });
-    let layout =
-        client.enter(|| std::io::read_to_string(TcpStream::connect((own, profile::PORT))?))?;
-    let layout = Layout::parse(&layout, target);
-    let attribute = |counts: Counts| {
-        let mut profile = Profile::new();
-        for (address, count) in counts {
-            let (process, function) = layout.name(address);
-            *profile.entry(process.into()).or_default().entry(function.into()).or_default() +=
-                count;
-        }
-        profile
-    };
-    Ok(all.into_iter().map(attribute).collect())
+struct Run<'a> {
+    pair: &'a Pair,
+    counter: &'a Counter,
+    target: &'a Path,
+    sync_id: u8,
 }
 
-impl fmt::Display for CostReport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{:>10} {:>10}  instructions of the active node", "keepalived", "kodo")?;
-        for row in &self.0 {
-            let (mut total, mut parts) =
-                ([0.0; 2], [(); 2].map(|()| BTreeMap::<String, [f64; 2]>::new()));
-            for (side, profile) in [&row.keepalived, &row.kodo].into_iter().enumerate() {
-                for (process, functions) in profile {
-                    for (function, count) in functions {
-                        total[side] += count;
-                        parts[0].entry(process.clone()).or_default()[side] += count;
-                        parts[1].entry(format!("  {process}: {function}")).or_default()[side] +=
-                            count;
-                    }
-                }
-            }
-            writeln!(
-                f,
-                "\n{:10.0} {:10.0}  {}: ratio {:.2}",
-                total[0],
-                total[1],
-                row.what,
-                total[1] / total[0]
-            )?;
-            for mut lines in parts.map(Vec::from_iter) {
-                lines.retain(|(_, [theirs, ours])| theirs.max(*ours) > total[1] / 500.0);
-                lines.sort_by(|(_, a), (_, b)| (b[1] - b[0]).total_cmp(&(a[1] - a[0])));
-                for (name, [theirs, ours]) in lines.iter().take(SHOWN) {
-                    writeln!(f, "{theirs:10.0} {ours:10.0}    {name:.90}")?;
-                }
-            }
+impl Run<'_> {
+    /// The profile of each of the pair's rows. Those of connections are without the idle cost.
+    fn measure(&self, lab: &Lab) -> Result<Vec<Measured>> {
+        let client = Host::join(lab, "lan", "browser", &["192.168.0.50/24"]);
+        let server = match self.pair.has_two_lans {
+            true => Host::join(lab, "lan2", "server", &["10.1.0.21/24", "10.1.0.22/24"]),
+            false => Host::join(lab, "lan", "server", &["192.168.0.21/24"]),
+        };
+        match self.pair.has_two_lans {
+            true => server.ip("route add default via 10.1.0.1"),
+            false => hide_vip(&server, VIP),
         }
+        let _servers = [80, 7000, 8000].map(|port| web_server(&server, port, "server"));
+        lab.power_on_all()?;
+        answered_by(lab, |_| true);
+        steady(lab);
+        // For the last modules, and for the extra heartbeats of a boot.
+        sleep(WINDOW);
+        let (active, begun) = (answered_by(lab, |_| true), lab.now());
+        let pid = lab.machine(&active)?.pid.ok_or("the machine is off")?;
+        let own = Ipv4Addr::new(192, 168, 0, if active == "node1" { 18 } else { 19 });
+        let ask = |request: [u8; 2]| {
+            let mut stream = client.enter(|| TcpStream::connect((own, profile::PORT)))?;
+            stream.write_all(&request).and_then(|()| std::io::read_to_string(stream))
+        };
+        lab.hold_questions(true);
+        let count = |work: &dyn Fn() -> Result<f64>| -> Result<(Counts, f64, f64)> {
+            let (before, start) = (self.counter.read(pid)?, Instant::now());
+            let units = work()?;
+            let seconds = start.elapsed().as_secs_f64();
+            Ok((profile::between(&before, &self.counter.read(pid)?), seconds, units))
+        };
+        sleep(WARM_UP);
+        let (mut idle, seconds, _) = count(&|| {
+            sleep(WINDOW);
+            Ok(0.0)
+        })?;
+        idle.values_mut().for_each(|count| *count /= seconds);
+        let mut all = Vec::new();
+        for (_, load, _) in self.pair.rows {
+            let requests = match *load {
+                Load::Idle => {
+                    all.push(idle.clone());
+                    continue;
+                }
+                Load::Requests(requests) => requests,
+                Load::FullTable(requests) => {
+                    check_table(&ask([b'F', self.sync_id])?)?;
+                    requests
+                }
+            };
+            wrk::run(&client, requests, WARM_UP)?;
+            let (mut counts, seconds, answers) = count(&|| wrk::run(&client, requests, WINDOW))?;
+            idle.iter()
+                .for_each(|(place, idle)| *counts.entry(*place).or_default() -= idle * seconds);
+            counts.values_mut().for_each(|count| *count /= answers);
+            all.push(counts);
+        }
+        let is_other_node = |name: &str| name != active && lab.nodes().any(|node| node == name);
+        if lab
+            .wire()
+            .tenures(VIP.into())
+            .iter()
+            .any(|tenure| tenure.until > begun && is_other_node(&tenure.node))
+        {
+            return Err("the VIP moved during the measurement: the host is too busy".into());
+        }
+        let layout = Layout::parse(&ask([b'L', 0])?, self.target);
+        Ok(all.iter().map(|counts| attribute(counts, &layout, self.pair.processors)).collect())
+    }
+}
+
+/// Fails unless a listing of `/proc/net/ip_vs` shows nearly all entries that the guest has made.
+fn check_table(listing: &str) -> Result<()> {
+    let servers = listing.lines().filter(|line| line.trim_start().starts_with("->"));
+    let entries: u64 =
+        servers.filter_map(|line| line.split_whitespace().last()?.parse::<u64>().ok()).sum();
+    if entries < ENTRIES / 100 * 98 {
+        Err(format!("the table was not filled:\n{listing}").into())
+    } else {
         Ok(())
     }
+}
+
+/// The instructions of each processor, and the profile of the busiest one.
+fn attribute(counts: &Counts, layout: &Layout, processors: usize) -> Measured {
+    let mut each = vec![0.0; processors];
+    counts.iter().for_each(|((processor, _), count)| each[*processor] += count);
+    let busiest = (0..processors).max_by(|one, other| f64::total_cmp(&each[*one], &each[*other]));
+    let mut profile = Profile::new();
+    for ((_, address), count) in
+        counts.iter().filter(|((processor, _), _)| Some(*processor) == busiest)
+    {
+        let (process, function) = layout.name(*address);
+        *profile.entry(process.into()).or_default().entry(function.into()).or_default() += count;
+    }
+    Measured { processors: each, profile }
 }

@@ -119,9 +119,13 @@ fn build(mut boot: Boot, role: &Role<'_>, beat: Duration) -> Result<Boot> {
         let lan = lan.ok_or("no LAN")?;
         let address = lan.address.ok_or("no address")?;
         let mac = lan.mac.ok_or("no MAC address")?;
+        // Debian's own command line, but for the words that the lab needs.
+        let is_needed = |word: &&str| {
+            ["console=", "kodo.node=", "cryptomgr."].iter().any(|start| word.starts_with(start))
+        };
         node.append = format!(
-            "{} rdinit=/{INIT} peer.mac={mac} peer.address={}/{} peer.priority={} peer.advert={advert}",
-            node.append,
+            "{} quiet rdinit=/{INIT} peer.mac={mac} peer.address={}/{} peer.priority={} peer.advert={advert}",
+            Vec::from_iter(node.append.split(' ').filter(is_needed)).join(" "),
             address.addr,
             address.prefix,
             100 - position,

@@ -20,8 +20,8 @@ use super::Result;
 /// The port on which a guest sends its [`Layout`].
 pub(super) const PORT: u16 = 999;
 
-/// Instructions, by the address of their block.
-pub(super) type Counts = BTreeMap<u64, f64>;
+/// Instructions, by processor and by the address of their block.
+pub(super) type Counts = BTreeMap<(usize, u64), f64>;
 /// Names, by their first address.
 type Symbols = BTreeMap<u64, String>;
 
@@ -60,17 +60,23 @@ impl Counter {
     }
 }
 
-/// Bytes of a record of the plugin: a block's address, its length, and how often it ran.
-const RECORD: usize = 24;
+/// Bytes of a record of the plugin: a block's address, its length, and how often each processor ran it.
+const RECORD: usize = 8 * (2 + PROCESSORS);
+const PROCESSORS: usize = 4;
 
 /// The instructions between two results of [`Counter::read`].
 pub(super) fn between(before: &[u8], after: &[u8]) -> Counts {
     let field = |record: &[u8], n: usize| u64::from_le_bytes(record.as_chunks().0[n]);
     let (mut counts, mut before) = (Counts::new(), before.chunks(RECORD));
     for record in after.chunks(RECORD) {
-        let runs = field(record, 2) - before.next().map_or(0, |it| field(it, 2));
-        if runs > 0 {
-            *counts.entry(field(record, 0)).or_default() += (runs * field(record, 1)) as f64;
+        let old = before.next();
+        for processor in 0..PROCESSORS {
+            let runs =
+                field(record, 2 + processor) - old.map_or(0, |old| field(old, 2 + processor));
+            if runs > 0 {
+                *counts.entry((processor, field(record, 0))).or_default() +=
+                    (runs * field(record, 1)) as f64;
+            }
         }
     }
     counts

@@ -39,6 +39,7 @@ mod policy;
 mod ports;
 mod postgresql;
 mod processes;
+mod processors;
 mod promotable;
 mod proxy;
 mod releases;

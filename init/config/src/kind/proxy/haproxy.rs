@@ -98,6 +98,9 @@ pub fn configuration(cluster: &Cluster, service: &Service) -> String {
         Some(most) => line!(out, "  maxconn {most}"),
         None => line!(out, "  maxconn \"${{{NODE_LIMIT}-20000}}\""),
     }
+    if let Some(threads) = proxies.iter().filter_map(|proxy| proxy.threads).max() {
+        line!(out, "  nbthread {threads}");
+    }
     line!(out, "  mworker-max-reloads {RELOADS}");
     line!(out, "  localpeer \"${{KODO_NODE}}\"");
     line!(out, "  stats socket ipv4@{STATISTICS}:{port} level user");

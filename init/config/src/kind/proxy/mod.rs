@@ -36,6 +36,9 @@ const TEXT: usize = 1024;
 /// Words in a list: HAProxy takes 64 in a line.
 const LIST: usize = 48;
 
+/// The most threads of HAProxy without thread groups.
+const THREADS: u32 = 64;
+
 type Headers = BTreeMap<Spanned<String>, Spanned<String>>;
 
 /// `[[proxy]]` as it is in the file.
@@ -51,6 +54,7 @@ pub(crate) struct Table {
     max_body: Option<Text<Size>>,
     max_url: Option<u32>,
     max_connections: Option<Spanned<u32>>,
+    threads: Option<Spanned<u32>>,
     client_timeout: Option<Text<Duration>>,
     remove_headers: Option<Vec<Spanned<String>>>,
     set_headers: Option<Headers>,
@@ -109,6 +113,9 @@ pub struct Proxy {
     /// The most client connections of its group's proxies together.
     #[serde(skip)]
     pub max_connections: Option<u32>,
+    /// The threads of its group's proxies together.
+    #[serde(skip)]
+    pub threads: Option<u32>,
     /// How long a client may be silent.
     pub client_timeout: Duration,
     /// Request headers to remove.
@@ -251,6 +258,12 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
         sink.error(most, format!("`max_connections` cannot be {}", most.get_ref()))
             .help(format!("write 1 to {}, or omit it to follow the node's memory", allowed.end()));
     }
+    if let Some(threads) =
+        raw.threads.as_ref().filter(|threads| !(1..=THREADS).contains(threads.get_ref()))
+    {
+        sink.error(threads, format!("`threads` cannot be {}", threads.get_ref()))
+            .help(format!("write 1 to {THREADS}, or omit it to follow the node's processors"));
+    }
     let (group, addresses) = listener?;
     Some(Proxy {
         group: cluster.groups[group].name.clone(),
@@ -261,6 +274,7 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
         max_body: value(sink, raw.max_body).map(|size| size.0),
         max_url: raw.max_url,
         max_connections: raw.max_connections.map(Spanned::into_inner),
+        threads: raw.threads.map(Spanned::into_inner),
         client_timeout: duration(
             sink,
             raw.client_timeout,

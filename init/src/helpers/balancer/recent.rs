@@ -1,0 +1,103 @@
+//! The newest entries of the sync daemon, which wait here before they enter the [`Table`].
+//!
+//! Most connections close within a second. Their entries are replaced or removed here, unparsed.
+
+use super::table::{self, FIXED, Table};
+
+/// More than a second's open connections at a rate at which the table's cost matters little.
+const SLOTS: usize = 2048;
+/// Bytes of an entry for IPv6, without the optional data that the table ignores.
+const LONGEST: usize = FIXED + 3 * 16;
+
+#[derive(Clone, Copy, Debug)]
+struct Slot {
+    /// When the entry arrived; `None` if there is none.
+    since: Option<u32>,
+    bytes: [u8; LONGEST],
+}
+
+#[derive(Debug)]
+pub(super) struct Recent {
+    slots: Vec<Slot>,
+    is_empty: bool,
+}
+
+/// Whether two entries have the same IP version, protocol, ports, mark, client and VIP.
+fn is_same_connection(one: &[u8], other: &[u8]) -> bool {
+    let end = FIXED + if one[0] == 0 { 8 } else { 32 };
+    one[10..14] == other[10..14]
+        && (one[0], one[1]) == (other[0], other[1])
+        && one[16..20] == other[16..20]
+        && one.get(FIXED..end) == other.get(FIXED..end)
+}
+
+impl Recent {
+    pub(super) fn new() -> Recent {
+        Recent { slots: vec![Slot { since: None, bytes: [0; LONGEST] }; SLOTS], is_empty: true }
+    }
+
+    /// Takes an entry in place of [`Table::enter`].
+    pub(super) fn enter(&mut self, now: u32, entry: &[u8], table: &mut Table) {
+        let length = FIXED + if entry[0] == 0 { 12 } else { 48 };
+        let Some(entry) = entry.get(..length) else { return };
+        // The client's port, and the end of an IPv4 client's address.
+        let number = (usize::from(entry[10]) << 8 | usize::from(entry[11]))
+            + 251 * usize::from(entry[FIXED + 3]);
+        let (slot, is_closed) = (&mut self.slots[number % SLOTS], table::is_closed(entry));
+        match slot.since {
+            Some(_) if is_same_connection(&slot.bytes, entry) => slot.since = None,
+            Some(since) if !is_closed => _ = table.enter(since, &slot.bytes),
+            _ => {}
+        }
+        if is_closed {
+            table.enter(now, entry);
+        } else {
+            slot.bytes[..length].copy_from_slice(entry);
+            (slot.since, self.is_empty) = (Some(now), false);
+        }
+    }
+
+    /// Moves all entries into the table.
+    pub(super) fn flush(&mut self, table: &mut Table) {
+        if std::mem::replace(&mut self.is_empty, true) {
+            return;
+        }
+        for slot in &mut self.slots {
+            if let Some(since) = slot.since.take() {
+                table.enter(since, &slot.bytes);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_is_the_same_as_without_waiting() {
+        let (mut direct, mut delayed, mut recent) =
+            (Table::new(1, 1 << 20), Table::new(1, 1 << 20), Recent::new());
+        for step in 0..50_000_u32 {
+            // Few enough connections to meet again, and more than there are slots.
+            let [a, b, c, d] = step.wrapping_mul(2_654_435_761).to_be_bytes();
+            let ([high, low], state) = ([a % 16, b], [1, 1, 4, 5, 6][usize::from(c % 5)]);
+            let head = [
+                0, 6, 0, 36, 0, 0, 0, 0, 0, state, high, low, 0, 80, 0, 80, 0, 0, 0, 0, 0, 0, 3, d,
+            ];
+            let entry =
+                [&head[..], &[172, 16, 0, a % 3], &[192, 168, 0, 33], &[10, 1, 0, d % 2]].concat();
+            direct.enter(step / 1000, &entry);
+            recent.enter(step / 1000, &entry, &mut delayed);
+            if step % 7001 == 0 {
+                recent.flush(&mut delayed);
+            }
+        }
+        recent.flush(&mut delayed);
+        let all = |table: &Table| {
+            let mut cursor = table::Key::default();
+            Vec::from_iter(std::iter::from_fn(|| table.write(50, &mut cursor, |_| true, 0)))
+        };
+        assert!(all(&direct).len() > 50 && all(&direct) == all(&delayed));
+    }
+}

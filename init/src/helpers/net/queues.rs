@@ -1,0 +1,213 @@
+//! Sizes a NIC's queues, and decides which processors handle them.
+//!
+//! The kernel handles received packets before any process, so a flood takes all of a processor, at any
+//! priority of PID 1. With several processors, those of a LAN stay away from the reserved one. Where that
+//! is impossible or wasteful, they are handled in threads, which PID 1 preempts.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use kodo_api::NetQueues;
+use kodo_processes::net::WireSetup;
+use kodo_sys::processors::{self, Processors, RESERVED};
+use kodo_sys::{Result, ethtool};
+
+/// More queues take memory, and do not receive more.
+const QUEUES: u32 = 32;
+/// From this number on, queues spread the work well enough without RPS.
+const FEW_QUEUES: usize = 8;
+/// Entries of a receive ring, unless the driver's default is larger.
+const RING: u32 = 2048;
+/// The rings of one NIC take at most this part of the memory. Each entry has a page.
+const MEMORY_SHARE: u64 = 64;
+const PAGE: u64 = 4096;
+
+fn in_sysfs(nic: &str, path: &str) -> PathBuf {
+    Path::new("/sys/class/net").join(nic).join(path)
+}
+
+fn names_in(directory: PathBuf) -> impl Iterator<Item = String> {
+    fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(|entry| entry.file_name().into_string().ok())
+}
+
+fn receive_queues(nic: &str) -> Vec<String> {
+    names_in(in_sysfs(nic, "queues")).filter(|name| name.starts_with("rx-")).collect()
+}
+
+/// The files with the affinities of a NIC's interrupts. Those without MSI may be shared with other devices, and are left out.
+fn interrupts(nic: &str) -> Vec<PathBuf> {
+    // The device of a virtio NIC lies below its PCI device.
+    let is_virtio =
+        fs::read_link(in_sysfs(nic, "device/subsystem")).is_ok_and(|bus| bus.ends_with("virtio"));
+    // The ports of some cards share their interrupts.
+    if names_in(in_sysfs(nic, "device/net")).count() > 1 {
+        return Vec::new();
+    }
+    let numbers =
+        names_in(in_sysfs(nic, if is_virtio { "device/../msi_irqs" } else { "device/msi_irqs" }));
+    numbers
+        .map(|number| PathBuf::from(format!("/proc/irq/{number}/smp_affinity_list")))
+        .filter(|path| path.exists())
+        .collect()
+}
+
+/// Sets the queues and rings of a NIC that is still down. Fails only if a size from the cluster file is refused.
+pub(super) fn size(nic: &str, wanted: [Option<u32>; 2]) -> Result<()> {
+    // Many drivers support none of these requests.
+    let unreserved = u32::try_from(processors::online().len())
+        .ok()
+        .filter(|count| *count > 3)
+        .map(|count| count - 1);
+    let _ = ethtool::limit_queues(nic, unreserved.unwrap_or(QUEUES).min(QUEUES));
+    let resize = || {
+        let ethtool::Rings { sizes, most } = ethtool::rings(nic)?;
+        let bytes = u64::from(RING) * PAGE * receive_queues(nic).len() as u64;
+        let usual =
+            if bytes * MEMORY_SHARE <= kodo_sys::memory::total() { RING.min(most[0]) } else { 0 };
+        let new = [wanted[0].unwrap_or(sizes[0].max(usual)), wanted[1].unwrap_or(sizes[1])];
+        if new == sizes {
+            return Ok(());
+        }
+        ethtool::set_rings(nic, new).map_err(|error| {
+            std::io::Error::other(format!(
+                "{error}; the most is {} for `rx_ring` and {} for `tx_ring`",
+                most[0], most[1]
+            ))
+        })
+    };
+    resize().or_else(|error| if wanted == [None; 2] { Ok(()) } else { Err(error) })
+}
+
+/// Where the packets of a LAN's NIC are handled.
+#[derive(Debug, PartialEq, Eq)]
+struct Steering {
+    /// The processors that may get its interrupts.
+    interrupts: Processors,
+    /// Those to which a packet is then passed by its flow (RPS).
+    spread: Processors,
+}
+
+/// `None` if threads are better. `turn` lets NICs with one queue take different processors.
+fn plan(
+    online: &Processors,
+    near: Option<&Processors>,
+    queues: usize,
+    turn: usize,
+) -> Option<Steering> {
+    // A small machine would lose too much of its capacity.
+    if online.len() == 1 || (online.len() <= 3 && queues >= online.len()) {
+        return None;
+    }
+    let without_reserved = |all: &Processors| {
+        Processors::from_iter(all.iter().copied().filter(|processor| *processor != RESERVED))
+    };
+    let all = without_reserved(online);
+    let local = near.map(without_reserved).filter(|local| !local.is_empty()).unwrap_or(all.clone());
+    if queues > 1 {
+        // With one queue too many, a processor would have twice the work of the others.
+        let is_uneven = queues < FEW_QUEUES && (2 * queues <= local.len() || queues > all.len());
+        let spread = if is_uneven { local } else { Processors::new() };
+        return Some(Steering { interrupts: all, spread });
+    }
+    let first = *local.iter().nth(turn % local.len())?;
+    // The driver's part is about a quarter of the work, so its processor takes a share only beside one other.
+    let spread =
+        local.iter().copied().filter(|processor| local.len() == 2 || *processor != first).collect();
+    Some(Steering { interrupts: Processors::from([first]), spread })
+}
+
+/// Keeps each interrupt on those of its processors that are allowed, because drivers choose them well.
+/// One that has none goes to a processor without an interrupt of its own, if there is one.
+fn confine(interrupts: &[PathBuf], allowed: &Processors) -> Result<()> {
+    let old = Vec::from_iter(interrupts.iter().map(processors::listed));
+    let free = allowed - &old.iter().filter(|own| own.len() == 1).flatten().copied().collect();
+    interrupts.iter().zip(&old).try_for_each(|(path, old)| {
+        let kept = old & allowed;
+        let new = [&kept, &free].into_iter().find(|new| !new.is_empty()).unwrap_or(allowed);
+        if new == old { Ok(()) } else { fs::write(path, processors::list(new)) }
+    })
+}
+
+/// Writes a file of sysfs, unless it has this value. A write may wait for a driver.
+fn update(path: PathBuf, value: &str) -> Result<()> {
+    let digits = |text: &str| {
+        text.trim()
+            .split(',')
+            .map(|word| u32::from_str_radix(word, 16).ok())
+            .skip_while(|word| *word == Some(0))
+            .collect::<Vec<_>>()
+    };
+    if digits(&fs::read_to_string(&path)?) == digits(value) {
+        Ok(())
+    } else {
+        fs::write(path, value)
+    }
+}
+
+/// Steers the packets of a NIC that is up. A driver may undo that when it resets the NIC.
+pub(super) fn steer(nic: &str, wire: &WireSetup, turn: usize) -> NetQueues {
+    let (online, queues, interrupts) = (processors::online(), receive_queues(nic), interrupts(nic));
+    let (mut spread, mut threads, reserved) =
+        (Processors::new(), false, Processors::from([RESERVED]));
+    if wire.ports.iter().any(|port| port.public || port.forward) {
+        let steering = plan(&online, processors::near(nic).as_ref(), queues.len(), turn);
+        let steering = steering.filter(|steering| {
+            !interrupts.is_empty() && confine(&interrupts, &steering.interrupts).is_ok()
+        });
+        // Not every driver can.
+        threads = update(in_sysfs(nic, "threaded"), if steering.is_none() { "1" } else { "0" })
+            .is_ok()
+            && steering.is_none();
+        spread = steering.map(|steering| steering.spread).unwrap_or_default();
+        let set = |queue: &String| {
+            update(in_sysfs(nic, &format!("queues/{queue}/rps_cpus")), &processors::mask(&spread))
+        };
+        if queues.iter().try_for_each(set).is_err() {
+            spread.clear();
+        }
+    } else if online.len() > 1 {
+        // The report shows a failure.
+        let _ = confine(&interrupts, &if wire.is_quiet { reserved } else { &online - &reserved });
+    }
+    NetQueues {
+        count: queues.len().try_into().unwrap_or(u32::MAX),
+        ring: ethtool::rings(nic).ok().map(|rings| rings.sizes[0]),
+        interrupts: processors::list(&interrupts.iter().flat_map(processors::listed).collect()),
+        rps: processors::list(&spread),
+        threads,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kodo_sys::processors::{list, parse};
+
+    #[test]
+    fn clients_packets_stay_away_from_the_reserved_processor() {
+        for (online, near, queues, turn, expected) in [
+            ("0", None, 1, 0, None),
+            ("0-1", None, 2, 0, None),
+            ("0-1", None, 1, 0, Some(["1", ""])),
+            ("0-2", None, 1, 0, Some(["1", "1-2"])),
+            ("0-3", None, 1, 0, Some(["1", "2-3"])),
+            ("0-3", None, 1, 1, Some(["2", "1,3"])),
+            ("0-3", None, 4, 0, Some(["1-3", "1-3"])),
+            ("0-3", None, 3, 0, Some(["1-3", ""])),
+            ("0-31", Some("16-31"), 4, 0, Some(["1-31", "16-31"])),
+            ("0-1", Some("0"), 1, 0, Some(["1", ""])),
+        ] {
+            let steering = super::plan(&parse(online), near.map(parse).as_ref(), queues, turn);
+            let lists =
+                steering.map(|steering| [list(&steering.interrupts), list(&steering.spread)]);
+            assert_eq!(
+                lists,
+                expected.map(|lists| lists.map(str::to_owned)),
+                "{online}, {queues} queues"
+            );
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! The pairs whose instructions are counted, and the load of each row.
+
+use std::time::Duration;
+
+use kodo_qemu::Boot;
+use kodo_tests_lab::{Cluster, DIRECTORS, PAIR, Variant};
+
+use super::super::wrk::Manner::{self, Close, KeepAlive};
+use super::super::{Result, balancer, image, rows};
+
+/// The names of the pairs.
+pub const PAIRS: [&str; 5] = ["web", "table", "cores", "proxy", "nat"];
+
+const BALANCER: &str = r#"[[balancer]]
+name = "direct"
+vip = "vip"
+port = 8000
+forward = "direct"
+schedule = "rr"
+server = [{ address = "192.168.0.21" }]
+probe = { kind = "tcp", interval = "2s" }
+
+[[group]]"#;
+
+const NAT: Variant = &[
+    ("profile = \"lab\"", "profile = \"prompt\""),
+    ("gateway =", "forward = true\ngateway ="),
+    ("port = 21\nprotocol = \"ftp\"", "port = 7000"),
+    (
+        "[[group]]",
+        "[filter]\nallow = [{ from = \"192.168.0.50\" }]\n[[nat]]\nvip = \"outside\"\ntcp = [8080]\nto = \"10.1.0.21:8000\"\n[[group]]",
+    ),
+];
+
+#[derive(Clone, Copy)]
+pub(super) enum Load {
+    Idle,
+    /// To a port of the VIP.
+    Requests((u16, Manner)),
+    /// The same after IPVS's table was filled.
+    FullTable((u16, Manner)),
+}
+
+pub(super) struct Pair {
+    pub(super) name: String,
+    pub(super) cluster: Cluster,
+    pub(super) peer: fn(Cluster, Duration) -> Result<Boot>,
+    /// The interval of the peer's adverts, and of kodo's heartbeats.
+    pub(super) beat: Duration,
+    pub(super) has_two_lans: bool,
+    pub(super) processors: usize,
+    pub(super) memory_mb: u32,
+    /// Whether the peer's tuning applies to it: a larger table, or RPS.
+    pub(super) can_be_tuned: bool,
+    /// What is measured, and the aim for its ratio.
+    pub(super) rows: &'static [(&'static str, Load, Option<f64>)],
+}
+
+impl Pair {
+    pub(super) fn named(name: &str) -> Pair {
+        let web = Pair {
+            name: name.to_owned(),
+            cluster: PAIR.with([rows::KODO, &[("[[group]]", BALANCER)]].concat().leak()),
+            peer: image::like,
+            beat: Duration::from_millis(100),
+            has_two_lans: false,
+            processors: 1,
+            memory_mb: 384,
+            can_be_tuned: false,
+            rows: &[
+                ("an idle second", Load::Idle, Some(3.0)),
+                ("a connection to nginx", Load::Requests((80, Close)), Some(1.07)),
+                ("a request on an open connection", Load::Requests((80, KeepAlive)), Some(1.07)),
+                ("a connection through IPVS", Load::Requests((8000, Close)), Some(1.10)),
+            ],
+        };
+        match name {
+            "table" => Pair {
+                memory_mb: 1024,
+                can_be_tuned: true,
+                rows: &[(
+                    "a connection through IPVS with 500,000 entries",
+                    Load::FullTable((8000, Close)),
+                    Some(0.67),
+                )],
+                ..web
+            },
+            // Eight emulated processors stall too often for short heartbeats.
+            "cores" => Pair {
+                cluster: DIRECTORS.with(&balancer::CLUSTER[1..]),
+                peer: image::directors,
+                beat: Duration::from_millis(500),
+                has_two_lans: true,
+                processors: 4,
+                can_be_tuned: true,
+                rows: &[
+                    (
+                        "the busiest of four processors: a connection through IPVS",
+                        Load::Requests((80, Close)),
+                        Some(0.6),
+                    ),
+                    (
+                        "the busiest of four processors: a connection through the proxy",
+                        Load::Requests((8080, Close)),
+                        Some(1.0),
+                    ),
+                ],
+                ..web
+            },
+            "proxy" => Pair {
+                cluster: DIRECTORS.with(balancer::CLUSTER),
+                peer: image::directors,
+                has_two_lans: true,
+                rows: &[("a connection through the proxy", Load::Requests((8080, Close)), None)],
+                ..web
+            },
+            "nat" => Pair {
+                cluster: DIRECTORS.with(NAT),
+                peer: image::gateway,
+                has_two_lans: true,
+                rows: &[("a connection through NAT", Load::Requests((8080, Close)), None)],
+                ..web
+            },
+            _ => web,
+        }
+    }
+}

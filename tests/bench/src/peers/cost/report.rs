@@ -1,0 +1,102 @@
+//! The counted instructions: a profile for each row, and a table of all.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::Serialize;
+
+/// Processes and functions that are printed for each row. The JSON has all.
+const SHOWN: usize = 12;
+
+/// Instructions by process and function.
+pub(super) type Profile = BTreeMap<String, BTreeMap<String, f64>>;
+
+#[derive(Debug, Serialize)]
+pub(super) struct Measured {
+    /// The instructions of each processor.
+    pub(super) processors: Vec<f64>,
+    /// Of the busiest one.
+    pub(super) profile: Profile,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Row {
+    what: &'static str,
+    /// The highest ratio to keepalived's that is aimed at.
+    aim: Option<f64>,
+    pub(super) sides: BTreeMap<&'static str, Measured>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct CostReport(pub(super) Vec<Row>);
+
+impl Row {
+    pub(super) fn new(what: &'static str, aim: Option<f64>) -> Row {
+        Row { what, aim, sides: BTreeMap::new() }
+    }
+
+    fn total(&self, side: &str) -> Option<f64> {
+        self.sides.get(side)?.processors.iter().copied().reduce(f64::max)
+    }
+
+    /// Prints the processes and the functions in which kodo exceeds keepalived most.
+    fn write_profile(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "keepalived       kodo  {}", self.what)?;
+        let [mut processes, mut functions] = [(); 2].map(|()| BTreeMap::<String, [f64; 2]>::new());
+        for (column, side) in ["keepalived", "kodo"].into_iter().enumerate() {
+            for (process, own) in
+                self.sides.get(side).into_iter().flat_map(|measured| &measured.profile)
+            {
+                for (function, count) in own {
+                    processes.entry(process.clone()).or_default()[column] += count;
+                    functions.entry(format!("  {process}: {function}")).or_default()[column] +=
+                        count;
+                }
+            }
+        }
+        for mut lines in [processes, functions].map(Vec::from_iter) {
+            lines.retain(|(_, [theirs, ours])| {
+                theirs.max(*ours) > self.total("kodo").unwrap_or_default() / 500.0
+            });
+            lines.sort_by(|(_, one), (_, other)| {
+                (other[1] - other[0]).total_cmp(&(one[1] - one[0]))
+            });
+            for (name, [theirs, ours]) in lines.iter().take(SHOWN) {
+                writeln!(f, "{theirs:10.0} {ours:10.0}    {name:.90}")?;
+            }
+        }
+        for (side, measured) in
+            self.sides.iter().filter(|(_, measured)| measured.processors.len() > 1)
+        {
+            writeln!(f, "  {side}, by processor: {:.0?}", measured.processors)?;
+        }
+        writeln!(f)
+    }
+}
+
+impl fmt::Display for CostReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|row| row.write_profile(f))?;
+        write!(
+            f,
+            "{:<64}{:>11}{:>10}{:>10}{:>7}{:>7}",
+            "instructions of the active node", "keepalived", "tuned", "kodo", "ratio", "aim"
+        )?;
+        for row in &self.0 {
+            let [theirs, tuned, ours] = ["keepalived", "tuned", "kodo"].map(|side| row.total(side));
+            let ratio = ours.zip(theirs).map(|(ours, theirs)| ours / theirs);
+            let [theirs, tuned, ours] = [theirs, tuned, ours]
+                .map(|count| count.map_or(String::new(), |count| format!("{count:.0}")));
+            let is_missed = ratio.zip(row.aim).is_some_and(|(ratio, aim)| ratio > aim);
+            let [ratio, aim] = [ratio, row.aim]
+                .map(|ratio| ratio.map_or(String::new(), |ratio| format!("{ratio:.2}")));
+            write!(
+                f,
+                "\n{:<64}{theirs:>11}{tuned:>10}{ours:>10}{ratio:>7}{aim:>7}{}",
+                row.what,
+                if is_missed { "  missed" } else { "" }
+            )?;
+        }
+        Ok(())
+    }
+}

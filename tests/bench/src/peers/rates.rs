@@ -1,0 +1,107 @@
+//! The rates of kodo's balancer and proxy beside keepalived's and a plain HAProxy.
+//!
+//! An emulator's speed drifts, so the pairs take turns, and keepalived runs twice in each round: the
+//! ratio of its two runs shows what is chance.
+
+use std::fmt;
+use std::time::Duration;
+
+use kodo_qemu::{Lab, Options};
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::traffic::web_server;
+use kodo_tests_lab::{DIRECTORS, Story};
+use serde::Serialize;
+
+use super::wrk::{self, Manner};
+use super::{ASKS, Result, answered_by, balancer, image, steady};
+use crate::Report;
+
+const ROWS: [(&str, (u16, Manner)); 2] = [
+    ("balancer: connections a second", (80, Manner::Close)),
+    ("proxy: requests a second", (8080, Manner::KeepAlive)),
+];
+
+/// The rates of each row.
+type Rates = [f64; ROWS.len()];
+
+#[derive(Debug, Serialize)]
+struct Round {
+    keepalived: Rates,
+    kodo: Rates,
+    keepalived_again: Rates,
+}
+
+#[derive(Debug, Serialize)]
+struct RatesReport(Vec<Round>);
+
+/// Measures so many rounds. Each run of wrk takes `time`.
+pub fn run(rounds: usize, time: Duration, mut tell: impl FnMut(&str)) -> Result<impl Report> {
+    hosts::obstacle().map_or(Ok(()), Err)?;
+    let hardware = |options: &mut Options| {
+        (options.memory_mb, options.probe.every, options.probe.balanced) =
+            (balancer::MEMORY_MB, ASKS, true);
+    };
+    let cluster = DIRECTORS.with(balancer::CLUSTER);
+    let (peer, mut all) = (image::directors(cluster, Duration::from_millis(100))?, Vec::new());
+    for round in 1..=rounds {
+        tell(&format!("round {round} of {rounds}"));
+        // A story raises this thread's priority. It comes first, so that all pairs run with that.
+        let story = Story::dark_on(cluster, hardware);
+        let theirs = || {
+            let mut options = Options::default();
+            hardware(&mut options);
+            measure(&Lab::with(peer.clone(), options)?, time)
+        };
+        let (keepalived, kodo) = (theirs()?, measure(&story.lab, time)?);
+        story.measured();
+        all.push(Round { keepalived, kodo, keepalived_again: theirs()? });
+    }
+    Ok(RatesReport(all))
+}
+
+fn measure(lab: &Lab, time: Duration) -> Result<Rates> {
+    let client = Host::join(lab, "lan", "wrk", &["192.168.0.50/24"]);
+    let server = Host::join(lab, "lan2", "server", &["10.1.0.21/24", "10.1.0.22/24"]);
+    server.ip("route add default via 10.1.0.1");
+    let _servers = [80, 7000].map(|port| web_server(&server, port, "server"));
+    lab.power_on_all()?;
+    answered_by(lab, |_| true);
+    steady(lab);
+    lab.hold_questions(true);
+    let mut rates = Rates::default();
+    for (rate, (_, requests)) in rates.iter_mut().zip(ROWS) {
+        // The emulator translates code when it first runs.
+        wrk::run(&client, requests, Duration::from_secs(1))?;
+        *rate = wrk::run(&client, requests, time)? / time.as_secs_f64();
+    }
+    Ok(rates)
+}
+
+impl fmt::Display for RatesReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "median (least to most) of {} rounds", self.0.len())?;
+        for (row, (what, _)) in ROWS.iter().enumerate() {
+            let spread = |digits: usize, figure: &dyn Fn(&Round) -> f64| {
+                let mut all = Vec::from_iter(self.0.iter().map(figure));
+                all.sort_by(f64::total_cmp);
+                format!(
+                    "{:.digits$} ({:.digits$} to {:.digits$})",
+                    all[all.len() / 2],
+                    all[0],
+                    all[all.len() - 1]
+                )
+            };
+            let theirs =
+                |round: &Round| f64::midpoint(round.keepalived[row], round.keepalived_again[row]);
+            write!(
+                f,
+                "\n{what}\n  keepalived {}, kodo {}\n  ratio {}; keepalived against itself {}",
+                spread(0, &theirs),
+                spread(0, &|round| round.kodo[row]),
+                spread(2, &|round| round.kodo[row] / theirs(round)),
+                spread(2, &|round| round.keepalived_again[row] / round.keepalived[row]),
+            )?;
+        }
+        Ok(())
+    }
+}
