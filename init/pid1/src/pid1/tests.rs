@@ -149,7 +149,7 @@ impl Bench {
             pid1.poller.wait(&mut ready, Some(Duration::ZERO)).unwrap();
             let paused = pid1.processes.deadline() <= clock::boottime() + supervise::PAUSE;
             // A timer that has fired stays readable until the next turn.
-            let is_idle = ready.iter().all(|wake| wake.key == Key::Timer.number());
+            let is_idle = ready.iter().all(|wake| wake.key == super::Key::Timer.number());
             (is_idle && !paused).then_some(())
         });
     }

@@ -108,9 +108,13 @@ fn plan(
     let all = without_reserved(online);
     let local = near.map(without_reserved).filter(|local| !local.is_empty()).unwrap_or(all.clone());
     if queues > 1 {
-        // With one queue too many, a processor would have twice the work of the others.
-        let is_uneven = queues < FEW_QUEUES && (2 * queues <= local.len() || queues > all.len());
-        let spread = if is_uneven { local } else { Processors::new() };
+        let spread = match queues {
+            FEW_QUEUES.. => Processors::new(),
+            // One processor would have twice the work of the others.
+            _ if queues > all.len() => all.clone(),
+            _ if 2 * queues <= local.len() => local,
+            _ => Processors::new(),
+        };
         return Some(Steering { interrupts: all, spread });
     }
     let first = *local.iter().nth(turn % local.len())?;
@@ -198,6 +202,7 @@ mod tests {
             ("0-3", None, 4, 0, Some(["1-3", "1-3"])),
             ("0-3", None, 3, 0, Some(["1-3", ""])),
             ("0-31", Some("16-31"), 4, 0, Some(["1-31", "16-31"])),
+            ("0-3", Some("0-1"), 4, 0, Some(["1-3", "1-3"])),
             ("0-1", Some("0"), 1, 0, Some(["1", ""])),
         ] {
             let steering = super::plan(&parse(online), near.map(parse).as_ref(), queues, turn);

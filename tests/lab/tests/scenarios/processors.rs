@@ -17,7 +17,7 @@ const KEEPALIVE: Duration = Duration::from_millis(250);
 
 /// Where the packets of a port's NIC are handled.
 fn queues(story: &Story, node: &str, port: &str) -> Value {
-    let told = story.kodo(&["--node", node, "net", "--json"]);
+    let told = story.kodo(&["net", "--json", "--node", &story.admin(node).address().to_string()]);
     let net: Value = serde_json::from_str(&told.text).expect("JSON");
     let links = net["links"].as_array().expect("links");
     links.iter().find(|link| link["port"] == port).expect("the port")["queues"].clone()
@@ -96,12 +96,11 @@ fn two_numa_nodes_and_several_queues() {
     let active = story.serving(SOON);
     let lan = queues(&story, &active, "lan");
     assert_eq!(
-        json!([lan["count"], lan["ring"], lan["interrupts"], lan["threads"]]),
-        json!([4, 512, "1-3", false])
+        json!([lan["count"], lan["ring"], lan["interrupts"], lan["rps"]]),
+        json!([4, 512, "1-3", "1-3"])
     );
-    let shown = story.kodo(&["--node", &active, "net"]).text;
+    let shown = story.kodo(&["net"]).text;
     assert!(shown.contains("interrupts on processors") && shown.contains("1-3"), "{shown}");
-    println!("{shown}");
     assert!(!story.said(&active, "sysctl", story.began()));
     story.end();
 }

@@ -9,7 +9,7 @@ use super::super::wrk::Manner::{self, Close, KeepAlive};
 use super::super::{Result, balancer, image, rows};
 
 /// The names of the pairs.
-pub const PAIRS: [&str; 5] = ["web", "table", "cores", "proxy", "nat"];
+pub const PAIRS: [&str; 6] = ["web", "table", "cores", "cores-two-lans", "proxy", "nat"];
 
 const BALANCER: &str = r#"[[balancer]]
 name = "direct"
@@ -87,6 +87,19 @@ impl Pair {
             },
             // Eight emulated processors stall too often for short heartbeats.
             "cores" => Pair {
+                cluster: PAIR.with([&rows::KODO[..4], &[("[[group]]", BALANCER)]].concat().leak()),
+                peer: image::like,
+                beat: Duration::from_millis(500),
+                processors: 4,
+                can_be_tuned: true,
+                rows: &[(
+                    "busiest of four processors: a connection through IPVS",
+                    Load::Requests((8000, Close)),
+                    Some(0.6),
+                )],
+                ..web
+            },
+            "cores-two-lans" => Pair {
                 cluster: DIRECTORS.with(&balancer::CLUSTER[1..]),
                 peer: image::directors,
                 beat: Duration::from_millis(500),
@@ -94,16 +107,8 @@ impl Pair {
                 processors: 4,
                 can_be_tuned: true,
                 rows: &[
-                    (
-                        "the busiest of four processors: a connection through IPVS",
-                        Load::Requests((80, Close)),
-                        Some(0.6),
-                    ),
-                    (
-                        "the busiest of four processors: a connection through the proxy",
-                        Load::Requests((8080, Close)),
-                        Some(1.0),
-                    ),
+                    ("the same with NAT between two NICs", Load::Requests((80, Close)), None),
+                    ("the same through the proxy", Load::Requests((8080, Close)), Some(1.0)),
                 ],
                 ..web
             },
