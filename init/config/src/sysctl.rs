@@ -7,10 +7,8 @@ use kodo_settings::LOCAL_PORTS;
 use toml::Spanned;
 use toml::de::DeValue;
 
-use crate::changes::each;
 use crate::cluster::Cluster;
 use crate::diagnostic::Sink;
-use crate::value::nearest;
 
 const BYTES: RangeInclusive<u64> = 4096..=1 << 30;
 const SECONDS: RangeInclusive<u64> = 1..=32_767;
@@ -62,16 +60,15 @@ pub(crate) fn read(
         _ => String::new(),
     };
     let Some((_, count, range)) = KNOWN.iter().find(|(known, ..)| *known == name) else {
-        let names = KNOWN.map(|(known, ..)| known);
-        let help = nearest(name, names)
-            .map_or(format!("`[sysctl]` takes {}", each(names)), |near| {
-                format!("did you mean `{near}`?")
-            });
+        // A similar name is often another sysctl, so none is suggested.
         sink.error(value, format!("the sysctl `{name}` cannot be set"))
-            .because("a node sets the others itself, and failover depends on some of them")
-            .help(help);
+            .because("a node sizes its kernel itself, and failover depends on some of these settings")
+            .help("remove this line, or correct its name: docs/cluster-file.md lists those that `[sysctl]` takes");
         return;
     };
+    if all.contains_key(name) {
+        sink.error(value, format!("`{name}` is defined twice")).help("remove one of the lines");
+    }
     let numbers = text
         .split_whitespace()
         .map(|word| word.parse().ok().filter(|number| range.contains(number)));
@@ -86,10 +83,14 @@ pub(crate) fn read(
             )
         }
         None => {
+            let unit = [(SECONDS, ", in seconds"), (BYTES, ", in bytes")]
+                .into_iter()
+                .find(|(own, _)| own == range)
+                .map_or("", |(_, unit)| unit);
             let form =
                 if *count == 1 { "a number" } else { "three rising numbers in one string, each" };
             sink.error(value, format!("this is not a value for `{name}`")).help(format!(
-                "write {form} from {} to {}",
+                "write {form} from {} to {}{unit}",
                 range.start(),
                 range.end()
             ));
