@@ -80,7 +80,7 @@ pub(crate) fn read(
             _ = all.insert(
                 name.to_owned(),
                 Vec::from_iter(numbers.iter().map(u64::to_string)).join(" "),
-            )
+            );
         }
         None => {
             let unit = [(SECONDS, ", in seconds"), (BYTES, ", in bytes")]
