@@ -65,7 +65,7 @@ impl Pid1 {
             FromNet::Queues(nic, queues) => {
                 _ = self
                     .processes
-                    .tell(Process::Admin, &kodo_processes::admin::FromNode::Queues(nic, queues))
+                    .tell(Process::Admin, &kodo_processes::admin::FromNode::Queues(nic, queues));
             }
             FromNet::Carrier(index, carrier, backup) => {
                 self.link_change(LinkChange { index, carrier, backup });
