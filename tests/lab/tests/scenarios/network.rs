@@ -185,6 +185,8 @@ fn a_pair_without_disks() {
     drop(server);
     let again = |old: Machine, n, firmware| {
         drop(old);
+        // Until QEMU has opened it, the console's file shows the earlier boot.
+        std::fs::write(machines.join(format!("node{n}/console")), "").expect("an empty console");
         let new = start(n, firmware);
         until("the other node to start it", || {
             said(&machines.join(format!("node{n}"))).contains("of cluster web")
