@@ -389,7 +389,7 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Show the network of the nodes named by --node: links, bond members, addresses, routes,
+    /// Show the network of the nodes named by --node: links, bond members, queues, addresses, routes,
     /// neighbours and error counters.
     Net {
         /// Print the API's JSON instead, one object for each node.
@@ -438,8 +438,9 @@ pub(crate) enum Command {
     /// Convert the configuration of Heartbeat, Pacemaker, keepalived, LVS or Pound to a cluster file.
     ///
     /// Recognises each file by its content: ha.cf, haresources, authkeys, cib.xml, crm.txt,
-    /// keepalived.conf, ldirectord.cf, lvs.cf, the output of `ipvsadm --save -n`, pound.cfg, and
-    /// DRBD's *.res. Values that the old files lack are marked REPLACE. Comments at
+    /// keepalived.conf, ldirectord.cf, lvs.cf, the output of `ipvsadm --save -n`, pound.cfg, DRBD's *.res,
+    /// haproxy.cfg, nginx.conf, unbound.conf, conntrackd.conf, nftables.conf, and the output of `iptables-save`.
+    /// Values that the old files lack are marked REPLACE. Comments at
     /// the end list everything that was not converted, with the line and the reason.
     #[command(after_help = IMPORT)]
     Import(Import),

@@ -70,15 +70,6 @@ impl Timer {
     pub fn expired(&mut self) {
         self.armed = None;
     }
-
-    /// Acknowledges that the timer fired, so that the descriptor is no longer readable.
-    pub fn acknowledge(&mut self) {
-        let mut count = [0u8; 8];
-        // The value only counts expirations. After a spurious wake-up, the read fails with "would
-        // block".
-        let _ = rustix::io::read(&self.fd, &mut count);
-        self.armed = None;
-    }
 }
 
 impl AsFd for Timer {
@@ -107,7 +98,8 @@ mod tests {
         let mut ready = Ready::new();
         poller.wait(&mut ready, Some(Duration::from_secs(5))).unwrap();
         assert_eq!(ready.iter().map(|e| e.key).collect::<Vec<_>>(), [7]);
-        timer.acknowledge();
+        timer.expired();
+        timer.arm(boottime() + Duration::from_secs(60)).unwrap();
         poller.wait(&mut ready, Some(Duration::ZERO)).unwrap();
         assert_eq!(ready.iter().count(), 0);
     }

@@ -12,6 +12,7 @@ const TOO_LONG: &[&str] = &[
     "edge::",
     "fencing::",
     "heartbeats::",
+    "large_bodies::",
     "matrix::",
     "media::a_power_cut",
     "media::an_image",

@@ -57,11 +57,11 @@ fn interrupts(nic: &str) -> Vec<PathBuf> {
 
 /// Sets the queues and rings of a NIC that is still down. Fails only if a size from the cluster file is refused.
 pub(super) fn size(nic: &str, wanted: [Option<u32>; 2]) -> Result<()> {
-    // Many drivers support none of these requests.
     let unreserved = u32::try_from(processors::online().len())
         .ok()
         .filter(|count| *count > 3)
         .map(|count| count - 1);
+    // Many drivers support none of these requests.
     let _ = ethtool::limit_queues(nic, unreserved.unwrap_or(QUEUES).min(QUEUES));
     let resize = || {
         let ethtool::Rings { sizes, most } = ethtool::rings(nic)?;

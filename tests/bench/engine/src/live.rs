@@ -97,7 +97,7 @@ impl Machine {
             self.poller.wait(&mut ready, None)?;
             for wake in ready.iter() {
                 if wake.key == TIMER {
-                    self.timer.acknowledge();
+                    self.timer.expired();
                 } else if let Ok(len) = self.socket.receive(&mut frame) {
                     self.give(Input::Packet(LAN, &frame[..len]))?;
                 }
