@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kodo_config::admin::{Tls, TlsMode};
+use kodo_config::cluster::{Tls, TlsMode};
 use kodo_config::cluster::{Cidr, Node};
 use kodo_config::{Cluster, secrets};
 use kodo_tls::{Authority, Identity, Permitted};

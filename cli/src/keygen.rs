@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kodo_config::admin::TlsMode;
+use kodo_config::cluster::TlsMode;
 
 use crate::certificates::Certificates;
 use crate::exit::Error;

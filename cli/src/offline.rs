@@ -12,7 +12,7 @@ use std::path::Path;
 
 use itertools::Itertools as _;
 use kodo_api::Status;
-use kodo_config::changes::Takes;
+use kodo_config::Takes;
 use kodo_config::cluster::Origin;
 use kodo_config::report::{Style, load, summary};
 use kodo_config::{Cluster, Severity, explain, secrets, text, words};

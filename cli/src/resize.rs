@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use kodo_api::{self as api, Defect, Disk, HaltKind, NETWORK, Order};
 use kodo_config::Cluster;
-use kodo_config::admin::TlsMode;
+use kodo_config::cluster::TlsMode;
 use kodo_config::words::and;
 use kodo_host_tools::{Tools, image};
 

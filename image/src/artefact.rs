@@ -3,7 +3,7 @@
 //! servers: fields are only ever added. These files must not hold secrets: every process of the
 //! node can read the command line.
 
-use kodo_config::image::Console;
+use kodo_config::cluster::Console;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

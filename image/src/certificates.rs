@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use kodo_config::admin::{Tls, TlsMode};
+use kodo_config::cluster::{Tls, TlsMode};
 use kodo_config::cluster::{Cluster, NicRole, Node};
 use kodo_tls::{Authority, Identity, Validity};
 use rustls::CertificateError::{NotValidForNameContext, UnknownIssuer};

@@ -6,7 +6,7 @@ use crate::archive::Tree;
 use crate::cache::read;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
-use kodo_config::image::Microcode;
+use kodo_config::cluster::Microcode;
 use std::path::{Path, PathBuf};
 
 /// Each vendor's package, its directory below `lib/firmware`, and the kernel's name for the vendor.

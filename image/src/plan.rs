@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 
 use kodo_config::cluster::{Cluster, End, Firmware, PathKind, ServiceKind, Volume};
 use kodo_config::files::{DIRECTORY, Listing};
-use kodo_config::image::{Console, Image};
+use kodo_config::cluster::{Console, Image};
 use kodo_config::published::Exposed;
 use kodo_config::start::{COMMON_FILTER, FILTERS};
 use kodo_config::{Diagnostic, Secret, Severity, seccomp};

@@ -11,7 +11,7 @@ use crate::hex::hex;
 use crate::kernel::Kernel;
 use crate::root;
 use crate::source::{Source, SourceKind};
-use kodo_config::image::Suite;
+use kodo_config::cluster::Suite;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;

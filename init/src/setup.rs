@@ -12,7 +12,7 @@ mod volumes;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kodo_config::admin::TlsMode;
+use kodo_config::cluster::TlsMode;
 use kodo_config::cluster::{self, Agent, Cluster, Node, ProbeKind, Root, Service, ServiceKind};
 use kodo_config::start::{COMMON_FILTER, Identity, Start};
 use kodo_node::ServiceSlots;

@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 
 use itertools::Itertools as _;
 use kodo_api::{self as api, FileRead, Install, KeyStep, Order, Status};
-use kodo_config::admin::TlsMode;
+use kodo_config::cluster::TlsMode;
 use kodo_config::words::and;
 use kodo_config::{Bundle, Cluster, Update, secrets};
 use kodo_engine::Key;

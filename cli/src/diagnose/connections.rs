@@ -11,7 +11,8 @@ use itertools::Itertools as _;
 use kodo_api::{
     self as api, ClusterRole, Connection, ConnectionKind, Line, Processes, Selection, Status,
 };
-use kodo_config::filter::{Network, protocol_number};
+use kodo_config::cluster::Network;
+use kodo_config::filter::protocol_number;
 
 use crate::access::Access;
 use crate::client::Client;

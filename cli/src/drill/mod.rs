@@ -15,7 +15,7 @@ use std::time::{Duration, SystemTime};
 use clap::{Args, Subcommand};
 use kodo_api::{self as api, DrillKind, Health};
 use kodo_config::Cluster;
-use kodo_config::admin::TlsMode;
+use kodo_config::cluster::TlsMode;
 use kodo_config::explain::Outages;
 
 use self::bench::{Bench, Client};

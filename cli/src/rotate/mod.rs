@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use clap::Args;
 use kodo_api::{self as api, ClusterRole, Disk, NETWORK};
 use kodo_config::Cluster;
-use kodo_config::admin::TlsMode;
+use kodo_config::cluster::TlsMode;
 use kodo_config::words::and;
 use kodo_host_tools::{Tools, image};
 use serde::{Deserialize, Serialize};

@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use kodo_config::Secret;
-use kodo_config::filter::Network;
+use kodo_config::cluster::Network;
 use kodo_config::secrets::{self, parse_keys};
 use kodo_engine::Key;
 use kodo_sealed::slot::{Incoming, Label, PAGE, PLACE, signer};

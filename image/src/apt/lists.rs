@@ -5,7 +5,7 @@ use super::mirrors::{self, Mirrors};
 use super::{Package, Packages, client, run};
 use crate::cache::{Cache, make_directory, write};
 use crate::error::{Error, Result};
-use kodo_config::image::Suite;
+use kodo_config::cluster::Suite;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;

@@ -3,7 +3,7 @@
 use super::{Package, Packages};
 use crate::cache::read;
 use crate::error::{Error, Result};
-use kodo_config::image::Suite;
+use kodo_config::cluster::Suite;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 

@@ -1,7 +1,7 @@
 //! A package, as the package lists describe it (Debian Policy, 5.3 and 7.1).
 
 use crate::source::{Source, SourceKind};
-use kodo_config::image::Suite;
+use kodo_config::cluster::Suite;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

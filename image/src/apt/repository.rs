@@ -8,7 +8,7 @@ use crate::deb;
 use crate::error::{Error, Result};
 use crate::progress::{Progress, Total};
 use crate::source::Source;
-use kodo_config::image::Suite;
+use kodo_config::cluster::Suite;
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

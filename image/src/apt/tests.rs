@@ -6,7 +6,7 @@ use super::*;
 use crate::cache::{Cache, make_directory, read, write};
 use crate::hex::hex;
 use crate::progress::Silent;
-use kodo_config::image::Suite;
+use kodo_config::cluster::Suite;
 use sha2::{Digest, Sha256};
 use std::path::PathBuf;
 

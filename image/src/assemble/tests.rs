@@ -94,7 +94,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
             starts_others: false,
             enrolled: false,
             all_firmware: false,
-            image: kodo_config::image::Image::default(),
+            image: kodo_config::cluster::Image::default(),
         },
     }
 }

@@ -5,7 +5,7 @@ use crate::apt::Repository;
 use crate::cache::{Cache, read, write};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
-use kodo_config::image::Suite;
+use kodo_config::cluster::Suite;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

@@ -27,7 +27,7 @@ use std::io::{Seek, SeekFrom, Write};
 use std::path::Path;
 
 use fat::{Entry, Volume};
-use kodo_config::image::Console;
+use kodo_config::cluster::Console;
 use kodo_sealed::slot::{Label, PARAMETER, PLACE, SERVED};
 use sha2::{Digest, Sha256};
 use tables::{Kind, Partition};

@@ -7,7 +7,7 @@
 
 use super::closure::{self, Closure, Files};
 use super::unpack::{Room, Rules, Unpacker};
-use kodo_config::image::Suite;
+use kodo_config::cluster::Suite;
 
 use super::{Patterns, merged, postgresql};
 use crate::apt::{Package, Packages, Repository};

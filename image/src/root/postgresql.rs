@@ -2,7 +2,7 @@
 //! major version, so the version never follows the image's suite: the root is built from the suite
 //! that has the version which the service names.
 
-use kodo_config::image::Suite;
+use kodo_config::cluster::Suite;
 
 /// The major version in each suite.
 const VERSIONS: [(&str, Suite); 2] = [("15", Suite::Bookworm), ("17", Suite::Trixie)];

@@ -143,12 +143,6 @@ impl Located for Range<usize> {
     }
 }
 
-impl<T> Located for crate::value::Text<T> {
-    fn span(&self) -> Range<usize> {
-        Self::span(self)
-    }
-}
-
 impl<T> Located for Spanned<T> {
     fn span(&self) -> Range<usize> {
         Spanned::span(self)
@@ -165,6 +159,8 @@ impl<T: Located> Located for &T {
 pub(crate) struct Sink<'a> {
     file: &'a str,
     text: &'a str,
+    /// For suggestions after an unknown key.
+    pub(crate) vocabulary: fn() -> Vocabulary,
     items: Vec<Diagnostic>,
     /// Some messages were left out.
     more: bool,
@@ -172,9 +168,12 @@ pub(crate) struct Sink<'a> {
     left_out: Option<Diagnostic>,
 }
 
+/// The tables of the cluster file by their headers, each with its keys.
+pub(crate) type Vocabulary = Vec<(&'static str, Vec<&'static str>)>;
+
 impl<'a> Sink<'a> {
     pub(crate) fn new(file: &'a str, text: &'a str) -> Self {
-        Self { file, text, items: Vec::new(), more: false, left_out: None }
+        Self { file, text, vocabulary: Vec::new, items: Vec::new(), more: false, left_out: None }
     }
 
     /// The text at a place; empty if the place is not in the file.

@@ -8,78 +8,36 @@
 //!
 //! Parsing opens no file and reads no clock: a [`Loader`] provides secrets and recipes that are in
 //! files of their own.
+//!
+//! Each layer imports only those before it: `diagnostic`, `cluster` (the checked types), `shared`,
+//! `features`, `assembly` and `tools`.
 
-pub mod admin;
-pub mod changes;
+mod assembly;
 pub mod cluster;
 pub mod diagnostic;
-#[cfg(feature = "report")]
-pub mod explain;
-pub mod filter;
-pub mod image;
-pub mod lab;
-pub mod monitoring;
-pub mod published;
-#[cfg(feature = "report")]
-pub mod report;
-#[cfg(feature = "seccomp")]
-pub mod seccomp;
-pub mod secrets;
-pub mod text;
-pub mod time;
-pub mod words;
+mod features;
+mod shared;
+mod tools;
 
-pub mod bgp;
-mod boot_range;
-mod bundle;
-mod check;
-mod entry;
-mod fixed;
-mod hints;
-mod identity;
-mod kind;
-mod lists;
-mod lower;
-mod network;
-mod partition;
-mod password;
-mod raw;
-mod read;
-mod resize;
-mod serial_number;
-mod syntax;
-pub mod sysctl;
-mod value;
-#[cfg(feature = "report")]
-mod wrap;
+use crate::shared::text::TEXT_MAX;
 
-pub use boot_range::BootRange;
-pub use changes::Change;
-pub use cluster::Cluster;
-pub use diagnostic::{Diagnostic, Severity};
-pub use kind::service::size::parse_size;
-pub use kind::service::{recipe, start};
 pub use kodo_sealed::bundle::Bundle;
 pub use kodo_sealed::{Update, files};
-pub use lower::UnknownNode;
-pub use secrets::{Loader, Secret};
 
-/// What the balancers of a file need from the kernel.
-pub mod ipvs {
-    pub use crate::kind::balancer::{ftp_ports, method, modules};
-}
-
-/// The generated files of proxies.
-pub mod haproxy {
-    pub use crate::kind::proxy::haproxy::{
-        CONFIGURATION, EXPIRES_FIRST, Failover, MASTER, MAX_CONNECTIONS, NODE_LIMIT, OPEN_FILES,
-        STATISTICS, THREADS, authority, certificate, configuration, described, description,
-        proxy_of_line, server_name,
-    };
-}
-
-/// The largest cluster file that is read: a thousand times the example.
-const TEXT_MAX: usize = 4 << 20;
+pub use crate::assembly::lower::UnknownNode;
+pub use crate::cluster::{BootRange, Cluster};
+pub use crate::diagnostic::{Diagnostic, Severity};
+#[cfg(feature = "seccomp")]
+pub use crate::features::service::seccomp;
+pub use crate::features::service::{recipe, start};
+pub use crate::features::{bgp, filter, monitoring};
+pub use crate::shared::changes::{Change, Takes};
+pub use crate::shared::secrets::{Loader, Secret};
+pub use crate::shared::size::parse_size;
+pub use crate::shared::{secrets, text, time, words};
+#[cfg(feature = "report")]
+pub use crate::tools::{explain, report};
+pub use crate::tools::{lab, published};
 
 impl Cluster {
     /// Reads and checks a cluster file.
@@ -96,7 +54,8 @@ impl Cluster {
             sink.error(0..0, "this is too large to be a cluster file");
             None
         } else {
-            read::file(&mut sink).and_then(|tables| check::cluster(&mut sink, tables, load))
+            assembly::read::file(&mut sink)
+                .and_then(|tables| assembly::check::cluster(&mut sink, tables, load))
         };
         match cluster {
             Some(mut cluster) if !sink.failed() => {
@@ -111,4 +70,19 @@ impl Cluster {
             }
         }
     }
+}
+
+/// What the balancers of a file need from the kernel.
+pub mod ipvs {
+    pub use crate::features::balancer::{ftp_ports, method, modules};
+}
+
+/// The generated files of proxies.
+pub mod haproxy {
+    pub use crate::features::proxy::haproxy::{
+        CONFIGURATION, EXPIRES_FIRST, Failover, MASTER, MAX_CONNECTIONS, NODE_LIMIT, STATISTICS,
+        THREADS, authority, certificate, configuration, described, description, proxy_of_line,
+        server_name,
+    };
+    pub use crate::features::service::bounds::OPEN_FILES;
 }

@@ -1,7 +1,7 @@
 //! Which changes need a new image, and what `kodo check` says of gateways with services.
 
 use kodo_config::Cluster;
-use kodo_config::changes::Takes;
+use kodo_config::Takes;
 
 const GATEWAY: &str = include_str!("../../../image/examples/gateway.toml");
 const DATABASE: &str = include_str!("../../../image/examples/database.toml");

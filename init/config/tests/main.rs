@@ -9,6 +9,7 @@ mod fences;
 mod filter;
 mod hashes;
 mod images;
+mod layers;
 mod limits;
 mod manual;
 mod many;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use kodo_config::changes::Takes;
+use kodo_config::Takes;
 use kodo_config::{Cluster, Diagnostic};
 use kodo_node::io::{Port, VipIndex};
 

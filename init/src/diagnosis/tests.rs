@@ -185,7 +185,7 @@ fn flows_are_selected_by_either_end_and_only_those_are_deleted() {
     }
     let list = |task: &ConnectionsTask| items::<Connection>(start(&node, connections::run, task));
     let all = ConnectionsTask { kinds: vec![ConnectionKind::Flow], ..ConnectionsTask::default() };
-    let network = kodo_config::filter::Network::read("10.1.0.0/30").map(|network| network.0);
+    let network = kodo_config::cluster::Network::read("10.1.0.0/30").map(|network| network.0);
     assert_eq!(list(&ConnectionsTask { network, ..all.clone() }).len(), 2);
     assert_eq!(list(&ConnectionsTask { limit: Some(1), ..all.clone() }).len(), 1);
     assert_eq!(list(&ConnectionsTask { protocol: Some(6), deletes: true, ..all.clone() }), []);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use kodo_api::Peering;
 use kodo_channel::{Incoming, Link};
-use kodo_config::bgp::Speaker;
+use kodo_config::cluster::Speaker;
 use kodo_node::io::Preference;
 use kodo_processes::bgp::{FromBgp, Sessions, ToBgp};
 use kodo_sys::{Result, clock};

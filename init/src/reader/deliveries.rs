@@ -1,6 +1,6 @@
 //! Translates an update into the files helper's tasks for each service.
 
-use kodo_config::changes::Takes;
+use kodo_config::Takes;
 use kodo_config::cluster::Service;
 use kodo_config::files::Digests;
 use kodo_config::{Change, Cluster};

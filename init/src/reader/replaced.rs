@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kodo_config::Cluster;
-use kodo_config::changes::Takes;
+use kodo_config::Takes;
 use kodo_config::files::{Id, is_certificate};
 use kodo_sealed::manifest::AnyUpdate;
 

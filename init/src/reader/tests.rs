@@ -184,7 +184,7 @@ fn long_words_are_cut_where_letters_end() {
         place: format!("group {n}"),
         was: Some("x".repeat(100)),
         becomes: Some("y".repeat(100)),
-        takes: kodo_config::changes::Takes::Nothing,
+        takes: kodo_config::Takes::Nothing,
     };
     let many: Vec<String> = (0..1000).map(|n| change(n).to_string()).collect();
     let lines = lines(&many);

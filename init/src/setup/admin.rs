@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use kodo_admin::admin::{AdminConfig, Name, Others, Proxies, Token};
 use kodo_api::{Balancer, MemberInfo, Server, ServerState};
-use kodo_config::admin::TokenRole;
+use kodo_config::cluster::TokenRole;
 use kodo_config::cluster::{Cluster, NicRole, Node, Proxy, Service};
 use kodo_config::{monitoring, secrets};
 use kodo_sealed::{local_token, member_token, report_key};

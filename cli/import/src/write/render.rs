@@ -39,7 +39,7 @@ pub(super) fn render(draft: &Draft, network: &Network) -> String {
          suite = \"{}\"\n\
          # REPLACE: a placeholder. Run `kodo keygen cluster.key`, then set key_file = \"cluster.key\"\n\
          key = \"{}\"\n",
-        kodo_config::image::Suite::NEWEST,
+        kodo_config::cluster::Suite::NEWEST,
         hex(NO_KEY),
     );
     if draft.timing.is_some() {

@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kodo_config::admin::TlsMode;
+use kodo_config::cluster::TlsMode;
 use kodo_import::{Known, Source};
 
 use super::made;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use kodo_admin::admin::{self, AdminConfig, Token};
 use kodo_channel::DATAGRAM;
-use kodo_config::admin::TokenRole;
+use kodo_config::cluster::TokenRole;
 use kodo_engine::NodeSet;
 use kodo_node::io::{Reply, Request};
 use kodo_processes::admin::{FromNode, ToNode};

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use kodo_api::{PEERING_TRIAL, TrialState};
 use kodo_config::bgp::bird::configuration;
-use kodo_config::bgp::{Announcement, Community, Peer, Session};
+use kodo_config::cluster::{Announcement, Community, Peer, Session};
 
 use super::*;
 use crate::namespaces::{self, Namespace};

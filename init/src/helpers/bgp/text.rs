@@ -2,7 +2,7 @@
 
 use kodo_api::Peering;
 use kodo_config::bgp::bird::name;
-use kodo_config::bgp::{Peer, Speaker};
+use kodo_config::cluster::{Peer, Speaker};
 
 /// The further words of the row that begins with `key`.
 fn row<'t>(table: &'t str, key: &str) -> impl Iterator<Item = &'t str> + use<'t> {

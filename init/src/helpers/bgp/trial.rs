@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use kodo_api::{PEERING_TRIAL, Peering, PeeringTrial, TrialState};
-use kodo_config::bgp::Speaker;
+use kodo_config::cluster::Speaker;
 
 /// A changed session may still show as established for a moment.
 const RESTART: Duration = Duration::from_secs(1);

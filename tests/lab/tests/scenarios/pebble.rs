@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Duration;
 
-use kodo_config::image::Suite;
+use kodo_config::cluster::Suite;
 use kodo_image::apt::Repository;
 use kodo_image::archive::Tree;
 use kodo_image::cache::Cache;

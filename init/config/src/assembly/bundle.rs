@@ -1,0 +1,67 @@
+//! Gathers a cluster file and its secrets into a [`Bundle`], and reads them from one.
+
+use std::collections::BTreeMap;
+
+use kodo_sealed::bundle::Bundle;
+
+use crate::cluster::Cluster;
+use crate::diagnostic::Diagnostic;
+use crate::shared::secrets::{Loader, Secret};
+
+impl Cluster {
+    /// Reads a cluster file and the files that it names.
+    ///
+    /// # Errors
+    /// As [`Cluster::parse`].
+    pub fn gather(
+        file: &str,
+        text: &str,
+        load: Loader<'_>,
+    ) -> Result<(Bundle, Cluster), Vec<Diagnostic>> {
+        let [key, witness, tokens] = [const { core::cell::RefCell::new(None) }; 3];
+        let others = core::cell::RefCell::new(BTreeMap::new());
+        let gathering = |secret: Secret, path: &str| {
+            let content = load(secret, path)?;
+            let place = match secret {
+                Secret::Key => &key,
+                Secret::Witness => &witness,
+                Secret::Tokens => &tokens,
+                Secret::Recipe | Secret::Password | Secret::Sealed => {
+                    let text = content.clone();
+                    others.borrow_mut().insert(path.to_owned(), text);
+                    return Ok(content);
+                }
+            };
+            *place.borrow_mut() = Some(content.clone());
+            Ok(content)
+        };
+        let cluster = Cluster::parse(file, text, &gathering)?;
+        let bundle = Bundle {
+            text: text.to_owned(),
+            key: key.into_inner(),
+            witness: witness.into_inner(),
+            tokens: tokens.into_inner(),
+            others: others.into_inner(),
+        };
+        Ok((bundle, cluster))
+    }
+
+    /// Checks the cluster file like any other, with the secrets from the bundle.
+    ///
+    /// # Errors
+    /// As [`Cluster::parse`].
+    pub fn of_bundle(bundle: &Bundle, file: &str) -> Result<Cluster, Vec<Diagnostic>> {
+        let load = |secret: Secret, path: &str| {
+            let content = match secret {
+                Secret::Key => &bundle.key,
+                Secret::Witness => &bundle.witness,
+                Secret::Tokens => &bundle.tokens,
+                Secret::Recipe | Secret::Password | Secret::Sealed => {
+                    &bundle.others.get(path).cloned()
+                }
+            };
+            content.clone().ok_or_else(|| "it is not in the bundle".to_owned())
+        };
+        Cluster::parse(file, &bundle.text, &load)
+    }
+}

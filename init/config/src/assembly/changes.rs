@@ -1,0 +1,170 @@
+//! The differences between two files of one cluster, and whether running nodes can change over from one file to the other.
+
+use kodo_engine::{GroupId, reload};
+use kodo_sealed::bundle::NEW_KEY;
+
+use crate::cluster::Cluster;
+use crate::features::{
+    admin, balancer, bgp, filter, general, group, monitoring, node, proxy, quorum, sysctl, timing,
+    vip, volume,
+};
+use crate::shared::changes::{Change, List, Takes};
+use crate::shared::changes::{MODULES, PROGRAM};
+
+impl Cluster {
+    /// The differences from an older file of this cluster, in the order of the file, for nodes whose
+    /// image was built from that file.
+    #[must_use]
+    pub fn changes(&self, old: &Cluster) -> Vec<Change> {
+        let mut list = List::default();
+        compare(&mut list, old, self);
+        list.0
+    }
+
+    /// The same for nodes that run `old` on the image of another file. Only what that image lacks
+    /// needs a new one, so whatever `kodo apply` has removed, it can add again.
+    #[must_use]
+    pub fn changes_on(&self, image: &Cluster, old: &Cluster) -> Vec<Change> {
+        let lacking = Vec::from_iter(fixed(&self.changes(image)).cloned());
+        // These keys describe the image, whatever an applied file has for them.
+        let old = Cluster { image: image.image.clone(), firmware: image.firmware, ..old.clone() };
+        let mut changes = self.changes(&old);
+        changes.retain(|change| {
+            let is_replaced = lacking.iter().any(|other| other.place == change.place);
+            !is_replaced && !is_part_of_an_image(change)
+        });
+        for change in changes.iter_mut().filter(|change| change.takes == Takes::Images) {
+            // What exists already and returns to the image's setting starts anew.
+            change.takes = if change.was.is_some() { Takes::Restart } else { Takes::Nothing };
+        }
+        changes.extend(lacking);
+        changes
+    }
+
+    /// Whether nodes that run `old` can change over to this file while they run. `changes` must be
+    /// all differences.
+    ///
+    /// # Errors
+    /// Why they cannot, and what to do instead.
+    pub fn unfit(&self, old: &Cluster, changes: &[Change]) -> Result<(), String> {
+        let fixed: String = fixed(changes).map(|change| format!("\n  {change}")).collect();
+        if !fixed.is_empty() {
+            return Err(format!(
+                "running nodes cannot apply these changes:{fixed}\nbuild an image of the new \
+                 file, and install it with `kodo update`: see docs/upgrading.md"
+            ));
+        }
+        self.hears(old)
+    }
+
+    /// Whether nodes with this file and nodes with an older one accept each other's heartbeats.
+    fn hears(&self, old: &Cluster) -> Result<(), String> {
+        let accepts = |by: &Cluster, from: &Cluster| {
+            from.keys.first().is_some_and(|signs| by.keys.contains(signs))
+        };
+        if !accepts(old, self) {
+            return Err(NEW_KEY.to_owned());
+        }
+        if !accepts(self, old) {
+            return Err(
+                "the new file does not accept the key with which the running one signs, so \
+                 updated nodes would reject heartbeats from the others; keep the old key as \
+                 the second line of the key file until all nodes sign with the new key"
+                    .to_owned(),
+            );
+        }
+        Ok(())
+    }
+
+    /// The groups of `old` that stop when its nodes change over to this file.
+    ///
+    /// # Errors
+    /// Why the nodes would refuse this file.
+    pub fn parting(&self, old: &Cluster) -> Result<Vec<GroupId>, String> {
+        if let Some(change) = fixed(&self.changes(old)).next() {
+            return Err(change.to_string());
+        }
+        self.hears(old)?;
+        let first = |file: &Cluster| file.nodes.first().map_or(String::new(), |it| it.name.clone());
+        let running = old.node(&first(old)).map_err(|error| error.to_string())?;
+        let (next, _) = self.node_after(&first(self), &running)?;
+        // The engine's own checks are the last guard: the reason was already given above.
+        let parts = reload::parting(&running.engine, &next.engine);
+        Ok(parts.map_err(|why| why.to_string())?.collect())
+    }
+}
+
+/// The changes that need new images.
+fn fixed(changes: &[Change]) -> impl Iterator<Item = &Change> {
+    changes.iter().filter(|change| change.takes == Takes::Images)
+}
+
+fn is_part_of_an_image(change: &Change) -> bool {
+    [MODULES, PROGRAM].contains(&change.place.as_str())
+}
+
+/// Lists all differences, in the order of the file.
+fn compare(list: &mut List, old: &Cluster, new: &Cluster) {
+    // Every field is compared below.
+    let Cluster {
+        name: _,
+        keys: _,
+        timing: _,
+        split_brain: _,
+        even_split: _,
+        resizing: _,
+        witness: _,
+        quarantine: _,
+        ping: _,
+        udp_port: _,
+        announce_rate: _,
+        drills: _,
+        boot_range: _,
+        enrolled: _,
+        firmware: _,
+        image: _,
+        admin: _,
+        watchdog: _,
+        nodes: _,
+        services: _,
+        vips: _,
+        volumes: _,
+        balancers: _,
+        balancing: _,
+        sysctl: _,
+        proxies: _,
+        acme: _,
+        acme_account: _,
+        all_well: _,
+        filter: _,
+        bgp: _,
+        ntp: _,
+        dns: _,
+        monitoring: _,
+        groups: _,
+        colocations: _,
+        orders: _,
+        paths: _,
+        notes: _,
+    } = new;
+    let both = [old, new];
+    general::changes::compare_identity(list, both);
+    timing::changes::compare(list, both);
+    quorum::changes::compare(list, both);
+    general::changes::compare_settings(list, both);
+    admin::changes::compare(list, old.admin.as_ref(), new.admin.as_ref());
+    timing::watchdog::compare(list, both);
+    node::changes::compare(list, &old.nodes, &new.nodes);
+    list.named("service", &old.services, &new.services);
+    list.named("vip", &vip::InFile::all(old), &vip::InFile::all(new));
+    list.named("volume", &volume::InFile::all(old), &volume::InFile::all(new));
+    balancer::changes::compare(list, both);
+    sysctl::compare(list, both);
+    proxy::changes::compare(list, both);
+    monitoring::changes::compare_all_well(list, both);
+    filter::changes::compare(list, both);
+    bgp::changes::compare(list, both);
+    monitoring::changes::compare(list, both);
+    group::changes::compare(list, both);
+    node::changes::paths(list, &old.paths, &new.paths);
+}

@@ -1,0 +1,184 @@
+//! Checks all values and the relations between them, and makes a [`Cluster`] from the tables.
+//!
+//! Each module checks the tables of one subject and reports their mistakes. No check stops at the
+//! first mistake. Relations between tables are checked only for values that could be read, so that
+//! each mistake is reported once.
+
+use kodo_settings::monitoring::Monitoring;
+use toml::Spanned;
+
+use super::read::File;
+use super::{clash, resize};
+use crate::cluster::filter::{Clients, Lines};
+use crate::cluster::{Cluster, EvenSplit, Firmware, Member};
+use crate::diagnostic::Sink;
+use crate::features::admin::{self, AdminChecked};
+use crate::features::balancer::{self, timeouts};
+use crate::features::boot::{image, network};
+use crate::features::filter::{self, warnings};
+use crate::features::group::role::{self, everywhere};
+use crate::features::group::{self, clones, constraints, locations, room, rules};
+use crate::features::node::network::{paths, routes};
+use crate::features::node::{self, Nodes, disks};
+use crate::features::proxy::{self, acme, service};
+use crate::features::quorum::{arbiter, fencing, remarks, split, witness};
+use crate::features::service::ServiceEntry;
+use crate::features::timing::{self, watchdog};
+use crate::features::volume::{self, sync};
+use crate::features::{bgp, general, monitoring, vip};
+use crate::shared::check::plain;
+use crate::shared::entry::Entry;
+use crate::shared::resources::Resources;
+use crate::shared::secrets::Loader;
+
+/// Checks every table; `None` if the file is refused.
+pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> Option<Cluster> {
+    let readable = !sink.failed();
+    let implied = (Lines::of(sink, &file), Clients::take(sink, &mut file));
+    let head = file.general.as_ref().map_or(0..0, |table| table.span.clone());
+    let resizing = file.general.as_ref().and_then(|it| it.value.resizing.clone());
+    let general = file.general.map(|table| general::general(sink, table, load));
+    let keys = general.as_ref().map_or(&[][..], |general| &general.keys);
+    let witness = file.witness.map(|table| witness::read(sink, table, keys, load));
+    let profile = general.as_ref().and_then(|general| general.profile.clone());
+    let timing = timing::read(sink, file.timing, profile.as_ref(), &head);
+    let watchdog = watchdog::read(sink, file.watchdog, timing.as_ref());
+    let admin = file.admin.map(|(table, tokens)| admin::read(sink, table, tokens, load));
+
+    let (nodes, peers) = file.nodes.into_iter().unzip();
+    let nodes = node::read(sink, nodes, load, readable);
+    let written = (file.services, file.vips, file.volumes, file.synced);
+    let mut resources = resources(sink, written, &nodes, admin.as_ref(), load, readable);
+    let mut groups = file.groups;
+    service::add(sink, &file.proxies, &mut groups, &mut resources);
+    routes::validate(sink, &nodes, &resources.vips);
+    let (mut groups, promotes) = group::read(
+        sink,
+        groups,
+        &nodes,
+        &resources,
+        readable,
+        crate::features::volume::group::in_group,
+    );
+    let mut promotes = role::read(sink, promotes, &nodes, &resources, &mut groups);
+    locations::read(sink, file.locations, &nodes, &mut groups);
+    everywhere::split(sink, &resources, &mut groups, &mut promotes);
+    let paths = paths::derive(sink, &nodes, timing.as_ref(), groups.list.len());
+    clones::count(sink, &nodes, &mut groups);
+    let written = (file.colocations, file.orders);
+    let constraints = constraints::read(sink, written, &nodes, &groups, &promotes);
+    room::validate(sink, &nodes, &groups);
+    let general = general?;
+    arbiter::validate(sink, &general, witness.as_ref(), &nodes, &resources, readable);
+    split::validate(sink, &general, &nodes);
+    let clocks = timing.as_ref().zip(watchdog.as_ref());
+    crate::features::volume::group::validate(sink, &general, &nodes, &groups, &resources, clocks);
+    split::clocks(sink, &general, witness.as_ref(), &groups, clocks);
+    disks::validate(sink, &nodes);
+    image::validate(sink, &general.image, &nodes);
+    fencing::validate(sink, &general, &nodes);
+    remarks::tell(sink, &general, &nodes, &groups, clocks);
+    if sink.failed() {
+        return None;
+    }
+    let rules = rules::all(&nodes, &groups, &constraints);
+    let names: Vec<_> = groups.places.into_iter().map(|of| of.name).collect();
+    let vips = (0..resources.vips.len()).map(|at| resources.name(Member::Vip(at)).span());
+    let vips: Vec<_> = vips.collect();
+    let (witness, witness_key) =
+        witness.map_or((None, None), |witness| (witness.value, witness.key));
+    let mut cluster = Cluster {
+        name: general.name?.into_inner(),
+        keys: general.keys,
+        timing: timing?.value,
+        split_brain: general.split_brain?.into_inner(),
+        even_split: general.even_split.map_or(EvenSplit::None, Spanned::into_inner),
+        witness,
+        quarantine: general.quarantine,
+        ping: plain(general.ping),
+        udp_port: general.udp_port,
+        announce_rate: general.announce_rate,
+        drills: general.drills.is_some_and(Spanned::into_inner),
+        boot_range: general.boot_range.as_ref().map(|range| *range.get_ref()),
+        enrolled: general.enrolled.as_ref().is_some_and(|word| *word.get_ref()),
+        firmware: general.firmware.map_or(Firmware::Found, Spanned::into_inner),
+        image: general.image,
+        admin: admin.map(|admin| admin.value),
+        watchdog: watchdog?.value,
+        nodes: nodes.list.into_iter().map(node::Node::finish).collect::<Option<_>>()?,
+        services: resources.services,
+        vips: resources.vips,
+        volumes: resources.volumes,
+        balancers: Vec::new(),
+        sysctl: file.sysctl,
+        balancing: timeouts::read(sink, file.balancing),
+        proxies: Vec::new(),
+        acme: None,
+        acme_account: Default::default(),
+        all_well: Vec::new(),
+        filter: None,
+        bgp: Vec::new(),
+        resizing: None,
+        ntp: general.ntp,
+        dns: general.dns,
+        monitoring: Monitoring::default(),
+        groups: groups.list,
+        colocations: plain(constraints.colocations),
+        orders: plain(constraints.orders),
+        paths: paths?,
+        notes: Vec::new(),
+    };
+    cluster.resizing = resizing.and_then(|word| resize::read(sink, &word, &cluster));
+    cluster.balancers = balancer::read(sink, file.balancers, &cluster);
+    let ordering = Vec::from_iter(file.proxies.iter().filter_map(|(it, _)| it.place("acme")));
+    cluster.proxies = proxy::read(sink, file.proxies, &cluster);
+    if let Some((authority, account)) = acme::read(sink, file.acme, &ordering, &cluster, load) {
+        (cluster.acme, cluster.acme_account) = (Some(authority), account);
+    }
+    (cluster.monitoring, cluster.all_well) =
+        monitoring::read(sink, &file.monitoring, &cluster, load);
+    if let Some(admin) = &mut cluster.admin {
+        admin.tls.load(sink, &cluster.nodes, load);
+    }
+    bgp::read(sink, file.bgp, peers, &vips, &mut cluster, load);
+    paths::publish(sink, &mut cluster, &vips);
+    clash::validate(sink, &cluster, rules, &names);
+    if let Some(word) = general.enrolled.filter(|word| *word.get_ref()) {
+        let written = general.key.into_iter().chain(witness_key);
+        network::no_key_in_text(sink, &word, written);
+        network::no_password_in_image(sink, &word, &cluster);
+    }
+    if let Some(range) = &general.boot_range {
+        network::validate(sink, range, &cluster);
+    }
+    if !sink.failed() {
+        vip::bare_vips(sink, &cluster, &vips);
+        filter::read(sink, file.filter, file.nat, implied, &mut cluster);
+        if let Some(at) = cluster.gateway().filter(|at| cluster.groups[*at].clones.is_some()) {
+            sink.error(&names[at], "NAT and filtered forwarding need one active node")
+                .help("remove `clones`");
+        }
+        warnings::fragile_gateways(sink, &cluster, &names);
+    }
+    Some(cluster)
+}
+
+/// The tables of all kinds.
+pub(crate) type ResourceTables =
+    (Vec<ServiceEntry>, Vec<Entry<vip::Table>>, Vec<Entry<volume::Table>>, Vec<Entry<sync::Table>>);
+
+pub(crate) fn resources(
+    sink: &mut Sink<'_>,
+    (services, vips, volumes, synced): ResourceTables,
+    nodes: &Nodes,
+    admin: Option<&AdminChecked>,
+    load: Loader<'_>,
+    readable: bool,
+) -> Resources {
+    let mut all = Resources { complete: readable, ..Resources::default() };
+    // Services must leave the volumes' ports free.
+    volume::read(sink, (volumes, synced), nodes, &mut all);
+    crate::features::service::read(sink, services, admin, load, &mut all);
+    vip::read(sink, vips, nodes, &mut all);
+    all
+}

@@ -1,0 +1,60 @@
+//! Gathers from the tables of other features what the filter derives its rules from.
+
+use core::ops::Range;
+
+use super::read::File;
+use crate::cluster::filter::{Clients, Lines};
+use crate::diagnostic::Sink;
+use crate::features::filter::{self, line};
+use crate::shared::spelling::Networks;
+use crate::shared::value::{Name, Text};
+
+impl Lines {
+    pub(crate) fn of(sink: &Sink<'_>, file: &File) -> Lines {
+        let filter = file.filter.as_ref().map(|tables| &tables.own);
+        let Some(own) = filter.map(|it| &it.span).or(file.nat.first().map(|it| &it.span)) else {
+            return Lines::default();
+        };
+        let or_own = |span: Option<Range<usize>>| line(sink, span.as_ref().unwrap_or(own));
+        Lines {
+            own: or_own(None),
+            nodes: or_own(file.nodes.first().map(|(node, _)| node.span.clone())),
+            admin: or_own(
+                filter
+                    .and_then(|it| it.place("admin_from"))
+                    .or(file.admin.as_ref().map(|it| it.0.span.clone())),
+            ),
+            snmp: or_own(filter.and_then(|it| it.place("snmp_from"))),
+            boot: or_own(file.general.as_ref().and_then(|it| it.place("boot_range"))),
+            bgp: or_own(file.bgp.as_ref().map(|it| it.span.clone())),
+            services: file.services.iter().map(|it| line(sink, &it.0.span)).collect(),
+            balancers: file.balancers.iter().map(|it| line(sink, &it.own.span)).collect(),
+            proxies: file.proxies.iter().map(|it| line(sink, &it.0.span)).collect(),
+        }
+    }
+}
+
+impl Clients {
+    /// Takes them out of the file's tables.
+    pub(crate) fn take(sink: &mut Sink<'_>, file: &mut File) -> Clients {
+        let mut clients = Clients::default();
+        let mut add = |kind: &str, name: &Text<Name>, from: &mut Networks| {
+            if let (Some(written), Ok(name)) = (from.take(), &name.get_ref().0) {
+                clients.first_place.get_or_insert(written.span());
+                clients
+                    .networks
+                    .insert(format!("{kind} {}", name.0), filter::networks(sink, Some(written)));
+            }
+        };
+        for table in file.services.iter_mut().map(|tables| &mut tables.0.value.0) {
+            add("service", &table.name, &mut table.from);
+        }
+        for table in file.proxies.iter_mut().map(|tables| &mut tables.0.value) {
+            add("proxy", &table.name, &mut table.from);
+        }
+        for table in file.balancers.iter_mut().map(|tables| &mut tables.own.value) {
+            add("balancer", &table.name, &mut table.from);
+        }
+        clients
+    }
+}

@@ -1,0 +1,264 @@
+//! Parses the text into the tables of [`raw`]: reports all syntax errors, then the errors of each
+//! table.
+//!
+//! Each table is deserialized separately, so that a type error in one does not hide those of
+//! others. The known keys of a table come from its struct, so both always agree. Other modules
+//! check the values.
+
+use serde::Deserialize;
+use toml::de::ValueDeserializer;
+
+use crate::cluster::Sysctls;
+use crate::diagnostic::{self, Severity, Sink};
+use crate::features::admin::{self, TokenTable};
+use crate::features::balancer::{self, ServerTable, check, timeouts};
+use crate::features::bgp::{self, PeerTable};
+use crate::features::filter::{self, RuleTable, nat};
+use crate::features::group::constraints::{ColocationTable, OrderTable};
+use crate::features::group::{self, locations};
+use crate::features::node::network::{nic, serial};
+use crate::features::node::{self, NodeEntry};
+use crate::features::proxy::{self, acme, route};
+use crate::features::quorum::witness;
+use crate::features::service::{self, ServiceEntry, probe, words};
+use crate::features::timing::{self, watchdog};
+use crate::features::volume::{self, sync};
+use crate::features::{fence, general, monitoring, sysctl, vip};
+use crate::shared::entry::Entry;
+use crate::shared::hints;
+use crate::shared::table::{Table, fields, is_table};
+
+/// All tables of the file that could be read. The others were reported.
+#[derive(Debug)]
+pub(crate) struct File {
+    pub(crate) general: Option<Entry<general::Table>>,
+    pub(crate) witness: Option<Entry<witness::Table>>,
+    pub(crate) timing: Option<Entry<timing::Table>>,
+    pub(crate) admin: Option<(Entry<admin::Table>, Vec<Entry<TokenTable>>)>,
+    pub(crate) watchdog: Option<Entry<watchdog::Table>>,
+    /// Each with its `[[node.bgp]]`.
+    pub(crate) nodes: Vec<(NodeEntry, Vec<Entry<PeerTable>>)>,
+    pub(crate) services: Vec<ServiceEntry>,
+    pub(crate) vips: Vec<Entry<vip::Table>>,
+    pub(crate) volumes: Vec<Entry<volume::Table>>,
+    pub(crate) synced: Vec<Entry<sync::Table>>,
+    pub(crate) balancers: Vec<balancer::Tables>,
+    pub(crate) balancing: Option<Entry<timeouts::Table>>,
+    pub(crate) sysctl: Sysctls,
+    pub(crate) proxies: Vec<proxy::Tables>,
+    pub(crate) acme: Option<Entry<acme::Table>>,
+    pub(crate) filter: Option<filter::Tables>,
+    pub(crate) bgp: Option<Entry<bgp::Table>>,
+    pub(crate) nat: Vec<Entry<nat::Table>>,
+    pub(crate) monitoring: monitoring::Tables,
+    pub(crate) groups: Vec<Entry<group::Table>>,
+    pub(crate) locations: Vec<Entry<locations::Table>>,
+    pub(crate) colocations: Vec<Entry<ColocationTable>>,
+    pub(crate) orders: Vec<Entry<OrderTable>>,
+}
+
+/// The only version of the file format so far.
+const SCHEMA: i64 = 1;
+
+/// The tables of the file by their headers, each with its known keys.
+pub(crate) fn vocabulary() -> diagnostic::Vocabulary {
+    let own = vec![
+        ("[cluster]", fields::<general::Table>()),
+        ("[witness]", fields::<witness::Table>()),
+        ("[timing]", fields::<timing::Table>()),
+        ("[admin]", fields::<admin::Table>()),
+        ("[[admin.token]]", fields::<TokenTable>()),
+        ("[watchdog]", fields::<watchdog::Table>()),
+        ("[[node]]", fields::<node::Table>()),
+        ("[[node.nic]]", fields::<nic::Table>()),
+        ("[[node.serial]]", fields::<serial::Table>()),
+        ("[[node.fence]]", fields::<fence::Table>()),
+        ("[[service]]", [fields::<service::Table>(), fields::<words::Table>()].concat()),
+        ("[service.probe]", fields::<probe::Table>()),
+        ("[[vip]]", fields::<vip::Table>()),
+        ("[[volume]]", fields::<volume::Table>()),
+        ("[[sync]]", fields::<sync::Table>()),
+        ("[[group]]", fields::<group::Table>()),
+        ("[[location]]", fields::<locations::Table>()),
+        ("[[colocation]]", fields::<ColocationTable>()),
+        ("[[order]]", fields::<OrderTable>()),
+        ("[[balancer]]", fields::<balancer::Table>()),
+        ("[[balancer.server]]", fields::<ServerTable>()),
+        ("[balancer.probe]", fields::<check::Table>()),
+        ("[balancing]", fields::<timeouts::Table>()),
+        ("[sysctl]", sysctl::KNOWN.map(|(name, ..)| name).into()),
+        ("[bgp]", fields::<bgp::Table>()),
+        ("[[node.bgp]]", fields::<PeerTable>()),
+        ("[filter]", fields::<filter::Table>()),
+        ("[[filter.allow]]", fields::<RuleTable>()),
+        ("[[filter.deny]]", fields::<RuleTable>()),
+        ("[[nat]]", fields::<nat::Table>()),
+        ("[acme]", fields::<acme::Table>()),
+        ("[[proxy]]", fields::<proxy::Table>()),
+        ("[[proxy.route]]", fields::<route::Table>()),
+        ("[[proxy.route.server]]", fields::<route::ServerTable>()),
+    ];
+    [own, monitoring::vocabulary()].concat()
+}
+
+pub(crate) fn file(sink: &mut Sink<'_>) -> Option<File> {
+    sink.vocabulary = vocabulary;
+    let mut root = Table::root(sink, "the file")?;
+    schema(sink, &mut root);
+    if !root.keys.contains_key("cluster") {
+        sink.error(0..0, "the file has no `[cluster]` table")
+            .help("begin with `[cluster]`: the cluster's `name`, its `key` or `key_file`, and `split_brain`");
+    }
+    let file = File {
+        general: root.one(sink, "cluster", "[cluster]"),
+        witness: root.one(sink, "witness", "[witness]"),
+        timing: root.one(sink, "timing", "[timing]"),
+        admin: root.table(sink, "admin", "[admin]").and_then(|mut table| {
+            let tokens = table.all(sink, "token", "[[admin.token]]");
+            Some((table.read(sink, &["token"])?, tokens))
+        }),
+        watchdog: root.one(sink, "watchdog", "[watchdog]"),
+        nodes: root.each(sink, "node", "[[node]]", |sink, mut table| {
+            let nics = table.all(sink, "nic", "[[node.nic]]");
+            let serial = table.all(sink, "serial", "[[node.serial]]");
+            let fences = table.all(sink, "fence", "[[node.fence]]");
+            let peers = table.all(sink, "bgp", "[[node.bgp]]");
+            let span = table.span.clone();
+            let own = table.read(sink, &["nic", "serial", "fence", "bgp"]);
+            let table = own.map(|entry| entry.value);
+            Some((NodeEntry { span, table, nics, serial, fences }, peers))
+        }),
+        services: root.each(sink, "service", "[[service]]", |sink, mut table| {
+            let probe = table.one(sink, "probe", "[service.probe]");
+            Some((table.read_both(sink, &["probe"])?, probe))
+        }),
+        vips: root.all(sink, "vip", "[[vip]]"),
+        volumes: root.all(sink, "volume", "[[volume]]"),
+        synced: root.all(sink, "sync", "[[sync]]"),
+        balancers: root.each(sink, "balancer", "[[balancer]]", |sink, mut table| {
+            let probe = table.one(sink, "probe", "[balancer.probe]");
+            let servers = table.each(sink, "server", "[[balancer.server]]", |sink, mut table| {
+                let probe = table.one(sink, "probe", "[balancer.server.probe]");
+                Some((table.read(sink, &["probe"])?, probe))
+            });
+            Some(balancer::Tables { own: table.read(sink, &["probe", "server"])?, probe, servers })
+        }),
+        balancing: root.one(sink, "balancing", "[balancing]"),
+        sysctl: root.keys.remove("sysctl").map_or_else(Default::default, |table| {
+            let mut all = Sysctls::new();
+            sysctl::read(sink, "", &table, &mut all);
+            all
+        }),
+        acme: root.one(sink, "acme", "[acme]"),
+        proxies: root.each(sink, "proxy", "[[proxy]]", |sink, mut table| {
+            let routes = table.each(sink, "route", "[[proxy.route]]", |sink, mut table| {
+                let probe = table.one(sink, "probe", "[proxy.route.probe]");
+                let servers = table.all(sink, "server", "[[proxy.route.server]]");
+                let own = table.read(sink, &["probe", "server"])?;
+                Some(route::Tables { own, probe, servers })
+            });
+            Some((table.read(sink, &["route"])?, routes))
+        }),
+        filter: root.table(sink, "filter", "[filter]").and_then(|mut table| {
+            let allow = table.all(sink, "allow", "[[filter.allow]]");
+            let deny = table.all(sink, "deny", "[[filter.deny]]");
+            Some(filter::Tables { own: table.read(sink, &["allow", "deny"])?, allow, deny })
+        }),
+        bgp: root.one(sink, "bgp", "[bgp]"),
+        nat: root.all(sink, "nat", "[[nat]]"),
+        monitoring: monitoring::tables(sink, &mut root),
+        groups: root.all(sink, "group", "[[group]]"),
+        locations: root.all(sink, "location", "[[location]]"),
+        colocations: root.all(sink, "colocation", "[[colocation]]"),
+        orders: root.all(sink, "order", "[[order]]"),
+    };
+    let tables = vocabulary().into_iter().map(|(header, _)| header.trim_matches(['[', ']']));
+    let tables = tables.filter(|name| !name.contains('.'));
+    let known: Vec<&str> = core::iter::once("schema").chain(tables).collect();
+    for (key, value) in &root.keys {
+        hints::unknown_key(sink, key, is_table(value), "the file", &known);
+    }
+    // After too many errors already, the relations between tables are not checked.
+    (!sink.full(Severity::Error)).then_some(file)
+}
+
+fn schema(sink: &mut Sink<'_>, root: &mut Table<'_>) {
+    let help = format!("write `schema = {SCHEMA}` as the first line");
+    match root.keys.remove("schema") {
+        None => {
+            sink.error(0..0, "`schema` is missing")
+                .because(
+                    "it is the version of the file format, which lets a later kodo read an old \
+                     file correctly",
+                )
+                .help(help);
+        }
+        Some(value) => match i64::deserialize(ValueDeserializer::from(value.clone())) {
+            Ok(SCHEMA) => {}
+            Err(_) if value.get_ref().as_str() == Some("1") => {
+                sink.error(&value, "`schema` must be a number")
+                    .help("remove the quotes")
+                    .fix(SCHEMA.to_string());
+            }
+            _ => {
+                sink.error(&value, format!("this release of kodo supports only schema {SCHEMA}"))
+                    .help(
+                        "use the release that the file was written for, or convert the file to \
+                         this schema",
+                    );
+            }
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::vocabulary;
+    use crate::cluster::Cluster;
+    use crate::shared::secrets::Secret;
+
+    const MANUAL: &str = include_str!("../../../../docs/cluster-file.md");
+
+    /// Pages whose tables of keys have the table's name in their first cell.
+    const TOPICS: &str = concat!(
+        include_str!("../../../../docs/filter.md"),
+        include_str!("../../../../docs/bgp.md"),
+        include_str!("../../../../docs/balancer.md"),
+        include_str!("../../../../docs/proxy.md")
+    );
+
+    #[test]
+    fn the_manual_has_every_word_and_no_other() {
+        for (table, words) in vocabulary() {
+            let table = table.replace("filter.deny", "filter.allow");
+            let between =
+                |text: &'static str, head: String, end| text.split_once(&head)?.1.split(end).next();
+            let section = between(MANUAL, format!("\n## `{table}`\n"), "\n## ")
+                .or_else(|| between(TOPICS, format!("\n| `{table}` |"), "\n\n"))
+                .unwrap_or_else(|| panic!("the manual has no {table}"));
+            let cells =
+                section.lines().filter_map(|line| line.strip_prefix("| `")?.split(" |").next());
+            let mut named: Vec<&str> = cells.flat_map(|cell| cell.split('`').step_by(2)).collect();
+            named.retain(|word| !word.is_empty());
+            let mut words = words.to_vec();
+            named.sort_unstable();
+            words.sort_unstable();
+            assert_eq!(named, words, "{table}");
+        }
+    }
+
+    #[test]
+    fn the_manual_begins_with_a_cluster_file() {
+        let (_, shown) = MANUAL.split_once("```toml\n").unwrap();
+        let (shown, _) = shown.split_once("```").unwrap();
+        let secret = |secret, _: &str| {
+            let digits = "0123456789abcdef".repeat(4);
+            Ok(match secret {
+                Secret::Tokens => format!("anna {digits}\n"),
+                _ => digits,
+            })
+        };
+        let cluster = Cluster::parse("manual", shown, &secret);
+        cluster.unwrap_or_else(|items| panic!("{}", items[0]));
+    }
+}

@@ -1,0 +1,171 @@
+//! Services and their health checks.
+
+use core::time::Duration;
+
+use kodo_settings::service::{Bounds, ProbeKind, Signal};
+use serde::{Serialize, Serializer};
+use toml::Spanned;
+
+use super::identity::spec_hash;
+use super::root::Root;
+
+/// A service process.
+#[derive(Clone, Debug, Serialize)]
+#[serde(remote = "Self")]
+pub struct Service {
+    /// Its name.
+    pub name: String,
+    /// The program that it runs.
+    pub kind: ServiceKind,
+    /// The TCP port on which clients reach it.
+    pub port: u16,
+    /// Further ports on which it listens. Like other newer keys, it enters the hash only where it is set.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_ports: Vec<u16>,
+    /// The limit of open files of each process, unless that follows the node's memory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub open_files: Option<u64>,
+    /// A directory of files, relative to the cluster file. The image contains a copy.
+    pub files: Option<Spanned<String>>,
+    /// Whether its instances have two roles: one of them can be promoted.
+    pub promotable: bool,
+    /// Whether it runs on every node that may have its group. Its clients reach it on one of them.
+    pub everywhere: bool,
+    /// The limits for all its processes together.
+    pub bounds: Bounds,
+    /// The signal that asks it to end.
+    pub stop_signal: Signal,
+    /// The signal that asks it to read its files again, if there is one.
+    pub reload_signal: Option<Signal>,
+    /// How its health is checked.
+    pub probe: Probe,
+    /// The time after which a start has failed if the service is not ready.
+    pub start_timeout: Duration,
+    /// The time from [`Service::stop_signal`] to SIGKILL.
+    pub stop_timeout: Duration,
+    /// The shortest pause before a restart in place.
+    pub backoff_min: Duration,
+    /// The longest pause before a restart in place.
+    pub backoff_max: Duration,
+    /// With a built-in recipe: the same service by the [`Edition::Hashed`] of that recipe.
+    #[serde(skip)]
+    pub(crate) hashed: Option<Box<Service>>,
+    /// The group whose proxies it runs. Its files are generated then.
+    #[serde(skip)]
+    pub proxies_of: Option<String>,
+}
+
+/// The form that enters [`crate::Cluster::file_hash`].
+impl Serialize for Service {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Service::serialize(self.hashed.as_deref().unwrap_or(self), serializer)
+    }
+}
+
+impl Service {
+    /// All ports on which it listens.
+    pub fn ports(&self) -> impl Iterator<Item = u16> {
+        self.other_ports.iter().copied().chain([self.port])
+    }
+
+    /// Whether it needs the right to bind ports below 1024.
+    #[must_use]
+    pub fn has_low_port(&self) -> bool {
+        self.proxies_of.is_some() || self.ports().any(|port| port < 1024)
+    }
+
+    /// Whether it has a command that tests its files.
+    #[must_use]
+    pub fn has_check(&self) -> bool {
+        let arguments = self.kind.root().and_then(|root| root.check_arguments.as_ref());
+        arguments.is_some_and(|arguments| !arguments.is_empty())
+    }
+
+    /// [`Service::start_timeout`] before its recipe was improved. A file that was accepted with that
+    /// time is not refused because of a longer default.
+    pub(crate) fn released_start_timeout(&self) -> Duration {
+        self.hashed.as_deref().unwrap_or(self).start_timeout
+    }
+
+    /// Whether one of its instances has a role that the others do not have.
+    pub(crate) fn has_role(&self) -> bool {
+        self.promotable || self.everywhere
+    }
+}
+
+/// The program that a service runs.
+#[derive(Clone, Debug, Serialize)]
+pub enum ServiceKind {
+    /// The web server of the image.
+    Builtin,
+    /// A program in a root directory of its own: `/srv/NAME` in the image.
+    Root(Box<Root>),
+}
+
+impl ServiceKind {
+    /// The service's own root, if it has one.
+    #[must_use]
+    pub fn root(&self) -> Option<&Root> {
+        match self {
+            Self::Builtin => None,
+            Self::Root(root) => Some(root),
+        }
+    }
+}
+
+impl Service {
+    /// If the hash changes, the service was redefined and must restart.
+    pub(crate) fn spec_hash(&self) -> u32 {
+        let files = self.files.as_ref().map(Spanned::get_ref);
+        let mut kind = self.kind.clone();
+        if let ServiceKind::Root(root) = &mut kind {
+            // The running service does not depend on it.
+            root.check_arguments = None;
+        }
+        let hash = spec_hash(&(&kind, self.port, files, self.promotable, self.everywhere));
+        match (self.open_files, self.port >= 1024 && self.ports().any(|port| port < 1024)) {
+            (None, false) => hash,
+            newer => spec_hash(&(hash, newer)),
+        }
+    }
+}
+
+/// How the health of a service is checked.
+#[derive(Clone, Debug, Serialize)]
+pub struct Probe {
+    /// The kind of check.
+    #[serde(serialize_with = "as_hashed")]
+    pub kind: ProbeKind,
+    /// The time from one probe to the next.
+    pub interval: Duration,
+    /// The time after which a missing answer counts as a bad one.
+    pub timeout: Duration,
+    /// The number of good answers in a row that make the service healthy.
+    pub rise: u8,
+    /// The number of bad answers in a row that make it failed.
+    pub fall: u8,
+    /// How long it may give no sign of work while it may be busy. Zero: it is never taken for busy.
+    #[serde(skip)]
+    pub busy_timeout: Duration,
+}
+
+/// The default of [`Probe::busy_timeout`]. Servers drop idle clients after about a minute.
+pub(crate) const BUSY_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// [`crate::Cluster::file_hash`] is older than [`ProbeKind::Agent`], so an agent is hashed here as
+/// [`ProbeKind::Tcp`]. The agent itself is hashed with the service's root.
+fn as_hashed<S: Serializer>(kind: &ProbeKind, serializer: S) -> Result<S::Ok, S::Error> {
+    match kind {
+        ProbeKind::Agent => ProbeKind::Tcp.serialize(serializer),
+        other => other.serialize(serializer),
+    }
+}
+
+/// The recipe of a service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Recipe {
+    /// One of [`crate::recipe::READY`], by name.
+    Ready(String),
+    /// A directory, relative to the cluster file.
+    Directory(String),
+}

@@ -1,0 +1,36 @@
+//! VIPs.
+
+use kodo_settings::network::Cidr;
+use serde::{Serialize, Serializer};
+
+use super::bgp::Announcement;
+
+/// A virtual IP: one address, or several that move together.
+#[derive(Clone, Debug, Serialize)]
+pub struct Vip {
+    /// Its name.
+    pub name: String,
+    /// Its addresses, each with the prefix length of its network. At least one.
+    #[serde(serialize_with = "first")]
+    pub addresses: Vec<Cidr>,
+    /// The LAN of the addresses: the n-th `lan` port of every node, from 0.
+    pub lan: usize,
+    /// It is announced by BGP, not by ARP.
+    #[serde(skip)]
+    pub routed: bool,
+    /// How, if so.
+    #[serde(skip)]
+    pub announcement: Announcement,
+}
+
+/// The other addresses enter the file's hash only where there are any.
+fn first<S: Serializer>(addresses: &[Cidr], serializer: S) -> Result<S::Ok, S::Error> {
+    addresses[0].serialize(serializer)
+}
+
+impl Vip {
+    /// Whether two VIPs, of different files, have an address in common.
+    pub(crate) fn overlaps(&self, other: &Vip) -> bool {
+        self.addresses.iter().any(|own| other.addresses.iter().any(|it| it.address == own.address))
+    }
+}

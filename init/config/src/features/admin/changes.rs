@@ -1,0 +1,44 @@
+//! The differences between the API's settings in two files.
+
+use crate::cluster::{Admin, Token};
+use crate::shared::changes::{List, Named, Row, Takes, secret, word};
+
+pub(crate) fn compare(list: &mut List, old: Option<&Admin>, new: Option<&Admin>) {
+    let port = |admin: &Admin| {
+        let Admin { port, tokens: _, tls: _ } = admin;
+        format!("port {port}")
+    };
+    let [was, becomes] = [old, new].map(|admin| admin.map(port));
+    list.push("admin".to_owned(), was, becomes, Takes::Images);
+    if let (Some(old), Some(new)) = (old, new) {
+        list.named("admin token", &old.tokens, &new.tokens);
+        let tls = |admin: &Admin| {
+            let other = admin.tls.certificates != old.tls.certificates;
+            let certificates = secret("set", other);
+            vec![
+                ("tls", Takes::Nothing, word(admin.tls.mode)),
+                ("certificates", Takes::Nothing, certificates),
+            ]
+        };
+        list.rows("admin", [old, new].map(tls));
+    }
+}
+
+impl Named for Token {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn summary(&self) -> String {
+        "valid".to_owned()
+    }
+
+    fn rows(&self, old: Option<&Self>) -> Vec<Row> {
+        let Token { name: _, sha256, role } = self;
+        let other = old.is_some_and(|old| old.sha256 != *sha256);
+        vec![
+            ("sha256", Takes::Nothing, secret("token", other)),
+            ("role", Takes::Nothing, word(*role)),
+        ]
+    }
+}

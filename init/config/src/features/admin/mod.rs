@@ -1,0 +1,105 @@
+//! `[admin]` and `[[admin.token]]`: the API's port and the operators' tokens.
+
+pub(crate) mod changes;
+pub(crate) mod tls;
+
+use core::ops::Range;
+
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::cluster::{Admin, Tls, Token};
+use crate::diagnostic::Sink;
+use crate::shared::check::{self, port, take};
+use crate::shared::entry::Entry;
+use crate::shared::lists::Unique;
+use crate::shared::secrets::{self, Loader, Secret};
+use crate::shared::value::{Hex256, Name, Text};
+
+/// The default port of the operators' API.
+const ADMIN_PORT: u16 = 5580;
+const EXAMPLE_TOKEN: &str = "kodo-example-token";
+
+/// `[admin]`
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) port: Option<Spanned<u16>>,
+    pub(crate) tokens_file: Option<Spanned<String>>,
+    pub(crate) tls: Option<Text<kodo_settings::admin::TlsMode>>,
+    pub(crate) certificates: Option<Spanned<String>>,
+}
+
+/// `[[admin.token]]`
+#[derive(Debug, Deserialize)]
+pub(crate) struct TokenTable {
+    pub(crate) name: Text<Name>,
+    pub(crate) sha256: Text<Hex256>,
+    pub(crate) role: Option<Text<kodo_settings::admin::TokenRole>>,
+}
+
+/// `[admin]`, with the place of its port.
+pub(crate) struct AdminChecked {
+    pub(crate) value: Admin,
+    pub(crate) port: Range<usize>,
+}
+
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    table: Entry<Table>,
+    tokens: Vec<Entry<TokenTable>>,
+    load: Loader<'_>,
+) -> AdminChecked {
+    let (span, raw) = (table.span, table.value);
+    let place = raw.port.as_ref().map_or(span.clone(), Spanned::span);
+    let port = port(sink, raw.port, ADMIN_PORT, "write 5580, or omit `port`");
+    let mut all: Vec<Token> = Vec::new();
+    let mut names = Unique::new();
+    let inline = !tokens.is_empty();
+    for token in tokens {
+        let (name, hash) = (take(sink, token.value.name), take(sink, token.value.sha256));
+        let (Some(name), Some(hash)) = (name, hash) else {
+            continue;
+        };
+        if let Some(first) = names.insert(name.get_ref().0.clone(), name.span()) {
+            sink.error(&name, format!("`{}` already has a token", name.get_ref().0))
+                .see(first, "the first one")
+                .help("give every operator a unique name");
+        }
+        if hash.get_ref().0 == secrets::sha256(EXAMPLE_TOKEN) {
+            sink.warning(&hash, "this is the token of the published example")
+                .because("the token is public: anyone on the LAN can operate the cluster")
+                .help("outside a lab, run `kodo keygen --token NAME`");
+        }
+        let role = check::value(sink, token.value.role).unwrap_or_default();
+        all.push(Token { name: name.into_inner().0, sha256: hash.into_inner().0, role });
+    }
+    if let Some(file) = raw.tokens_file {
+        if inline {
+            sink.error(&file, "tokens are given both inline and in `tokens_file`")
+                .help("keep `tokens_file`, so that the cluster file contains no secret");
+        }
+        let read = load(Secret::Tokens, file.get_ref())
+            .map_err(|why| format!("it cannot be read: {why}"))
+            .and_then(|text| secrets::parse_tokens(&text));
+        match read {
+            Ok(tokens) if tokens.is_empty() => {
+                sink.warning(&file, "the tokens file contains no token")
+                    .because("every request must be authenticated, so the API would be unusable")
+                    .help("add one with `kodo keygen --token NAME FILE`");
+            }
+            Ok(tokens) => all = tokens,
+            Err(why) => {
+                sink.error(&file, "the tokens file is not usable").because(why).help(
+                    "`kodo keygen --token NAME FILE` creates a token and adds its line; a \
+                         line is a name and 64 hex digits",
+                );
+            }
+        }
+    } else if !inline {
+        sink.error(&span, "the admin API has no tokens")
+            .because("every request must be authenticated, so the API would be unusable")
+            .help("run `kodo keygen --token NAME`, or remove `[admin]`");
+    }
+    let tls = Tls::read(sink, &span, raw.tls, raw.certificates);
+    AdminChecked { value: Admin { port, tokens: all, tls }, port: place }
+}

@@ -1,0 +1,70 @@
+//! The differences between the balancers of two files.
+
+use kodo_settings::balancer::Balancer;
+
+use super::{ftp_ports, modules};
+use crate::cluster::Cluster;
+use crate::shared::changes::{List, MODULES};
+use crate::shared::changes::{Named, Row, Takes, each, or_none, time};
+
+pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
+    list.named("balancer", &old.balancers, &new.balancers);
+    let modules = lacking(&old.balancers, &new.balancers);
+    list.push(MODULES.to_owned(), None, modules.map(str::to_owned), Takes::Images);
+    let timeouts = |file: &Cluster| {
+        file.balancing.all().map(|(key, timeout)| (key, Takes::Nothing, time(timeout))).into()
+    };
+    list.rows("balancing", both.map(timeouts));
+}
+
+impl Named for Balancer {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn summary(&self) -> String {
+        format!("{} with {} servers", self.listens(), self.servers.len())
+    }
+
+    fn rows(&self, _: Option<&Self>) -> Vec<Row> {
+        let Balancer {
+            name: _,
+            group,
+            address: _,
+            ports: _,
+            protocol: _,
+            forward: _,
+            schedule: _,
+            sticky,
+            emergency,
+            checks,
+            servers,
+        } = self;
+        let servers = servers.iter().map(|it| match checks.len() {
+            1 => format!("{} weight {}", it.endpoint, it.weight),
+            _ => format!("{} weight {} probe {}", it.endpoint, it.weight, it.check + 1),
+        });
+        let rows = [
+            ("group", group.clone()),
+            ("address", self.listens()),
+            ("method", super::method(self)),
+            ("sticky", or_none(&sticky.map(time))),
+            ("emergency", or_none(emergency)),
+            ("servers", each(servers)),
+            ("probe", each(checks)),
+        ];
+        rows.map(|(key, value)| (key, Takes::Nothing, value)).into()
+    }
+}
+
+/// The kernel support that only the new balancers need.
+fn lacking(old: &[Balancer], new: &[Balancer]) -> Option<&'static str> {
+    let known = modules(old);
+    if old.is_empty() && !new.is_empty() {
+        Some("IPVS")
+    } else if !ftp_ports(new).is_subset(&ftp_ports(old)) {
+        Some("FTP on another port")
+    } else {
+        modules(new).iter().any(|module| !known.contains(module)).then_some("lists of ports")
+    }
+}

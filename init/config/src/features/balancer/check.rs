@@ -1,0 +1,162 @@
+//! The health check of a real server: `[balancer.probe]` and its like.
+
+use core::time::Duration;
+
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::diagnostic::Sink;
+use crate::shared::check::{at_least, port, take};
+use crate::shared::entry::Entry;
+use crate::shared::http::{host_name, sound_body, sound_path, sound_status};
+use crate::shared::value::{Choice, Text};
+
+pub(crate) use kodo_settings::balancer::{Check, CheckKind};
+
+/// The longest host name (RFC 1035, 2.3.4), and the longest datagram of a check.
+const TEXT: usize = 253;
+
+/// The table as it is in the file.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub(crate) struct Table {
+    kind: Option<Text<Word>>,
+    port: Option<Spanned<u16>>,
+    path: Option<Spanned<String>>,
+    status: Option<Spanned<Status>>,
+    body: Option<Spanned<String>>,
+    host: Option<Spanned<String>>,
+    send: Option<Spanned<String>>,
+    interval: Option<Text<Duration>>,
+    timeout: Option<Text<Duration>>,
+    rise: Option<Spanned<u8>>,
+    fall: Option<Spanned<u8>>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(untagged, expecting = "an HTTP status, or \"2xx\"")]
+enum Status {
+    One(u16),
+    Class(String),
+}
+
+fn status(sink: &mut Sink<'_>, written: &Spanned<Status>) -> u16 {
+    match written.get_ref() {
+        Status::One(status) => return sound_status(sink, &Spanned::new(written.span(), *status)),
+        Status::Class(class) if class == "2xx" => {}
+        Status::Class(_) => {
+            sink.error(written, "this is not an HTTP status")
+                .help("write a number without quotes, or \"2xx\"");
+        }
+    }
+    kodo_settings::balancer::ANY_SUCCESS
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Word {
+    Tcp,
+    Http,
+    Https,
+    Udp,
+    Dns,
+    None,
+}
+
+impl Choice for Word {
+    const WHAT: &'static str = "a kind of health check for real servers";
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("tcp", Self::Tcp),
+        ("http", Self::Http),
+        ("https", Self::Https),
+        ("udp", Self::Udp),
+        ("dns", Self::Dns),
+        ("none", Self::None),
+    ];
+}
+
+impl Table {
+    /// The keys of a server's own table, completed by those of the common one. Those of another
+    /// kind of check do not carry over.
+    pub(crate) fn over(own: Option<&Entry<Table>>, common: Option<&Entry<Table>>) -> Table {
+        let [own, mut common] =
+            [own, common].map(|it| it.map(|it| it.value.clone()).unwrap_or_default());
+        let word =
+            |table: &Table| table.kind.as_ref().and_then(|kind| kind.get_ref().0.clone().ok());
+        if own.kind.is_some() && word(&own) != word(&common) {
+            let Table { interval, timeout, rise, fall, .. } = common;
+            common = Table { interval, timeout, rise, fall, ..Table::default() };
+        }
+        Table {
+            kind: own.kind.or(common.kind),
+            port: own.port.or(common.port),
+            path: own.path.or(common.path),
+            status: own.status.or(common.status),
+            body: own.body.or(common.body),
+            host: own.host.or(common.host),
+            send: own.send.or(common.send),
+            interval: own.interval.or(common.interval),
+            timeout: own.timeout.or(common.timeout),
+            rise: own.rise.or(common.rise),
+            fall: own.fall.or(common.fall),
+        }
+    }
+
+    /// Checks the values. `udp`: the server's own protocol is UDP.
+    pub(crate) fn read(self, sink: &mut Sink<'_>, udp: bool) -> Option<Check> {
+        let page = self.path.is_some() || self.status.is_some() || self.host.is_some();
+        let word = match self.kind.clone() {
+            Some(kind) => take(sink, kind)?.into_inner(),
+            None if self.send.is_some() => Word::Udp,
+            None if page || self.body.is_some() => Word::Http,
+            None if udp => Word::Udp,
+            None => Word::Tcp,
+        };
+        let http = matches!(word, Word::Http | Word::Https);
+        let place = |text: &Option<Spanned<String>>| text.as_ref().map(Spanned::span);
+        for (key, place, applies) in [
+            ("path", place(&self.path), http),
+            ("status", self.status.as_ref().map(Spanned::span), http),
+            ("body", place(&self.body), http || (word == Word::Udp && self.send.is_some())),
+            ("host", place(&self.host), http || word == Word::Dns),
+            ("send", place(&self.send), word == Word::Udp),
+        ] {
+            if let Some(place) = place.filter(|_| !applies) {
+                sink.error(place, format!("`{key}` does not apply to this health check"))
+                    .because(format!("its kind is \"{}\"", word.word()))
+                    .help(format!("remove `{key}`, or change `kind`; a UDP `body` needs `send`"));
+            }
+        }
+        if let Some(send) = self.send.as_ref().filter(|send| send.get_ref().len() > TEXT) {
+            sink.error(send, "this datagram is too long")
+                .help(format!("write {TEXT} bytes or less"));
+        }
+        let body = self.body.map(|body| sound_body(sink, body));
+        let kind = match word {
+            Word::None => CheckKind::None,
+            Word::Tcp => CheckKind::Tcp,
+            Word::Dns => CheckKind::Dns,
+            Word::Udp => CheckKind::Udp { send: self.send.map(Spanned::into_inner), body },
+            Word::Http | Word::Https => CheckKind::Http {
+                secure: word == Word::Https,
+                path: self.path.map_or_else(|| "/".into(), |path| sound_path(sink, path)),
+                status: self.status.map(|it| status(sink, &it)),
+                body,
+            },
+        };
+        let mut count = |value: Option<Spanned<u8>>, default| {
+            if let Some(zero) = value.as_ref().filter(|value| *value.get_ref() == 0) {
+                sink.error(zero, "this cannot be 0").help("write 1 or more").fix("1");
+            }
+            value.map_or(default, Spanned::into_inner)
+        };
+        let (rise, fall) = (count(self.rise, 1), count(self.fall, 2));
+        Some(Check {
+            kind,
+            port: self.port.map(|it| port(sink, Some(it), 80, "omit `port` for the server's own")),
+            host: self.host.map(|host| host_name(sink, host)),
+            interval: at_least(sink, self.interval, "interval", 2_000, 50)?,
+            timeout: at_least(sink, self.timeout, "timeout", 2_000, 50)?,
+            rise,
+            fall,
+        })
+    }
+}

@@ -1,0 +1,329 @@
+//! `[[balancer]]`: a virtual service of the kernel's IPVS.
+//!
+//! A balancer is not a member of a group. Every node has its rules at all times, and only the
+//! holder of its VIP receives its traffic.
+
+pub(crate) mod changes;
+pub(crate) mod check;
+pub(crate) mod endpoint;
+pub(crate) mod timeouts;
+mod topology;
+
+use core::fmt;
+use core::net::IpAddr;
+use core::ops::Range;
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use kodo_settings::balancer::Endpoint;
+use serde::Deserialize;
+use serde::de::{Deserializer, SeqAccess, Visitor};
+use toml::Spanned;
+
+use self::endpoint::listener;
+use crate::cluster::{Cluster, Member};
+use crate::diagnostic::Sink;
+use crate::shared::check::{at_least, take, value};
+use crate::shared::entry::Entry;
+use crate::shared::lists::{Unique, too_many};
+use crate::shared::spelling;
+use crate::shared::value::{Choice, Name, Parse, Text};
+
+pub(crate) use kodo_settings::balancer::{Balancer, Forward, Protocol, RealServer};
+
+/// Balancers of a cluster. The largest known site has 70.
+const BALANCERS: usize = 256;
+/// Server entries of all balancers.
+const SERVERS: usize = 2048;
+/// Ports of one balancer.
+const PORTS: usize = 16;
+/// Slots that the scheduler `sh` fills, one for each unit of weight.
+const SH_SLOTS: u32 = 256;
+/// Control ports that the kernel's FTP helper takes.
+const FTP_PORTS: usize = 8;
+
+/// `[[balancer]]` as it is in the file.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) name: Text<Name>,
+    pub(crate) from: spelling::Networks,
+    vip: Text<Name>,
+    address: Option<Text<IpAddr>>,
+    port: Spanned<Ports>,
+    protocol: Option<Text<Protocol>>,
+    forward: Option<Text<Forward>>,
+    schedule: Option<Text<Scheduler>>,
+    sticky: Option<Text<Duration>>,
+    emergency: Option<Spanned<String>>,
+}
+
+/// `[[balancer.server]]`
+#[derive(Debug, Deserialize)]
+pub(crate) struct ServerTable {
+    address: Text<Endpoint>,
+    weight: Option<u16>,
+}
+
+/// A balancer's table with its sub-tables.
+#[derive(Debug)]
+pub(crate) struct Tables {
+    pub(crate) own: Entry<Table>,
+    pub(crate) probe: Option<Entry<check::Table>>,
+    pub(crate) servers: Vec<(Entry<ServerTable>, Option<Entry<check::Table>>)>,
+}
+
+/// One port, or a list.
+#[derive(Debug)]
+struct Ports(Vec<i64>);
+
+impl<'de> Deserialize<'de> for Ports {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Reader;
+        impl<'de> Visitor<'de> for Reader {
+            type Value = Ports;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a port without quotes, or a list of ports")
+            }
+
+            fn visit_i64<E>(self, port: i64) -> Result<Ports, E> {
+                Ok(Ports(vec![port]))
+            }
+
+            fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Ports, A::Error> {
+                let ports = core::iter::from_fn(|| list.next_element().transpose());
+                ports.collect::<Result<_, _>>().map(Ports)
+            }
+        }
+        deserializer.deserialize_any(Reader)
+    }
+}
+
+impl Choice for Protocol {
+    const WHAT: &'static str = "a balancer's protocol";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("tcp", Self::Tcp), ("udp", Self::Udp), ("ftp", Self::Ftp)];
+}
+
+impl Choice for Forward {
+    const WHAT: &'static str = "a forwarding method";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("nat", Self::Nat), ("direct", Self::Direct), ("tunnel", Self::Tunnel)];
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Scheduler(&'static str);
+
+macro_rules! schedulers {
+    ($($name:literal),+) => { &[$(($name, Scheduler($name))),+] };
+}
+
+impl Choice for Scheduler {
+    const WHAT: &'static str = "a scheduler of IPVS";
+    const WORDS: &'static [(&'static str, Self)] = schedulers!(
+        "rr", "wrr", "lc", "wlc", "lblc", "lblcr", "dh", "sh", "sed", "nq", "mh", "fo", "ovf",
+        "twos"
+    );
+}
+
+/// A balancer's protocol, forwarding method and scheduler.
+#[must_use]
+pub fn method(balancer: &Balancer) -> String {
+    format!("{}, {}, {}", balancer.protocol.word(), balancer.forward.word(), balancer.schedule)
+}
+
+impl Cluster {
+    /// The name of a service that listens on a TCP port of this balancer, on every address.
+    #[must_use]
+    pub fn listener_on_port_of(&self, balancer: &Balancer) -> Option<&str> {
+        let is_tcp = balancer.protocol != Protocol::Udp;
+        let found = self.services.iter().find(|it| is_tcp && balancer.ports.contains(&it.port));
+        found.map(|service| service.name.as_str())
+    }
+}
+
+/// The kernel modules that these balancers need, with all schedulers, so that `kodo apply` can
+/// change one.
+#[must_use]
+pub fn modules(balancers: &[Balancer]) -> Vec<String> {
+    let schedulers = Scheduler::WORDS.iter().map(|(name, _)| format!("ip_vs_{name}"));
+    let common = ["crc32c_generic".to_owned()].into_iter().chain(schedulers);
+    let mut modules: Vec<String> = common.filter(|_| !balancers.is_empty()).collect();
+    if !ftp_ports(balancers).is_empty() {
+        modules.push("ip_vs_ftp".into());
+    }
+    if balancers.iter().any(|it| it.mark().is_some()) {
+        modules.push("nf_tables".into());
+    }
+    modules
+}
+
+/// The ports on which the kernel must read FTP commands.
+#[must_use]
+pub fn ftp_ports(balancers: &[Balancer]) -> BTreeSet<u16> {
+    let ftp = balancers.iter().filter(|it| it.protocol == Protocol::Ftp);
+    ftp.flat_map(|it| it.ports.iter().copied()).collect()
+}
+
+/// Checks all balancers against the rest of the file.
+pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) -> Vec<Balancer> {
+    let heads: Vec<Range<usize>> = tables.iter().map(|it| it.own.span.clone()).collect();
+    too_many(sink, "balancers", &heads, BALANCERS);
+    let servers = tables.iter().flat_map(|it| &it.servers).map(|(it, _)| it.span.clone());
+    too_many(sink, "servers in all balancers", &servers.collect::<Vec<_>>(), SERVERS);
+    let (mut names, mut sockets) = (Unique::new(), Unique::new());
+    let mut all = Vec::new();
+    for (tables, head) in tables.into_iter().zip(&heads) {
+        let (name, port) = (tables.own.value.name.span(), tables.own.value.port.span());
+        let Some(balancer) = balancer(sink, tables, cluster) else { continue };
+        let tag = kodo_engine::operator::tag(&balancer.name.to_lowercase());
+        if let Some(first) = names.insert(tag, name.clone()) {
+            sink.error(name, "another balancer has this name")
+                .see(first, "this one")
+                .help("give every balancer a unique name; letter case is ignored");
+        }
+        let socket = |port: &u16| (balancer.address, *port, balancer.protocol == Protocol::Udp);
+        let mut used = balancer.ports.iter().map(|it| sockets.insert(socket(it), port.clone()));
+        if let Some(first) = used.find_map(|first| first) {
+            sink.error(&port, "another balancer has this address, port and protocol")
+                .see(first, "this one")
+                .help("list all servers in one balancer");
+        }
+        if let Some(service) = cluster.listener_on_port_of(&balancer) {
+            sink.warning(&port, "a planned move ends the connections to this group's services and proxies")
+                .because(format!("the service `{service}` has this port too, so a node cannot tell their connections from the balancer's"))
+                .help("give the service another `port`");
+        }
+        all.push(balancer);
+        if ftp_ports(&all).len() > FTP_PORTS {
+            sink.error(head, format!("the kernel supports FTP on at most {FTP_PORTS} ports"))
+                .help("use the same port on several addresses");
+        }
+    }
+    if let Some(first) = heads.first() {
+        topology::table_sync(sink, first, cluster);
+    }
+    all
+}
+
+fn balancer(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<Balancer> {
+    let Entry { span, value: raw, .. } = tables.own;
+    let name = take(sink, raw.name);
+    let vip = raw.vip.span();
+    let listener = listener(sink, cluster, raw.vip, raw.address);
+    let ports = ports(sink, &raw.port);
+    let protocol = value(sink, raw.protocol).unwrap_or(Protocol::Tcp);
+    let forward = value(sink, raw.forward).unwrap_or(Forward::Nat);
+    let schedule = value(sink, raw.schedule).map_or("wlc", |it| it.0).to_owned();
+    let sticky = raw.sticky.and_then(|it| at_least(sink, Some(it), "sticky", 0, 1_000));
+    let (name, (group, addresses), ports) = (name?.into_inner().0, listener?, ports?);
+    let [address] = addresses[..] else {
+        sink.error(vip, "this VIP has several addresses, and a balancer has one")
+            .help(format!("add `address = \"{}\"`; each address needs a balancer", addresses[0]));
+        return None;
+    };
+    let mut balancer = Balancer {
+        name,
+        group: cluster.groups[group].name.clone(),
+        address,
+        ports,
+        protocol,
+        forward,
+        schedule,
+        sticky,
+        emergency: None,
+        checks: Vec::new(),
+        servers: Vec::new(),
+    };
+    if protocol == Protocol::Ftp && (forward != Forward::Nat || balancer.ports.len() > 1) {
+        sink.error(&span, "an FTP balancer needs NAT and a single port")
+            .because("the node must see the server's answers to learn of data connections")
+            .help("write `forward = \"nat\"`, and one `port`");
+    }
+    if tables.servers.is_empty() {
+        sink.error(&span, "this balancer has no server")
+            .help("add `[[balancer.server]]` with an `address`");
+    }
+    let udp = protocol == Protocol::Udp;
+    let common = check::Table::over(None, tables.probe.as_ref()).read(sink, udp)?;
+    let mut seen = Unique::new();
+    let mut placed = Vec::new();
+    for (Entry { value: server, .. }, probe) in tables.servers {
+        let check = match &probe {
+            Some(own) => check::Table::over(Some(own), tables.probe.as_ref()).read(sink, udp),
+            None => Some(common.clone()),
+        };
+        let (Some(written), Some(check)) = (take(sink, server.address), check) else { continue };
+        let Some(endpoint) = topology::server(sink, cluster, &balancer, &written) else { continue };
+        if let Some(first) = seen.insert(endpoint, written.span()) {
+            sink.error(&written, "this server is listed twice")
+                .see(first, "the first time")
+                .help("list it once, with a higher `weight`");
+        }
+        let known = balancer.checks.iter().position(|known| *known == check);
+        let at = known.unwrap_or(balancer.checks.len());
+        balancer.checks.extend(known.is_none().then_some(check));
+        balancer.servers.push(RealServer {
+            endpoint,
+            weight: server.weight.unwrap_or(1),
+            check: at,
+        });
+        placed.push(written);
+    }
+    let weights: u32 = balancer.servers.iter().map(|it| u32::from(it.weight)).sum();
+    if balancer.schedule == "sh" && weights > SH_SLOTS {
+        sink.warning(&span, format!("with `sh`, weights that add up to {weights} are not honoured"))
+            .because(format!("the kernel fills {SH_SLOTS} slots in the servers' order, so the last ones may get no clients"))
+            .help("write `schedule = \"mh\"`, which also keeps its clients' servers after a failover");
+    }
+    if let Some(text) = raw.emergency {
+        balancer.emergency = emergency(sink, cluster, (&balancer, group), &text);
+        if let Some(first) = balancer.emergency.and_then(|it| seen.insert(it, text.span())) {
+            sink.error(&text, "the emergency server is a regular server too")
+                .see(first, "here")
+                .help("remove one of the two");
+        }
+        let remote = balancer.emergency.filter(|it| it.address != address);
+        placed.extend(remote.map(|it| Spanned::new(text.span(), it)));
+    }
+    topology::routes(sink, cluster, (&balancer, group), &placed);
+    Some(balancer)
+}
+
+fn ports(sink: &mut Sink<'_>, written: &Spanned<Ports>) -> Option<Vec<u16>> {
+    let valid = |port: &i64| u16::try_from(*port).ok().filter(|port| *port != 0);
+    let ports: Option<BTreeSet<u16>> = written.get_ref().0.iter().map(valid).collect();
+    let ports = ports.filter(|ports| (1..=PORTS).contains(&ports.len()));
+    if ports.is_none() {
+        sink.error(written, "this is not a port or a list of ports")
+            .help(format!("write 1 to 65535, or up to {PORTS} of them: [80, 443]"));
+    }
+    ports.map(Vec::from_iter)
+}
+
+/// A real server, or a service that runs wherever the group at this position does.
+fn emergency(
+    sink: &mut Sink<'_>,
+    cluster: &Cluster,
+    (balancer, group): (&Balancer, usize),
+    text: &Spanned<String>,
+) -> Option<Endpoint> {
+    let Some(at) = cluster.services.iter().position(|service| service.name == *text.get_ref())
+    else {
+        return match Endpoint::parse(text.get_ref()) {
+            Ok(it) => topology::server(sink, cluster, balancer, &Spanned::new(text.span(), it)),
+            Err(error) => {
+                sink.error(text, error.message)
+                    .help("write a server's numeric address, or the name of a `[[service]]`");
+                None
+            }
+        };
+    };
+    let mut groups = cluster.groups.iter().enumerate();
+    let home = groups.find(|(_, it)| it.members.contains(&Member::Service(at)));
+    if !home.is_some_and(|(at, home)| at == group || home.clones.is_some()) {
+        sink.error(text, "this service does not run where the VIP is")
+            .help(format!("add it to the `members` of the group `{}`", balancer.group));
+    }
+    Some(Endpoint { address: balancer.address, port: Some(cluster.services[at].port) })
+}

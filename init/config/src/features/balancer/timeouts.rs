@@ -1,0 +1,39 @@
+//! `[balancing]`: how long the kernel keeps the entries of all balancers.
+
+use core::time::Duration;
+
+use serde::Deserialize;
+
+use crate::diagnostic::Sink;
+use crate::shared::check::at_least;
+use crate::shared::entry::Entry;
+use crate::shared::value::Text;
+
+pub(crate) use kodo_settings::balancer::Balancing;
+
+/// The kernel counts ticks in 31 bits.
+const LONGEST: Duration = Duration::from_secs(576 * 3600);
+
+/// `[balancing]` as it is in the file.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    tcp_timeout: Option<Text<Duration>>,
+    tcp_fin_timeout: Option<Text<Duration>>,
+    udp_timeout: Option<Text<Duration>>,
+}
+
+pub(crate) fn read(sink: &mut Sink<'_>, table: Option<Entry<Table>>) -> Balancing {
+    let Some(Entry { value: raw, .. }) = table else { return Balancing::default() };
+    let mut written = [raw.tcp_timeout, raw.tcp_fin_timeout, raw.udp_timeout].into_iter();
+    let [tcp_timeout, tcp_fin_timeout, udp_timeout] =
+        Balancing::default().all().map(|(key, default)| {
+            let Some(text) = written.next().flatten() else { return default };
+            let place = text.span();
+            let time = at_least(sink, Some(text), key, 0, 1_000).unwrap_or(default);
+            if time > LONGEST {
+                sink.error(place, format!("`{key}` is too long")).help("write 576h or less");
+            }
+            time
+        });
+    Balancing { tcp_timeout, tcp_fin_timeout, udp_timeout }
+}

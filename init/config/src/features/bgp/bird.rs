@@ -1,0 +1,128 @@
+//! Writes BIRD's configuration.
+
+use core::fmt::Write as _;
+use core::net::IpAddr;
+
+use crate::cluster::{Community, Peer, Session, Speaker};
+
+pub use kodo_node::io::Preference;
+
+/// The MED of epoch 0. It falls with each new holder, so routers prefer that one before the old route is gone.
+const MED: u64 = 2_000_000_000;
+/// The MED of a route that is about to be withdrawn.
+const LEAVING: u64 = MED + 1;
+/// With BIRD's defaults, a session returns after a minute, and routers keep stale routes.
+const SESSION: &str =
+    "graceful restart off; connect delay time 1; connect retry time 2; error wait time 1, 1;";
+
+fn family(address: IpAddr) -> &'static str {
+    if address.is_ipv4() { "ipv4" } else { "ipv6" }
+}
+
+fn prefix(address: IpAddr) -> String {
+    format!("{address}/{}", if address.is_ipv4() { 32 } else { 128 })
+}
+
+/// A session keeps its name, and so stays up, when another one is removed.
+#[must_use]
+pub fn name(peer: &Peer) -> String {
+    format!("peer_{}", peer.address).replace(['.', ':'], "_")
+}
+
+fn route(speaker: &Speaker, &(address, preference): &(IpAddr, Preference)) -> String {
+    let metric = match preference {
+        Preference::Leaving => LEAVING,
+        Preference::Tenure(epoch) => MED - epoch % MED,
+    };
+    let own = speaker.vips.iter().filter(|(addresses, _)| addresses.contains(&address));
+    let tags =
+        own.flat_map(|(_, announcement)| &announcement.communities).map(
+            |community| match community {
+                Community::Standard(asn, value) => format!("bgp_community.add(({asn}, {value})); "),
+                Community::Large(asn, first, second) => {
+                    format!("bgp_large_community.add(({asn}, {first}, {second})); ")
+                }
+            },
+        );
+    format!(
+        "route {} blackhole {{ igp_metric = {metric}; {}}};\n",
+        prefix(address),
+        String::from_iter(tags)
+    )
+}
+
+/// The statements that select and rank the routes for a peer. A MED does not leave the router's AS, so a
+/// leaving route also gets GRACEFUL_SHUTDOWN (RFC 8326), and the lowest local preference or a longer path.
+fn export(Speaker { asn, vips, .. }: &Speaker, peer: &Peer) -> String {
+    let others = vips.iter().flat_map(|(addresses, announcement)| {
+        addresses.iter().filter(|address| {
+            family(**address) == family(peer.address)
+                && !announcement.goes_to(**address, peer.address)
+        })
+    });
+    let others = Vec::from_iter(others.map(|address| prefix(*address))).join(", ");
+    let choice = if others.is_empty() {
+        String::new()
+    } else {
+        format!("if net ~ [ {others} ] then reject; ")
+    };
+    let worst = if peer.asn == *asn {
+        "bgp_local_pref = 0; ".to_owned()
+    } else {
+        format!("bgp_path.prepend({asn}); ").repeat(3)
+    };
+    format!(
+        "{choice}bgp_med = igp_metric; if igp_metric = {LEAVING} then {{ bgp_community.add((65535, 0)); {worst}}} accept;"
+    )
+}
+
+fn session(speaker: &Speaker, peer: &Peer) -> String {
+    let Peer {
+        address,
+        local,
+        asn,
+        password,
+        session: Session { bfd, hold_time, ttl_security, multihop },
+    } = peer;
+    let password = password
+        .as_ref()
+        .map_or(String::new(), |password| format!("password \"{}\"; ", password.0));
+    let distance = multihop.map_or("direct".to_owned(), |hops| format!("multihop {hops}"));
+    let ([bfd, ttl_security], hold_time) =
+        ([bfd, ttl_security].map(|on| if *on { "on" } else { "off" }), hold_time.as_secs());
+    format!(
+        "protocol bgp {} {{ local {local} as {}; neighbor {address} as {asn}; {password}{distance}; bfd {bfd}; ttl security {ttl_security}; \
+         hold time {hold_time}; startup hold time {hold_time}; {SESSION} {} {{ import none; export filter {{ {} }}; next hop self; }}; }}\n",
+        name(peer),
+        speaker.asn,
+        family(*address),
+        export(speaker, peer),
+    )
+}
+
+/// The configuration of a node that announces these addresses.
+#[must_use]
+pub fn configuration(
+    speaker @ Speaker { id, bfd, peers, .. }: &Speaker,
+    routes: &[(IpAddr, Preference)],
+) -> String {
+    let timers = format!("{{ interval {} ms; multiplier 3; }}", bfd.as_millis());
+    let mut text =
+        format!("router id {id};\nlog stderr {{ error, fatal, bug }};\nprotocol device {{ }}\n");
+    let _ = writeln!(text, "protocol bfd {{ accept direct; interface \"*\" {timers}; }}");
+    if peers.iter().any(|peer| peer.session.bfd && peer.session.multihop.is_some()) {
+        let _ = writeln!(text, "protocol bfd distant {{ accept multihop; multihop {timers}; }}");
+    }
+    for version in ["ipv4", "ipv6"] {
+        let lines = routes
+            .iter()
+            .filter(|(address, _)| family(*address) == version)
+            .map(|entry| route(speaker, entry));
+        let _ = writeln!(
+            text,
+            "protocol static vips_{version} {{ {version};\n{}}}",
+            String::from_iter(lines)
+        );
+    }
+    text + &String::from_iter(peers.iter().map(|peer| session(speaker, peer)))
+}

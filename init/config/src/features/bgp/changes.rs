@@ -1,0 +1,45 @@
+//! The differences between the BGP settings of two files.
+
+use crate::cluster::bgp::HOLD_TIME;
+use crate::cluster::{Cluster, Session, Speaker};
+use crate::shared::changes::{List, Takes};
+use crate::shared::time::Show;
+
+pub(crate) fn compare(list: &mut List, both @ [_, new_file]: [&Cluster; 2]) {
+    for node in &new_file.nodes {
+        let [old, new] = both.map(|file| file.speaker(node));
+        // BIRD starts with the node.
+        let takes = if old.is_some() && new.is_some() { Takes::Nothing } else { Takes::Images };
+        let was = old.map(|speaker| speaker.summary(None));
+        let becomes = new.map(|speaker| speaker.summary(old));
+        list.push(format!("node {}: bgp", node.name), was, becomes, takes);
+    }
+}
+
+impl Speaker {
+    /// One line for a list of changes.
+    fn summary(&self, old: Option<&Speaker>) -> String {
+        let peers = self.peers.iter().map(|it| {
+            let is_other = old
+                .iter()
+                .flat_map(|old| &old.peers)
+                .any(|old| old.address == it.address && old.password != it.password);
+            let Session { bfd, hold_time, ttl_security, multihop } = it.session;
+            let settings = [
+                is_other.then(|| " with another password".to_owned()),
+                (!bfd).then(|| " without BFD".to_owned()),
+                (hold_time != HOLD_TIME)
+                    .then(|| format!(" with a hold time of {}", Show(hold_time))),
+                ttl_security.then(|| " with TTL security".to_owned()),
+                multihop.map(|hops| format!(" with multihop {hops}")),
+            ];
+            format!(
+                ", {} in AS {}{}",
+                it.address,
+                it.asn,
+                String::from_iter(settings.into_iter().flatten())
+            )
+        });
+        format!("AS {}, BFD {}{}", self.asn, Show(self.bfd), String::from_iter(peers))
+    }
+}

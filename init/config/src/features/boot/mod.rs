@@ -1,0 +1,5 @@
+//! How images are built and booted.
+
+pub(crate) mod image;
+pub(crate) mod network;
+mod range;

@@ -1,0 +1,213 @@
+//! `[[node.fence]]`: the BMCs that power a node off.
+
+use core::net::IpAddr;
+use core::time::Duration;
+
+use kodo_settings::password::Password;
+use kodo_settings::time::Show;
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::cluster::{Fence, FenceKind};
+use crate::diagnostic::Sink;
+use crate::shared::changes::time;
+use crate::shared::check::{at_least, port, take};
+use crate::shared::entry::Entry;
+use crate::shared::password;
+use crate::shared::secrets::{Loader, Secret};
+use crate::shared::value::{self, Choice, Parsed, Text};
+
+/// `[[node.fence]]`
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) kind: Text<FenceKind>,
+    pub(crate) address: Text<IpAddr>,
+    pub(crate) port: Option<Spanned<u16>>,
+    pub(crate) user: Spanned<String>,
+    pub(crate) password: Option<Text<Password>>,
+    pub(crate) password_file: Option<Spanned<String>>,
+    pub(crate) system: Option<Spanned<String>>,
+    pub(crate) level: Option<Spanned<u8>>,
+    pub(crate) timeout: Option<Text<Duration>>,
+}
+
+pub(super) fn summary(fence: &Fence) -> String {
+    let Fence { kind, address, port, user, password: _, system, level, timeout } = fence;
+    let system = system.as_ref().map_or(String::new(), |system| format!(", system {system}"));
+    let (kind, timeout) = (kind.word(), time(*timeout));
+    format!("{kind} {address} port {port}, user {user}{system}, level {level}, timeout {timeout}")
+}
+
+/// The most controllers of one node: two levels of two power supplies.
+const DEVICES: usize = 4;
+/// The longest name of a user and the longest password that IPMI 2.0 has room for, in bytes.
+const IPMI_USER: usize = 16;
+const IPMI_PASSWORD: usize = 20;
+/// The longest password, name of a user, or id of a system, in bytes. A node sends the controllers
+/// of a whole cluster from one process to another in one message.
+const TEXT: usize = 64;
+/// The default, the shortest and the longest time for an order, in milliseconds. A controller takes
+/// some seconds. While it does, nobody serves.
+const TIMEOUT: u64 = 20_000;
+const SHORTEST: u64 = 1_000;
+const LONGEST: Duration = Duration::from_secs(300);
+
+impl FenceKind {
+    fn port(self) -> u16 {
+        match self {
+            Self::Ipmi => 623,
+            Self::Redfish => 443,
+        }
+    }
+}
+
+/// Parses one node's `[[node.fence]]` tables.
+pub(super) fn read(
+    sink: &mut Sink<'_>,
+    tables: Vec<Entry<Table>>,
+    load: Loader<'_>,
+) -> Vec<Spanned<Fence>> {
+    if let Some(first) = tables.get(DEVICES) {
+        sink.error(&first.span, format!("there are {} BMCs for one node", tables.len()))
+            .help(format!("keep {DEVICES} of them"));
+    }
+    tables.into_iter().take(DEVICES).filter_map(|table| one(sink, table, load)).collect()
+}
+
+fn one(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> Option<Spanned<Fence>> {
+    let (span, raw) = (table.span.clone(), table.value);
+    let kind = take(sink, raw.kind);
+    let address = take(sink, raw.address).filter(|address| is_host(sink, address));
+    let standard = kind.as_ref().map_or(FenceKind::Ipmi, |kind| *kind.get_ref()).port();
+    let port =
+        port(sink, raw.port, standard, "omit `port`, unless the BMC uses a non-standard one");
+    let password = secret(sink, &table.span, (raw.password, raw.password_file), load);
+    let timeout = at_least(sink, raw.timeout, "timeout", TIMEOUT, SHORTEST);
+    if let Some(long) = timeout.filter(|timeout| *timeout > LONGEST) {
+        let place = table.keys.iter().find(|(key, _)| key == "timeout");
+        let place = place.map_or(span.clone(), |(_, place)| place.clone());
+        sink.error(place, format!("a `timeout` of {} is too long", Show(long)))
+            .because("no node serves until the BMC has confirmed the power-off")
+            .help(format!("write {} or less", Show(LONGEST)));
+    }
+    let level = raw.level.unwrap_or_else(|| Spanned::new(span.clone(), 1));
+    if *level.get_ref() == 0 {
+        sink.error(&level, "levels start at 1").help("write 1 for the BMC that is tried first");
+    }
+    let user = raw.user;
+    let kind = kind?.into_inner();
+    let is_text = |text: &str| {
+        (1..=TEXT).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
+    };
+    let (longest, odd) = match kind {
+        FenceKind::Ipmi => (IPMI_USER, None),
+        // It separates the name from the password.
+        FenceKind::Redfish => (TEXT, Some(':')),
+    };
+    let name = user.get_ref();
+    if !is_text(name) || name.len() > longest || odd.is_some_and(|odd| name.contains(odd)) {
+        sink.error(&user, format!("{name:?} is not a valid BMC user name"))
+            .help(format!("write up to {longest} printable ASCII characters, without spaces"));
+    }
+    if let Some(system) = &raw.system {
+        let id = system.get_ref();
+        if kind == FenceKind::Ipmi {
+            sink.error(system, "an IPMI BMC manages only one system")
+                .help("remove `system`; it is for `kind = \"redfish\"`");
+        } else if !is_text(id) || id.contains(['/', '?', '#', '%']) {
+            sink.error(system, format!("{id:?} is not a valid system ID"))
+                .help("write the last part of its path: \"1\" for /redfish/v1/Systems/1");
+        }
+    }
+    let password = password?;
+    let longest = if kind == FenceKind::Ipmi { IPMI_PASSWORD } else { TEXT };
+    if password.get_ref().0.len() > longest {
+        sink.error(&password, format!("this password has more than {longest} bytes"))
+            .help("set a shorter password for the BMC's user");
+    }
+    let fence = Fence {
+        kind,
+        address: *address?.get_ref(),
+        port,
+        user: user.into_inner(),
+        password: password.into_inner(),
+        system: raw.system.map(Spanned::into_inner),
+        level: level.into_inner(),
+        timeout: timeout?,
+    };
+    Some(Spanned::new(span, fence))
+}
+
+/// Refuses an address that no controller can have.
+fn is_host(sink: &mut Sink<'_>, address: &Spanned<IpAddr>) -> bool {
+    let ip = *address.get_ref();
+    let odd = ip.is_unspecified() || ip.is_multicast() || ip == IpAddr::from([255; 4]);
+    if odd {
+        sink.error(address, format!("{ip} is not a valid BMC address"))
+            .help("write the BMC's own IP address");
+    }
+    !odd
+}
+
+/// The password from the cluster file, or from a file of its own.
+fn secret(
+    sink: &mut Sink<'_>,
+    table: &core::ops::Range<usize>,
+    given: (Option<value::Text<Password>>, Option<Spanned<String>>),
+    load: Loader<'_>,
+) -> Option<Spanned<Password>> {
+    match given {
+        (Some(inline), Some(file)) => {
+            sink.error(&file, "the password is given twice")
+                .see(&inline, "inline here")
+                .help("keep `password_file`, so that the cluster file contains no secret");
+            None
+        }
+        (None, None) => {
+            sink.error(table, "this BMC has no password")
+                .because("a BMC accepts power commands only from authenticated users")
+                .help("save the password in its own file, and write `password_file = \"FILE\"`");
+            None
+        }
+        (Some(inline), None) => {
+            let place = inline.span();
+            let Parsed(read) = inline.into_inner();
+            match read {
+                Ok(password) => Some(Spanned::new(place, password)),
+                Err(error) => {
+                    sink.error(place, error.message).help(error.help.unwrap_or_default());
+                    None
+                }
+            }
+        }
+        (None, Some(file)) => {
+            let read = load(Secret::Password, file.get_ref())
+                .map_err(|why| format!("it cannot be read: {why}"))
+                .and_then(|text| password::read(&text));
+            match read {
+                Ok(password) => {
+                    if password.0.trim() != password.0 {
+                        sink.warning(&file, "the password begins or ends with a space")
+                            .because("the whole line is sent to the BMC, including such spaces")
+                            .help(
+                                "remove them from the file, unless they are part of the password",
+                            );
+                    }
+                    Some(Spanned::new(file.span(), password))
+                }
+                Err(why) => {
+                    sink.error(&file, "the password file is not usable")
+                        .because(why)
+                        .help("the file must contain only the password, on one line");
+                    None
+                }
+            }
+        }
+    }
+}
+
+impl Choice for FenceKind {
+    const WHAT: &'static str = "a kind of BMC";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("ipmi", Self::Ipmi), ("redfish", Self::Redfish)];
+}

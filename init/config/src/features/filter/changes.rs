@@ -1,0 +1,20 @@
+//! The differences between the filter and NAT rules of two files.
+
+use crate::cluster::{Cluster, Filter};
+use crate::shared::changes::{List, Takes};
+
+/// The image has nftables only where it is used, and its helper starts with the node.
+pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
+    let [was, is] = both.map(|it| it.filter.as_ref().map(Filter::summaries).unwrap_or_default());
+    let takes = if was.is_empty() || is.is_empty() { Takes::Images } else { Takes::Nothing };
+    for gone in was.iter().filter(|it| !is.contains(it)) {
+        list.push("filter".into(), Some(gone.clone()), None, takes);
+    }
+    for new in is.iter().filter(|it| !was.contains(it)) {
+        list.push("filter".into(), None, Some(new.clone()), takes);
+    }
+    if !was.iter().filter(|rule| is.contains(rule)).eq(is.iter().filter(|rule| was.contains(rule)))
+    {
+        list.push("filter".into(), None, Some("another order of the rules".into()), takes);
+    }
+}

@@ -1,0 +1,204 @@
+//! The rules for the packets that a node routes.
+
+use kodo_settings::balancer::{Balancer, Forward, Protocol};
+use kodo_settings::filter::{Chain, DATAGRAMS, FORWARDED};
+
+use super::condition::{
+    Action, Condition, Selection, Side, Tracking, and, any_of, by_version, sockets,
+};
+use super::implied;
+use super::rules::Rules;
+use super::traffic::{covers, links};
+use crate::cluster::filter::{IpProtocol, Mss, Nat, Ports, Traffic};
+use crate::cluster::{Cluster, Network, Nic, NicRole};
+
+const OPEN: &str = "open connections";
+
+/// The networks on a port, and those behind its routers.
+fn networks(nic: &Nic) -> [Vec<Network>; 2] {
+    let routed =
+        nic.routes.iter().map(|route| Network(route.to)).filter(|network| network.0.prefix > 0);
+    [nic.addresses.iter().map(|address| Network::of(*address)).collect(), routed.collect()]
+}
+
+impl Rules<'_> {
+    pub(super) fn forward(&mut self) {
+        let (filter, node, own) = (self.filter, self.node, self.filter.lines.own);
+        if !node.nics.iter().any(|nic| nic.forward) {
+            return;
+        }
+        self.chain = Chain::Forward;
+        if let Some(mss) = filter.clamp_mss {
+            self.clamp_mss(vec![Vec::new()], mss);
+        }
+        let [first, rest] = self.written();
+        let open: &[_] = match first.is_empty() {
+            true => &[Tracking::EstablishedOrRelated],
+            // The packets of clients go on, so that a new rule also denies their open connections.
+            false => &[Tracking::Reply, Tracking::Related],
+        };
+        self.add(own, OPEN, any_of(open.iter().copied().map(Condition::Tracked)), Action::Accept);
+        let crossover =
+            Condition::Link(Side::Destination, links(node, NicRole::Crossover).collect());
+        self.add(own, "the crossover", any_of([crossover]), Action::Drop);
+        if filter.drops {
+            self.drop_forged_sources();
+        }
+        for (balancer, line) in self.cluster.balancers.iter().zip(&filter.lines.balancers) {
+            self.admit_answers(balancer, *line);
+        }
+        self.drop_invalid();
+        if filter.gateway.is_some() {
+            let with_states = vec![IpProtocol::TCP, IpProtocol::SCTP, IpProtocol::DCCP];
+            for (protocols, mark) in [
+                (Condition::Protocol(vec![IpProtocol::TCP]), FORWARDED),
+                (Condition::NotProtocol(with_states), FORWARDED | DATAGRAMS),
+            ] {
+                let new = vec![Condition::Tracked(Tracking::New), protocols];
+                self.add(own, "replication", vec![new], Action::MarkConnection(mark));
+            }
+        }
+        self.add_written(&first);
+        self.add(
+            own,
+            OPEN,
+            any_of(first.first().map(|_| Condition::Tracked(Tracking::Established))),
+            Action::Accept,
+        );
+        self.admit_forwarded_ports();
+        self.add_written(&rest);
+        self.drop_the_rest();
+    }
+
+    /// Lowers the segment size that these packets announce.
+    fn clamp_mss(&mut self, packets: Selection, mss: Mss) {
+        self.add(
+            self.filter.lines.own,
+            "MSS clamping",
+            and(packets, &[Condition::Syn]),
+            Action::ClampMss(mss),
+        );
+    }
+
+    /// The packets of a balancer's clients are input, where nftables does not know a route's MTU.
+    pub(super) fn clamp_mss_of_balancers(&mut self) {
+        let Some(mss) = self.filter.clamp_mss else { return };
+        let mtus =
+            Cluster::ports(self.node, NicRole::Lan).map(|(_, nic)| nic.mtu.unwrap_or(Nic::MTU));
+        let mtu = mtus.min().unwrap_or(Nic::MTU);
+        for (is_ipv4, headers) in [(true, 40), (false, 60)] {
+            let addresses = self.cluster.balancers.iter().map(|balancer| balancer.address);
+            let to = Vec::from_iter(
+                addresses.filter(|address| address.is_ipv4() == is_ipv4).map(Network::from),
+            );
+            if !to.is_empty() {
+                let mss = if mss == Mss::Mtu { Mss::Bytes(mtu - headers) } else { mss };
+                self.clamp_mss(Traffic { to, ..Traffic::default() }.matches(self.node), mss);
+            }
+        }
+    }
+
+    /// The networks of all LANs but this one.
+    fn networks_beside(&self, lan: usize) -> Vec<Network> {
+        let ports =
+            Cluster::ports(self.node, NicRole::Lan).enumerate().filter(|(other, _)| *other != lan);
+        let vips = self
+            .cluster
+            .vips
+            .iter()
+            .filter(|vip| vip.lan != lan && !vip.routed)
+            .flat_map(|vip| &vip.addresses);
+        ports
+            .flat_map(|(_, (_, nic))| networks(nic).concat())
+            .chain(vips.map(|cidr| Network::of(*cidr)))
+            .collect()
+    }
+
+    /// Drops packets whose source belongs to another port.
+    fn drop_forged_sources(&mut self) {
+        for (lan, (link, nic)) in Cluster::ports(self.node, NicRole::Lan).enumerate() {
+            let ([near, routed], others) = (networks(nic), self.networks_beside(lan));
+            let from = Traffic { from: near, ..Traffic::default() };
+            let mut sources =
+                if from.from.is_empty() { Vec::new() } else { from.matches(self.node) };
+            for network in routed {
+                let parts = others.iter().copied().filter(|other| network.covers(*other));
+                sources.push(vec![
+                    Condition::Address(Side::Source, vec![network]),
+                    Condition::NotAddress(Side::Source, parts.collect()),
+                ]);
+            }
+            // With direct routing, a real server answers from the VIP.
+            let elsewhere = [Condition::ArrivesBeside(link + 1), Condition::ForeignSource];
+            self.add(
+                self.filter.lines.own,
+                "forged source",
+                and(sources, &elsewhere),
+                Action::Drop,
+            );
+        }
+    }
+
+    fn admit_answers(&mut self, balancer: &Balancer, line: u32) {
+        let servers = implied::answerers(balancer);
+        if servers.is_empty() {
+            return;
+        }
+        let from = servers.iter().map(|server| server.ip().into()).collect();
+        let hosts = Traffic { from, ..Traffic::default() }.matches(self.node);
+        let mut matches = match (balancer.protocol, implied::has_all_ports(balancer)) {
+            (Protocol::Ftp, _) => {
+                let active_data = Condition::Port(IpProtocol::TCP, Side::Source, Ports::each([20]));
+                [and(hosts.clone(), &[Condition::NoSyn]), and(hosts, &[active_data])].concat()
+            }
+            (Protocol::Tcp, true) => and(hosts, &[Condition::NoSyn]),
+            (Protocol::Udp, true) => and(hosts, &[Condition::Protocol(vec![IpProtocol::UDP])]),
+            (Protocol::Tcp, false) => {
+                and(sockets(IpProtocol::TCP, Side::Source, &servers), &[Condition::NoSyn])
+            }
+            (Protocol::Udp, false) => sockets(IpProtocol::UDP, Side::Source, &servers),
+        };
+        if balancer.forward == Forward::Nat {
+            // Connection tracking does not know these flows. IPVS translates the errors after this chain.
+            let vip = self
+                .cluster
+                .vips
+                .iter()
+                .find(|vip| vip.addresses.iter().any(|cidr| cidr.address == balancer.address));
+            let to_clients = Traffic { lans: [None, vip.map(|vip| vip.lan)], ..Traffic::default() };
+            let addresses = Vec::from_iter(servers.iter().map(core::net::SocketAddr::ip));
+            let errors =
+                any_of(by_version(&addresses, |address| address).map(Condition::ErrorAbout));
+            for leaves in to_clients.matches(self.node) {
+                matches.extend(and(errors.clone(), &leaves));
+            }
+        }
+        self.add(line, &format!("answers of balancer {}", balancer.name), matches, Action::Accept);
+    }
+
+    /// An invalid packet is not translated, and would leave with its private address. But between a host and
+    /// a router on one LAN, the node sees only one direction, and so takes most of TCP for invalid.
+    fn drop_invalid(&mut self) {
+        let (own, node) = (self.filter.lines.own, self.node);
+        let routed = any_of([Condition::ChangesLink(links(node, NicRole::Lan).collect())]);
+        let may_turn = |nat: &&Nat| {
+            !covers(&self.networks_beside(nat.lan), &nat.inside())
+                || self.networks_beside(nat.lan).is_empty()
+        };
+        let translated = self.filter.nat.iter().filter(may_turn).flat_map(|nat| nat.leaving(node));
+        let invalid = |packets| [vec![Condition::Tracked(Tracking::Invalid)], packets].concat();
+        let matches = routed.into_iter().chain(translated).map(invalid).collect();
+        self.add(own, "invalid", matches, Action::Drop);
+    }
+
+    /// One-to-one NAT opens nothing.
+    fn admit_forwarded_ports(&mut self) {
+        let tables = self.filter.nat.iter().filter(|nat| nat.to.is_some() && !nat.is_one_to_one);
+        let Some(first) = tables.clone().next() else { return };
+        let addresses =
+            by_version(&Vec::from_iter(tables.map(|nat| nat.address)), |address| address);
+        let matches =
+            addresses.map(|addresses| vec![Condition::Forwarded, Condition::SentTo(addresses)]);
+        self.add(first.line, "port forwarding", matches.into(), Action::Accept);
+    }
+}

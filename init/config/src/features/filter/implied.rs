@@ -1,0 +1,170 @@
+//! The traffic that the rest of the cluster file implies.
+
+use core::net::SocketAddr;
+
+use kodo_settings::balancer::{Balancer, CheckKind, Endpoint, Forward, Protocol};
+use kodo_settings::service::ProbeKind;
+
+use crate::cluster::filter::{Ports, Traffic};
+use crate::cluster::{Cluster, FenceKind, Filter, Network, Node};
+use crate::features::proxy::acme;
+
+/// Something on the nodes that other hosts connect to.
+pub(super) struct Listener {
+    pub(super) line: u32,
+    pub(super) name: String,
+    pub(super) traffic: Traffic,
+}
+
+pub(super) fn addresses(nodes: &[Node]) -> Vec<Network> {
+    nodes
+        .iter()
+        .flat_map(|it| &it.nics)
+        .flat_map(|it| &it.addresses)
+        .map(|it| it.address.into())
+        .collect()
+}
+
+/// A file without a filter has no [`Lines`].
+fn or_zero(lines: &[u32]) -> impl Iterator<Item = &u32> {
+    lines.iter().chain(core::iter::repeat(&0))
+}
+
+pub(super) fn listeners(
+    cluster: &Cluster,
+    Filter { lines, admin_from, snmp_from, clients, .. }: &Filter,
+) -> Vec<Listener> {
+    let (mut all, nodes, none) = (Vec::new(), addresses(&cluster.nodes), Traffic::default);
+    let mut add = |line: &u32, name: String, mut traffic: Traffic| {
+        traffic.from.extend(clients.of(&name));
+        all.push(Listener { line: *line, name, traffic });
+    };
+    for (it, line) in cluster.balancers.iter().zip(or_zero(&lines.balancers)) {
+        let mut traffic = Traffic { to: vec![it.address.into()], ..none() };
+        *(if it.protocol == Protocol::Udp { &mut traffic.udp } else { &mut traffic.tcp }) =
+            if has_all_ports(it) { vec![Ports::ALL] } else { Ports::each(it.ports.clone()) };
+        add(line, format!("balancer {}", it.name), traffic);
+    }
+    for (it, line) in cluster.proxies.iter().zip(or_zero(&lines.proxies)) {
+        let at = |port| Traffic {
+            to: it.addresses.iter().map(|address| (*address).into()).collect(),
+            tcp: Ports::each([port]),
+            ..none()
+        };
+        add(line, format!("proxy {}", it.name), at(it.port));
+        if !it.acme.is_empty() {
+            add(line, format!("ACME challenges of {}", it.name), at(acme::CHALLENGES));
+        }
+    }
+    // Clients must not get around a proxy.
+    let servers = || {
+        cluster
+            .proxies
+            .iter()
+            .flat_map(|it| &it.routes)
+            .flat_map(|it| &it.servers)
+            .map(|it| it.address)
+    };
+    let is_proxied = |port| {
+        servers().any(|it| {
+            it.port() == port && (it.ip().is_loopback() || nodes.contains(&it.ip().into()))
+        })
+    };
+    for (it, line) in cluster.services.iter().zip(or_zero(&lines.services)) {
+        let tcp = Ports::each(it.ports().filter(|port| !is_proxied(*port)));
+        let udp = if matches!(it.probe.kind, ProbeKind::Dns(_)) { tcp.clone() } else { Vec::new() };
+        if !tcp.is_empty() {
+            add(line, format!("service {}", it.name), Traffic { tcp, udp, ..none() });
+        }
+    }
+    if let Some(admin) = &cluster.admin {
+        add(
+            &lines.admin,
+            "the API".into(),
+            Traffic { from: admin_from.clone(), tcp: Ports::each([admin.port]), ..none() },
+        );
+    }
+    if let Some(snmp) =
+        cluster.monitoring.snmp.as_ref().filter(|it| it.community.is_some() || !it.users.is_empty())
+    {
+        add(
+            &lines.snmp,
+            "SNMP".into(),
+            Traffic { from: snmp_from.clone(), udp: Ports::each([snmp.port]), ..none() },
+        );
+    }
+    if let Some(traffic) = peerings(cluster) {
+        add(&lines.bgp, PEERINGS.into(), traffic);
+    }
+    if cluster.boot_range.is_some() {
+        add(
+            &lines.boot,
+            "network boot".into(),
+            Traffic { udp: Ports::each([67, 69, 4011]), ..none() },
+        );
+    }
+    all
+}
+
+/// The name of the listener for [`peerings`].
+pub(super) const PEERINGS: &str = "BGP and BFD";
+/// The ports of BFD over one hop and over several.
+pub(super) const BFD: [u16; 2] = [3784, 4784];
+
+/// What the routers send, if there are any.
+pub(super) fn peerings(cluster: &Cluster) -> Option<Traffic> {
+    let from = Vec::from_iter(
+        cluster.bgp.iter().flat_map(|speaker| &speaker.peers).map(|peer| peer.address.into()),
+    );
+    (!from.is_empty()).then(|| Traffic {
+        from,
+        tcp: Ports::each([179]),
+        udp: Ports::each(BFD),
+        ..Traffic::default()
+    })
+}
+
+pub(super) fn has_all_ports(balancer: &Balancer) -> bool {
+    balancer.ports.iter().all(|it| *it == 0)
+}
+
+/// Where a balancer's answers come from, if they pass this node.
+pub(super) fn answerers(balancer: &Balancer) -> Vec<SocketAddr> {
+    let servers = match balancer.forward {
+        Forward::Nat => {
+            balancer.servers.iter().map(|it| it.endpoint).chain(balancer.emergency).collect()
+        }
+        Forward::Direct | Forward::Tunnel => {
+            vec![Endpoint { address: balancer.address, port: None }]
+        }
+    };
+    let ports = if has_all_ports(balancer) { &[0][..] } else { &balancer.ports };
+    servers
+        .iter()
+        .flat_map(|it| ports.iter().map(|port| (it.address, it.port.unwrap_or(*port)).into()))
+        .collect()
+}
+
+/// The servers that a node must reach by UDP even if connection tracking is full.
+pub(super) fn vital_servers(cluster: &Cluster) -> Vec<SocketAddr> {
+    let bmcs = cluster
+        .nodes
+        .iter()
+        .flat_map(|it| &it.fences)
+        .filter(|it| it.kind == FenceKind::Ipmi)
+        .map(|it| (it.address, it.port));
+    let checked = cluster.balancers.iter().flat_map(|it| {
+        it.servers.iter().filter_map(|server| {
+            let check = Some(&it.checks[server.check])
+                .filter(|it| matches!(it.kind, CheckKind::Udp { .. } | CheckKind::Dns))?;
+            Some((
+                server.endpoint.address,
+                check.port.or(server.endpoint.port).or(it.ports.first().copied())?,
+            ))
+        })
+    });
+    bmcs.chain(checked)
+        .chain(cluster.dns.iter().map(|it| (*it, 53)))
+        .map(SocketAddr::from)
+        .collect()
+}

@@ -1,0 +1,291 @@
+//! `[filter]` and `[[nat]]`: their keys and checks here, and the rules that they give in `rules`.
+
+pub(crate) mod changes;
+mod condition;
+mod forward;
+mod implied;
+pub(crate) mod nat;
+pub mod packet;
+mod rules;
+pub mod script;
+mod tracking;
+mod traffic;
+mod translate;
+mod values;
+pub(crate) mod warnings;
+
+use core::ops::Range;
+
+use serde::{Deserialize, Serialize};
+use toml::Spanned;
+
+use crate::cluster::filter::{Clients, IpProtocol, Lines, Mss, Ports, Traffic, WrittenRule};
+use crate::cluster::{Cluster, Filter, Group, Member, NicRole};
+use crate::diagnostic::Sink;
+use crate::features::proxy;
+use crate::shared::changes::each;
+use crate::shared::check::{plain, take_all, value};
+use crate::shared::entry::Entry;
+use crate::shared::spelling::{Networks, items};
+use crate::shared::value::Text;
+
+pub use self::values::{PROTOCOLS, protocol_name, protocol_number};
+use crate::cluster::Network;
+
+/// Bytes of one node's rules, which share a message with its other settings.
+const RULES: usize = 68 << 10;
+
+type List<T> = Option<Spanned<Vec<Text<T>>>>;
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    admin_from: Networks,
+    snmp_from: Networks,
+    clamp_mss: Option<Text<Mss>>,
+}
+
+/// `[[filter.allow]]` or `[[filter.deny]]`.
+#[derive(Debug, Deserialize)]
+pub(crate) struct RuleTable {
+    forward: Option<bool>,
+    from: Networks,
+    to: Networks,
+    from_lan: Option<Spanned<usize>>,
+    to_lan: Option<Spanned<usize>>,
+    tcp: List<Ports>,
+    udp: List<Ports>,
+    protocols: List<IpProtocol>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Tables {
+    pub(crate) own: Entry<Table>,
+    pub(crate) allow: Vec<Entry<RuleTable>>,
+    pub(crate) deny: Vec<Entry<RuleTable>>,
+}
+
+pub(crate) fn line(sink: &Sink<'_>, span: &Range<usize>) -> u32 {
+    u32::try_from(sink.text(0..span.start).matches('\n').count() + 1).unwrap_or(0)
+}
+
+fn list<T>(sink: &mut Sink<'_>, written: List<T>) -> Vec<T> {
+    if let Some(empty) = written.as_ref().filter(|it| it.get_ref().is_empty()) {
+        sink.error(empty, "this list is empty")
+            .help("add a value; without the key, the rule applies to all");
+    }
+    plain(take_all(sink, written.map(Spanned::into_inner)))
+}
+
+pub(crate) fn networks(sink: &mut Sink<'_>, written: Networks) -> Vec<Network> {
+    list(sink, written.map(|it| Spanned::new(it.span(), items(it))))
+}
+
+/// Whether all nodes route what arrives on this LAN.
+fn forwards(cluster: &Cluster, lan: usize) -> bool {
+    cluster
+        .runners()
+        .all(|node| Cluster::ports(node, NicRole::Lan).nth(lan).is_some_and(|it| it.1.forward))
+}
+
+fn rule(
+    sink: &mut Sink<'_>,
+    (denies, Entry { span, keys, value: raw }): (bool, Entry<RuleTable>),
+    cluster: &Cluster,
+) -> WrittenRule {
+    let (forward, count) = (
+        raw.forward == Some(true),
+        cluster.runners().map(|it| Cluster::ports(it, NicRole::Lan).count()).min().unwrap_or(0),
+    );
+    let lans = [raw.from_lan, raw.to_lan].map(|lan| {
+        if let Some(lan) = lan.as_ref().filter(|it| !(1..=count).contains(it.get_ref())) {
+            sink.error(lan, "there is no such LAN").help(format!(
+                "write 1 to {count}: LANs are numbered by the order of each node's `lan` ports"
+            ));
+        }
+        lan?.into_inner().checked_sub(1)
+    });
+    let traffic = Traffic {
+        from: networks(sink, raw.from),
+        to: networks(sink, raw.to),
+        lans,
+        tcp: list(sink, raw.tcp),
+        udp: list(sink, raw.udp),
+        protocols: list(sink, raw.protocols),
+    };
+    if keys.is_empty() {
+        let verb = if denies { "deny" } else { "allow" };
+        sink.error(&span, format!("this rule would {verb} all input"))
+            .help("write `from`, `tcp` or `udp`");
+    } else if !forward && lans[1].is_some() {
+        sink.error(&span, "`to_lan` is only for forwarded packets").help("add `forward = true`");
+    } else if forward && !(0..count).any(|lan| forwards(cluster, lan)) {
+        sink.error(&span, "the nodes forward nothing")
+            .help("write `forward = true` in each node's ports on both sides");
+    } else if !sink.failed() && cluster.nodes.iter().all(|node| traffic.matches(node).is_empty()) {
+        sink.error(&span, "`from` and `to` have no IP version in common")
+            .help("write IPv4 or IPv6 networks in both");
+    }
+    WrittenRule { line: line(sink, &span), denies, forward, traffic }
+}
+
+/// Reads the tables, once the rest of the file is known.
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    tables: Option<Tables>,
+    nat: Vec<Entry<nat::Table>>,
+    (lines, clients): (Lines, Clients),
+    cluster: &mut Cluster,
+) {
+    if let Some(place) = clients.first_place.as_ref().filter(|_| tables.is_none()) {
+        sink.error(place, "`from` needs the packet filter").help("add a `[filter]` table");
+    }
+    let Some(head) =
+        tables.as_ref().map(|it| &it.own.span).or(nat.first().map(|it| &it.span)).cloned()
+    else {
+        return;
+    };
+    let mut filter = Filter { lines, clients, ..Filter::default() };
+    match tables {
+        Some(Tables { own, allow, deny }) => {
+            (filter.admin_from, filter.snmp_from) =
+                (networks(sink, own.value.admin_from), networks(sink, own.value.snmp_from));
+            (filter.drops, filter.clamp_mss) = (true, value(sink, own.value.clamp_mss));
+            let allow = allow.into_iter().map(|table| (false, table));
+            let mut tables =
+                Vec::from_iter(allow.chain(deny.into_iter().map(|table| (true, table))));
+            tables.sort_by_key(|(_, table)| table.span.start);
+            for table in tables {
+                let span = table.1.span.clone();
+                let new = rule(sink, table, cluster);
+                if let Some((what, help)) =
+                    warnings::of_rule(&new, cluster, &filter).filter(|_| !sink.failed())
+                {
+                    sink.warning(&span, what).help(help);
+                }
+                filter.rules.push(new);
+            }
+        }
+        None => {
+            _ = sink
+                .warning(&head, "the nodes forward everything, also from the outside")
+                .help("add `[filter]`, and allow what they should forward");
+        }
+    }
+    for table in nat {
+        nat::add(sink, table, cluster, &mut filter);
+    }
+    let routers =
+        Vec::from_iter((0..cluster.groups.len()).filter(|at| cluster.routes(&cluster.groups[*at])));
+    if filter.allowed().any(|rule| rule.forward) {
+        filter.gateway = filter.gateway.or(routers.first().copied());
+    }
+    match filter.gateway {
+        Some(at) if routers.len() > 1 => _ = sink
+            .warning(
+                &head,
+                format!(
+                    "forwarded connections survive a failover only on the node with the group `{}`",
+                    cluster.groups[at].name
+                ),
+            )
+            .help("put all VIPs that hosts use as routers into that group"),
+        None if !routers.is_empty() && cluster.balancers.is_empty() => {
+            _ = sink
+                .warning(&head, "the filter drops all that the nodes would forward")
+                .help("add a `[[filter.allow]]` with `forward = true`");
+        }
+        _ => {}
+    }
+    if filter.gateway.is_some()
+        && let Some(user) = proxy::user_of_port(cluster, &[], kodo_settings::filter::PORT)
+    {
+        sink.error(
+            &head,
+            format!(
+                "nodes replicate connections on port {}, which {user} has",
+                kodo_settings::filter::PORT
+            ),
+        )
+        .help("give it another port");
+    }
+    cluster.filter = Some(filter);
+    let bytes = cluster
+        .runners()
+        .next()
+        .and_then(|node| cluster.ruleset(node))
+        .map_or(0, |ruleset| kodo_sealed::bundle::encoded(&ruleset.rules).len());
+    if bytes > RULES {
+        sink.error(
+            &head,
+            format!("the rules take {} kB, and a node has room for {}", bytes >> 10, RULES >> 10),
+        )
+        .help("combine rules: each takes lists of networks and ranges of ports");
+    }
+}
+
+impl Filter {
+    fn allowed(&self) -> impl Iterator<Item = &WrittenRule> {
+        self.rules.iter().filter(|rule| !rule.denies)
+    }
+
+    /// The settings that release 0.3.0 lacks, for the file's hash. `None` if none is used.
+    pub(crate) fn newer_settings(&self) -> Option<impl Serialize> {
+        let denies = Vec::from_iter(self.rules.iter().map(|rule| rule.denies));
+        let one_to_one = Vec::from_iter(self.nat.iter().map(|nat| nat.is_one_to_one));
+        let clients = Vec::from_iter(self.clients.named());
+        let is_used = denies.contains(&true)
+            || one_to_one.contains(&true)
+            || !clients.is_empty()
+            || self.clamp_mss.is_some();
+        is_used.then_some((denies, one_to_one, clients, self.clamp_mss))
+    }
+
+    /// Its settings in words, to compare two files.
+    pub(crate) fn summaries(&self) -> Vec<String> {
+        let from = |what, all: &[Network]| {
+            format!(
+                "{what} from {}",
+                if all.is_empty() { "anywhere".to_owned() } else { each(all) }
+            )
+        };
+        let own = [
+            "drop all else".to_owned(),
+            from("the API", &self.admin_from),
+            from("SNMP", &self.snmp_from),
+        ];
+        let rules = self.rules.iter().map(|rule| {
+            let verb = if rule.denies { "deny" } else { "allow" };
+            format!("{verb} {}{}", if rule.forward { "forwarding" } else { "input" }, rule.traffic)
+        });
+        own.into_iter()
+            .filter(|_| self.drops)
+            .chain(self.clamp_mss.map(|mss| format!("clamp the MSS to {mss}")))
+            .chain(
+                self.clients
+                    .named()
+                    .map(|(name, networks)| format!("{name} from {}", each(networks))),
+            )
+            .chain(rules)
+            .chain(self.nat.iter().map(ToString::to_string))
+            .collect()
+    }
+}
+
+impl Cluster {
+    /// The position of the group whose forwarded connections are replicated.
+    #[must_use]
+    pub fn gateway(&self) -> Option<usize> {
+        self.filter.as_ref()?.gateway
+    }
+
+    /// Whether a group has a VIP on a LAN whose ports forward.
+    pub(crate) fn routes(&self, group: &Group) -> bool {
+        let is_router = |member: &Member| matches!(member, Member::Vip(at) if forwards(self, self.vips[*at].lan));
+        group.members.iter().any(is_router)
+    }
+
+    /// The position of the gateway's group, if it translates.
+    pub(crate) fn translator(&self) -> Option<usize> {
+        self.filter.as_ref().filter(|it| !it.nat.is_empty())?.gateway
+    }
+}

@@ -1,0 +1,178 @@
+//! `[[nat]]`. Only a VIP is a translated address, so its gate stops all translated packets.
+
+use core::fmt;
+use core::net::IpAddr;
+
+use kodo_settings::balancer::Endpoint;
+use serde::Deserialize;
+
+use super::{List, forwards, implied, line, list, networks, warnings};
+use crate::cluster::filter::{IpProtocol, Nat, Ports, Traffic};
+use crate::cluster::{Cluster, Filter, NicRole};
+use crate::diagnostic::Sink;
+use crate::features::balancer::endpoint::listener;
+use crate::shared::changes::each;
+use crate::shared::check::value;
+use crate::shared::entry::Entry;
+use crate::shared::spelling::Networks;
+use crate::shared::value::{Name, Text};
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    vip: Text<Name>,
+    address: Option<Text<IpAddr>>,
+    from: Networks,
+    except: Networks,
+    tcp: List<Ports>,
+    udp: List<Ports>,
+    protocols: List<IpProtocol>,
+    to: Option<Text<Endpoint>>,
+    #[serde(default)]
+    one_to_one: bool,
+}
+
+impl fmt::Display for Nat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.to {
+            Some(host) if self.is_one_to_one => {
+                write!(f, "{host} is {}, except to {}", self.address, each(&self.except))
+            }
+            Some(host) => write!(f, "{host} gets connections{}", self.traffic),
+            None => write!(
+                f,
+                "source NAT as {}{}, except to {}",
+                self.address,
+                self.traffic,
+                each(&self.except)
+            ),
+        }
+    }
+}
+
+/// Checks one table, and adds it.
+pub(super) fn add(
+    sink: &mut Sink<'_>,
+    Entry { span, value: raw, .. }: Entry<Table>,
+    cluster: &Cluster,
+    filter: &mut Filter,
+) -> Option<()> {
+    let mut traffic = Traffic {
+        from: networks(sink, raw.from),
+        tcp: list(sink, raw.tcp),
+        udp: list(sink, raw.udp),
+        protocols: list(sink, raw.protocols),
+        ..Traffic::default()
+    };
+    let (except, to) = (networks(sink, raw.except), value(sink, raw.to));
+    let (group, addresses) =
+        listener(sink, cluster, raw.vip, raw.address).filter(|_| !sink.failed())?;
+    let others = Vec::from_iter(
+        traffic.from.iter().chain(&except).map(|it| it.0.address).chain(to.map(|it| it.address)),
+    );
+    let Some(address) =
+        addresses.into_iter().find(|it| others.iter().all(|other| other.is_ipv4() == it.is_ipv4()))
+    else {
+        sink.error(&span, "the VIP and the other addresses differ in their IP version")
+            .help("write one `[[nat]]` for each version, with a VIP that has it");
+        return None;
+    };
+    let lan =
+        cluster.vips.iter().find(|vip| vip.addresses.iter().any(|it| it.address == address))?.lan;
+    match to {
+        Some(_) => traffic.to.push(address.into()),
+        None => traffic.lans[1] = Some(lan),
+    }
+    let nat = Nat {
+        line: line(sink, &span),
+        address,
+        traffic,
+        except,
+        to,
+        is_one_to_one: raw.one_to_one,
+        lan,
+    };
+    let first = *filter.gateway.get_or_insert(group);
+    if first != group {
+        sink.error(&span, "all NAT must use the VIPs of one group")
+            .because("one node has the table of connections, and the others have copies")
+            .help(format!("move this VIP to the group `{}`", cluster.groups[first].name));
+    } else if let Some((what, help)) = mistake(&nat, cluster, filter) {
+        sink.error(&span, what).help(help);
+    } else if let Some((what, help)) = warnings::of_nat(&nat, cluster, filter) {
+        sink.warning(&span, what).help(help);
+    }
+    filter.nat.push(nat);
+    Some(())
+}
+
+/// What is wrong with a table, and the remedy.
+fn mistake(
+    Nat { address, traffic, except, to, is_one_to_one, lan, .. }: &Nat,
+    cluster: &Cluster,
+    filter: &Filter,
+) -> Option<(String, &'static str)> {
+    let (has_ports, has_port) =
+        (!traffic.has_all_protocols(), to.is_some_and(|host| host.port.is_some()));
+    let inside = to.map_or(traffic.from.clone(), |it| vec![it.address.into()]);
+    let lans = Cluster::ports(cluster.runners().next()?, NicRole::Lan).enumerate();
+    let mut lans = lans
+        .filter(|(at, (_, nic))| at == lan || inside.iter().any(|it| nic.is_on_link(it.0.address)));
+    let clashes = |other: &Traffic| {
+        to.is_some()
+            && other.to.contains(&(*address).into())
+            && (traffic.has_port_of(other)
+                || traffic.protocols.iter().any(|protocol| other.protocols.contains(protocol)))
+    };
+    let shares_whole =
+        |other: &Nat| other.address == *address && (*is_one_to_one || other.is_one_to_one);
+    let earlier = filter
+        .nat
+        .iter()
+        .filter(|it| shares_whole(it) || (it.traffic.from.is_empty() && clashes(&it.traffic)))
+        .map(|it| it.line);
+    let user = implied::listeners(cluster, filter)
+        .into_iter()
+        .filter(|it| clashes(&it.traffic))
+        .map(|it| it.line)
+        .chain(earlier)
+        .next();
+    Some(match to {
+        _ if *is_one_to_one && (to.is_none() || has_port || has_ports || !traffic.from.is_empty()) => (
+            "`one_to_one` needs `to` without a port, and has no `from`, `tcp`, `udp` or `protocols`".into(),
+            "select the clients and ports in a `[[filter.allow]]` with `forward = true`",
+        ),
+        Some(_) if !is_one_to_one && (!has_ports || !except.is_empty()) => (
+            "port forwarding needs `tcp`, `udp` or `protocols`, and has no `except`".into(),
+            "write the VIP's ports, such as `tcp = [25]`; or `one_to_one = true` for the whole address",
+        ),
+        Some(_) if has_port && !traffic.protocols.is_empty() => (
+            "`protocols` cannot go to another port".into(),
+            "write them in a `[[nat]]` of their own, whose `to` has no port",
+        ),
+        None if has_ports || inside.is_empty() => (
+            "this is neither source NAT nor port forwarding".into(),
+            "write `from` alone for the one, or `to` with `tcp` or `udp` for the other",
+        ),
+        Some(to)
+            if to.address.is_loopback()
+                || cluster.vip_addresses().any(|it| it.address == to.address)
+                || implied::addresses(&cluster.nodes).contains(&inside[0]) =>
+        {
+            (
+                "`to` is an address of the cluster itself".into(),
+                "use a `[[proxy]]` with `protocol = \"tcp\"`",
+            )
+        }
+        _ if let Some(line) = user => (
+            format!("the table at line {line} uses this address or one of these ports already"),
+            "use another port or another address",
+        ),
+        _ => (
+            format!(
+                "the nodes do not forward from LAN {}",
+                lans.find(|it| !forwards(cluster, it.0))?.0 + 1
+            ),
+            "write `forward = true` in that port of each node",
+        ),
+    })
+}

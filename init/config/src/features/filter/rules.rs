@@ -1,0 +1,256 @@
+//! Assembles the rules of one node, and writes those for its own input.
+//!
+//! None can cut a heartbeat: packet sockets get their frames before any of these chains.
+
+use kodo_settings::LOCAL_PORTS;
+use kodo_settings::balancer::Protocol;
+use kodo_settings::filter::{Chain, Rule, Ruleset};
+
+use super::condition::{Action, Condition, Selection, Side, Tracking, and, any_of, sockets};
+use super::implied::{self, Listener};
+use super::traffic::links;
+use crate::cluster::filter::{IpProtocol, Ports, Traffic, WrittenRule};
+use crate::cluster::{Cluster, Filter, NicRole, Node};
+
+/// The kernel's range for the node's own requests.
+pub(super) const EPHEMERAL: Ports = Ports(*LOCAL_PORTS.start(), *LOCAL_PORTS.end());
+const ICMP: [IpProtocol; 2] = [IpProtocol::ICMP, IpProtocol::ICMPV6];
+
+/// A [`Rule`] before it is printed.
+pub(super) struct TypedRule {
+    pub(super) chain: Chain,
+    pub(super) line: u32,
+    pub(super) reason: String,
+    pub(super) conditions: Vec<Condition>,
+    pub(super) action: Action,
+    is_public: bool,
+}
+
+impl TypedRule {
+    pub(super) fn printed(&self) -> Rule {
+        Rule {
+            chain: self.chain,
+            line: self.line,
+            reason: self.reason.clone(),
+            matches: Vec::from_iter(self.conditions.iter().map(ToString::to_string)).join(" "),
+            action: self.action.to_string(),
+            is_public: self.is_public,
+        }
+    }
+}
+
+pub(super) struct Rules<'a> {
+    pub(super) cluster: &'a Cluster,
+    pub(super) filter: &'a Filter,
+    pub(super) node: &'a Node,
+    pub(super) listeners: Vec<Listener>,
+    pub(super) chain: Chain,
+    pub(super) all: Vec<TypedRule>,
+}
+
+impl Cluster {
+    /// The rules of a node, if the file has `[filter]` or `[[nat]]`.
+    #[must_use]
+    pub fn ruleset(&self, node: &Node) -> Option<Ruleset> {
+        let filter = self.filter.as_ref()?;
+        Some(Ruleset {
+            file: self.file_hash(),
+            admin_port: self.admin.as_ref().map(|it| it.port),
+            rules: Rules::of(self, filter, node).iter().map(TypedRule::printed).collect(),
+            translations: filter.translations(),
+        })
+    }
+}
+
+impl<'a> Rules<'a> {
+    /// All rules of a node, by chain.
+    pub(super) fn of(cluster: &'a Cluster, filter: &'a Filter, node: &'a Node) -> Vec<TypedRule> {
+        let listeners = implied::listeners(cluster, filter);
+        let mut rules =
+            Rules { cluster, filter, node, listeners, chain: Chain::Input, all: Vec::new() };
+        rules.input();
+        rules.forward();
+        rules.translate();
+        rules.exempt_from_tracking();
+        rules.all.sort_by_key(|rule| rule.chain);
+        rules.all
+    }
+
+    pub(super) fn add(&mut self, line: u32, reason: &str, packets: Selection, action: Action) {
+        for mut conditions in packets {
+            conditions.retain(|condition| !condition.is_trivial());
+            if !conditions.iter().any(Condition::is_impossible) {
+                let (chain, reason) = (self.chain, reason.to_owned());
+                self.all.push(TypedRule {
+                    chain,
+                    line,
+                    reason,
+                    conditions,
+                    action,
+                    is_public: false,
+                });
+            }
+        }
+    }
+
+    /// Adds a rule that admits other hosts than the nodes.
+    fn admit(&mut self, line: u32, reason: &str, packets: Selection) {
+        let first = self.all.len();
+        self.add(line, reason, packets, Action::Accept);
+        self.all[first..].iter_mut().for_each(|rule| rule.is_public = true);
+    }
+
+    /// The file's rules for the present chain: up to the last one that denies, and the rest.
+    pub(super) fn written(&self) -> [Vec<&'a WrittenRule>; 2] {
+        let is_forward = self.chain == Chain::Forward;
+        let mut first =
+            Vec::from_iter(self.filter.rules.iter().filter(|rule| rule.forward == is_forward));
+        let rest =
+            first.split_off(first.iter().rposition(|rule| rule.denies).map_or(0, |last| last + 1));
+        [first, rest]
+    }
+
+    pub(super) fn add_written(&mut self, rules: &[&WrittenRule]) {
+        for WrittenRule { line, denies, traffic, .. } in rules {
+            match denies {
+                true => self.add(*line, "denied", traffic.matches(self.node), Action::Drop),
+                false => self.admit(*line, "allowed", traffic.matches(self.node)),
+            }
+        }
+    }
+
+    pub(super) fn drop_the_rest(&mut self) {
+        self.add(
+            self.filter.lines.own,
+            "all else",
+            Vec::from_iter(self.filter.drops.then(Vec::new)),
+            Action::Drop,
+        );
+    }
+
+    /// Only IPVS knows the ports of data connections. It is offered all, and what it leaves is dropped.
+    fn passive_ftp(&mut self) {
+        for (it, line) in self
+            .cluster
+            .balancers
+            .iter()
+            .zip(&self.filter.lines.balancers)
+            .filter(|it| it.0.protocol == Protocol::Ftp)
+        {
+            self.chain = Chain::AfterBalancers;
+            self.add(*line, "not passive FTP", any_of([Condition::Offered]), Action::Drop);
+            self.chain = Chain::Input;
+            self.add(
+                *line,
+                "passive FTP",
+                Traffic {
+                    from: self.filter.clients.of(&format!("balancer {}", it.name)),
+                    to: vec![it.address.into()],
+                    tcp: vec![Ports(1024, u16::MAX)],
+                    ..Traffic::default()
+                }
+                .matches(self.node),
+                Action::OfferToBalancers,
+            );
+        }
+    }
+
+    fn input(&mut self) {
+        let (cluster, filter, node, own) =
+            (self.cluster, self.filter, self.node, self.filter.lines.own);
+        // The kernel would reset a connection whose entry is late. FTP's are picked up after a failover.
+        let has_ftp = |at| {
+            cluster.balancers.iter().any(|it| it.address == at && it.protocol == Protocol::Ftp)
+        };
+        let to = Vec::from_iter(
+            filter.nat.iter().filter(|it| !has_ftp(it.address)).map(|it| it.address.into()),
+        );
+        if !to.is_empty() {
+            self.add(
+                own,
+                "unknown to NAT",
+                and(
+                    Traffic { to, ..Traffic::default() }.matches(node),
+                    &[Condition::Tracked(Tracking::New), Condition::NoSyn],
+                ),
+                Action::Drop,
+            );
+        }
+        if !filter.drops {
+            return;
+        }
+        self.clamp_mss_of_balancers();
+        self.add(
+            own,
+            "open connections",
+            any_of([Condition::NoSyn, Condition::Tracked(Tracking::EstablishedOrRelated)]),
+            Action::Accept,
+        );
+        self.add(own, "the node itself", any_of([Condition::Loopback]), Action::Accept);
+        self.add(
+            filter.lines.nodes,
+            "the crossover",
+            any_of([Condition::Link(Side::Source, links(node, NicRole::Crossover).collect())]),
+            Action::Accept,
+        );
+        let peers = Traffic {
+            from: implied::addresses(&cluster.nodes),
+            udp: Ports::each([cluster.udp_port]),
+            protocols: vec![IpProtocol::TCP],
+            ..Traffic::default()
+        };
+        self.add(filter.lines.nodes, "the other nodes", peers.matches(node), Action::Accept);
+        let answers = |servers: &[_], ports| {
+            let to_ports = Condition::Port(IpProtocol::UDP, Side::Destination, ports);
+            and(sockets(IpProtocol::UDP, Side::Source, servers), &[to_ports])
+        };
+        self.add(
+            own,
+            "answers",
+            answers(&implied::vital_servers(cluster), vec![EPHEMERAL]),
+            Action::Accept,
+        );
+        // These would only be counted as drops.
+        let witness = Vec::from_iter(cluster.witness.iter().map(|it| (it.address, it.port).into()));
+        self.add(
+            own,
+            "the witness",
+            answers(&witness, Ports::each([kodo_node::WITNESS_PORT])),
+            Action::Accept,
+        );
+        self.add(own, "ICMP", any_of(ICMP.map(Condition::VitalIcmp)), Action::Accept);
+        // No rule of the file can cut the node off from its routers.
+        let (routers, clients): (Vec<_>, Vec<_>) = implied::listeners(cluster, filter)
+            .into_iter()
+            .partition(|listener| listener.name == implied::PEERINGS);
+        let [first, rest] = self.written();
+        self.admit_listeners(&routers);
+        self.add_written(&first);
+        self.add(own, "ping", any_of(ICMP.map(Condition::Ping)), Action::Accept);
+        self.admit_listeners(&clients);
+        self.add_written(&rest);
+        self.passive_ftp();
+        self.drop_the_rest();
+    }
+
+    fn admit_listeners(&mut self, listeners: &[Listener]) {
+        for Listener { line, name, traffic } in listeners {
+            self.admit(*line, name, traffic.matches(self.node));
+            // A service's rule would open its port on this VIP too.
+            let shares_port = |other: &Listener| {
+                other.traffic.to.is_empty() && other.traffic.has_port_of(traffic)
+            };
+            if !traffic.from.is_empty()
+                && !traffic.to.is_empty()
+                && listeners.iter().any(shares_port)
+            {
+                self.add(
+                    *line,
+                    "not in `from`",
+                    Traffic { from: Vec::new(), ..traffic.clone() }.matches(self.node),
+                    Action::Drop,
+                );
+            }
+        }
+    }
+}

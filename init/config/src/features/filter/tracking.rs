@@ -1,0 +1,138 @@
+//! The packets that connection tracking skips, so that a full table stops none of them: the node's own
+//! TCP, its listeners' clients, and the balancers' connections.
+
+use core::net::IpAddr;
+use std::collections::BTreeSet;
+
+use kodo_settings::balancer::Protocol;
+use kodo_settings::filter::Chain;
+
+use super::condition::{Action, Condition, Side, and, any_of, sockets};
+use super::implied;
+use super::rules::{EPHEMERAL, Rules};
+use crate::cluster::filter::{IpProtocol, Nat, Ports};
+use crate::features::balancer;
+
+/// The balancers' connection table.
+const IPVS: Ports = Ports(8848, 8850);
+
+impl Rules<'_> {
+    /// The TCP and UDP ports that are not tracked on an address whose other ports are.
+    pub(super) fn served(&self, address: IpAddr) -> [Vec<Ports>; 2] {
+        let ftp = Ports::each(balancer::ftp_ports(&self.cluster.balancers));
+        [0, 1].map(|protocol| {
+            let is_tracked = |own: &Ports| {
+                own.meet(&ftp)
+                    || self.filter.nat.iter().any(|it| {
+                        it.address == address
+                            && it.to.is_some()
+                            && own.meet(it.traffic.ports()[protocol])
+                    })
+            };
+            self.listeners
+                .iter()
+                .filter(|it| it.traffic.reaches(address))
+                .flat_map(|it| it.traffic.ports()[protocol])
+                .copied()
+                .filter(|it| !is_tracked(it))
+                .collect()
+        })
+    }
+
+    /// The largest range from 1024 on without those: answers to them would not be translated.
+    pub(super) fn free_ports(&self, address: IpAddr) -> Option<Ports> {
+        let mut taken =
+            [self.served(address).concat(), vec![Ports(0, 1023), Ports(u16::MAX, u16::MAX)]]
+                .concat();
+        taken.sort();
+        let gaps = taken
+            .windows(2)
+            .map(|pair| Ports(pair[0].1.saturating_add(1).max(1024), pair[1].0 - 1));
+        gaps.filter(|it| it.0 < it.1).max_by_key(|it| it.1 - it.0)
+    }
+
+    pub(super) fn exempt_from_tracking(&mut self) {
+        let (cluster, filter, line) = (self.cluster, self.filter, self.filter.lines.own);
+        let ftp =
+            cluster.balancers.iter().filter(|it| it.protocol == Protocol::Ftp).map(|it| it.address);
+        let tracked = BTreeSet::from_iter(filter.nat.iter().map(|it| it.address).chain(ftp));
+        let open = filter.allowed().filter(|it| {
+            !it.forward
+                && it.traffic.from.is_empty()
+                && it.traffic.to.is_empty()
+                && it.traffic.lans[0].is_none()
+        });
+        let udp = self
+            .listeners
+            .iter()
+            .map(|it| &it.traffic)
+            .chain(open.map(|it| &it.traffic))
+            .flat_map(|it| it.udp.clone());
+        let udp = Vec::from_iter(
+            udp.filter(|it| *it != Ports::ALL).chain([IPVS]).chain(Ports::each([cluster.udp_port])),
+        );
+        for (chain, own, is_local) in [
+            (Chain::RawInput, Side::Destination, &[Condition::NotRouted][..]),
+            (Chain::RawOutput, Side::Source, &[]),
+        ] {
+            self.chain = chain;
+            for address in &tracked {
+                let (vip, [tcp, udp]) =
+                    (Condition::Address(own, vec![(*address).into()]), self.served(*address));
+                let listeners =
+                    [(IpProtocol::TCP, tcp), (IpProtocol::UDP, udp)].map(|(protocol, ports)| {
+                        vec![vip.clone(), Condition::Port(protocol, own, ports)]
+                    });
+                self.add(line, "listeners", listeners.into(), Action::SkipTracking);
+                self.add(line, "NAT or FTP", any_of([vip]), Action::Accept);
+            }
+            let own_udp = |ports| Condition::Port(IpProtocol::UDP, own, ports);
+            let mut all =
+                any_of([Condition::NotProtocol(vec![IpProtocol::UDP]), own_udp(udp.clone())]);
+            // A service may ask from any port, and only tracking admits the answers to those.
+            let vital = sockets(IpProtocol::UDP, own.opposite(), &implied::vital_servers(cluster));
+            all.extend(and(vital, &[own_udp(vec![EPHEMERAL])]));
+            // BFD is never answered, so a full table would evict its entry.
+            if chain == Chain::RawOutput && !cluster.bgp.is_empty() {
+                all.push(vec![Condition::Port(
+                    IpProtocol::UDP,
+                    Side::Destination,
+                    Ports::each(implied::BFD),
+                )]);
+            }
+            self.add(line, "the node's own", and(all, is_local), Action::SkipTracking);
+        }
+        self.chain = Chain::RawInput;
+        for (protocol, number) in
+            [(Protocol::Tcp, IpProtocol::TCP), (Protocol::Udp, IpProtocol::UDP)]
+        {
+            let mut all = Vec::from_iter(
+                cluster
+                    .balancers
+                    .iter()
+                    .filter(|it| it.protocol == protocol)
+                    .flat_map(implied::answerers),
+            );
+            all.retain(|server| {
+                !filter.nat.iter().filter_map(|it| it.to).any(|it| {
+                    it.address == server.ip() && it.port.is_none_or(|port| port == server.port())
+                })
+            });
+            // A server may send its own requests from the port on which it serves, as NTP and SIP do.
+            all.retain(|server| {
+                protocol != Protocol::Udp
+                    || !filter
+                        .nat
+                        .iter()
+                        .flat_map(Nat::inside)
+                        .any(|hosts| hosts.0.contains(server.ip()))
+            });
+            self.add(
+                line,
+                "real servers",
+                [Side::Source, Side::Destination].map(|side| sockets(number, side, &all)).concat(),
+                Action::SkipTracking,
+            );
+        }
+    }
+}

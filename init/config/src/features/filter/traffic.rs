@@ -1,0 +1,110 @@
+//! Packets, as the cluster file selects them.
+
+use core::fmt::{self, Display};
+use core::net::IpAddr;
+
+use super::condition::{Condition, Selection, Side, and, any_of, by_version};
+use crate::cluster::filter::{IpProtocol, Ports, Traffic};
+use crate::cluster::{Cluster, Network, NicRole, Node};
+use crate::shared::changes::each;
+
+/// Whether these networks have all addresses of the others. An empty list means all addresses.
+pub(super) fn covers(own: &[Network], others: &[Network]) -> bool {
+    own.is_empty()
+        || (!others.is_empty()
+            && others.iter().all(|other| own.iter().any(|own| own.covers(*other))))
+}
+
+/// The groups of a node's links with this role. The net helper numbers each port's link, from 1.
+pub(super) fn links(node: &Node, role: NicRole) -> impl Iterator<Item = usize> {
+    Cluster::ports(node, role).map(|it| it.0 + 1)
+}
+
+impl Traffic {
+    /// The conditions of the rules that select it on a node: one for each family and protocol.
+    pub(super) fn matches(&self, node: &Node) -> Selection {
+        let mut on_links = Vec::new();
+        for (side, lan) in [Side::Source, Side::Destination].into_iter().zip(self.lans) {
+            let link = lan.map(|lan| Vec::from_iter(links(node, NicRole::Lan).nth(lan)));
+            on_links.extend(link.map(|link| Condition::Link(side, link)));
+        }
+        let [from, to] =
+            [&self.from, &self.to].map(|all| by_version(all, |network| network.0.address));
+        let mut addressed = Vec::from_iter(from.into_iter().zip(to).map(|(from, to)| {
+            let from = (!self.from.is_empty()).then_some(Condition::Address(Side::Source, from));
+            let to = (!self.to.is_empty()).then_some(Condition::Address(Side::Destination, to));
+            Vec::from_iter(on_links.iter().cloned().chain(from).chain(to))
+        }));
+        addressed.dedup();
+        let kinds = match self.has_all_protocols() {
+            true => vec![Vec::new()],
+            false => any_of([
+                Condition::Port(IpProtocol::TCP, Side::Destination, self.tcp.clone()),
+                Condition::Port(IpProtocol::UDP, Side::Destination, self.udp.clone()),
+                Condition::Protocol(self.protocols.clone()),
+            ]),
+        };
+        let all = kinds.iter().flat_map(|kind| and(addressed.clone(), kind));
+        all.filter(|conditions| !conditions.iter().any(Condition::is_impossible)).collect()
+    }
+
+    /// Whether it selects every port and protocol.
+    pub(super) fn has_all_protocols(&self) -> bool {
+        self.tcp.is_empty() && self.udp.is_empty() && self.protocols.is_empty()
+    }
+
+    /// The ports that it selects of TCP and of UDP.
+    pub(super) fn ports(&self) -> [&[Ports]; 2] {
+        [(IpProtocol::TCP, &self.tcp), (IpProtocol::UDP, &self.udp)].map(|(protocol, ports)| {
+            match self.has_all_protocols() || self.protocols.contains(&protocol) {
+                true => &[Ports::ALL][..],
+                false => ports,
+            }
+        })
+    }
+
+    /// Whether both select some port.
+    pub(super) fn has_port_of(&self, other: &Traffic) -> bool {
+        self.ports()
+            .into_iter()
+            .zip(other.ports())
+            .any(|(own, theirs)| own.iter().any(|ports| ports.meet(theirs)))
+    }
+
+    /// Whether it selects all that another one does.
+    pub(super) fn covers(&self, other: &Traffic) -> bool {
+        let has_ports = |(own, theirs): (&[Ports], &[Ports])| {
+            theirs.iter().all(|ports| own.iter().any(|own| own.0 <= ports.0 && ports.1 <= own.1))
+        };
+        let has_protocols = self.has_all_protocols()
+            || (!other.has_all_protocols()
+                && other.protocols.iter().all(|protocol| self.protocols.contains(protocol)));
+        covers(&self.from, &other.from)
+            && covers(&self.to, &other.to)
+            && self.lans.iter().zip(other.lans).all(|(own, theirs)| own.is_none() || *own == theirs)
+            && self.ports().into_iter().zip(other.ports()).all(has_ports)
+            && has_protocols
+    }
+
+    pub(super) fn reaches(&self, address: IpAddr) -> bool {
+        self.to.is_empty() || self.to.iter().any(|it| it.0.contains(address))
+    }
+}
+
+impl Display for Traffic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [from_lan, to_lan] = self.lans.map(|lan| each(lan.map(|it| it + 1)));
+        let all = [
+            ("from", each(&self.from)),
+            ("from LAN", from_lan),
+            ("to", each(&self.to)),
+            ("to LAN", to_lan),
+            ("TCP", each(&self.tcp)),
+            ("UDP", each(&self.udp)),
+            ("protocol", each(&self.protocols)),
+        ];
+        all.iter()
+            .filter(|it| it.1 != each([0; 0]))
+            .try_for_each(|(key, value)| write!(f, " {key} {value}"))
+    }
+}

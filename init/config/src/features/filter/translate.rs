@@ -1,0 +1,126 @@
+//! The rules of `[[nat]]`.
+
+use kodo_settings::filter::{Chain, Forwarding, SourceNat, Translations};
+
+use super::condition::{Action, Condition, Selection, Side, and};
+use super::rules::Rules;
+use crate::cluster::filter::{IpProtocol, Nat, Traffic};
+use crate::cluster::{Filter, Network, Node};
+
+impl Nat {
+    /// The hosts that appear as the VIP. Empty for port forwarding.
+    pub(super) fn inside(&self) -> Vec<Network> {
+        match self.to {
+            Some(host) => Vec::from_iter(self.is_one_to_one.then(|| host.address.into())),
+            None => self.traffic.from.clone(),
+        }
+    }
+
+    /// The conditions for the packets of these hosts that are translated.
+    pub(super) fn leaving(&self, node: &Node) -> Selection {
+        let traffic =
+            Traffic { from: self.inside(), lans: [None, Some(self.lan)], ..Traffic::default() };
+        let except = self
+            .except
+            .iter()
+            .copied()
+            .filter(|network| network.0.address.is_ipv4() == self.address.is_ipv4());
+        let except = Some(Condition::NotAddress(Side::Destination, except.collect()))
+            .filter(|except| !except.is_trivial());
+        if traffic.from.is_empty() {
+            Vec::new()
+        } else {
+            and(traffic.matches(node), except.as_slice())
+        }
+    }
+}
+
+impl Filter {
+    /// The tables in the order in which they are tried: a host's own address before that of its network.
+    fn ordered_nat(&self) -> impl Iterator<Item = &Nat> {
+        let (whole, others): (Vec<_>, Vec<_>) = self.nat.iter().partition(|nat| nat.is_one_to_one);
+        whole.into_iter().chain(others)
+    }
+
+    pub(super) fn translations(&self) -> Translations {
+        let cidrs = |networks: &[Network]| networks.iter().map(|network| network.0).collect();
+        let mut all = Translations::default();
+        for nat @ Nat { address, traffic, .. } in self.ordered_nat() {
+            all.forwardings.extend(nat.to.map(|to| {
+                Forwarding {
+                    from: cidrs(&traffic.from),
+                    address: *address,
+                    udp: traffic.udp.iter().map(|ports| (ports.0, ports.1)).collect(),
+                    protocols: (!nat.is_one_to_one)
+                        .then(|| traffic.protocols.iter().map(|protocol| protocol.0).collect()),
+                    to,
+                }
+            }));
+            all.sources.push(SourceNat {
+                from: cidrs(&nat.inside()),
+                except: cidrs(&nat.except),
+                address: *address,
+            });
+        }
+        all
+    }
+}
+
+impl Rules<'_> {
+    pub(super) fn translate(&mut self) {
+        for nat in self.filter.ordered_nat() {
+            let node = self.node;
+            self.translate_source(nat, nat.leaving(node), true);
+            let Some(host) = nat.to else { continue };
+            self.chain = Chain::DestinationNat;
+            let reason = if nat.is_one_to_one { "one-to-one NAT" } else { "port forwarding" };
+            self.add(nat.line, reason, nat.traffic.matches(node), Action::Dnat(host));
+            // The host would answer its neighbours directly.
+            let near = node
+                .nics
+                .iter()
+                .flat_map(|nic| &nic.addresses)
+                .find(|own| own.contains(host.address));
+            let neighbours = near.map(|own| {
+                vec![
+                    Condition::Forwarded,
+                    Condition::Address(Side::Source, vec![Network::of(*own)]),
+                    Condition::Address(Side::Destination, vec![host.address.into()]),
+                ]
+            });
+            self.translate_source(nat, Vec::from_iter(neighbours), false);
+        }
+    }
+
+    fn translate_source(
+        &mut self,
+        Nat { line, address, is_one_to_one, .. }: &Nat,
+        packets: Selection,
+        keeps_ports: bool,
+    ) {
+        // The node's own packets keep their source, because a standby lacks the VIP.
+        let packets = and(packets, &[Condition::ForeignSource]);
+        self.chain = Chain::SourceNat;
+        if self
+            .all
+            .iter()
+            .any(|rule| rule.chain == Chain::SourceNat && packets.contains(&rule.conditions))
+        {
+            return;
+        }
+        if let Some(free) = self.free_ports(*address).filter(|_| !is_one_to_one) {
+            // The range's own ports stay in it, and those of listeners must go there.
+            let replaceable = self.served(*address).concat().into_iter().chain([free]);
+            let mut with_ports = vec![Condition::Protocol(vec![IpProtocol::TCP, IpProtocol::UDP])];
+            with_ports.extend(keeps_ports.then(|| Condition::SourcePort(replaceable.collect())));
+            self.add(
+                *line,
+                "source NAT",
+                and(packets.clone(), &with_ports),
+                Action::Snat(*address, Some(free)),
+            );
+        }
+        // Without a range, the kernel keeps a free port, and replaces a reserved one by another reserved one.
+        self.add(*line, "source NAT", packets, Action::Snat(*address, None));
+    }
+}

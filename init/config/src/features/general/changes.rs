@@ -1,0 +1,62 @@
+//! The differences between the `[cluster]` tables of two files.
+
+use kodo_engine::Key;
+
+use crate::cluster::{Cluster, Quarantine};
+use crate::shared::changes::{List, Takes, each, or_none, word};
+use crate::shared::time::Show;
+
+/// Compares the name and the keys.
+pub(crate) fn compare_identity(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
+    list.rows("cluster", both.map(|file| vec![("name", Takes::Images, file.name.clone())]));
+    if old.keys != new.keys {
+        let [was, becomes] = rotation(&old.keys, &new.keys).map(Some);
+        list.push("cluster: key".to_owned(), was, becomes, Takes::Nothing);
+    }
+}
+
+/// Compares the other settings, except for the split-brain policy.
+pub(crate) fn compare_settings(list: &mut List, both: [&Cluster; 2]) {
+    let (live, images) = (Takes::Nothing, Takes::Images);
+    let [was, becomes] = both.map(|file| {
+        let Quarantine { exits, window } = file.quarantine?;
+        Some(format!("{exits} node failures, each within {}", Show(window)))
+    });
+    list.push("quarantine".to_owned(), was, becomes, live);
+    let rows = |file: &Cluster| {
+        let mut rows = vec![
+            ("ping", images, each(&file.ping)),
+            ("ntp", live, each(&file.ntp)),
+            ("dns", images, each(&file.dns)),
+            ("udp_port", images, file.udp_port.to_string()),
+            ("announce_rate", live, file.announce_rate.to_string()),
+            ("drills", live, file.drills.to_string()),
+            ("boot_range", images, or_none(&file.boot_range)),
+            ("enrolled", images, file.enrolled.to_string()),
+            ("firmware", images, word(file.firmware)),
+        ];
+        rows.extend(file.image.keys().map(|(key, value)| (key, images, value)));
+        rows
+    };
+    list.rows("cluster", both.map(rows));
+}
+
+/// Describes the keys of both files: how many there were, which one signs now, and which other one
+/// is accepted.
+fn rotation(old: &[Key], new: &[Key]) -> [String; 2] {
+    let part = |key: &Key| match old.iter().position(|own| own == key) {
+        Some(0) => "the previous signing key",
+        Some(_) => "the previously accepted key",
+        None => "a new key",
+    };
+    let signs = new.first().map_or("none", part);
+    let accepts = match new.get(1) {
+        Some(other) => format!("accepts {} too", part(other)),
+        None => "accepts no other key".to_owned(),
+    };
+    let was = match old.len() {
+        1 => "one key",
+        _ => "two keys",
+    };
+    [was.to_owned(), format!("signs with {signs}, {accepts}")]
+}

@@ -1,0 +1,107 @@
+//! The keys of the cluster and of its witness: in the file, or in a file of their own.
+
+use core::ops::Range;
+
+use kodo_engine::Key;
+use toml::Spanned;
+
+use crate::diagnostic::Sink;
+use crate::shared::secrets::{self, Loader, Secret};
+use crate::shared::value::{Hex256, Parsed, Text};
+
+/// The first bytes of the key in the published example.
+const EXAMPLE_KEY: [u8; 8] = *b"example!";
+/// The first bytes of the placeholders that `kodo import` writes for keys.
+const IMPORT_KEY: &[u8] = b"kodo import";
+
+/// Texts for messages about a key.
+pub(crate) struct Wanted {
+    secret: Secret,
+    /// Its owner, as in "the … key".
+    whose: &'static str,
+    /// What the key signs.
+    signs: &'static str,
+    /// A suggested name for its file.
+    file: &'static str,
+    /// What an attacker could do with the key.
+    forge: &'static str,
+}
+
+impl Wanted {
+    pub(crate) const CLUSTER: Self = Self {
+        secret: Secret::Key,
+        whose: "cluster",
+        signs: "the key signs heartbeats; without one, any machine on the LAN could control the \
+             cluster",
+        file: "cluster.key",
+        forge: "heartbeats",
+    };
+    pub(crate) const WITNESS: Self = Self {
+        secret: Secret::Witness,
+        whose: "witness",
+        signs: "the key signs requests to the witness and its votes; without one, any machine on \
+             the route could forge a vote",
+        file: "witness.key",
+        forge: "the witness's votes",
+    };
+}
+
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    wanted: &Wanted,
+    table: &Range<usize>,
+    given: (Option<Text<Hex256>>, Option<Spanned<String>>),
+    load: Loader<'_>,
+) -> Vec<Key> {
+    let Wanted { secret, whose, signs, file: name, forge } = *wanted;
+    let make = format!("run `kodo keygen {name}` and write `key_file = \"{name}\"`");
+    let (span, read) = match given {
+        (Some(inline), Some(file)) => {
+            sink.error(&file, "the key is given twice")
+                .see(&inline, "inline here")
+                .help("keep `key_file`, so that the cluster file contains no secret");
+            return Vec::new();
+        }
+        (None, None) => {
+            sink.error(table, format!("the {whose} has no key")).because(signs).help(make);
+            return Vec::new();
+        }
+        (Some(inline), None) => {
+            let span = inline.span();
+            let Parsed(read) = inline.into_inner();
+            (
+                span,
+                read.map_err(|error| error.message)
+                    .and_then(|hex| secrets::sound(hex.0))
+                    .map(|key| vec![key]),
+            )
+        }
+        (None, Some(file)) => {
+            let read = load(secret, file.get_ref())
+                .map_err(|why| format!("it cannot be read: {why}"))
+                .and_then(|text| secrets::parse_keys(&text));
+            (file.span(), read)
+        }
+    };
+    match read {
+        Ok(keys) => {
+            let published = [
+                (&EXAMPLE_KEY[..], "this is the key of the published example"),
+                (IMPORT_KEY, "this is the placeholder key of `kodo import`"),
+            ];
+            let is_used = |prefix| keys.iter().any(|key| key.0.starts_with(prefix));
+            if let Some((_, message)) = published.into_iter().find(|(prefix, _)| is_used(prefix)) {
+                sink.warning(span, message)
+                    .because(format!("the key is public: anyone on the network can forge {forge}"))
+                    .help(format!("outside a lab, {make}"));
+            }
+            keys
+        }
+        Err(why) => {
+            sink.error(span, format!("the {whose} key is not usable"))
+                .because(why)
+                .help(format!("create one with `kodo keygen {name}`; a key is 64 hex digits"));
+            Vec::new()
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! `quarantine_exits` and `quarantine_window` of `[cluster]`: how often a node may die before it
+//! runs nothing.
+
+use core::time::Duration;
+
+use kodo_engine::config::Quarantine;
+use kodo_settings::time::Show;
+use toml::Spanned;
+
+use crate::diagnostic::Sink;
+use crate::shared::check::take;
+use crate::shared::value::Text;
+
+/// The default window. It is as long as the default `failure_timeout` of a group.
+const WINDOW: Duration = Duration::from_secs(600);
+/// The shortest window. Real machines take minutes from power-on to their first heartbeat, so two
+/// deaths that are closer together than this are rarely seen as two.
+const SHORTEST: Duration = Duration::from_secs(60);
+
+/// Reads both settings. Without `quarantine_exits` no node is ever put into quarantine.
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    exits: Option<Spanned<u8>>,
+    window: Option<Text<Duration>>,
+) -> Option<Quarantine> {
+    let place = window.as_ref().map(Text::span);
+    let time = match window {
+        None => Some(WINDOW),
+        Some(text) => take(sink, text).map(|time| bounded(sink, &time)),
+    };
+    let Some(exits) = exits else {
+        if let Some(place) = place {
+            sink.error(place, "`quarantine_window` has no effect")
+                .because("quarantine is off unless `quarantine_exits` is set")
+                .help("add a line such as `quarantine_exits = 3`, or remove this one");
+        }
+        return None;
+    };
+    if *exits.get_ref() == 0 {
+        sink.error(&exits, "0 failures would quarantine every node")
+            .because("a quarantined node runs nothing until `kodo online`")
+            .help(
+                "write 3 for the third consecutive node failure, or omit the key to disable \
+                 quarantine",
+            )
+            .fix("3");
+    }
+    Some(Quarantine { exits: exits.into_inner(), window: time? })
+}
+
+fn bounded(sink: &mut Sink<'_>, time: &Spanned<Duration>) -> Duration {
+    let value = *time.get_ref();
+    if value < SHORTEST {
+        sink.error(
+            time,
+            format!("node failures expire after {}, before they can add up", Show(value)),
+        )
+        .because(
+            "each failure must follow the previous one within this time, but a machine has to \
+             boot and rejoin before it can fail again",
+        )
+        .help(format!("write {} or more", Show(SHORTEST)))
+        .fix(format!("\"{}\"", Show(SHORTEST)));
+    }
+    value
+}

@@ -1,0 +1,152 @@
+//! Differences between groups, and between the rules for them.
+
+use std::collections::BTreeSet;
+
+use kodo_engine::config::{Affinity, Failback};
+use kodo_settings::time::Show;
+
+use crate::cluster::{Cluster, Group, Member, Order, Worth};
+use crate::shared::changes::{List, Named, Row, Takes, each, or_none, time, word};
+use crate::shared::words::and;
+
+pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
+    list.named("group", &InFile::all(old), &InFile::all(new));
+    let order = both.map(|file| Vec::from_iter(file.groups.iter().map(|group| &group.name)));
+    let [old_names, new_names] = order.each_ref().map(BTreeSet::from_iter);
+    if old_names == new_names {
+        let rows = order.map(|names| vec![("order in the file", Takes::Nothing, each(names))]);
+        list.rows("groups", rows);
+    }
+    rules(list, old, new);
+}
+
+/// A group with its file. The group refers to nodes, members and groups by position in that file.
+struct InFile<'c> {
+    file: &'c Cluster,
+    group: &'c Group,
+}
+
+impl<'c> InFile<'c> {
+    fn all(file: &'c Cluster) -> Vec<Self> {
+        let groups = file.groups.iter();
+        groups.map(|group| Self { file, group }).collect()
+    }
+
+    /// The names of its members, without the VIPs that the other file lacks altogether. Those come
+    /// and go while the group runs.
+    fn shared_members(&self, other: &Self) -> impl Iterator<Item = &'c str> {
+        let (file, other) = (self.file, other.file);
+        let shared = move |member: &&Member| match member {
+            Member::Vip(at) => other
+                .vips
+                .iter()
+                .any(|vip| vip.name == file.vips[*at].name || vip.overlaps(&file.vips[*at])),
+            Member::Service(_) | Member::Volume(_) => true,
+        };
+        self.group.members.iter().filter(shared).map(|member| file.member_name(*member))
+    }
+}
+
+impl Named for InFile<'_> {
+    fn name(&self) -> &str {
+        &self.group.name
+    }
+
+    fn summary(&self) -> String {
+        let members = self.group.members.iter();
+        each(members.map(|member| self.file.member_name(*member)))
+    }
+
+    fn rows(&self, old: Option<&Self>) -> Vec<Row> {
+        let Group {
+            name: _,
+            guarded,
+            members: _,
+            prefer,
+            locations,
+            priority,
+            weight,
+            clones,
+            promotes,
+            stickiness,
+            failback,
+            migration_threshold,
+            failure_timeout,
+            health,
+            start_failure_is_fatal,
+            retry_when_down,
+            requires_services,
+            optional_clone: _,
+            on_stop_failure,
+        } = self.group;
+        let node = |at: usize| &self.file.nodes[at].name;
+        let locations = locations.iter().map(|location| match location.worth {
+            Worth::Never => format!("{} never", node(location.node)),
+            Worth::Score(score) => format!("{} {score}", node(location.node)),
+        });
+        let failback = match failback {
+            Failback::Auto => "auto".to_owned(),
+            Failback::Manual => "manual".to_owned(),
+            Failback::Delayed(delay) => format!("delayed by {}", Show(*delay)),
+        };
+        let promotes = promotes.map(|at| &self.file.groups[at].name);
+        let (live, restart) = (Takes::Nothing, Takes::Restart);
+        let goes_on = old.is_some_and(|old| self.shared_members(old).eq(old.shared_members(self)));
+        vec![
+            ("members", if goes_on { live } else { restart }, self.summary()),
+            ("guarded", restart, guarded.to_string()),
+            ("clones", restart, or_none(clones)),
+            ("promotes", restart, or_none(&promotes)),
+            ("requires_services", restart, requires_services.to_string()),
+            ("prefer", live, each(prefer.iter().map(|at| node(*at)))),
+            ("location scores", live, each(locations)),
+            ("priority", live, priority.to_string()),
+            ("weight", live, weight.to_string()),
+            ("stickiness", live, stickiness.to_string()),
+            ("failback", live, failback),
+            ("migration_threshold", live, migration_threshold.to_string()),
+            ("failure_timeout", live, time(*failure_timeout)),
+            ("health", live, word(*health)),
+            ("start_failure_is_fatal", live, start_failure_is_fatal.to_string()),
+            ("retry_when_down", live, retry_when_down.to_string()),
+            ("on_stop_failure", live, word(*on_stop_failure)),
+        ]
+    }
+}
+
+/// Compares the rules between groups: lists those that only one of the files has.
+fn rules(list: &mut List, old: &Cluster, new: &Cluster) {
+    for [was, becomes] in [[old, new].map(colocations), [old, new].map(orders)] {
+        let find = |rules: &[(String, String)], place: &str| {
+            let found = rules.iter().find(|(known, _)| known == place);
+            found.map(|(_, word)| word.clone())
+        };
+        let fresh = becomes.iter().filter(|(place, _)| find(&was, place).is_none());
+        for (place, _) in was.iter().chain(fresh) {
+            list.push(place.clone(), find(&was, place), find(&becomes, place), Takes::Nothing);
+        }
+    }
+}
+
+fn colocations(file: &Cluster) -> Vec<(String, String)> {
+    let name = |at: usize| file.groups[at].name.as_str();
+    let pairs = file.colocations.iter().map(|pair| {
+        let affinity = match pair.affinity {
+            Affinity::Must => "must".to_owned(),
+            Affinity::Never => "never".to_owned(),
+            Affinity::Score(score) => score.to_string(),
+        };
+        (format!("colocation of {} with {}", name(pair.group), name(pair.with)), affinity)
+    });
+    pairs.collect()
+}
+
+fn orders(file: &Cluster) -> Vec<(String, String)> {
+    let name = |at: usize| file.groups[at].name.as_str();
+    let orders = file.orders.iter().map(|Order { first, then, must }| {
+        let kind = if *must { "must" } else { "should" };
+        let both = and(&[name(*first), name(*then)]);
+        (format!("order of {both}: {} first", name(*first)), kind.to_owned())
+    });
+    orders.collect()
+}

@@ -1,0 +1,106 @@
+//! `[[location]]`: scores of single nodes for a group, beside its `prefer`.
+
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::Groups;
+use super::constraints::named;
+use crate::cluster::{Location, Worth};
+use crate::diagnostic::Sink;
+use crate::features::node::Nodes;
+use crate::shared::check::take;
+use crate::shared::entry::Entry;
+use crate::shared::lists::Unique;
+use crate::shared::value::{self, Name, Text};
+
+/// `[[location]]`
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) group: Text<Name>,
+    pub(crate) node: Option<Text<Name>>,
+    pub(crate) nodes: Option<Spanned<Vec<Text<Name>>>>,
+    pub(crate) score: Text<Worth>,
+}
+
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    tables: Vec<Entry<Table>>,
+    nodes: &Nodes,
+    groups: &mut Groups,
+) {
+    let mut seen = Unique::new();
+    for Entry { span, value: raw, .. } in tables {
+        let group = named(sink, raw.group, nodes, groups);
+        let worth = take(sink, raw.score);
+        let both = raw.node.as_ref().map(value::Text::span);
+        let both = both.zip(raw.nodes.as_ref().map(Spanned::span));
+        if let Some((one, several)) = both {
+            sink.error(several, "this location has both `node` and `nodes`")
+                .see(one, "already listed here")
+                .help("write `node` for one, or `nodes` for several");
+            continue;
+        }
+        let list = raw.nodes.map(Spanned::into_inner);
+        let names: Vec<_> = raw.node.into_iter().chain(list.into_iter().flatten()).collect();
+        if names.is_empty() {
+            sink.error(span, "this location names no node")
+                .help("write `node = \"...\"` for one, or `nodes = [...]` for several");
+            continue;
+        }
+        let wanted = "a location gives a score to a node that can run the group";
+        let found: Vec<_> =
+            names.into_iter().filter_map(|text| nodes.named(sink, text, wanted)).collect();
+        let (Some(group), Some(worth)) = (group, worth) else {
+            continue;
+        };
+        for node in found {
+            let first = seen.insert((*group.get_ref(), *node.get_ref()), node.span());
+            if let Some(first) = first {
+                sink.error(
+                    &node,
+                    format!(
+                        "`{}` has two locations for `{}`",
+                        groups.list[*group.get_ref()].name,
+                        nodes.list[*node.get_ref()].title()
+                    ),
+                )
+                .see(first, "the first one")
+                .help("remove one of the two");
+                continue;
+            }
+            enter(sink, groups, *group.get_ref(), &node, *worth.get_ref(), nodes);
+        }
+    }
+    for group in &mut groups.list {
+        group.locations.sort_by_key(|location| location.node);
+    }
+}
+
+/// Adds a location to a group, unless the node cannot run the group anyway.
+fn enter(
+    sink: &mut Sink<'_>,
+    groups: &mut Groups,
+    at: usize,
+    node: &Spanned<usize>,
+    worth: Worth,
+    nodes: &Nodes,
+) {
+    let (group, places) = (&mut groups.list[at], &mut groups.places[at]);
+    let title = nodes.list[*node.get_ref()].title();
+    if !group.prefer.contains(node.get_ref())
+        && let Some(prefer) = &places.prefer
+    {
+        sink.error(node, format!("`{}` never runs on `{title}`", group.name))
+            .see(prefer, "not listed here")
+            .because(
+                "`prefer` lists the nodes that may run a group; a location only scores or bans \
+                 one of them",
+            )
+            .help(format!("add `{title}` to its `prefer`, or remove the location"));
+        return;
+    }
+    if worth == Worth::Never {
+        places.never.push(node.clone());
+    }
+    group.locations.push(Location { node: *node.get_ref(), worth });
+}

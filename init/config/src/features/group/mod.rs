@@ -1,0 +1,341 @@
+//! `[[group]]`: its members, the nodes that may run it, and its weight. `moves` checks when it
+//! moves.
+
+pub(crate) mod changes;
+mod circles;
+pub(crate) mod clones;
+pub(crate) mod constraints;
+mod failures;
+pub(crate) mod locations;
+mod moves;
+pub(crate) mod role;
+pub(crate) mod room;
+pub(crate) mod rules;
+
+use core::ops::Range;
+use core::time::Duration;
+
+use kodo_engine::config::{Failback, HealthRule, OnStopFailure};
+use kodo_engine::limits;
+use kodo_engine::operator::tag;
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::cluster::{Group, Member};
+use crate::diagnostic::Sink;
+use crate::features::node::Nodes;
+use crate::shared::check::{suggest, take};
+use crate::shared::entry::Entry;
+use crate::shared::lists::{Unique, too_many};
+use crate::shared::resources::Resources;
+use crate::shared::value::{Clones, Name, Text};
+
+/// `[[group]]`
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) name: Text<Name>,
+    pub(crate) guarded: Option<Spanned<bool>>,
+    pub(crate) members: Spanned<Vec<Text<Name>>>,
+    pub(crate) prefer: Option<Spanned<Vec<Text<Name>>>>,
+    pub(crate) priority: Option<Spanned<i16>>,
+    pub(crate) weight: Option<Spanned<u16>>,
+    pub(crate) clones: Option<Text<Clones>>,
+    pub(crate) promotes: Option<Text<Name>>,
+    pub(crate) stickiness: Option<Spanned<i32>>,
+    pub(crate) failback: Option<Text<moves::FailbackRule>>,
+    pub(crate) failback_delay: Option<Text<Duration>>,
+    pub(crate) migration_threshold: Option<Spanned<u8>>,
+    pub(crate) failure_timeout: Option<Text<Duration>>,
+    pub(crate) health: Option<Text<HealthRule>>,
+    pub(crate) start_failure_is_fatal: Option<Spanned<bool>>,
+    pub(crate) requires_services: Option<Spanned<bool>>,
+    pub(crate) retry_when_down: Option<Spanned<bool>>,
+    pub(crate) on_stop_failure: Option<Text<OnStopFailure>>,
+}
+
+/// All groups, and some places in the file for messages.
+#[derive(Debug, Default)]
+pub(crate) struct Groups {
+    pub(crate) list: Vec<Group>,
+    /// One for each group in `list`.
+    pub(crate) places: Vec<Places>,
+    /// Whether all groups could be read.
+    pub(crate) complete: bool,
+    /// The place of `guarded` in the first guarded group.
+    pub(crate) guarded: Option<Range<usize>>,
+    /// The members of the first group that has no VIP, is not guarded, is no clone and promotes
+    /// nothing.
+    pub(crate) bare: Option<Range<usize>>,
+    /// The place of `promotes` in the first group that has it and is not guarded.
+    pub(crate) light_role: Option<Range<usize>>,
+}
+
+/// The places of a group's settings, if they are written.
+#[derive(Debug)]
+pub(crate) struct Places {
+    pub(crate) name: Range<usize>,
+    pub(crate) prefer: Option<Range<usize>>,
+    pub(crate) weight: Option<Range<usize>>,
+    pub(crate) clones: Option<Range<usize>>,
+    pub(crate) failure_timeout: Option<Range<usize>>,
+    pub(crate) requires_services: Option<Range<usize>>,
+    /// The nodes that never run the group.
+    pub(crate) never: Vec<Spanned<usize>>,
+}
+
+/// What a kind of resource requires of its group: gets the group's table, its members, and its `on_stop_failure`.
+pub(crate) type CheckMembers =
+    fn(&mut Sink<'_>, &Entry<Table>, &[Spanned<Member>], OnStopFailure, &Resources);
+
+/// Reads all groups, and by position the clones that they promote. Checks references only if all
+/// tables that they may refer to could be read.
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    tables: Vec<Entry<Table>>,
+    nodes: &Nodes,
+    resources: &Resources,
+    readable: bool,
+    check_members: CheckMembers,
+) -> (Groups, Vec<(usize, Text<Name>)>) {
+    let mut promotes = Vec::new();
+    too_many(sink, "groups", &tables, limits::GROUPS);
+    let empty = tables.is_empty();
+    let mut names = Unique::new();
+    let mut tags = Unique::new();
+    let mut used: Unique<Member> = Unique::new();
+    let mut complete = readable && resources.complete;
+    let mut groups = Groups { complete: readable, ..Groups::default() };
+    for table in tables {
+        let raw = &table.value;
+        let name = take(sink, raw.name.clone());
+        if let Some(name) = &name {
+            called(sink, name, &mut names, &mut tags);
+        }
+        let members = members(sink, raw, resources, &mut used, &mut complete);
+        let guarded = raw.guarded.as_ref().filter(|guarded| *guarded.get_ref());
+        if let Some(guarded) = guarded {
+            groups.guarded.get_or_insert(guarded.span());
+        }
+        let clones = raw.clones.clone().and_then(|text| take(sink, text));
+        if let Some(clones) = &clones {
+            clones::members(sink, clones, &members, guarded, &resources.vips);
+        }
+        let mut group = Group {
+            name: name.as_ref().map_or(String::new(), |name| name.get_ref().0.clone()),
+            guarded: guarded.is_some(),
+            members: members.iter().map(|member| *member.get_ref()).collect(),
+            prefer: prefer(sink, raw.prefer.clone(), nodes),
+            locations: Vec::new(),
+            priority: raw.priority.clone().map_or(0, Spanned::into_inner),
+            weight: raw.weight.clone().map_or(0, Spanned::into_inner),
+            clones: clones.as_ref().map(|clones| clones::wanted(*clones.get_ref())),
+            promotes: None,
+            stickiness: 0,
+            failback: Failback::Manual,
+            migration_threshold: 3,
+            failure_timeout: Duration::from_secs(600),
+            health: HealthRule::None,
+            start_failure_is_fatal: true,
+            retry_when_down: true,
+            requires_services: raw.requires_services.as_ref().is_none_or(|word| *word.get_ref()),
+            optional_clone: None,
+            on_stop_failure: OnStopFailure::Fence,
+        };
+        let place = raw.members.span();
+        let called = name.as_ref().map_or(place.clone(), Spanned::span);
+        let moves = moves::read(sink, &table, &called, &members, resources, &mut group);
+        let failures = failures::read(sink, raw, &mut group);
+        check_members(sink, &table, &members, group.on_stop_failure, resources);
+        let vip = members.iter().any(|member| matches!(member.get_ref(), Member::Vip(_)));
+        match table.place("promotes") {
+            Some(role) if guarded.is_none() => {
+                groups.light_role.get_or_insert(role);
+            }
+            None if guarded.is_none() && !vip && raw.clones.is_none() => {
+                groups.bare.get_or_insert(place);
+            }
+            _ => {}
+        }
+        let known = raw.clones.is_some() == clones.is_some();
+        if name.is_none() || moves.is_none() || failures.is_none() || !known {
+            groups.complete = false;
+            continue;
+        }
+        groups.places.push(Places {
+            name: called,
+            prefer: table.place("prefer"),
+            weight: table.place("weight"),
+            clones: table.place("clones"),
+            failure_timeout: table.place("failure_timeout"),
+            requires_services: table.place("requires_services"),
+            never: Vec::new(),
+        });
+        promotes.extend(table.value.promotes.map(|text| (groups.list.len(), text)));
+        groups.list.push(group);
+    }
+    if complete {
+        unused(sink, resources, &used);
+    }
+    if empty && readable {
+        sink.warning(0..0, "the file has no `[[group]]`")
+            .because("the cluster runs only groups; without one it only monitors the nodes")
+            .help("write a `[[group]]` with the services and VIPs that belong together as its `members`");
+    }
+    (groups, promotes)
+}
+
+/// Refuses a name that can be confused with another group's.
+fn called(
+    sink: &mut Sink<'_>,
+    name: &Spanned<Name>,
+    names: &mut Unique<String>,
+    tags: &mut Unique<u32>,
+) {
+    let (place, word) = (name.span(), name.get_ref().0.as_str());
+    if let Some(first) = names.insert(word.to_lowercase(), place.clone()) {
+        sink.error(name, format!("two groups are named `{word}`"))
+            .see(first, "the first one")
+            .help("give every group a unique name; letter case is ignored");
+    }
+    if let Some(first) = tags.insert(tag(word), place.clone())
+        && !sink.text(first.clone()).eq_ignore_ascii_case(sink.text(place))
+    {
+        sink.error(name, format!("the name `{word}` has a hash collision"))
+            .see(first, "this one")
+            .because(
+                "heartbeats identify a group by a short hash of its name, and these two names \
+                 have the same hash",
+            )
+            .help("rename one of the two groups");
+    }
+}
+
+fn members(
+    sink: &mut Sink<'_>,
+    table: &Table,
+    resources: &Resources,
+    used: &mut Unique<Member>,
+    complete: &mut bool,
+) -> Vec<Spanned<Member>> {
+    let list = &table.members;
+    if list.get_ref().is_empty() {
+        // A role alone is enough: the group has something to hold.
+        if table.promotes.is_none() {
+            *complete = false;
+            sink.error(list, "the group has no members")
+                .help("list its services and VIPs in start order");
+        }
+        return Vec::new();
+    }
+    too_many(sink, "members in this group", list.get_ref(), limits::MEMBERS);
+    let mut members: Vec<Spanned<Member>> = Vec::new();
+    for text in list.get_ref().clone() {
+        let Some(name) = take(sink, text) else {
+            *complete = false;
+            continue;
+        };
+        let (place, name) = (name.span(), name.into_inner().0);
+        let Some(member) = resources.named(&name) else {
+            if resources.complete {
+                unknown(sink, place, &name, resources);
+            }
+            *complete = false;
+            continue;
+        };
+        if let Some(first) = used.insert(member, place.clone()) {
+            sink.error(place, format!("`{name}` is already a member of a group"))
+                .see(first, "here")
+                .because("a resource belongs to exactly one group, and is listed once")
+                .help("remove one of the two");
+            continue;
+        }
+        members.push(Spanned::new(place, member));
+    }
+    // Clients would reach an address before the service behind it is up.
+    let service = |member: &Spanned<Member>| member.get_ref().service();
+    let begins = |member| service(member).is_some_and(|at| !resources.services[at].everywhere);
+    let last = members.iter().rposition(begins).unwrap_or(0);
+    let mut early = members[..last].iter();
+    if let Some(member) = early.find(|member| matches!(member.get_ref(), Member::Vip(_))) {
+        sink.note(member, "this VIP starts before its service")
+            .because(
+                "members start in the listed order and stop in reverse; clients are refused \
+                 until the service is ready",
+            )
+            .help("list the VIP after its service");
+    }
+    members
+}
+
+fn unknown(sink: &mut Sink<'_>, place: Range<usize>, name: &str, resources: &Resources) {
+    let known = resources.names.iter();
+    let known: Vec<&str> = known.map(|(name, _)| name.get_ref().as_str()).collect();
+    let item = sink.error(place, format!("there is no service, VIP or volume `{name}`"));
+    match known[..] {
+        [] => item.help("define it in a `[[service]]`, `[[vip]]` or `[[volume]]` table"),
+        _ => suggest(item, name, &known),
+    };
+}
+
+fn prefer(
+    sink: &mut Sink<'_>,
+    list: Option<Spanned<Vec<Text<Name>>>>,
+    nodes: &Nodes,
+) -> Vec<usize> {
+    let Some(list) = list else {
+        return (0..nodes.list.len()).filter(|node| nodes.list[*node].runs()).collect();
+    };
+    let span = list.span();
+    let mut seen = Unique::new();
+    let mut order = Vec::new();
+    let mut sound = true;
+    for text in list.into_inner() {
+        let wanted = "`prefer` lists the nodes that may run the group";
+        let Some(node) = nodes.named(sink, text, wanted) else {
+            sound = false;
+            continue;
+        };
+        let (place, position) = (node.span(), node.into_inner());
+        if let Some(first) = seen.insert(position, place.clone()) {
+            sink.error(place, format!("`{}` is listed twice", nodes.list[position].title()))
+                .see(first, "here")
+                .help("remove one of the two");
+            sound = false;
+            continue;
+        }
+        order.push(position);
+    }
+    let runners = nodes.list.iter().filter(|node| node.runs()).count();
+    let all = match runners {
+        2 => "list both nodes, the preferred one first",
+        _ => "list several nodes, the preferred one first",
+    };
+    if sound && order.is_empty() {
+        sink.error(span, "`prefer` is empty")
+            .because("only the listed nodes may run the group")
+            .help(format!("{all}, or omit `prefer` to use the order of the file"));
+    } else if sound && order.len() == 1 && runners > 1 {
+        sink.warning(span, "the group can run on one node only")
+            .because("only the nodes in `prefer` may run it, so it cannot fail over")
+            .help(all);
+    }
+    order
+}
+
+/// Warns of resources that no group starts.
+fn unused(sink: &mut Sink<'_>, resources: &Resources, used: &Unique<Member>) {
+    for (name, member) in &resources.names {
+        if used.seen.iter().any(|(known, _)| known == member) {
+            continue;
+        }
+        if member.volume().is_some() {
+            sink.error(name, "this volume is not in any group")
+                .because("a volume has its replicas on the two nodes that may run its group")
+                .help("list it first in the `members` of the group whose services use it");
+        } else {
+            sink.warning(name, "this resource is not in any group")
+                .because("only members of groups are started")
+                .help("add it to the `members` of a group, or remove it");
+        }
+    }
+}

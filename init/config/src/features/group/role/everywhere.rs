@@ -1,0 +1,187 @@
+//! `mode = "everywhere"`: a service that runs on all nodes, while its clients reach it on one.
+//!
+//! Turns such services into a clone: a group of their own, with the name of the first such service.
+//! The group that the file has them in then promotes that clone: it goes to a node with a healthy
+//! instance. With `requires_services = false` it only prefers such a node. All later checks see only
+//! these two groups.
+
+use kodo_engine::config::{Failback, HealthRule};
+use kodo_engine::limits;
+use kodo_engine::operator::tag;
+use toml::Spanned;
+
+use super::Promotes;
+use crate::cluster::{Group, Member};
+use crate::diagnostic::Sink;
+use crate::features::group::{Groups, Places, clones};
+use crate::shared::lists::too_many;
+use crate::shared::resources::Resources;
+use crate::shared::value::Clones;
+
+/// Moves the services that run everywhere from each group to a new clone.
+pub(crate) fn split(
+    sink: &mut Sink<'_>,
+    resources: &Resources,
+    groups: &mut Groups,
+    promotes: &mut Promotes,
+) {
+    let everywhere = |member: &Member| {
+        let service = member.service();
+        service.filter(|at| resources.services[*at].everywhere)
+    };
+    let written = groups.list.len();
+    for at in 0..written {
+        let services: Vec<usize> = groups.list[at].members.iter().filter_map(everywhere).collect();
+        refuse_required_service(sink, resources, groups, at);
+        let Some(first) = services.first() else {
+            continue;
+        };
+        let name = resources.name(Member::Service(*first));
+        let (place, name) = (name.span(), name.get_ref());
+        if refused(sink, resources, groups, at, &services) {
+            continue;
+        }
+        let (own, group) = (groups.list.len(), &mut groups.list[at]);
+        let members = group.members.iter().copied();
+        let (all, one) = members.partition(|member| everywhere(member).is_some());
+        group.members = one;
+        let is_required = group.requires_services;
+        (group.promotes, group.optional_clone) =
+            (is_required.then_some(own), (!is_required).then_some(own));
+        let clone = Group {
+            name: name.clone(),
+            members: all,
+            clones: Some(clones::wanted(Clones::All)),
+            promotes: None,
+            requires_services: true,
+            optional_clone: None,
+            // The capacity of a node is taken by the group that has the clients.
+            weight: 0,
+            stickiness: 0,
+            failback: Failback::Manual,
+            health: HealthRule::None,
+            ..group.clone()
+        };
+        groups.list.push(clone);
+        let of = &groups.places[at];
+        let places = Places {
+            name: place.clone(),
+            prefer: of.prefer.clone(),
+            weight: None,
+            clones: Some(place.clone()),
+            failure_timeout: None,
+            requires_services: None,
+            never: of.never.clone(),
+        };
+        groups.places.push(places);
+        promotes.extend(is_required.then(|| (at, Spanned::new(place, own))));
+    }
+    if groups.list.len() > written {
+        let spans: Vec<_> = groups.places.iter().map(|of| of.name.clone()).collect();
+        let what = "groups, including those of services that run everywhere";
+        too_many(sink, what, &spans, limits::GROUPS);
+    }
+}
+
+/// Refuses `requires_services = false` for a group with a service that starts and stops with it.
+fn refuse_required_service(sink: &mut Sink<'_>, resources: &Resources, groups: &Groups, at: usize) {
+    let (group, place) = (&groups.list[at], &groups.places[at].requires_services);
+    let mut services = group.members.iter().filter_map(|member| member.service());
+    if let Some(place) = place.as_ref().filter(|_| !group.requires_services)
+        && let Some(service) = services.find(|at| !resources.services[*at].everywhere)
+    {
+        let name = resources.name(Member::Service(service));
+        sink.error(place, format!("`{}` cannot run without `{}`", group.name, name.get_ref()))
+            .see(name, "this starts and stops with the group")
+            .because(
+                "only a hot standby can fail apart from its group. A group that is guarded, is a \
+                 clone, promotes or has a volume cannot have one",
+            )
+            .help("write `mode = \"everywhere\"` in each service of the group, or move the service to another group");
+    }
+}
+
+/// Reports why services of a group cannot run everywhere. Returns whether there was a reason.
+fn refused(
+    sink: &mut Sink<'_>,
+    resources: &Resources,
+    groups: &Groups,
+    at: usize,
+    services: &[usize],
+) -> bool {
+    let (group, of) = (&groups.list[at], &groups.places[at]);
+    let (own, first) = (&group.name, services[0]);
+    let place = resources.name(Member::Service(first));
+    let name = place.get_ref();
+    if let Some(clones) = &of.clones {
+        sink.error(place, format!("`{name}` already runs on several nodes"))
+            .see(clones, "its group is a clone")
+            .help("remove `mode`");
+        return true;
+    }
+    if group.guarded {
+        sink.error(place, format!("`{name}` cannot run everywhere"))
+            .see(&of.name, "its group is guarded")
+            .because(
+                "`guarded` guarantees that the whole group, with its data, is on one node at a \
+                 time",
+            )
+            .help("remove `mode`, or `guarded`");
+        return true;
+    }
+    if let Some(volume) = group.members.iter().find(|member| member.volume().is_some()) {
+        sink.error(place, format!("`{name}` cannot run everywhere"))
+            .see(resources.name(*volume), "its group has this volume")
+            .because(
+                "a volume is mounted on one node at a time, so the service would have no data \
+                 on the other nodes",
+            )
+            .help("remove `mode`, or move the service to a group without a volume");
+        return true;
+    }
+    if group.promotes.is_some() {
+        sink.error(place, format!("`{name}` cannot run everywhere"))
+            .see(&of.name, "its group promotes an instance of a clone")
+            .because("a group can follow only one clone")
+            .help(format!("move `{name}` to its own group with `clones = \"all\"`"));
+        return true;
+    }
+    let mut members = group.members.iter().filter_map(|member| member.service());
+    let early = members.find(|at| !services.contains(at));
+    let late = members.find(|at| services.contains(at));
+    if let (Some(early), Some(late)) = (early, late) {
+        let place = resources.name(Member::Service(late));
+        let name = place.get_ref();
+        sink.error(place, format!("`{name}` cannot wait for earlier members of `{own}`"))
+            .see(resources.name(Member::Service(early)), "this runs on one node only")
+            .because(
+                "a service that runs everywhere starts on all nodes before the rest of its \
+                 group starts on one",
+            )
+            .help(format!("list `{name}` before it in `members`"));
+        return true;
+    }
+    if group.members.len() == services.len() {
+        sink.error(place, format!("`{own}` has no member that runs on a single node"))
+            .see(&of.name, "all its members run everywhere")
+            .help(
+                "add the VIP that clients use, or write `clones = \"all\"` in the group \
+                 instead of `mode`",
+            );
+        return true;
+    }
+    let known = groups.list.iter().zip(&groups.places);
+    let twin = known
+        .into_iter()
+        .find(|(other, _)| other.name.eq_ignore_ascii_case(name) || tag(&other.name) == tag(name));
+    if let Some((other, of)) = twin {
+        sink.error(
+            place,
+            format!("`{name}` runs everywhere as its own group, and a group of that name exists"),
+        )
+        .see(&of.name, format!("by `{}`", other.name))
+        .because("the status shows its instances and failures under that name")
+        .help("rename the group or the service");
+    }
+    twin.is_some()
+}

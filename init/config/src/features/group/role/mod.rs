@@ -1,0 +1,198 @@
+//! `promotes`: a group that gives one instance of a clone a role.
+//!
+//! Checks which clones a group may promote, and adds two rules: the group runs with the clone and
+//! starts after it. All later checks treat these rules like those that are written in the file.
+
+pub(crate) mod everywhere;
+
+use core::time::Duration;
+
+use kodo_engine::config::Affinity;
+use kodo_engine::{ResourceId, config as engine, limits};
+use toml::Spanned;
+
+use super::constraints::named;
+use super::{Groups, moves};
+use crate::cluster::{Cluster, Colocation, Member, Order, Service};
+use crate::diagnostic::Sink;
+use crate::features::node::Nodes;
+use crate::shared::fixed::{id, word};
+use crate::shared::lists::{Unique, too_many};
+use crate::shared::resources::Resources;
+use crate::shared::value::{Name, Text};
+
+/// The groups that promote, by position, with their clones and the place of `promotes`.
+pub(crate) type Promotes = Vec<(usize, Spanned<usize>)>;
+
+/// Joins each group that promotes with its clone. `texts` are the names of the clones.
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    texts: Vec<(usize, Text<Name>)>,
+    nodes: &Nodes,
+    resources: &Resources,
+    groups: &mut Groups,
+) -> Promotes {
+    let mut promotes: Promotes = Vec::new();
+    let mut taken = Unique::new();
+    let whole = groups.complete && resources.complete;
+    for (group, text) in texts {
+        let Some(clone) = named(sink, text, nodes, groups) else {
+            groups.complete = false;
+            continue;
+        };
+        let (place, of) = (clone.span(), *clone.get_ref());
+        if let Some(first) = taken.insert(of, place.clone()) {
+            let name = &groups.list[of].name;
+            sink.error(place, format!("`{name}` is already promoted by another group"))
+                .see(first, "here")
+                .because("two groups could promote two instances at once")
+                .help("keep one of the two groups; it can have several VIPs");
+        } else if let Some(service) = promotable(sink, groups, resources, group, &clone) {
+            let member = Spanned::new(place, Member::Service(service));
+            let (list, places) = (&groups.list[group], &groups.places[group]);
+            moves::forgets(
+                sink,
+                list.failure_timeout,
+                places.failure_timeout.clone(),
+                places.name.clone(),
+                &[member],
+                resources,
+            );
+            groups.list[group].promotes = Some(of);
+            promotes.push((group, clone));
+        }
+    }
+    for (group, clone) in &promotes {
+        let spans = vec![clone.span(); groups.list[*group].members.len() + 1];
+        too_many(
+            sink,
+            "members in this group, including the promoted role",
+            &spans,
+            limits::MEMBERS,
+        );
+    }
+    if whole {
+        idle(sink, groups, resources);
+    }
+    promotes
+}
+
+/// The rules that follow from `promotes`.
+pub(crate) fn rules(promotes: &Promotes) -> Vec<(Spanned<Colocation>, Spanned<Order>)> {
+    let rules = promotes.iter().map(|(group, clone)| {
+        let (group, with, place) = (*group, *clone.get_ref(), clone.span());
+        let affinity = Affinity::Must;
+        let colocation = Colocation { group, with, affinity };
+        let order = Order { first: with, then: group, must: true };
+        (Spanned::new(place.clone(), colocation), Spanned::new(place, order))
+    });
+    rules.collect()
+}
+
+/// Finds the service of a clone that a group may promote, or reports why there is none.
+fn promotable(
+    sink: &mut Sink<'_>,
+    groups: &Groups,
+    resources: &Resources,
+    group: usize,
+    clone: &Spanned<usize>,
+) -> Option<usize> {
+    let of = *clone.get_ref();
+    let (name, own) = (&groups.list[of].name, &groups.list[group].name);
+    if of == group {
+        sink.error(clone, format!("`{own}` cannot promote itself")).help(
+            "write two groups: a clone of the service, and one that promotes it and has the VIP",
+        );
+        return None;
+    }
+    if let Some(clones) = &groups.places[group].clones {
+        sink.error(clone, "a clone cannot promote another group")
+            .see(clones, "it runs on several nodes at once")
+            .because("only one instance is promoted at a time")
+            .help("remove `clones` here: the promoting group runs on one node");
+        return None;
+    }
+    if groups.places[of].clones.is_none() {
+        sink.error(clone, format!("`{name}` is not a clone"))
+            .see(&groups.places[of].name, "it runs on one node at a time")
+            .because("one of several running instances is promoted; the others are standbys")
+            .help(format!("write `clones = \"all\"` in `{name}`, or put its members into `{own}`"));
+        return None;
+    }
+    let members = groups.list[of].members.iter();
+    let services = members.filter_map(|member| member.service());
+    let services = services.filter(|at| resources.services[*at].promotable);
+    let services: Vec<usize> = services.collect();
+    match services[..] {
+        [service] => Some(service),
+        [] => {
+            sink.error(clone, format!("nothing in `{name}` can be promoted"))
+                .see(&groups.places[of].name, "none of its members is promotable")
+                .help("write `promotable = true` in the `[[service]]` that supports promotion");
+            None
+        }
+        [one, other, ..] => {
+            sink.error(clone, format!("`{name}` has two promotable services"))
+                .see(resources.name(Member::Service(one)), "this one")
+                .see(resources.name(Member::Service(other)), "and this one")
+                .because(
+                    "a group promotes one service, because two services might be promoted on \
+                     different nodes",
+                )
+                .help("give each service its own clone, and a group that promotes it");
+            None
+        }
+    }
+}
+
+/// Warns of promotable services that no group promotes.
+fn idle(sink: &mut Sink<'_>, groups: &Groups, resources: &Resources) {
+    for (name, member) in &resources.names {
+        let service = member.service();
+        let promotable = service.is_some_and(|at| resources.services[at].promotable);
+        let mut promoted = groups.list.iter().filter_map(|group| group.promotes);
+        let promoted = promoted.any(|clone| groups.list[clone].members.contains(member));
+        if promotable && !promoted && !sink.failed() {
+            sink.warning(name, format!("`{}` is never promoted", name.get_ref()))
+                .because("it is promotable, but no group promotes it")
+                .help("write a `[[group]]` that `promotes` its clone, or remove `promotable`");
+        }
+    }
+}
+
+impl Cluster {
+    /// Each group that promotes or has a service that runs everywhere, and the service that gets
+    /// the role. If there are several, it is the last one: the others are ready before it.
+    pub(crate) fn roles(&self) -> impl Iterator<Item = (usize, usize)> {
+        let groups = self.groups.iter().enumerate();
+        groups.filter_map(|(group, rule)| {
+            let members = self.groups[rule.promotes?].members.iter();
+            let mut services = members.rev().filter_map(|member| member.service());
+            let service = services.find(|at| self.services[*at].has_role());
+            Some((group, service?))
+        })
+    }
+}
+
+/// The role of the service at a position, for the engine.
+pub(crate) fn resource(service: &Service, position: usize, act: Duration) -> engine::Resource {
+    let config = service.config();
+    engine::Resource {
+        name: name(service),
+        exclusivity: engine::Exclusivity::Promoted(ResourceId(id(position))),
+        spec_hash: service.spec_hash(),
+        // A hook may take as long as a start or a stop, and so may its confirmation.
+        start_timeout: config.start_bound() + act,
+        stop_timeout: config.stop_bound() + act,
+    }
+}
+
+/// The name of a service's role. It has a space, so it differs from all names in the file.
+fn name<const N: usize>(service: &Service) -> heapless::String<N> {
+    let what = match service.everywhere {
+        true => " in use",
+        false => " role",
+    };
+    let name = &service.name[..service.name.len().min(N - what.len())];
+    word(&format!("{name}{what}"))
+}

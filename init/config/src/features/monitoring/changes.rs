@@ -1,0 +1,102 @@
+//! The settings of this directory for `kodo diff`. No secret is shown.
+
+use kodo_settings::monitoring::{
+    Mail, Monitoring, Snmp, SnmpUser, Syslog, SyslogTransport, Trap, TrapSecurity, Webhook,
+};
+
+use super::syslog::Facility;
+use crate::cluster::Cluster;
+use crate::shared::changes::{List, PROGRAM, time};
+use crate::shared::changes::{Row, Takes, each, word};
+
+pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
+    let [old, new] = both.map(|file| &file.monitoring);
+    list.rows("monitoring", [rows(old, None), rows(new, Some(old))]);
+    let is_first_use = old.is_empty() && !new.is_empty();
+    let program = is_first_use.then(|| "SNMP, syslog and alerts".to_owned());
+    list.push(PROGRAM.to_owned(), None, program, Takes::Images);
+}
+
+pub(crate) fn compare_all_well(list: &mut List, both: [&Cluster; 2]) {
+    let rows = |file: &Cluster| {
+        let channels = file.all_well.iter();
+        let intervals =
+            channels.map(|(channel, interval)| format!("{channel} {}", time(*interval)));
+        vec![("all_well_interval", Takes::Nothing, each(intervals))]
+    };
+    list.rows("monitoring", both.map(rows));
+}
+
+/// All settings, one row for each kind of table. `old` are those of the running file.
+fn rows(new: &Monitoring, old: Option<&Monitoring>) -> Vec<Row> {
+    fn users(it: &Monitoring) -> &[SnmpUser] {
+        it.snmp.as_ref().map_or(&[], |snmp| &snmp.users)
+    }
+    let Monitoring { snmp, syslog: _, webhooks: _, mail: _ } = new;
+    let old = old.unwrap_or(new);
+    let own = |it: &Snmp| Snmp { users: Vec::new(), traps: Vec::new(), ..it.clone() };
+    let [was, is] = [&old.snmp, snmp].map(|it| it.as_ref().map(own));
+    vec![
+        row("snmp", is.as_slice(), was.as_slice(), agent),
+        row("snmp users", users(new), users(old), user),
+        row("snmp traps", new.traps(), old.traps(), trap),
+        row("syslog", &new.syslog, &old.syslog, syslog),
+        row("webhooks", &new.webhooks, &old.webhooks, webhook),
+        row("mail", &new.mail, &old.mail, mail),
+    ]
+}
+
+/// A table that differs from an old one, but is described alike, has other secrets.
+fn row<T: PartialEq>(kind: &'static str, new: &[T], old: &[T], describe: fn(&T) -> String) -> Row {
+    let one = |table: &T| {
+        let text = describe(table);
+        match old.iter().any(|old| old != table && describe(old) == text) {
+            true => format!("{text} with another secret or authority"),
+            false => text,
+        }
+    };
+    (kind, Takes::Nothing, each(new.iter().map(one)))
+}
+
+fn agent(snmp: &Snmp) -> String {
+    let Snmp { port, community, contact, location, users: _, traps: _ } = snmp;
+    let community = if community.is_some() { "a community" } else { "no community" };
+    format!("port {port}, {community}, contact {contact:?}, location {location:?}")
+}
+
+fn user(user: &SnmpUser) -> String {
+    let SnmpUser { name, authentication, password: _, privacy } = user;
+    format!("{name} ({}, {})", word(*authentication), word(privacy.as_ref().map(|it| it.0)))
+}
+
+fn trap(trap: &Trap) -> String {
+    let Trap { name, server, security, inform, linux_ha } = trap;
+    let security = match security {
+        TrapSecurity::V1(_) => "v1".to_owned(),
+        TrapSecurity::V2c(_) => "v2c".to_owned(),
+        TrapSecurity::V3(sender) => format!("v3 as {}", user(sender)),
+    };
+    format!("{name} ({server}, {security}, inform {inform}, linux_ha {linux_ha})")
+}
+
+fn syslog(syslog: &Syslog) -> String {
+    let Syslog { name, server, transport, facility, output } = syslog;
+    let transport = match transport {
+        SyslogTransport::Udp => "udp",
+        SyslogTransport::Tcp => "tcp",
+        SyslogTransport::Tls(_) => "tls",
+    };
+    format!("{name} ({server}, {transport}, {}, output {output})", word(Facility(*facility)))
+}
+
+fn webhook(webhook: &Webhook) -> String {
+    let Webhook { name, server, tls, path: _, token: _, format } = webhook;
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    format!("{name} ({scheme}://{server}, {})", word(*format))
+}
+
+fn mail(mail: &Mail) -> String {
+    let Mail { name, server, tls, trust: _, login, from, to } = mail;
+    let login = login.as_ref().map(|(user, _)| format!(" as {user}")).unwrap_or_default();
+    format!("{name} ({server}{login}, tls {}, from {from} to {})", word(*tls), to.join(" "))
+}

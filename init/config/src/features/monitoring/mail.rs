@@ -1,0 +1,105 @@
+//! `[[mail]]`: an SMTP server that gets alerts.
+
+use kodo_settings::monitoring::{Hidden, Mail, MailTls};
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::reader::{PASSWORD, Reader};
+use super::server::{Host, is_domain};
+use crate::shared::check::{take, take_all, value};
+use crate::shared::entry::Entry;
+use crate::shared::value::{Choice, Name, Parse, ParseError, Text};
+
+/// The most recipients of one table. More belong on a mailing list.
+const RECIPIENTS: usize = 16;
+
+impl Choice for MailTls {
+    const WHAT: &'static str = "a way to encrypt mail";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("starttls", Self::StartTls), ("implicit", Self::Implicit), ("none", Self::None)];
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Table {
+    name: Option<Text<Name>>,
+    host: Text<Host>,
+    port: Option<Spanned<u16>>,
+    tls: Option<Text<MailTls>>,
+    ca_file: Option<Spanned<String>>,
+    user: Option<Spanned<String>>,
+    password_file: Option<Spanned<String>>,
+    from: Text<Address>,
+    to: Spanned<Vec<Text<Address>>>,
+    all_well_interval: Option<Text<core::time::Duration>>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Address(pub(crate) String);
+
+impl Parse for Address {
+    const WHAT: &'static str = "a mail address in quotes";
+
+    fn parse(text: &str) -> Result<Self, ParseError> {
+        let is_atom = |atom: &str| {
+            let allowed = |it: char| it.is_ascii_alphanumeric() || "#$&'*+-/=?^_{}~".contains(it);
+            !atom.is_empty() && atom.chars().all(allowed)
+        };
+        let (user, domain) = text.split_once('@').unwrap_or_default();
+        match text.len() <= 254
+            && user.len() <= 64
+            && user.split('.').all(is_atom)
+            && is_domain(domain)
+        {
+            true => Ok(Address(text.to_owned())),
+            false => Err(ParseError::new(
+                format!("{text:?} is not a mail address"),
+                "write `user@domain` in ASCII, without a display name",
+            )),
+        }
+    }
+}
+
+pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<Mail> {
+    let table = &entry.value;
+    let name = reader.channel(&entry.span, &table.name);
+    reader.all_well(&name, &table.all_well_interval);
+    let tls = value(reader.sink, table.tls.clone()).unwrap_or(MailTls::StartTls);
+    let standard = match tls {
+        MailTls::StartTls => 587,
+        MailTls::Implicit => 465,
+        MailTls::None => 25,
+    };
+    let server = reader.server(&table.host, &table.port, standard);
+    let trust = reader.trust(&table.ca_file, tls != MailTls::None);
+    let login = login(reader, table, tls);
+    let count = table.to.get_ref().len();
+    if !(1..=RECIPIENTS).contains(&count) {
+        let help = format!("write 1 to {RECIPIENTS} addresses");
+        reader.sink.error(&table.to, format!("there are {count} recipients")).help(help);
+    }
+    let to = take_all(reader.sink, Some(table.to.get_ref().clone()));
+    let to = to.into_iter().map(|address| address.into_inner().0).collect();
+    let from = take(reader.sink, table.from.clone())?.into_inner().0;
+    Some(Mail { name, server: server?, tls, trust: trust?, login, from, to })
+}
+
+fn login(reader: &mut Reader<'_, '_>, table: &Table, tls: MailTls) -> Option<(String, Hidden)> {
+    match (&table.user, &table.password_file) {
+        (None, None) => {}
+        (Some(one), None) | (None, Some(one)) => {
+            let message = "a login needs `user` and `password_file`";
+            reader.sink.error(one, message).help("write both, or neither");
+        }
+        (Some(_), Some(file)) if tls == MailTls::None => {
+            reader
+                .sink
+                .error(file, "the password would be sent in clear text")
+                .help("write `tls = \"starttls\"`, or use a relay that needs no login");
+        }
+        (Some(user), Some(file)) => {
+            let user = reader.line(user, 1..=PASSWORD);
+            return Some((user, reader.secret(file, "a password", 1..=PASSWORD)?));
+        }
+    }
+    None
+}

@@ -1,0 +1,74 @@
+//! Where a node sends events, and its SNMP agent: `[snmp]`, `[[syslog]]`, `[[webhook]]` and
+//! `[[mail]]`.
+
+pub(crate) mod changes;
+pub(crate) mod mail;
+pub(crate) mod reader;
+mod server;
+mod snmp;
+mod syslog;
+#[cfg(test)]
+mod tests;
+pub(crate) mod webhook;
+
+use self::reader::Reader;
+use self::snmp::{TrapTable, UserTable};
+use crate::cluster::Cluster;
+use crate::diagnostic::{self, Sink};
+use crate::shared::entry::Entry;
+use crate::shared::secrets::Loader;
+use crate::shared::table::{Table, fields};
+
+pub use kodo_settings::monitoring::*;
+
+/// The tables as they are in the file.
+#[derive(Debug)]
+pub(crate) struct Tables {
+    snmp: Option<snmp::Tables>,
+    syslog: Vec<Entry<syslog::Table>>,
+    webhooks: Vec<Entry<webhook::Table>>,
+    mail: Vec<Entry<mail::Table>>,
+}
+
+/// The headers of the tables, each with its keys.
+pub(crate) fn vocabulary() -> diagnostic::Vocabulary {
+    vec![
+        ("[snmp]", fields::<snmp::Table>()),
+        ("[[snmp.user]]", fields::<UserTable>()),
+        ("[[snmp.trap]]", fields::<TrapTable>()),
+        ("[[syslog]]", fields::<syslog::Table>()),
+        ("[[webhook]]", fields::<webhook::Table>()),
+        ("[[mail]]", fields::<mail::Table>()),
+    ]
+}
+
+/// Takes the tables out of the file.
+pub(crate) fn tables(sink: &mut Sink<'_>, root: &mut Table<'_>) -> Tables {
+    Tables {
+        snmp: root.table(sink, "snmp", "[snmp]").and_then(|mut table| {
+            let users = table.all(sink, "user", "[[snmp.user]]");
+            let traps = table.all(sink, "trap", "[[snmp.trap]]");
+            Some(snmp::Tables { own: table.read(sink, &["user", "trap"])?, users, traps })
+        }),
+        syslog: root.all(sink, "syslog", "[[syslog]]"),
+        webhooks: root.all(sink, "webhook", "[[webhook]]"),
+        mail: root.all(sink, "mail", "[[mail]]"),
+    }
+}
+
+/// Checks the tables against the rest of the file. Also returns each channel's `all_well_interval`.
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    tables: &Tables,
+    cluster: &Cluster,
+    load: Loader<'_>,
+) -> (Monitoring, Vec<(String, core::time::Duration)>) {
+    let mut reader = Reader::new(sink, cluster, load);
+    let monitoring = Monitoring {
+        snmp: tables.snmp.as_ref().map(|tables| snmp::read(&mut reader, tables)),
+        syslog: reader.each("syslog", &tables.syslog, syslog::read),
+        webhooks: reader.each("webhook", &tables.webhooks, webhook::read),
+        mail: reader.each("mail", &tables.mail, mail::read),
+    };
+    (monitoring, reader.all_well)
+}

@@ -1,0 +1,183 @@
+//! `[snmp]`: the agent, its SNMPv3 users, and the receivers of notifications.
+
+use kodo_settings::monitoring::{
+    Authentication, Hidden, Privacy, Snmp, SnmpUser, Trap, TrapSecurity,
+};
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::reader::{PASSWORD, Reader};
+use super::server::Host;
+use crate::shared::check::{port, take, value};
+use crate::shared::entry::Entry;
+use crate::shared::value::{Choice, Name, Text};
+
+/// Bytes of a community: it is the security name, which has at most 32 (RFC 3415).
+const COMMUNITY: usize = 32;
+/// The shortest password that managers accept (RFC 3414, section 11.2).
+const SHORTEST_PASSWORD: usize = 8;
+/// Bytes of a DisplayString (RFC 2579).
+const DISPLAY_STRING: usize = 255;
+
+impl Choice for Authentication {
+    const WHAT: &'static str = "an authentication protocol";
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("sha256", Self::Sha256),
+        ("sha512", Self::Sha512),
+        ("sha1", Self::Sha1),
+        ("md5", Self::Md5),
+    ];
+}
+
+impl Choice for Option<Privacy> {
+    const WHAT: &'static str = "a privacy protocol";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("aes128", Some(Privacy::Aes128)), ("aes256", Some(Privacy::Aes256)), ("none", None)];
+}
+
+#[derive(Debug)]
+pub(super) struct Tables {
+    pub(super) own: Entry<Table>,
+    pub(super) users: Vec<Entry<UserTable>>,
+    pub(super) traps: Vec<Entry<TrapTable>>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Table {
+    port: Option<Spanned<u16>>,
+    community_file: Option<Spanned<String>>,
+    contact: Option<Spanned<String>>,
+    location: Option<Spanned<String>>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct UserTable {
+    name: Text<Name>,
+    authentication: Option<Text<Authentication>>,
+    password_file: Spanned<String>,
+    privacy: Option<Text<Option<Privacy>>>,
+    privacy_password_file: Option<Spanned<String>>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct TrapTable {
+    name: Option<Text<Name>>,
+    host: Text<Host>,
+    port: Option<Spanned<u16>>,
+    version: Option<Text<Version>>,
+    community_file: Option<Spanned<String>>,
+    user: Option<Spanned<String>>,
+    inform: Option<Spanned<bool>>,
+    linux_ha: Option<bool>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Version {
+    V1,
+    V2c,
+    V3,
+}
+
+impl Choice for Version {
+    const WHAT: &'static str = "a version of SNMP";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("1", Self::V1), ("2c", Self::V2c), ("3", Self::V3)];
+}
+
+pub(super) fn read(reader: &mut Reader<'_, '_>, tables: &Tables) -> Snmp {
+    let own = &tables.own.value;
+    reader.needs_api(&tables.own.span);
+    if own.community_file.is_none() && tables.users.is_empty() && tables.traps.is_empty() {
+        reader
+            .sink
+            .error(&tables.own, "`[snmp]` has no reader and no receiver")
+            .help("add `community_file`, an `[[snmp.user]]` or an `[[snmp.trap]]`");
+    }
+    let users = reader.each("snmp.user", &tables.users, user);
+    for (at, user) in users.iter().enumerate() {
+        let name = &user.get_ref().name;
+        if let Some(first) = users[..at].iter().find(|first| first.get_ref().name == *name) {
+            let message = format!("two SNMP users have the name `{name}`");
+            reader.sink.error(user, message).see(first, "the first one").help("remove one of them");
+        }
+    }
+    let users: Vec<SnmpUser> = users.into_iter().map(Spanned::into_inner).collect();
+    let mut line = |text: &Option<Spanned<String>>| {
+        text.as_ref().map(|text| reader.line(text, 0..=DISPLAY_STRING)).unwrap_or_default()
+    };
+    Snmp {
+        contact: line(&own.contact),
+        location: line(&own.location),
+        port: port(reader.sink, own.port.clone(), 161, "omit `port` for the standard one"),
+        community: own.community_file.as_ref().and_then(|file| community(reader, file)),
+        traps: reader.each("snmp.trap", &tables.traps, |reader, entry| trap(reader, entry, &users)),
+        users,
+    }
+}
+
+fn community(reader: &mut Reader<'_, '_>, file: &Spanned<String>) -> Option<Hidden> {
+    reader.secret(file, "a community", 1..=COMMUNITY)
+}
+
+fn user(reader: &mut Reader<'_, '_>, entry: &Entry<UserTable>) -> Option<Spanned<SnmpUser>> {
+    let table = &entry.value;
+    let name = take(reader.sink, table.name.clone());
+    let authentication = value(reader.sink, table.authentication.clone());
+    let cipher = value(reader.sink, table.privacy.clone()).unwrap_or(Some(Privacy::Aes128));
+    if let (None, Some(file)) = (cipher, &table.privacy_password_file) {
+        let message = "`privacy_password_file` has no effect with `privacy = \"none\"`";
+        reader.sink.error(file, message).help("remove one of them");
+    }
+    // After an error the user still exists, so that its traps are not reported too.
+    let mut read = |file| {
+        let password = reader.secret(file, "a password", SHORTEST_PASSWORD..=PASSWORD);
+        password.unwrap_or(Hidden(String::new()))
+    };
+    let password = read(&table.password_file);
+    let second = table.privacy_password_file.as_ref().map_or_else(|| password.clone(), read);
+    let name = name?;
+    Some(Spanned::new(
+        name.span(),
+        SnmpUser {
+            name: name.into_inner().0,
+            authentication: authentication.unwrap_or(Authentication::Sha256),
+            password,
+            privacy: cipher.map(|cipher| (cipher, second)),
+        },
+    ))
+}
+
+fn trap(reader: &mut Reader<'_, '_>, entry: &Entry<TrapTable>, users: &[SnmpUser]) -> Option<Trap> {
+    let table = &entry.value;
+    let name = reader.channel(&entry.span, &table.name);
+    let server = reader.server(&table.host, &table.port, 162);
+    let implied = if table.user.is_some() { Version::V3 } else { Version::V2c };
+    let version = value(reader.sink, table.version.clone()).unwrap_or(implied);
+    let inform = table.inform.as_ref().map_or(version != Version::V1, |it| *it.get_ref());
+    if let (Version::V1, true, Some(place)) = (version, inform, &table.inform) {
+        let help = "write `version = \"2c\"`, or remove `inform`";
+        reader.sink.error(place, "SNMPv1 has no informs").help(help);
+    }
+    let security = match (version, &table.community_file, &table.user) {
+        (Version::V1, Some(file), None) => TrapSecurity::V1(community(reader, file)?),
+        (Version::V2c, Some(file), None) => TrapSecurity::V2c(community(reader, file)?),
+        (Version::V3, None, Some(name)) => {
+            let Some(user) = users.iter().find(|user| user.name == *name.get_ref()) else {
+                let message = format!("there is no SNMP user {:?}", name.get_ref());
+                reader.sink.error(name, message).help("write the `name` of an `[[snmp.user]]`");
+                return None;
+            };
+            TrapSecurity::V3(user.clone())
+        }
+        _ => {
+            reader
+                .sink
+                .error(entry, format!("these credentials do not fit SNMPv{}", version.word()))
+                .help(
+                    "write either `community_file` for versions 1 and 2c, or `user` for version 3",
+                );
+            return None;
+        }
+    };
+    Some(Trap { name, server: server?, security, inform, linux_ha: table.linux_ha.unwrap_or(true) })
+}

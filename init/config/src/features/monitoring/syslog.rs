@@ -1,0 +1,78 @@
+//! `[[syslog]]`: a server that gets every event, and the services' output.
+
+use kodo_settings::monitoring::{Syslog, SyslogTransport};
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::reader::Reader;
+use super::server::Host;
+use crate::shared::check::value;
+use crate::shared::entry::Entry;
+use crate::shared::value::{Choice, Name, Text};
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Table {
+    name: Option<Text<Name>>,
+    host: Text<Host>,
+    port: Option<Spanned<u16>>,
+    transport: Option<Text<Transport>>,
+    ca_file: Option<Spanned<String>>,
+    facility: Option<Text<Facility>>,
+    output: Option<bool>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Transport {
+    Udp,
+    Tcp,
+    Tls,
+}
+
+impl Choice for Transport {
+    const WHAT: &'static str = "a transport for syslog";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("udp", Self::Udp), ("tcp", Self::Tcp), ("tls", Self::Tls)];
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Facility(pub(super) u8);
+
+const DAEMON: Facility = Facility(3);
+
+impl Choice for Facility {
+    const WHAT: &'static str = "a syslog facility";
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("user", Self(1)),
+        ("daemon", DAEMON),
+        ("local0", Self(16)),
+        ("local1", Self(17)),
+        ("local2", Self(18)),
+        ("local3", Self(19)),
+        ("local4", Self(20)),
+        ("local5", Self(21)),
+        ("local6", Self(22)),
+        ("local7", Self(23)),
+    ];
+}
+
+pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<Syslog> {
+    let table = &entry.value;
+    let name = reader.channel(&entry.span, &table.name);
+    let transport = value(reader.sink, table.transport.clone()).unwrap_or(Transport::Udp);
+    let has_tls = transport == Transport::Tls;
+    let server = reader.server(&table.host, &table.port, if has_tls { 6514 } else { 514 });
+    let facility = value(reader.sink, table.facility.clone()).unwrap_or(DAEMON).0;
+    let trust = reader.trust(&table.ca_file, has_tls)?;
+    let transport = match transport {
+        Transport::Udp => SyslogTransport::Udp,
+        Transport::Tcp => SyslogTransport::Tcp,
+        Transport::Tls => SyslogTransport::Tls(trust),
+    };
+    Some(Syslog {
+        name,
+        server: server?,
+        transport,
+        facility,
+        output: table.output.unwrap_or(true),
+    })
+}

@@ -1,0 +1,187 @@
+//! `[[webhook]]`: a URL that gets alerts. It is read from a file, because its path is often the
+//! only credential.
+
+use base64::Engine as _;
+use kodo_settings::monitoring::{Hidden, Server, Webhook, WebhookFormat};
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::reader::Reader;
+use super::server::Host;
+use crate::cluster::Cluster;
+use crate::diagnostic;
+use crate::shared::check::value;
+use crate::shared::entry::Entry;
+use crate::shared::secrets;
+use crate::shared::value::{Choice, Name, Parse as _, Text};
+
+/// Bytes of a URL, and of a bearer token.
+const TEXT: usize = 2048;
+
+impl Choice for WebhookFormat {
+    const WHAT: &'static str = "a format of webhooks";
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("json", Self::Json),
+        ("slack", Self::Slack),
+        ("teams", Self::Teams),
+        ("discord", Self::Discord),
+        ("google-chat", Self::GoogleChat),
+        ("pagerduty", Self::PagerDuty),
+        ("alertmanager", Self::Alertmanager),
+    ];
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Table {
+    name: Option<Text<Name>>,
+    url_file: Spanned<String>,
+    token_file: Option<Spanned<String>>,
+    ca_file: Option<Spanned<String>>,
+    format: Option<Text<WebhookFormat>>,
+    all_well_interval: Option<Text<core::time::Duration>>,
+}
+
+pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<Webhook> {
+    let table = &entry.value;
+    let name = reader.channel(&entry.span, &table.name);
+    let format = value(reader.sink, table.format.clone()).unwrap_or(WebhookFormat::Json);
+    let token = table.token_file.as_ref().and_then(|file| {
+        let token = reader.secret(file, "a token", 1..=TEXT)?;
+        if !is_printable(&token.0) {
+            let message = "the token contains a space, or a character that is not ASCII";
+            reader.sink.error(file, message).help("write only the token, without `Bearer`");
+        }
+        Some(token)
+    });
+    if format == WebhookFormat::PagerDuty && table.token_file.is_none() {
+        reader
+            .sink
+            .error(&entry.span, "PagerDuty needs an integration key")
+            .help("write the key into a file, and name that in `token_file`");
+    }
+    reader.all_well(&name, &table.all_well_interval);
+    if let Some(key) =
+        table.all_well_interval.as_ref().filter(|_| format == WebhookFormat::PagerDuty)
+    {
+        reader.sink.error(key, "each such message would open an incident at PagerDuty").help(
+            "send it to a service that expects periodic messages, with a `[[webhook]]` of its own",
+        );
+    }
+    let file = &table.url_file;
+    let url = parse(&reader.secret(file, "a URL", 1..=TEXT)?.0).map_err(|why| {
+        reader
+            .sink
+            .error(file, format!("{:?} does not contain a URL: {why}", file.get_ref()))
+            .help("write `https://HOST[:PORT]/PATH`; a credential for the header goes into `token_file`");
+    });
+    let Url { has_tls, login, host, port, path } = url.ok()?;
+    if login.is_some() && token.is_some() {
+        reader
+            .sink
+            .error(file, "this webhook has both a user in its URL and a `token_file`")
+            .help("remove one of them");
+    } else if login.is_some() && !has_tls {
+        reader
+            .sink
+            .error(file, "the password in this URL would cross the network in clear text")
+            .help("use `https://`");
+    }
+    let token = token.or(login);
+    if format == WebhookFormat::Alertmanager && !path.0.contains("/api/v2/alerts") {
+        reader
+            .sink
+            .warning(file, "this is not the URL of Alertmanager's API")
+            .help("end the URL with `/api/v2/alerts`");
+    }
+    reader.resolvable(file.span(), &host);
+    let trust = reader.trust(&table.ca_file, has_tls)?;
+    let server = Server { host: host.0, port };
+    Some(Webhook { name, server, tls: has_tls.then_some(trust), path, token, format })
+}
+
+/// Checks an HTTPS URL in the cluster file. Returns who may certify its server.
+pub(crate) fn https_server(
+    sink: &mut diagnostic::Sink<'_>,
+    cluster: &Cluster,
+    load: secrets::Loader<'_>,
+    url: &Spanned<String>,
+    ca_file: &Option<Spanned<String>>,
+) -> Option<kodo_settings::monitoring::Trust> {
+    let mut reader = Reader::new(sink, cluster, load);
+    let secure =
+        parse(url.get_ref()).and_then(|it| it.has_tls.then_some(it).ok_or("it has no TLS"));
+    match secure.and_then(|it| it.login.is_none().then_some(it).ok_or("it has a user name")) {
+        Ok(it) => reader.resolvable(url.span(), &it.host),
+        Err(why) => {
+            reader
+                .sink
+                .error(url, format!("this URL cannot be used: {why}"))
+                .help("write `https://HOST[:PORT]/PATH`");
+        }
+    }
+    reader.trust(ca_file, true)
+}
+
+fn is_printable(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+struct Url {
+    has_tls: bool,
+    /// The value of the header for basic authentication.
+    login: Option<Hidden>,
+    host: Host,
+    port: u16,
+    path: Hidden,
+}
+
+/// Turns the `USER:PASSWORD` of a URL into a header's value (RFC 7617).
+fn basic(login: &str) -> Option<Hidden> {
+    let mut parts = login.split('%');
+    let mut bytes = Vec::from(parts.next()?);
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        bytes.extend(rest.bytes());
+    }
+    login.contains(':').then(|| {
+        Hidden(format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(bytes)))
+    })
+}
+
+/// An error never quotes the text.
+fn parse(text: &str) -> Result<Url, &'static str> {
+    let text = text.trim();
+    if !is_printable(text) {
+        return Err("it contains a space, or a character that is not ASCII");
+    }
+    let (has_tls, rest) = match text.split_once("://") {
+        Some(("https", rest)) => (true, rest),
+        Some(("http", rest)) => (false, rest),
+        _ => return Err("it does not begin with `https://` or `http://`"),
+    };
+    let rest = rest.split('#').next().unwrap_or_default();
+    let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let (login, authority) = match authority.rsplit_once('@') {
+        Some((login, server)) => (
+            Some(basic(login).ok_or("its user must be written as USER:PASSWORD, with %25 for %")?),
+            server,
+        ),
+        None => (None, authority),
+    };
+    let (host, port) = match authority.rsplit_once(':').filter(|(_, port)| !port.contains(']')) {
+        Some((host, port)) => (host, port.parse().ok().filter(|port| *port != 0)),
+        None => (authority, Some(if has_tls { 443 } else { 80 })),
+    };
+    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+    if bare.is_some() != host.contains(':') {
+        return Err("an IPv6 address, and nothing else, must be in brackets");
+    }
+    Ok(Url {
+        has_tls,
+        login,
+        host: Host::parse(bare.unwrap_or(host)).map_err(|_| "its host is not valid")?,
+        port: port.ok_or("its port is not a number from 1 to 65535")?,
+        path: Hidden(format!("/{}", path.strip_prefix('/').unwrap_or(path))),
+    })
+}

@@ -1,0 +1,121 @@
+//! The differences between the nodes of two files.
+
+use crate::cluster::{Nic, Node, Path, Serial, Transport};
+use crate::features::fence;
+use crate::shared::changes::{List, Row, Takes, each, or_none, secret, time};
+use crate::shared::value::Choice as _;
+
+/// Compares heartbeat paths. They follow from the nodes, which are compared elsewhere, but the
+/// keepalive of a serial line also depends on the number of groups.
+pub(crate) fn paths(list: &mut List, old: &[Path], new: &[Path]) {
+    let rows = |path: &Path| {
+        let Path { name: _, kind: _, index: _, ends: _, keepalive, budget: _, public } = path;
+        vec![
+            ("keepalive", Takes::Nothing, time(*keepalive)),
+            ("carries VIPs", Takes::Nothing, public.to_string()),
+        ]
+    };
+    for path in new {
+        if let Some(was) = old.iter().find(|known| known.name == path.name) {
+            list.rows(&format!("path {}", path.name), [was, path].map(rows));
+        }
+    }
+}
+
+pub(crate) fn compare(list: &mut List, old: &[Node], new: &[Node]) {
+    let images = Takes::Images;
+    let order = |nodes: &[Node]| {
+        let names = nodes.iter().map(|node| &node.name);
+        vec![("names in order", images, each(names))]
+    };
+    list.rows("nodes", [old, new].map(order));
+    let both = old.iter().zip(new);
+    for (was, becomes) in both.filter(|(was, becomes)| was.name == becomes.name) {
+        let place = format!("node {}", was.name);
+        list.rows(&place, [was, becomes].map(machine));
+        for at in 0..was.nics.len().max(becomes.nics.len()) {
+            let [was, becomes] = [was, becomes].map(|node| node.nics.get(at).map(port));
+            list.push(format!("{place}: nic {}", at + 1), was, becomes, images);
+        }
+        for at in 0..was.serial.len().max(becomes.serial.len()) {
+            let [was, becomes] = [was, becomes].map(|node| node.serial.get(at).map(line));
+            list.push(format!("{place}: serial {}", at + 1), was, becomes, images);
+        }
+        for at in 0..was.fences.len().max(becomes.fences.len()) {
+            let place = format!("{place}: fence {}", at + 1);
+            let both = [was, becomes].map(|node| node.fences.get(at));
+            let [was, becomes] = both.map(|fence| fence.map(fence::summary));
+            list.push(place.clone(), was, becomes, Takes::Nothing);
+            if let [Some(was), Some(becomes)] = both {
+                let password =
+                    |other| vec![("password", Takes::Nothing, secret("password", other))];
+                list.rows(&place, [false, was.password != becomes.password].map(password));
+            }
+        }
+    }
+}
+
+fn machine(node: &Node) -> Vec<Row> {
+    let Node {
+        name: _,
+        votes,
+        voter,
+        capacity,
+        nics: _,
+        serial: _,
+        fences: _,
+        state_partition,
+        heartbeat_partition,
+        serial_number,
+    } = node;
+    let capacity = match *capacity {
+        u16::MAX => "no limit".to_owned(),
+        some => some.to_string(),
+    };
+    let images = Takes::Images;
+    vec![
+        ("votes", images, votes.to_string()),
+        ("voter", images, voter.to_string()),
+        ("capacity", Takes::Nothing, capacity),
+        ("state_partition", images, or_none(state_partition)),
+        ("heartbeat_partition", images, or_none(heartbeat_partition)),
+        ("serial_number", images, or_none(serial_number)),
+    ]
+}
+
+pub(crate) fn port(nic: &Nic) -> String {
+    let Nic {
+        role,
+        id: _,
+        addresses,
+        gateways,
+        bond,
+        vlan,
+        mtu,
+        routes,
+        heartbeat,
+        forward,
+        dhcp,
+        tuning,
+    } = nic;
+    let addresses = if *dhcp { "by DHCP".to_owned() } else { each(addresses) };
+    let nics = each(nic.nics());
+    let parts = [
+        Some(format!("{} {nics}, addresses {addresses}, gateways {}", role.word(), each(gateways))),
+        bond.as_ref().map(|bond| format!("{} bond", bond.mode.word())),
+        vlan.map(|vlan| format!("VLAN {vlan}")),
+        mtu.map(|mtu| format!("MTU {mtu}")),
+        (!routes.is_empty()).then(|| format!("routes {}", each(routes))),
+        (*heartbeat != Transport::Ethernet).then(|| format!("heartbeat {}", heartbeat.word())),
+        tuning.rings[0].map(|entries| format!("rx_ring {entries}")),
+        tuning.rings[1].map(|entries| format!("tx_ring {entries}")),
+        tuning.hashes_ports.then(|| "bond_hash layer3+4".to_owned()),
+        forward.then(|| "forwards".to_owned()),
+    ];
+    each(parts.into_iter().flatten())
+}
+
+fn line(serial: &Serial) -> String {
+    let Serial { device, baud } = serial;
+    format!("{device} at {baud} baud")
+}

@@ -1,0 +1,345 @@
+//! `[[node.nic]]`: one port by itself.
+
+use core::net::IpAddr;
+use core::ops::{Range, RangeInclusive};
+
+use kodo_node::limits as node;
+use kodo_settings::network::{Cidr, Mac, NicId, PciAddress};
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::cluster::{self, Bond, BondMode, NicRole, Route, Transport, Tuning};
+use crate::diagnostic::Sink;
+use crate::shared::check::{plain, take, take_all};
+use crate::shared::entry::Entry;
+use crate::shared::lists::too_many;
+use crate::shared::spelling::{Dhcp, OneOrList};
+use crate::shared::value::{Choice, Text};
+
+/// 0 and 4095 are reserved (IEEE 802.1Q).
+const VLANS: RangeInclusive<u16> = 1..=4094;
+/// From what heartbeats need to the usual largest jumbo frame.
+const MTUS: RangeInclusive<u16> = kodo_netstack::limits::MTU..=9216;
+const RINGS: RangeInclusive<u16> = 64..=32_768;
+
+/// `[[node.nic]]`
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) role: Text<NicRole>,
+    pub(crate) mac: Option<Text<Mac>>,
+    pub(crate) pci: Option<Text<PciAddress>>,
+    pub(crate) order: Option<Spanned<u8>>,
+    pub(crate) bond: Option<Spanned<Vec<Text<NicId>>>>,
+    pub(crate) bond_mode: Option<Text<BondMode>>,
+    pub(crate) vlan: Option<Spanned<u16>>,
+    pub(crate) mtu: Option<Spanned<u16>>,
+    pub(crate) rx_ring: Option<Spanned<u16>>,
+    pub(crate) tx_ring: Option<Spanned<u16>>,
+    pub(crate) bond_hash: Option<Text<BondHash>>,
+    pub(crate) address: Option<Spanned<OneOrList<Dhcp, Cidr>>>,
+    pub(crate) gateway: Option<Vec<Text<IpAddr>>>,
+    pub(crate) routes: Option<Vec<Text<Route>>>,
+    pub(crate) heartbeat: Option<Text<Transport>>,
+    pub(crate) forward: Option<Spanned<bool>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Nic {
+    pub(crate) span: Range<usize>,
+    pub(crate) role: Spanned<NicRole>,
+    /// Its NIC, or the members of its bond.
+    pub(crate) ids: Vec<Spanned<NicId>>,
+    pub(crate) bond: Option<BondMode>,
+    pub(crate) vlan: Option<Spanned<u16>>,
+    pub(crate) mtu: Option<Spanned<u16>>,
+    pub(crate) addresses: Vec<Spanned<Cidr>>,
+    pub(crate) dhcp: Option<Range<usize>>,
+    pub(crate) gateways: Vec<Spanned<IpAddr>>,
+    pub(crate) routes: Vec<Spanned<Route>>,
+    /// As written, until [`super::wires`] fills in the default.
+    pub(crate) heartbeat: Option<Spanned<Transport>>,
+    pub(crate) forward: Option<Range<usize>>,
+    tuning: Tuning,
+    /// Whether it has addresses, and a host may have all of them.
+    pub(crate) sound: bool,
+}
+
+impl Nic {
+    /// The address of this port that is in the same network as `address`.
+    pub(crate) fn toward(&self, address: IpAddr) -> Option<&Spanned<Cidr>> {
+        let mut own = self.addresses.iter();
+        own.find(|own| own.get_ref().contains(address))
+    }
+
+    pub(crate) fn transport(&self) -> Transport {
+        self.heartbeat.as_ref().map_or(Transport::Ethernet, |it| *it.get_ref())
+    }
+
+    /// Whether two ports of a node are on the same NIC or bond.
+    pub(crate) fn shares_wire(&self, other: &Nic) -> bool {
+        !self.ids.is_empty() && self.ids == other.ids
+    }
+
+    /// Whether the netstack reaches an address through this port.
+    pub(crate) fn reaches(&self, address: IpAddr) -> bool {
+        self.plain().is_some_and(|nic| nic.config().next_hop(address).is_some())
+    }
+
+    /// The port without the places of its values.
+    pub(crate) fn plain(&self) -> Option<cluster::Nic> {
+        let value = |it: &Spanned<u16>| *it.get_ref();
+        Some(cluster::Nic {
+            role: *self.role.get_ref(),
+            id: self.ids.first()?.get_ref().clone(),
+            addresses: plain(self.addresses.clone()),
+            gateways: plain(self.gateways.clone()),
+            bond: self.bond.map(|mode| Bond { members: plain(self.ids.clone()), mode }),
+            vlan: self.vlan.as_ref().map(value),
+            mtu: self.mtu.as_ref().map(value),
+            routes: plain(self.routes.clone()),
+            heartbeat: self.transport(),
+            forward: self.forward.is_some(),
+            dhcp: self.dhcp.is_some(),
+            tuning: self.tuning,
+        })
+    }
+}
+
+pub(crate) fn port(sink: &mut Sink<'_>, entry: Entry<Table>, complete: &mut bool) -> Option<Nic> {
+    let (span, mut raw) = (entry.span, entry.value);
+    let addressed = raw.address.is_some();
+    let (addresses, dhcp) = match raw.address.take().map(|it| (it.span(), it.into_inner())) {
+        Some((_, OneOrList::List(list))) => (Some(list), None),
+        Some((place, OneOrList::One(Dhcp))) => (None, Some(place)),
+        None => (None, None),
+    };
+    let wanted = addresses.as_ref().map_or(0, Vec::len)
+        + raw.gateway.as_ref().map_or(0, Vec::len)
+        + raw.routes.as_ref().map_or(0, Vec::len);
+    let addresses = take_all(sink, addresses);
+    let gateways = take_all(sink, raw.gateway.take());
+    let routes = take_all(sink, raw.routes.take());
+    *complete &= addresses.len() + gateways.len() + routes.len() == wanted;
+
+    let (ids, bond) = identify(sink, &span, &mut raw);
+    in_range(sink, raw.vlan.as_ref(), "a VLAN id", VLANS);
+    in_range(sink, raw.mtu.as_ref(), "a supported MTU", MTUS);
+    let tuning = tuning(sink, &mut raw, bond);
+    let written = raw.heartbeat.is_some();
+    let heartbeat = raw.heartbeat.and_then(|text| take(sink, text));
+    let role = take(sink, raw.role);
+    let is_lan = role.as_ref().is_some_and(|role| *role.get_ref() == NicRole::Lan);
+    let lost = is_lan && (!addressed || dhcp.is_some());
+    *complete &= role.is_some() && !ids.is_empty() && !lost && written == heartbeat.is_some();
+    let role = role?;
+    too_many(sink, "addresses on one NIC", &addresses, kodo_netstack::limits::ADDRESSES);
+    let odd = addresses.iter().filter(|address| !usable(sink, address)).count();
+    let nic = Nic {
+        span,
+        role,
+        ids,
+        bond,
+        vlan: raw.vlan,
+        mtu: raw.mtu,
+        tuning,
+        sound: odd == 0 && !addresses.is_empty(),
+        addresses,
+        dhcp,
+        gateways,
+        routes,
+        heartbeat,
+        forward: raw.forward.filter(|it| *it.get_ref()).map(|it| it.span()),
+    };
+    suits_role(sink, &nic, addressed);
+    Some(nic)
+}
+
+fn tuning(sink: &mut Sink<'_>, raw: &mut Table, bond: Option<BondMode>) -> Tuning {
+    let rings = [&raw.rx_ring, &raw.tx_ring].map(|entries| {
+        in_range(sink, entries.as_ref(), "the size of a ring", RINGS);
+        entries.as_ref().map(|entries| *entries.get_ref())
+    });
+    let hash = raw.bond_hash.take().and_then(|hash| take(sink, hash));
+    if let Some(hash) = hash.as_ref().filter(|_| bond != Some(BondMode::Lacp)) {
+        sink.error(hash, "only a bond with LACP has a hash")
+            .help("write `bond_mode = \"802.3ad\"`, or remove this line");
+    }
+    Tuning { rings, hashes_ports: hash.is_some_and(|hash| *hash.get_ref() == BondHash::Ports) }
+}
+
+/// Reads the one way in which the port's NICs are identified.
+fn identify(
+    sink: &mut Sink<'_>,
+    span: &Range<usize>,
+    raw: &mut Table,
+) -> (Vec<Spanned<NicId>>, Option<BondMode>) {
+    let ways = [raw.mac.is_some(), raw.pci.is_some(), raw.order.is_some(), raw.bond.is_some()];
+    let mac = raw.mac.take().and_then(|mac| take(sink, mac));
+    let mac = mac.map(|mac| Spanned::new(mac.span(), NicId::Mac(mac.into_inner())));
+    let pci = raw.pci.take().and_then(|pci| take(sink, pci));
+    let pci = pci.map(|pci| Spanned::new(pci.span(), NicId::Pci(pci.into_inner())));
+    let mut ids: Vec<_> = mac.into_iter().chain(pci).collect();
+    if let Some(order) = &raw.order {
+        let limit = u8::try_from(node::NICS).unwrap_or(u8::MAX);
+        if (1..=limit).contains(order.get_ref()) {
+            sink.warning(order, "identifying a NIC by `order` is only for labs")
+                .because(
+                    "the kernel numbers NICs in the order in which their drivers load: a new \
+                     NIC or kernel may change it",
+                )
+                .help("write `mac` or `pci` instead");
+            ids.push(Spanned::new(order.span(), NicId::Order(*order.get_ref())));
+        } else {
+            sink.error(order, format!("`order` numbers the NICs of a node from 1 to {limit}"))
+                .help("write 1 for the first NIC");
+        }
+    }
+    let mode = raw.bond_mode.take().and_then(|mode| take(sink, mode));
+    let bond = raw.bond.take().map(|members| {
+        if members.get_ref().len() < 2 {
+            sink.error(&members, "a bond needs at least two NICs")
+                .help("list the MAC addresses of all members, or write `mac` instead");
+        }
+        ids.extend(take_all(sink, Some(members.into_inner())));
+        mode.as_ref().map_or(BondMode::ActiveBackup, |mode| *mode.get_ref())
+    });
+    if let Some(mode) = mode.filter(|_| bond.is_none()) {
+        sink.error(&mode, "this port has a `bond_mode`, but no `bond`")
+            .help("list the MAC addresses of the members as `bond`, in place of `mac`");
+    }
+    let ways = ways.into_iter().filter(|way| *way).count();
+    if ways != 1 {
+        let place = ids.last().map_or(span.clone(), Spanned::span);
+        let wrong = match ways {
+            0 => "this NIC has neither `mac` nor `pci`",
+            _ => "this NIC is identified in more than one way",
+        };
+        let help = match bond {
+            Some(_) => "`bond` lists all NICs of the port: remove `mac`, `pci` and `order`",
+            None => "write either `mac = \"52:54:00:00:01:01\"` or `pci = \"0000:03:00.0\"`",
+        };
+        sink.error(place, wrong).because("every NIC is identified in exactly one way").help(help);
+        ids.truncate(1);
+    }
+    (ids, bond)
+}
+
+fn in_range(
+    sink: &mut Sink<'_>,
+    value: Option<&Spanned<u16>>,
+    what: &str,
+    range: RangeInclusive<u16>,
+) {
+    if let Some(value) = value.filter(|value| !range.contains(value.get_ref())) {
+        sink.error(value, format!("{} is not {what}", value.get_ref())).help(format!(
+            "write {} to {}, or remove this line",
+            range.start(),
+            range.end()
+        ));
+    }
+}
+
+/// Checks that a port has the keys that its role needs, and none that contradict it.
+fn suits_role(sink: &mut Sink<'_>, nic: &Nic, addressed: bool) {
+    let role = *nic.role.get_ref();
+    match role {
+        NicRole::Lan if !addressed => {
+            sink.error(&nic.span, "this LAN NIC has no `address`")
+                .because("pings and the admin API use the node's own address, not the VIP")
+                .help("write `address = [\"192.168.0.18/24\"]` with an address that no other machine has");
+        }
+        NicRole::Management if !addressed => {
+            sink.error(&nic.span, "this management NIC has no `address`")
+                .help("write `address = \"dhcp\"`, or `address = [\"10.0.0.18/24\"]`");
+        }
+        NicRole::Crossover if !nic.gateways.is_empty() => {
+            sink.error(&nic.gateways[0], "a crossover NIC cannot have a gateway")
+                .because("it connects only the nodes; nothing is routed through it")
+                .help("move `gateway` to the LAN NIC");
+        }
+        _ => {}
+    }
+    if let Some(dhcp) = nic.dhcp.as_ref().filter(|_| role != NicRole::Management) {
+        sink.error(dhcp, format!("a `{}` port needs a static address", role.word()))
+            .because(
+                "the nodes find each other by the addresses in this file, and a failover must \
+                 not depend on a DHCP server",
+            )
+            .help(
+                "write an address outside the DHCP server's pool, such as \
+                 `[\"192.168.0.18/24\"]`; a further port with `role = \"management\"` may use DHCP",
+            );
+    }
+    if let Some(forward) = nic.forward.as_ref().filter(|_| role != NicRole::Lan) {
+        sink.error(forward, "only LAN ports forward packets").help("remove this line");
+    }
+    let beats = nic.heartbeat.as_ref().filter(|it| *it.get_ref() != Transport::None);
+    if let Some(beats) = beats.filter(|_| role == NicRole::Management) {
+        sink.error(beats, "a management port carries no heartbeats")
+            .help("remove this line, or give the port static addresses and `role = \"lan\"`");
+    }
+}
+
+/// Refuses an address that no host may have. Returns whether a host may have it.
+pub(crate) fn usable(sink: &mut Sink<'_>, address: &Spanned<Cidr>) -> bool {
+    let Cidr { address: ip, prefix } = *address.get_ref();
+    let odd = match ip {
+        _ if ip.is_unspecified() => Some("is the unspecified address"),
+        _ if ip.is_loopback() => Some("is a loopback address"),
+        _ if ip.is_multicast() => Some("is a multicast address"),
+        IpAddr::V4(v4) if v4.is_broadcast() => Some("is the broadcast address"),
+        IpAddr::V4(v4) if v4.is_link_local() => {
+            Some("is link-local: hosts assign such addresses themselves")
+        }
+        IpAddr::V6(v6) if v6.is_unicast_link_local() => {
+            Some("is link-local: every NIC generates its own")
+        }
+        _ if address.get_ref().is_network_or_broadcast() => {
+            Some("is the network or broadcast address of its subnet")
+        }
+        _ => None,
+    };
+    let Some(odd) = odd else { return true };
+    sink.error(address, format!("{ip}/{prefix} {odd}"))
+        .help("write the address that is assigned to this host");
+    false
+}
+
+/// By what an LACP bond chooses the member for a packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BondHash {
+    Addresses,
+    Ports,
+}
+
+impl Choice for BondHash {
+    const WHAT: &'static str = "a bond's hash";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("layer2+3", Self::Addresses), ("layer3+4", Self::Ports)];
+}
+
+impl NicRole {
+    /// The role's name in the cluster file.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        Choice::word(self)
+    }
+}
+
+impl Choice for NicRole {
+    const WHAT: &'static str = "a NIC's role";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("lan", Self::Lan), ("crossover", Self::Crossover), ("management", Self::Management)];
+}
+
+impl Choice for BondMode {
+    const WHAT: &'static str = "a bonding mode";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("active-backup", Self::ActiveBackup), ("802.3ad", Self::Lacp)];
+}
+
+impl Choice for Transport {
+    const WHAT: &'static str = "a heartbeat transport";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("ethernet", Self::Ethernet), ("udp", Self::Udp), ("none", Self::None)];
+}

@@ -1,0 +1,75 @@
+//! `[[node.serial]]`: one serial port.
+
+use core::ops::Range;
+use core::time::Duration;
+
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::diagnostic::Sink;
+use crate::features::node::string;
+use crate::shared::check::take;
+use crate::shared::entry::Entry;
+use crate::shared::value::{Name, Text};
+
+/// The rates that the kernel's serial drivers set exactly.
+const BAUDS: [u32; 10] =
+    [9_600, 19_200, 38_400, 57_600, 115_200, 230_400, 460_800, 921_600, 1_000_000, 1_500_000];
+
+/// `[[node.serial]]`
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) device: Spanned<String>,
+    pub(crate) baud: Option<Spanned<u32>>,
+    pub(crate) peer: Option<Text<Name>>,
+    pub(crate) keepalive: Option<Text<Duration>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Serial {
+    pub(crate) span: Range<usize>,
+    pub(crate) device: Spanned<String>,
+    pub(crate) baud: Spanned<u32>,
+    /// The node at the other end.
+    pub(crate) peer: Option<Spanned<String>>,
+    pub(crate) keepalive: Option<Spanned<Duration>>,
+}
+
+pub(crate) fn line(
+    sink: &mut Sink<'_>,
+    entry: Entry<Table>,
+    complete: &mut bool,
+) -> Option<Serial> {
+    let (span, raw) = (entry.span, entry.value);
+    let written = (raw.keepalive.is_some(), raw.peer.is_some());
+    let keepalive = raw.keepalive.and_then(|text| take(sink, text));
+    let peer = raw.peer.and_then(|text| take(sink, text)).map(string);
+    *complete &= written == (keepalive.is_some(), peer.is_some());
+    let baud = raw.baud.unwrap_or_else(|| Spanned::new(span.clone(), 115_200));
+    if !BAUDS.contains(baud.get_ref()) {
+        let rates: Vec<_> = BAUDS.iter().map(u32::to_string).collect();
+        sink.error(&baud, format!("{} is not a standard baud rate", baud.get_ref()))
+            .help(format!("write one of {}", rates.join(", ")));
+    }
+    let device = raw.device.get_ref();
+    let name = device.strip_prefix("/dev/").unwrap_or(device);
+    let shaped = name.strip_prefix("tty").is_some_and(|rest| {
+        let digits = rest.trim_start_matches(|c: char| c.is_ascii_uppercase());
+        digits.len() < rest.len()
+            && !digits.is_empty()
+            && digits.bytes().all(|c| c.is_ascii_digit())
+    });
+    let place = raw.device.span();
+    if !shaped || name.len() > 16 {
+        sink.error(place, format!("\"{device}\" is not a serial port"))
+            .help("write its name under /dev, such as \"ttyS1\" or \"ttyUSB0\"");
+    } else if name != device {
+        sink.error(place, format!("\"{device}\" is a path; write only the name under /dev"))
+            .help("omit /dev/")
+            .fix(format!("\"{name}\""));
+    } else {
+        return Some(Serial { span, device: raw.device, baud, peer, keepalive });
+    }
+    *complete = false;
+    None
+}

@@ -1,0 +1,51 @@
+//! The ports of one node that share a NIC or bond: a VLAN trunk.
+
+use kodo_node::limits;
+use toml::Spanned;
+
+use super::nic::Nic;
+use crate::cluster::{self, NicRole, Transport};
+use crate::diagnostic::Sink;
+use crate::shared::lists::too_many;
+
+/// Checks the ports against each other, and decides which of them carry heartbeats by default: a
+/// second path on the same cable would add little.
+pub(crate) fn settle(sink: &mut Sink<'_>, nics: &mut [Nic]) {
+    for at in 0..nics.len() {
+        let (earlier, nic) = (&nics[..at], &nics[at]);
+        let mut fellows = earlier.iter().filter(|other| other.shares_wire(nic));
+        if let Some(first) = fellows.clone().find(|other| other.bond != nic.bond) {
+            sink.error(&nic.span, "two ports on one bond have different `bond_mode`s")
+                .see(&first.span, "the other port")
+                .help("repeat `bond_mode` in every port on the bond");
+        }
+        let silent = match nic.role.get_ref() {
+            NicRole::Lan => fellows.any(|other| other.transport() != Transport::None),
+            NicRole::Crossover => false,
+            NicRole::Management => true,
+        };
+        let default = if silent { Transport::None } else { Transport::Ethernet };
+        let span = nic.span.clone();
+        nics[at].heartbeat.get_or_insert(Spanned::new(span, default));
+    }
+    let mtu = |nic: &Nic| nic.mtu.as_ref().map_or(cluster::Nic::MTU, |mtu| *mtu.get_ref());
+    for untagged in nics.iter().filter(|nic| nic.vlan.is_none()) {
+        let mut tagged = nics.iter().filter(|nic| nic.vlan.is_some() && nic.shares_wire(untagged));
+        if let Some(larger) = tagged.find(|nic| mtu(nic) > mtu(untagged)) {
+            sink.error(&larger.span, "this VLAN has a larger MTU than its NIC or bond")
+                .see(&untagged.span, format!("this untagged port sets it to {}", mtu(untagged)))
+                .help(format!("write `mtu = {}` there too", mtu(larger)));
+        }
+    }
+    let leased: Vec<_> = nics.iter().filter_map(|nic| nic.dhcp.clone()).collect();
+    too_many(sink, "ports with DHCP on one node", &leased, 1);
+    let firsts = nics.iter().enumerate().filter(|(at, nic)| !repeats(&nics[..*at], nic));
+    let ids: Vec<_> = firsts.flat_map(|(_, nic)| &nic.ids).map(Spanned::span).collect();
+    too_many(sink, "NICs on one node", &ids, limits::NICS);
+}
+
+/// Whether a port is one more VLAN on the NIC or bond of earlier ports.
+pub(crate) fn repeats(earlier: &[Nic], nic: &Nic) -> bool {
+    let mut fellows = earlier.iter().filter(|other| other.shares_wire(nic)).peekable();
+    fellows.peek().is_some() && fellows.all(|other| other.vlan != nic.vlan)
+}

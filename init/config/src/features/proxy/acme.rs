@@ -1,0 +1,176 @@
+//! `acme` of a proxy, and the table `[acme]`.
+
+use core::net::IpAddr;
+use core::ops::Range;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kodo_settings::acme::{Account, Authority, CERTIFICATES, PORT};
+use kodo_settings::monitoring::Hidden;
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::{LIST, user_of_port};
+use crate::cluster::Cluster;
+use crate::diagnostic::Sink;
+use crate::features::monitoring::mail::Address;
+use crate::features::monitoring::reader::Reader;
+use crate::features::monitoring::webhook;
+use crate::shared::check::take_all;
+use crate::shared::entry::Entry;
+use crate::shared::http::host_name;
+use crate::shared::lists::too_many;
+use crate::shared::secrets::Loader;
+use crate::shared::value::Text;
+
+const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+/// Top-level domains that are reserved, or common in private networks.
+const PRIVATE: [&str; 11] = [
+    "arpa",
+    "corp",
+    "example",
+    "home",
+    "internal",
+    "intranet",
+    "invalid",
+    "lan",
+    "local",
+    "localhost",
+    "test",
+];
+const CONTACTS: usize = 4;
+/// The port of HTTP-01 challenges (RFC 8555, 8.3).
+pub(crate) const CHALLENGES: u16 = 80;
+
+#[derive(Debug, Default, Deserialize)]
+pub(crate) struct Table {
+    directory: Option<Spanned<String>>,
+    ca_file: Option<Spanned<String>>,
+    contact: Option<Vec<Text<Address>>>,
+    eab_key_id: Option<Spanned<String>>,
+    eab_key_file: Option<Spanned<String>>,
+}
+
+/// The names of one certificate. Their order and spelling cause no new order.
+pub(super) fn names(sink: &mut Sink<'_>, written: Vec<Spanned<String>>) -> Vec<String> {
+    too_many(sink, "names in this certificate", &written, LIST);
+    if let Some(address) = written.iter().find(|it| it.get_ref().parse::<IpAddr>().is_ok()) {
+        sink.error(address, "certificates are ordered for host names only")
+            .help("write a name that DNS resolves to the VIP");
+    }
+    let mut names = Vec::from_iter(
+        written.into_iter().map(|it| host_name(sink, it).trim_end_matches('.').to_lowercase()),
+    );
+    names.sort();
+    names.dedup();
+    names
+}
+
+/// The authority and the account, if a proxy needs one. `places` are those of the key `acme`.
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    table: Option<Entry<Table>>,
+    places: &[Range<usize>],
+    cluster: &Cluster,
+    load: Loader<'_>,
+) -> Option<(Authority, Account)> {
+    let proxies = || cluster.proxies.iter().filter(|it| !it.acme.is_empty());
+    let (_, first) = proxies().zip(places).next()?;
+    too_many(sink, "proxies with `acme`", places, CERTIFICATES);
+    for (proxy, place) in proxies().zip(places) {
+        let other = cluster.proxies.iter().find(|it| {
+            it.port == CHALLENGES
+                && it.scheme() != "http"
+                && it.addresses.iter().any(|at| proxy.addresses.contains(at))
+        });
+        if let Some(user) = user_of_port(cluster, &proxy.addresses, CHALLENGES)
+            .or(other.map(|it| format!("the proxy `{}`", it.name)))
+        {
+            sink.error(place, format!("ACME needs port {CHALLENGES}, which {user} has"))
+                .because("the authority verifies each name by plain HTTP")
+                .help("give it another port, or put an HTTP proxy in front of it");
+        }
+    }
+    if let Some(user) = user_of_port(cluster, &[], PORT) {
+        sink.error(first, format!("nodes exchange certificates on port {PORT}, which {user} has"))
+            .help("give it another port");
+    }
+    if cluster.ntp.is_empty() {
+        sink.warning(first, "renewals depend on a clock that nothing sets")
+            .help("write `ntp` in `[cluster]`");
+    }
+    if cluster.nodes.iter().all(|node| node.state_partition.is_none()) {
+        sink.warning(
+            first,
+            "unless the nodes boot from kodo.img, each power cut of all of them causes a new order",
+        )
+        .because("authorities issue only a few certificates a week for the same names")
+        .help("write `state_partition = \"kodo-state\"` in each `[[node]]`");
+    }
+    let Table { directory, ca_file, contact, eab_key_id, eab_key_file } =
+        table.map(|it| it.value).unwrap_or_default();
+    let contact = take_all(sink, contact);
+    too_many(sink, "contact addresses", &contact, CONTACTS);
+    let account = Account {
+        contact: contact.into_iter().map(|address| address.into_inner().0).collect(),
+        binding: binding(sink, cluster, load, eab_key_id, eab_key_file),
+    };
+    let directory = directory.unwrap_or_else(|| {
+        proxies().zip(places).for_each(|(proxy, place)| check_public(sink, &proxy.acme, place));
+        if cluster
+            .runners()
+            .any(|node| node.nics.iter().all(|nic| nic.gateways.is_empty() && !nic.dhcp))
+        {
+            sink.warning(first, "a node without a gateway cannot reach Let's Encrypt")
+                .help("write `gateway` at each node's LAN port");
+        }
+        sink.note(first, "the nodes order from Let's Encrypt, and accept its terms of service")
+            .help("for another authority, write its `directory` in `[acme]`");
+        Spanned::new(first.clone(), LETS_ENCRYPT.to_owned())
+    });
+    let trust = webhook::https_server(sink, cluster, load, &directory, &ca_file)?;
+    Some((Authority { directory: directory.into_inner(), trust }, account))
+}
+
+fn check_public(sink: &mut Sink<'_>, names: &[String], place: &Range<usize>) {
+    let is_private = |name: &&String| {
+        name.contains('_') || name.rsplit_once('.').is_none_or(|(_, top)| PRIVATE.contains(&top))
+    };
+    if let Some(name) = names.iter().find(is_private) {
+        sink.warning(place, format!("Let's Encrypt issues no certificate for {name}"))
+            .because(
+                "it refuses private names and names with `_`, and the other names fail with them",
+            )
+            .help("remove this name, or write the `directory` of your own authority in `[acme]`");
+    }
+}
+
+fn binding(
+    sink: &mut Sink<'_>,
+    cluster: &Cluster,
+    load: Loader<'_>,
+    id: Option<Spanned<String>>,
+    file: Option<Spanned<String>>,
+) -> Option<(String, Hidden)> {
+    let (id, file) = match (id, file) {
+        (Some(id), Some(file)) => (id, file),
+        (Some(key), None) | (None, Some(key)) => {
+            sink.error(key, "an external account binding needs `eab_key_id` and `eab_key_file`")
+                .help("write both; the authority calls them key id and HMAC key");
+            return None;
+        }
+        (None, None) => return None,
+    };
+    if !(1..=255).contains(&id.get_ref().len())
+        || !id.get_ref().bytes().all(|byte| byte.is_ascii_graphic())
+    {
+        sink.error(&id, "this is not a key id").help("copy it from the authority, without spaces");
+    }
+    let key = Reader::new(sink, cluster, load).secret(&file, "an HMAC key", 1..=1024)?;
+    let key = key.0.trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
+    if URL_SAFE_NO_PAD.decode(&key).is_err() {
+        sink.error(&file, format!("{:?} does not contain a key in base64", file.get_ref()))
+            .help("copy the HMAC key from the authority as it is shown there");
+    }
+    Some((id.into_inner(), Hidden(key)))
+}

@@ -1,0 +1,279 @@
+//! `[[proxy]]`: an HTTP, HTTPS or TCP listener of a generated HAProxy.
+//!
+//! The proxies of a group become one service ([`service`]), whose files are generated
+//! ([`haproxy`]). So they are delivered, tested, stored and reloaded like any service's files.
+
+pub(crate) mod acme;
+pub(crate) mod changes;
+pub(crate) mod haproxy;
+pub(crate) mod route;
+pub(crate) mod service;
+
+use core::net::IpAddr;
+use core::time::Duration;
+
+use kodo_settings::balancer::Protocol;
+use kodo_settings::network::Cidr;
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::cluster::proxy::Headers;
+use crate::cluster::{Cluster, Proxy, ProxyRoute};
+use crate::diagnostic::Sink;
+use crate::features::balancer::endpoint::listener;
+use crate::shared::check::{at_least, plain, port, take, take_all, value};
+use crate::shared::entry::Entry;
+use crate::shared::lists::{Unique, too_many};
+use crate::shared::size::Size;
+use crate::shared::spelling;
+use crate::shared::value::{Choice, Name, Text};
+
+/// Proxies of a cluster.
+const PROXIES: usize = 64;
+/// Routes of one proxy. The largest known file has 21.
+const ROUTES: usize = 256;
+/// Bytes of a header's value, a URL or a regular expression.
+const TEXT: usize = 1024;
+/// Words in a list: HAProxy takes 64 in a line.
+const LIST: usize = 48;
+
+/// The most threads of HAProxy without thread groups.
+const THREADS: u32 = 64;
+
+/// `[[proxy]]` as it is in the file.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) name: Text<Name>,
+    pub(crate) from: spelling::Networks,
+    vip: Text<Name>,
+    address: Option<Text<IpAddr>>,
+    port: Option<Spanned<u16>>,
+    certificates: Option<Vec<Spanned<String>>>,
+    methods: Option<Vec<Spanned<String>>>,
+    max_body: Option<Text<Size>>,
+    max_url: Option<u32>,
+    max_connections: Option<Spanned<u32>>,
+    threads: Option<Spanned<u32>>,
+    client_timeout: Option<Text<Duration>>,
+    remove_headers: Option<Vec<Spanned<String>>>,
+    set_headers: Option<Headers>,
+    set_response_headers: Option<Headers>,
+    rewrite_location: Option<bool>,
+    protocol: Option<Text<Mode>>,
+    accept_proxy: Option<Vec<Text<Cidr>>>,
+    acme: Option<Vec<Spanned<String>>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    Http,
+    Tcp,
+}
+
+impl Choice for Mode {
+    const WHAT: &'static str = "a protocol of the proxy";
+    const WORDS: &'static [(&'static str, Self)] = &[("http", Self::Http), ("tcp", Self::Tcp)];
+}
+
+/// How long a TCP connection may be silent by default, in milliseconds.
+const TCP_TIMEOUT: u64 = 3_600_000;
+
+/// Refuses these keys in a table of a TCP proxy.
+fn refuse_http<T>(sink: &mut Sink<'_>, table: &Entry<T>, keys: &[&str]) {
+    for (key, place) in keys.iter().filter_map(|key| Some((key, table.place(key)?))) {
+        sink.error(place, format!("`{key}` does not apply to a TCP proxy"))
+            .because("it passes bytes on, and reads no HTTP")
+            .help(format!("remove `{key}`, or `protocol`"));
+    }
+}
+
+/// A proxy's table with its routes.
+pub(crate) type Tables = (Entry<Table>, Vec<route::Tables>);
+
+/// Checks all proxies against the rest of the file.
+pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) -> Vec<Proxy> {
+    let heads: Vec<_> = tables.iter().map(|(own, _)| own.span.clone()).collect();
+    too_many(sink, "proxies", &heads, PROXIES);
+    let (mut names, mut sockets) = (Unique::new(), Unique::new());
+    let mut all = Vec::new();
+    for (tables, head) in tables.into_iter().zip(heads) {
+        let (name, port) = (tables.0.value.name.span(), tables.0.place("port").unwrap_or(head));
+        let Some(proxy) = proxy(sink, tables, cluster) else { continue };
+        if let Some(first) = names.insert(proxy.name.to_lowercase(), name.clone()) {
+            sink.error(name, "another proxy has this name")
+                .see(first, "this one")
+                .help("give every proxy a unique name; letter case is ignored");
+        }
+        let mut used =
+            proxy.addresses.iter().map(|it| sockets.insert((*it, proxy.port), port.clone()));
+        if let Some(first) = used.find_map(|first| first) {
+            sink.error(&port, format!("another proxy has port {} on this address", proxy.port))
+                .see(first, "this one")
+                .help("list all routes and certificates in one proxy");
+        }
+        if let Some(user) = user_of_port(cluster, &proxy.addresses, proxy.port) {
+            sink.error(&port, format!("port {} is already in use by {user}", proxy.port))
+                .help("write another `port` for one of the two");
+        }
+        all.push(proxy);
+    }
+    all
+}
+
+pub(crate) fn user_of_port(cluster: &Cluster, addresses: &[IpAddr], port: u16) -> Option<String> {
+    let service = cluster.services.iter().find(|service| service.ports().any(|it| it == port));
+    let balancer = cluster.balancers.iter().find(|it| {
+        addresses.contains(&it.address) && it.ports.contains(&port) && it.protocol != Protocol::Udp
+    });
+    let admin = cluster.admin.as_ref().filter(|admin| admin.port == port);
+    (service.map(|it| format!("the service `{}`", it.name)))
+        .or(balancer.map(|it| format!("the balancer `{}`", it.name)))
+        .or(admin.map(|_| "the admin API".to_owned()))
+}
+
+fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Option<Proxy> {
+    let tcp = value(sink, own.value.protocol.clone()) == Some(Mode::Tcp);
+    if tcp {
+        refuse_http(
+            sink,
+            &own,
+            &[
+                "methods",
+                "max_body",
+                "max_url",
+                "remove_headers",
+                "set_headers",
+                "set_response_headers",
+                "rewrite_location",
+            ],
+        );
+        if own.value.port.is_none() {
+            sink.error(&own, "a TCP proxy needs a `port`").help("write the port that clients use");
+        }
+    }
+    let Entry { span, value: raw, .. } = own;
+    let (acme, senders) =
+        (acme::names(sink, raw.acme.unwrap_or_default()), take_all(sink, raw.accept_proxy));
+    too_many(sink, "networks in this list", &senders, LIST);
+    let name = take(sink, raw.name);
+    let listener = listener(sink, cluster, raw.vip, raw.address);
+    let certificates = raw.certificates.unwrap_or_default();
+    if let Some(first) = certificates.first().filter(|_| cluster.enrolled) {
+        sink.error(first, "anyone on the LAN could read this certificate's private key")
+            .because("with `enrolled`, machines download their boot files, which contain it")
+            .help("boot the nodes from kodo.img without `enrolled`");
+    }
+    if routes.is_empty() {
+        sink.error(&span, "this proxy has no route")
+            .help("add `[[proxy.route]]`, and below it `[[proxy.route.server]]` with an `address`");
+    }
+    let heads: Vec<_> = routes.iter().map(|route| route.own.span.clone()).collect();
+    too_many(sink, "routes in this proxy", &heads, ROUTES);
+    let routes: Vec<_> = routes.into_iter().map(|it| route::read(sink, it, cluster, tcp)).collect();
+    let catches_all =
+        |route: &Option<ProxyRoute>| route.as_ref().is_some_and(ProxyRoute::matches_all);
+    if let Some(at) = routes.iter().position(catches_all).filter(|at| at + 1 < routes.len()) {
+        sink.warning(&heads[at + 1], "this route is never used")
+            .see(&heads[at], "this one has no condition")
+            .help("put the route without a condition last");
+    }
+    let default = if certificates.is_empty() && acme.is_empty() { 80 } else { 443 };
+    let mut tokens = |list: Option<Vec<Spanned<String>>>| -> Vec<String> {
+        let list = list.unwrap_or_default();
+        too_many(sink, "names in this list", &list, LIST);
+        list.iter().map(|word| token(sink, word.get_ref(), word)).collect()
+    };
+    let (methods, remove_headers) = (tokens(raw.methods), tokens(raw.remove_headers));
+    let (set_headers, set_response_headers) =
+        (headers(sink, raw.set_headers, false), headers(sink, raw.set_response_headers, false));
+    let allowed = 1..=kodo_settings::haproxy::MAX_CONNECTIONS;
+    if let Some(most) = raw.max_connections.as_ref().filter(|it| !allowed.contains(it.get_ref())) {
+        sink.error(most, format!("`max_connections` cannot be {}", most.get_ref()))
+            .help(format!("write 1 to {}, or omit it to follow the node's memory", allowed.end()));
+    }
+    if let Some(threads) =
+        raw.threads.as_ref().filter(|threads| !(1..=THREADS).contains(threads.get_ref()))
+    {
+        sink.error(threads, format!("`threads` cannot be {}", threads.get_ref()))
+            .help(format!("write 1 to {THREADS}, or omit it to follow the node's processors"));
+    }
+    let (group, addresses) = listener?;
+    Some(Proxy {
+        group: cluster.groups[group].name.clone(),
+        addresses,
+        port: port(sink, raw.port, default, "write the port that clients use"),
+        certificates: certificates.into_iter().map(Spanned::into_inner).collect(),
+        methods: methods.iter().map(|method| method.to_uppercase()).collect(),
+        max_body: value(sink, raw.max_body).map(|size| size.0),
+        max_url: raw.max_url,
+        max_connections: raw.max_connections.map(Spanned::into_inner),
+        threads: raw.threads.map(Spanned::into_inner),
+        client_timeout: duration(
+            sink,
+            raw.client_timeout,
+            "client_timeout",
+            if tcp { TCP_TIMEOUT } else { 30_000 },
+        )?,
+        tcp,
+        accept_proxy: plain(senders),
+        acme,
+        remove_headers,
+        set_headers,
+        set_response_headers,
+        rewrite_location: raw.rewrite_location.unwrap_or(true),
+        routes: routes.into_iter().collect::<Option<_>>()?,
+        name: name?.into_inner().0,
+    })
+}
+
+/// A timeout that HAProxy can count: its timers have 31 bits of milliseconds.
+fn duration(
+    sink: &mut Sink<'_>,
+    text: Option<Text<Duration>>,
+    key: &str,
+    default: u64,
+) -> Option<Duration> {
+    const LONGEST: Duration = Duration::from_secs(576 * 3600);
+    let place = text.as_ref().map(Text::span);
+    let time = at_least(sink, text, key, default, 100)?;
+    if let Some(place) = place.filter(|_| time > LONGEST) {
+        sink.error(place, format!("`{key}` is too long")).help("write 576h or less");
+    }
+    Some(time)
+}
+
+/// The name of a header, method, cookie or parameter.
+fn token(sink: &mut Sink<'_>, name: &str, place: &Spanned<String>) -> String {
+    let plain = name.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_.".contains(&c));
+    if !plain || !(1..=64).contains(&name.len()) || name.starts_with('-') {
+        sink.error(place, format!("{name:?} is not a valid name"))
+            .help("write 1 to 64 letters, digits, '-', '_' or '.'");
+    }
+    name.to_owned()
+}
+
+/// A text for HTTP. Only a regular expression may contain control characters.
+fn text(sink: &mut Sink<'_>, text: &Spanned<String>, is_regex: bool) -> String {
+    let value = text.get_ref();
+    let is_odd = |c: char| c == '\0' || (c.is_control() && !is_regex);
+    if !(1..=TEXT).contains(&value.len()) || value.contains(is_odd) {
+        sink.error(text, "this text cannot be used in HTTP")
+            .because("a line break or another control character would end the header")
+            .help(format!("write 1 to {TEXT} bytes on one line"));
+    }
+    value.clone()
+}
+
+fn headers(sink: &mut Sink<'_>, table: Option<Headers>, is_regex: bool) -> Vec<(String, String)> {
+    let table = table.unwrap_or_default();
+    too_many(
+        sink,
+        "headers in this table",
+        &table.keys().map(Spanned::span).collect::<Vec<_>>(),
+        LIST,
+    );
+    let pair = |(name, value): (&Spanned<String>, _)| {
+        (token(sink, name.get_ref(), name), text(sink, value, is_regex))
+    };
+    table.iter().map(pair).collect()
+}

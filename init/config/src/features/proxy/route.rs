@@ -1,0 +1,314 @@
+//! `[[proxy.route]]`: which requests go to which servers.
+
+use core::net::{IpAddr, SocketAddr};
+use core::time::Duration;
+
+use kodo_settings::balancer::{CheckKind, Endpoint};
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::{LIST, TCP_TIMEOUT, duration, headers, refuse_http, text, token};
+use crate::cluster::proxy::{Affinity, Headers, ProxyVersion, Schedule};
+use crate::cluster::{Backend, Cluster, Failover, Member, NicRole, ProxyRoute};
+use crate::diagnostic::Sink;
+use crate::features::balancer::check;
+use crate::shared::check::{suggest, take, value};
+use crate::shared::entry::Entry;
+use crate::shared::http::host_name;
+use crate::shared::lists::{Unique, too_many};
+use crate::shared::value::{Choice, Name, Text};
+
+/// HAProxy's highest weight.
+const WEIGHT: u16 = 256;
+
+/// `[[proxy.route]]` as it is in the file.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    host: Option<Spanned<Hosts>>,
+    path: Option<Spanned<String>>,
+    path_regex: Option<Spanned<String>>,
+    header_regex: Option<Headers>,
+    redirect: Option<Spanned<String>>,
+    status: Option<Spanned<u16>>,
+    timeout: Option<Text<Duration>>,
+    schedule: Option<Text<Schedule>>,
+    sticky: Option<Text<Duration>>,
+    sticky_by: Option<Spanned<String>>,
+    emergency: Option<Text<Endpoint>>,
+    send_proxy: Option<Text<ProxyVersion>>,
+    probe_send_proxy: Option<Spanned<bool>>,
+    failover: Option<Text<Failover>>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(untagged, expecting = "a host name in quotes, or a list of them")]
+enum Hosts {
+    One(String),
+    List(Vec<String>),
+}
+
+/// `[[proxy.route.server]]`
+#[derive(Debug, Deserialize)]
+pub(crate) struct ServerTable {
+    address: Option<Text<Endpoint>>,
+    service: Option<Text<Name>>,
+    weight: Option<Spanned<u16>>,
+    tls: Option<bool>,
+    backup: Option<bool>,
+    ca_file: Option<Spanned<String>>,
+    tls_name: Option<Spanned<String>>,
+}
+
+/// A route's table with its sub-tables.
+#[derive(Debug)]
+pub(crate) struct Tables {
+    pub(crate) own: Entry<Table>,
+    pub(crate) probe: Option<Entry<check::Table>>,
+    pub(crate) servers: Vec<Entry<ServerTable>>,
+}
+
+impl Choice for Failover {
+    const WHAT: &'static str = "a way to change the server";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("disconnect", Self::Disconnect), ("stay", Self::Stay), ("keep", Self::Keep)];
+}
+
+impl Choice for ProxyVersion {
+    const WHAT: &'static str = "a version of the PROXY protocol";
+    const WORDS: &'static [(&'static str, Self)] = &[("v1", Self::V1), ("v2", Self::V2)];
+}
+
+impl Choice for Schedule {
+    const WHAT: &'static str = "a scheduler of the proxy";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("wrr", Self::RoundRobin), ("wlc", Self::LeastConnections)];
+}
+
+pub(super) fn read(
+    sink: &mut Sink<'_>,
+    tables: Tables,
+    cluster: &Cluster,
+    tcp: bool,
+) -> Option<ProxyRoute> {
+    if tcp {
+        refuse_http(
+            sink,
+            &tables.own,
+            &["path", "path_regex", "header_regex", "redirect", "sticky_by"],
+        );
+    }
+    let Entry { span, value: raw, .. } = tables.own;
+    let hosts = raw.host.map_or_else(Vec::new, |hosts| {
+        let place = hosts.span();
+        match hosts.into_inner() {
+            Hosts::One(name) => vec![Spanned::new(place, name)],
+            Hosts::List(all) => all.into_iter().map(|it| Spanned::new(place.clone(), it)).collect(),
+        }
+    });
+    too_many(sink, "host names in this route", &hosts, LIST);
+    if let Some(path) = raw.path.as_ref().filter(|path| !path.get_ref().starts_with('/')) {
+        sink.error(path, "a path begins with a slash").help("write for example \"/api/\"");
+    }
+    if raw.redirect.is_some() != tables.servers.is_empty() {
+        sink.error(&span, "a route needs either `redirect` or servers")
+            .help("write `redirect`, or add `[[proxy.route.server]]`, but not both");
+    }
+    let mut seen = Unique::new();
+    let mut all = Vec::new();
+    for table in tables.servers {
+        let place = table.span.clone();
+        for server in servers(sink, table, cluster).unwrap_or_default() {
+            all.push(Spanned::new(place.clone(), server));
+        }
+    }
+    all.sort_by_key(|it| it.get_ref().backup);
+    if let Some(written) = raw.emergency.and_then(|it| take(sink, it)) {
+        let spare = |address| Backend {
+            address,
+            weight: 1,
+            tls: false,
+            emergency: true,
+            backup: false,
+            verified: None,
+        };
+        all.extend(socket(sink, &written).map(|it| Spanned::new(written.span(), spare(it))));
+    }
+    for server in &all {
+        if let Some(first) = seen.insert(server.get_ref().address, server.span()) {
+            sink.error(server, "this server is listed twice")
+                .see(first, "the first time")
+                .help("list it once");
+        }
+    }
+    let check = check::Table::over(None, tables.probe.as_ref()).read(sink, false)?;
+    if let (Some(probe), CheckKind::Udp { .. } | CheckKind::Dns) = (&tables.probe, &check.kind) {
+        sink.error(probe, "a proxy cannot check servers by UDP")
+            .help("write kind = \"tcp\", \"http\", \"https\" or \"none\"");
+    }
+    if let Some(by) = raw.sticky_by.as_ref().filter(|_| raw.sticky.is_none()) {
+        sink.error(by, "`sticky_by` has no effect without `sticky`")
+            .help("add how long a client keeps its server: `sticky = \"20min\"`");
+    }
+    let by = raw.sticky_by.map_or(Some(Affinity::Address), |by| affinity(sink, &by));
+    let sticky = raw.sticky.and_then(|it| duration(sink, Some(it), "sticky", 0));
+    if let Some(key) = raw.probe_send_proxy.as_ref().filter(|_| raw.send_proxy.is_none()) {
+        sink.error(key, "`probe_send_proxy` has no effect without `send_proxy`")
+            .help("add `send_proxy = \"v2\"`");
+    }
+    let failover = raw.failover.and_then(|key| take(sink, key));
+    let regular =
+        all.iter().filter(|server| !server.get_ref().backup && !server.get_ref().emergency).count();
+    match &failover {
+        Some(key) if !tcp || all.iter().all(|server| !server.get_ref().backup) => {
+            sink.error(key, "`failover` has an effect only in a TCP route with a backup server")
+                .help("write `backup = true` at a server, or remove `failover`");
+        }
+        Some(key) if *key.get_ref() == Failover::Stay && (regular > 1 || sticky.is_some()) => {
+            sink.error(key, "with \"stay\", all clients use one server")
+                .help("make all servers but one backup servers, and remove `sticky`");
+        }
+        _ => {}
+    }
+    Some(ProxyRoute {
+        failover: failover.map(Spanned::into_inner),
+        send_proxy: value(sink, raw.send_proxy)
+            .map(|it| (it, raw.probe_send_proxy.is_some_and(Spanned::into_inner))),
+        hosts: hosts.into_iter().map(|host| host_name(sink, host)).collect(),
+        path: raw.path.map(|path| text(sink, &path, false)),
+        path_regex: raw.path_regex.map(|regex| text(sink, &regex, true)),
+        header_regex: headers(sink, raw.header_regex, true),
+        redirect: redirect(sink, raw.redirect, raw.status),
+        timeout: duration(sink, raw.timeout, "timeout", if tcp { TCP_TIMEOUT } else { 60_000 })?,
+        schedule: value(sink, raw.schedule).unwrap_or(Schedule::RoundRobin),
+        sticky: by.zip(sticky),
+        check,
+        servers: all.into_iter().map(Spanned::into_inner).collect(),
+    })
+}
+
+fn redirect(
+    sink: &mut Sink<'_>,
+    url: Option<Spanned<String>>,
+    status: Option<Spanned<u16>>,
+) -> Option<(String, u16)> {
+    let fits = |status: &u16| url.is_some() && matches!(status, 301..=303 | 307 | 308);
+    if let Some(status) = status.as_ref().filter(|status| !fits(status.get_ref())) {
+        sink.error(status, "this is not the status of a redirect")
+            .help("write 301, 302, 303, 307 or 308 beside `redirect`; a health check's `status` belongs in `[proxy.route.probe]`");
+    }
+    let url = url?;
+    let begins = |start: &&str| url.get_ref().starts_with(start);
+    if url.get_ref() != "https" && !["http://", "https://", "/"].iter().any(begins) {
+        sink.error(&url, "this is not a URL")
+            .help("write \"https\", or a URL such as \"https://example.org\"");
+    }
+    Some((text(sink, &url, false), status.map_or(302, Spanned::into_inner)))
+}
+
+fn affinity(sink: &mut Sink<'_>, by: &Spanned<String>) -> Option<Affinity> {
+    Some(match by.get_ref().split_whitespace().collect::<Vec<_>>()[..] {
+        ["address"] => Affinity::Address,
+        ["login"] => Affinity::Login,
+        ["path-parameter"] => Affinity::PathParameter,
+        ["cookie", name] => Affinity::Cookie(token(sink, name, by)),
+        ["header", name] => Affinity::Header(token(sink, name, by)),
+        ["parameter", name] => Affinity::Parameter(token(sink, name, by)),
+        _ => {
+            sink.error(by, "this is not a kind of session affinity").help(
+                "write \"address\", \"cookie NAME\", \"header NAME\", \"parameter NAME\", \
+                 \"path-parameter\" or \"login\"",
+            );
+            return None;
+        }
+    })
+}
+
+fn socket(sink: &mut Sink<'_>, written: &Spanned<Endpoint>) -> Option<SocketAddr> {
+    let Endpoint { address, port } = *written.get_ref();
+    if port.is_none() {
+        sink.error(written, "this server has no port")
+            .help("write the address and the port")
+            .fix(format!("\"{}\"", SocketAddr::new(address, 80)));
+    }
+    Some(SocketAddr::new(address, port?))
+}
+
+/// The server of one table, or one for each instance of a service.
+fn servers(
+    sink: &mut Sink<'_>,
+    table: Entry<ServerTable>,
+    cluster: &Cluster,
+) -> Option<Vec<Backend>> {
+    let raw = table.value;
+    if let Some(weight) = raw.weight.as_ref().filter(|weight| *weight.get_ref() > WEIGHT) {
+        sink.error(weight, "this weight is too high").help(format!("write 0 to {WEIGHT}"));
+    }
+    let addresses = match (raw.address, raw.service) {
+        (Some(address), None) => {
+            let written = take(sink, address)?;
+            vec![socket(sink, &written)?]
+        }
+        (None, Some(service)) => {
+            let name = take(sink, service)?;
+            instances(sink, &name, cluster)?
+        }
+        _ => {
+            sink.error(table.span, "a server needs either `address` or `service`")
+                .help("write one of the two");
+            return None;
+        }
+    };
+    let verified = match (raw.ca_file, raw.tls_name) {
+        (None, None) => None,
+        (Some(file), Some(name)) if raw.tls == Some(true) => {
+            Some((file.into_inner(), host_name(sink, name)))
+        }
+        (Some(key), _) | (_, Some(key)) => {
+            sink.error(key, "verifying a server needs `tls = true`, `ca_file` and `tls_name`")
+                .help("write all three; `tls_name` is the host name in its certificate");
+            None
+        }
+    };
+    let (weight, tls) = (raw.weight.map_or(1, Spanned::into_inner), raw.tls.unwrap_or(false));
+    Some(
+        addresses
+            .into_iter()
+            .map(|address| Backend {
+                address,
+                weight,
+                tls,
+                emergency: false,
+                backup: raw.backup.unwrap_or(false),
+                verified: verified.clone(),
+            })
+            .collect(),
+    )
+}
+
+/// The service's port on the first LAN address of each node that may run it. A service that runs
+/// only with a proxy's own group is reached on loopback, so that no server is always down.
+fn instances(
+    sink: &mut Sink<'_>,
+    name: &Spanned<Name>,
+    cluster: &Cluster,
+) -> Option<Vec<SocketAddr>> {
+    let wanted = &name.get_ref().0;
+    let at = cluster.services.iter().position(|service| service.name == *wanted);
+    let group = at
+        .and_then(|at| cluster.groups.iter().find(|it| it.members.contains(&Member::Service(at))));
+    let (Some(at), Some(group)) = (at, group) else {
+        let own = cluster.services.iter().filter(|service| service.proxies_of.is_none());
+        let known: Vec<&str> = own.map(|service| service.name.as_str()).collect();
+        suggest(sink.error(name, format!("no group has a service `{wanted}`")), wanted, &known);
+        return None;
+    };
+    let port = cluster.services[at].port;
+    if cluster.services.iter().any(|it| it.proxies_of.as_ref() == Some(&group.name)) {
+        return Some(vec![SocketAddr::new(IpAddr::from([127, 0, 0, 1]), port)]);
+    }
+    let nodes = cluster.nodes.iter().enumerate().filter(|(at, _)| group.may_run(*at));
+    let addresses = nodes.filter_map(|(_, node)| {
+        Cluster::ports(node, NicRole::Lan).find_map(|(_, nic)| nic.addresses.first())
+    });
+    Some(addresses.map(|cidr| SocketAddr::new(cidr.address, port)).collect())
+}

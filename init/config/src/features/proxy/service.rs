@@ -1,0 +1,135 @@
+//! Adds the service that runs a group's proxies to the file's resources, and to that group.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use kodo_settings::service::{Bounds, ProbeKind, Signal};
+use toml::Spanned;
+
+use super::Tables;
+use super::haproxy::{CONFIGURATION, DIRECTORY};
+use crate::cluster::service::BUSY_TIMEOUT;
+use crate::cluster::{Member, Origin, Probe, Root, Seccomp, Service, ServiceKind};
+use crate::diagnostic::Sink;
+use crate::features::group;
+use crate::features::service::bounds::PIDS;
+use crate::shared::entry::Entry;
+use crate::shared::lists::too_many;
+use crate::shared::resources::Resources;
+use crate::shared::value::{NAME_MAX, Name, Parsed, Text};
+
+/// The first such service is checked on this port, and shares its affinity on the next one. Each
+/// further service has the next two.
+const FIRST_PORT: u16 = 5600;
+const SUFFIX: &str = "-proxy";
+
+fn name(text: &Text<Name>) -> Option<&str> {
+    text.get_ref().0.as_ref().ok().map(|name| name.0.as_str())
+}
+
+/// Adds one service for each group that has the VIP of a proxy.
+pub(crate) fn add(
+    sink: &mut Sink<'_>,
+    proxies: &[Tables],
+    groups: &mut [Entry<group::Table>],
+    all: &mut Resources,
+) {
+    let mut ports = (FIRST_PORT..).step_by(2);
+    for Entry { value: group, .. } in groups {
+        let members = group.members.get_ref();
+        let is_member = |vip: &str| members.iter().any(|member| name(member) == Some(vip));
+        let mut own = proxies.iter().filter(|(it, _)| name(&it.value.vip).is_some_and(is_member));
+        let (Some((first, _)), Some(group_name)) = (own.clone().next(), name(&group.name)) else {
+            continue;
+        };
+        let secure = own.any(|(it, _)| it.value.certificates.iter().flatten().next().is_some());
+        let kinds: Vec<_> = members.iter().map(|it| all.named(name(it)?)).collect();
+        let has_volume = kinds.iter().flatten().any(|member| member.volume().is_some());
+        let guarded = group.guarded.as_ref().is_some_and(|it| *it.get_ref());
+        let everywhere =
+            !guarded && !has_volume && group.promotes.is_none() && group.clones.is_none();
+        let port = ports.next().unwrap_or(FIRST_PORT);
+        let place = first.span.clone();
+        if let Some(other) = all.services.iter().find(|it| [port, port + 1].contains(&it.port)) {
+            sink.error(
+                &place,
+                format!("the proxy needs the ports {port} and {} for itself", port + 1),
+            )
+            .help(format!("give the service `{}` another port", other.name));
+        }
+        let stem = &group_name[..group_name.len().min(NAME_MAX - SUFFIX.len())];
+        let called = Name(format!("{stem}{SUFFIX}"));
+        let service = Service {
+            name: called.0.clone(),
+            kind: ServiceKind::Root(Box::new(root(Spanned::new(place.clone(), origin())))),
+            port,
+            other_ports: Vec::new(),
+            open_files: None,
+            files: Some(Spanned::new(place.clone(), "generated".into())),
+            promotable: false,
+            everywhere,
+            bounds: Bounds { memory: None, pids: PIDS, cpu: None },
+            stop_signal: Signal::Term,
+            reload_signal: Some(Signal::Usr2),
+            probe: Probe {
+                // With TLS, the health check sees the certificate that expires first.
+                kind: ProbeKind::Http { secure, path: "/".into(), status: None, body: None },
+                interval: Duration::from_secs(1),
+                timeout: Duration::from_secs(3),
+                rise: 1,
+                fall: 3,
+                busy_timeout: BUSY_TIMEOUT,
+            },
+            start_timeout: Duration::from_secs(30),
+            stop_timeout: Duration::from_secs(2),
+            backoff_min: Duration::from_millis(200),
+            backoff_max: Duration::from_secs(30),
+            proxies_of: Some(group_name.to_owned()),
+            hashed: None,
+        };
+        all.enter(
+            sink,
+            &Spanned::new(place.clone(), called.clone()),
+            Member::Service(all.services.len()),
+        );
+        all.services.push(service);
+        too_many(
+            sink,
+            "services, with those of proxies",
+            &vec![place.clone(); all.services.len()],
+            kodo_node::limits::SERVICES,
+        );
+        let first_vip = kinds.iter().position(|member| matches!(member, Some(Member::Vip(_))));
+        let at = first_vip.filter(|_| !everywhere).unwrap_or(0);
+        group.members.get_mut().insert(at, Text::new(place, Parsed(Ok(called))));
+    }
+}
+
+fn origin() -> Origin {
+    Origin::Debian(vec!["haproxy".into()])
+}
+
+fn root(origin: Spanned<Origin>) -> Root {
+    let file = format!("{DIRECTORY}/{CONFIGURATION}");
+    Root {
+        origin,
+        recipe: None,
+        keep: Vec::new(),
+        files_at: Some(DIRECTORY.into()),
+        links: BTreeMap::new(),
+        agent: None,
+        command: Some("/usr/sbin/haproxy".into()),
+        // The master process hands the sockets to a new worker at each reload.
+        arguments: Some(["-W", "-db", "-f", &file].map(str::to_owned).into()),
+        environment: BTreeMap::new(),
+        directory: Some(DIRECTORY.into()),
+        writable: Vec::new(),
+        user: None,
+        seccomp: Seccomp::Common,
+        before_start: Vec::new(),
+        before_stop: Vec::new(),
+        notifies: false,
+        check_arguments: Some(vec!["-c".into()]),
+        document_root: None,
+    }
+}

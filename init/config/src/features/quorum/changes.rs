@@ -1,0 +1,29 @@
+//! The differences between the split-brain policies of two files.
+
+use crate::cluster::{Cluster, Witness};
+use crate::shared::changes::{List, Takes, secret, word};
+
+pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
+    let rows = |file: &Cluster| {
+        vec![
+            ("split_brain", Takes::Images, word(file.split_brain)),
+            ("even_split", Takes::Images, word(file.even_split)),
+            ("resizing", Takes::Nothing, file.resizing.is_some().to_string()),
+        ]
+    };
+    list.rows("cluster", both.map(rows));
+    compare_witnesses(list, old.witness.as_ref(), new.witness.as_ref());
+}
+
+fn compare_witnesses(list: &mut List, old: Option<&Witness>, new: Option<&Witness>) {
+    let show = |witness: &Witness| {
+        let Witness { address, port, key: _, id: _ } = witness;
+        format!("{address} port {port}")
+    };
+    let images = Takes::Images;
+    list.push("witness".to_owned(), old.map(show), new.map(show), images);
+    if let (Some(old), Some(new)) = (old, new) {
+        let key = |other| vec![("key", images, secret("key", other))];
+        list.rows("witness", [false, old.key != new.key || old.id != new.id].map(key));
+    }
+}

@@ -1,0 +1,69 @@
+//! Checks that the BMCs suit the split-brain policy, and that the other nodes can reach them.
+
+use toml::Spanned;
+
+use crate::cluster::{Fence, SplitBrain};
+use crate::diagnostic::Sink;
+use crate::features::general::General;
+use crate::features::node::{self, Nodes};
+
+/// Checks the controllers of all nodes against each other, and the ways to them.
+pub(crate) fn validate(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
+    let all = || nodes.list.iter().flat_map(|node| node.fences.iter().map(move |it| (node, it)));
+    for (at, (node, fence)) in all().enumerate() {
+        let (place, one) = (fence.span(), fence.get_ref());
+        let same = |other: &Fence| {
+            (other.address, other.port, &other.system) == (one.address, one.port, &one.system)
+        };
+        if let Some((other, first)) = all().take(at).find(|(_, other)| same(other.get_ref())) {
+            let item = sink.error(&place, format!("{} has the same BMC", other.title()));
+            item.see(first.span(), "the first one");
+            match other.span == node.span {
+                true => item.help("remove one of the two"),
+                false => item
+                    .because(format!("fencing {} would power off the other node", node.title()))
+                    .help("correct `address`, or `system` if one BMC manages several systems"),
+            };
+        }
+        if let Some((owner, own)) = nodes.owner(one.address) {
+            sink.error(&place, format!("{} is an address of {}", one.address, owner.title()))
+                .see(own, "assigned here")
+                .because("a hung machine cannot power itself off; its BMC has a separate address")
+                .help("write the BMC's address, which the firmware setup shows");
+            continue;
+        }
+        unreachable_from(sink, nodes, node, fence);
+    }
+    let policy = general.split_brain.as_ref().map(|policy| *policy.get_ref());
+    let mut bare = nodes.list.iter().filter(|node| node.fences.is_empty());
+    // Where they decide, a missing one is an error, reported already.
+    if let (Some((_, first)), Some(node)) = (all().next(), bare.next())
+        && policy != Some(SplitBrain::Fence)
+    {
+        sink.warning(&node.span, format!("{} cannot be fenced", node.title()))
+            .see(first.span(), "other nodes have a BMC")
+            .help("give it a `[[node.fence]]` as well");
+    }
+}
+
+/// Reports the first other node that has no way to this controller.
+fn unreachable_from(sink: &mut Sink<'_>, nodes: &Nodes, of: &node::Node, fence: &Spanned<Fence>) {
+    let address = fence.get_ref().address;
+    if address.is_loopback() {
+        sink.warning(
+            fence,
+            format!("{address} is a loopback address, so every node would contact itself"),
+        )
+        .help("write the BMC's own IP address");
+        return;
+    }
+    let leads =
+        |node: &node::Node| node.nics.iter().any(|nic| nic.reaches(address) || nic.dhcp.is_some());
+    let mut others = nodes.list.iter().filter(|node| node.span != of.span);
+    if let Some(lost) = others.find(|node| !leads(node)) {
+        sink.error(fence, format!("{} has no route to {address}", lost.title()))
+            .see(&lost.span, "none of its NICs is in that network, and it has no gateway")
+            .because(format!("it must reach the BMC to fence {}", of.title()))
+            .help("add an `address` in the BMC's network, or a `gateway`");
+    }
+}

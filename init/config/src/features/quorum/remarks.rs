@@ -1,0 +1,187 @@
+//! Warnings and notes on the guarantees and limits of the chosen policies.
+
+use kodo_engine::timing::wait_bound;
+use kodo_settings::time::Show;
+use toml::Spanned;
+
+use super::split::{Clocks, total};
+use crate::cluster::timing::guard;
+use crate::cluster::{EvenSplit, SplitBrain};
+use crate::diagnostic::Sink;
+use crate::features::general::General;
+use crate::features::group::Groups;
+use crate::features::node::Nodes;
+use crate::features::timing;
+
+const SPREAD: &str =
+    "spread the nodes over switches and power feeds, so that the loss of one leaves a majority";
+
+/// Reports what the author of the file must know.
+pub(crate) fn tell(
+    sink: &mut Sink<'_>,
+    general: &General,
+    nodes: &Nodes,
+    groups: &Groups,
+    clocks: Clocks<'_>,
+) {
+    let Some(policy) = &general.split_brain else {
+        return;
+    };
+    if nodes.list.len() > 1 {
+        match policy.get_ref() {
+            SplitBrain::Accept => accept(sink, policy, general, nodes),
+            SplitBrain::Ping => ping(sink, policy, general),
+            SplitBrain::Quorum => quorum(sink, policy, general, nodes),
+            SplitBrain::Witness => witness(sink, policy),
+            SplitBrain::Fence => fence(sink, policy),
+        }
+    }
+    if let Some(drills) = &general.drills
+        && *drills.get_ref()
+    {
+        sink.note(drills, "failure drills are enabled")
+            .because(
+                "anyone with a token can use `kodo drill` to kill services, panic the kernel \
+                 or hang PID 1 of a node",
+            )
+            .help("remove `drills` when testing is finished");
+    }
+    if let (Some((timing, watchdog)), Some(place)) = (clocks, &groups.bare) {
+        let timeout = Show(watchdog.value.timeout);
+        sink.note(
+            place,
+            format!("if PID 1 hangs, this group may run on two nodes for up to {timeout}"),
+        )
+        .because(format!(
+            "the NIC's gate cannot silence a group without a VIP: its processes run until the \
+             watchdog ({timeout}) resets the machine, and another node takes over after {}",
+            Show(timing.value.deadtime)
+        ))
+        .help("give it a VIP, or write `guarded = true` if it must never run twice");
+    }
+    if let (Some((timing, watchdog)), Some(place)) = (clocks, &groups.light_role) {
+        if timing.value.profile.is_tight() && !timing.value.written.release {
+            let release = Show(timing.value.release);
+            sink.warning(
+                place,
+                format!(
+                    "profile \"{}\" leaves {release} to kill a promoted instance",
+                    timing.value.profile.word()
+                ),
+            )
+            .because("a node that has lost its lease resets itself if that takes longer")
+            .help("write `release = \"50ms\"` in [timing], with a `deadtime` of 260ms or more");
+        }
+        let guard = guard(&timing.value, &watchdog.value);
+        let timeout = Show(watchdog.value.timeout);
+        sink.note(
+            place,
+            format!("if PID 1 hangs, two instances may be promoted for up to {timeout}"),
+        )
+        .because(format!(
+            "the NIC's gate silences the VIP, so clients reach only one instance; but the old \
+             process runs until the watchdog ({timeout}) resets the machine, and another \
+             instance is promoted after {}",
+            Show(timing.value.deadtime)
+        ))
+        .help(format!(
+            "write `guarded = true` if two instances must never be promoted at once; promotion \
+             then waits for {}",
+            Show(timing::ceil_ms(wait_bound(timing.value.lease, guard)))
+        ));
+    }
+}
+
+fn accept(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, nodes: &Nodes) {
+    let (message, both, better) = if nodes.list.len() > 2 {
+        (
+            "in a network partition, every side runs the groups (split brain)",
+            "several sides are up, each answers",
+            "quorum",
+        )
+    } else {
+        (
+            "in a network partition, both nodes run the groups (split brain)",
+            "both nodes are up, both answer",
+            "ping",
+        )
+    };
+    let evidence = match general.ping.is_empty() {
+        true => "Without `ping` targets, only a lost carrier shows that a node is off the LAN",
+        false => "The `ping` targets still move groups away from a node that is off the LAN",
+    };
+    sink.note(policy, message)
+        .because(format!(
+            "\"accept\" guarantees that an isolated node always serves. It does not prevent \
+             split brain: when every heartbeat path is cut and {both} for the VIPs until a \
+             path returns. This is harmless for static pages, but never for data"
+        ))
+        .help(format!("add independent heartbeat paths, or use \"{better}\". {evidence}"));
+}
+
+fn ping(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General) {
+    let targets: Vec<_> = general.ping.iter().map(|target| target.get_ref().to_string()).collect();
+    sink.note(policy, "in a network partition, the side that reaches the ping targets serves")
+        .because(format!(
+            "\"ping\" guarantees that a node that cannot reach {} releases its groups before \
+             the other node takes them. It detects isolation, but does not prevent split \
+             brain: if every heartbeat path is cut and both nodes still reach the targets (a \
+             switch that drops heartbeat frames but passes IP), both serve; if neither does, \
+             neither serves",
+            targets.join(", ")
+        ))
+        .help(
+            "keep a crossover cable or serial link beside the LAN, so that no single fault \
+             partitions the cluster",
+        );
+}
+
+fn quorum(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, nodes: &Nodes) {
+    let total = total(nodes);
+    let need = total / 2 + 1;
+    let even = general.even_split.as_ref().map(|rule| *rule.get_ref());
+    let first = nodes.list.first().map_or("the first node", |node| node.title());
+    let (who, help) = match even {
+        Some(EvenSplit::First) => (
+            format!("that has neither {need} of {total} votes nor half of them including {first}"),
+            SPREAD,
+        ),
+        None if total.is_multiple_of(2) => (
+            format!("without {need} of {total} votes"),
+            "in an even split both halves stop: use an odd number of votes, or write \
+             `even_split = \"first\"` to favour the half with the first node of the file",
+        ),
+        _ => (format!("without {need} of {total} votes"), SPREAD),
+    };
+    sink.note(
+        policy,
+        format!("in a network partition, the side with more than half of the {total} votes serves"),
+    )
+    .because(format!(
+        "\"quorum\" prevents split brain: a side {who} releases its groups before another side \
+         takes them. It does not guarantee service: if no side has quorum, no node serves"
+    ))
+    .help(help);
+}
+
+fn fence(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>) {
+    sink.note(policy, "in a network partition, one node powers off the other (STONITH)")
+        .because(
+            "\"fence\" prevents split brain: a node takes over a group only after the other \
+             machine is confirmed off. It does not guarantee service: if a machine loses power \
+             together with its BMC, there is no failover until an operator runs `kodo \
+             takeover-anyway`",
+        )
+        .help("give the BMCs a power feed and a switch that do not fail with the nodes");
+}
+
+fn witness(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>) {
+    sink.note(policy, "in a network partition, the half that the witness votes for serves")
+        .because(
+            "\"witness\" prevents split brain: the witness votes for at most one half at a \
+             time, and the other half releases its groups first. It does not guarantee \
+             service: a half that reaches neither the other half nor the witness stops. Losing \
+             only the witness has no effect",
+        )
+        .help("run `kodo witness` on a machine that shares neither power feed nor switch with the nodes");
+}

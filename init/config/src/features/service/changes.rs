@@ -1,0 +1,254 @@
+//! The differences between the same service in two files, and the cost of each.
+
+use std::collections::BTreeMap;
+
+use kodo_settings::service::ProbeKind;
+
+use crate::cluster::{Origin, Probe, Recipe, Root, Seccomp, Service, ServiceKind, User};
+use crate::shared::changes::{self, Named, Row, Takes, each, or_none, time, word};
+use crate::shared::size;
+
+impl Named for Service {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn summary(&self) -> String {
+        format!("{} on port {}", kind(&self.kind), self.port)
+    }
+
+    /// Only an image can bring a root file system.
+    fn added(&self) -> Takes {
+        if self.kind.root().is_some() { Takes::Images } else { Takes::Nothing }
+    }
+
+    fn rows(&self, old: Option<&Self>) -> Vec<Row> {
+        let Service {
+            name: _,
+            kind: runs,
+            port,
+            other_ports,
+            open_files,
+            files,
+            promotable,
+            everywhere,
+            bounds,
+            stop_signal,
+            reload_signal,
+            probe,
+            start_timeout,
+            stop_timeout,
+            backoff_min,
+            backoff_max,
+            hashed: _,
+            proxies_of: _,
+        } = self;
+        let (live, restart, images) = (Takes::Nothing, Takes::Restart, Takes::Images);
+        let old_root = old.and_then(|old| old.kind.root());
+        let rooted = runs.root().is_some() && old_root.is_some();
+        // Files of a root may contain the port.
+        let port_takes = if rooted { images } else { restart };
+        // The image has the old files under the service's name.
+        let replaced = files.is_some() && old.is_some_and(|old| old.files.is_some());
+        let files_take = if replaced { images } else { port_takes };
+        let files = files.as_ref().map(toml::Spanned::get_ref);
+        let mode = if *everywhere { "everywhere" } else { "with-group" };
+        let shared = |most: Option<String>| most.unwrap_or_else(|| "shared".to_owned());
+        let mut rows = vec![("kind", images, kind(runs).to_string())];
+        rows.extend(runs.root().into_iter().flat_map(|it| root(it, old_root)));
+        rows.extend([
+            ("port", port_takes, port.to_string()),
+            (
+                "other_ports",
+                if old.is_some_and(|it| it.has_low_port() != self.has_low_port()) {
+                    restart
+                } else {
+                    live
+                },
+                changes::each(other_ports),
+            ),
+            ("open_files", restart, or_none(open_files)),
+            ("files", files_take, or_none(&files)),
+            ("promotable", restart, promotable.to_string()),
+            ("mode", restart, mode.to_string()),
+            ("memory", live, shared(bounds.memory.map(size::show))),
+            ("pids", live, bounds.pids.to_string()),
+            ("cpu", live, shared(bounds.cpu.map(|it| it.to_string()))),
+            ("stop_signal", live, word(*stop_signal)),
+            ("reload_signal", live, or_none(&reload_signal.map(word))),
+        ]);
+        rows.extend(asked(probe));
+        rows.extend([
+            ("start_timeout", live, time(*start_timeout)),
+            ("stop_timeout", live, time(*stop_timeout)),
+            ("backoff_min", live, time(*backoff_min)),
+            ("backoff_max", live, time(*backoff_max)),
+        ]);
+        rows
+    }
+}
+
+fn kind(kind: &ServiceKind) -> &'static str {
+    match kind {
+        ServiceKind::Builtin => "builtin",
+        ServiceKind::Root(_) => "in its own root file system",
+    }
+}
+
+fn asked(probe: &Probe) -> [Row; 6] {
+    let Probe { kind, interval, timeout, rise, fall, busy_timeout } = probe;
+    let asks = match kind {
+        ProbeKind::Tcp => "a connection".to_owned(),
+        ProbeKind::Dns(name) => {
+            format!("a DNS query for {}", name.as_deref().unwrap_or("the root"))
+        }
+        ProbeKind::Http { secure, path, status, body } => {
+            let over = if *secure { " over TLS" } else { "" };
+            let status = status.map(|status| format!(" with status {status}"));
+            let body = body.as_ref().map(|body| format!(" that contains {body:?}"));
+            let rest = [status, body].into_iter().flatten().collect::<String>();
+            format!("the page {path}{over}{rest}")
+        }
+        ProbeKind::Exec(command) => each(command),
+        ProbeKind::Agent => "its agent".to_owned(),
+    };
+    let live = Takes::Nothing;
+    [
+        ("probe", live, asks),
+        ("probe interval", live, time(*interval)),
+        ("probe timeout", live, time(*timeout)),
+        ("probe rise", live, rise.to_string()),
+        ("probe fall", live, fall.to_string()),
+        ("probe busy_timeout", live, time(*busy_timeout)),
+    ]
+}
+
+/// The rows of a root. The parts that the image builder makes need new images; the start does not.
+fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
+    let Root {
+        origin,
+        recipe,
+        keep,
+        links,
+        agent,
+        files_at,
+        command,
+        arguments,
+        environment,
+        directory,
+        writable,
+        user,
+        seccomp,
+        before_start,
+        before_stop,
+        notifies,
+        check_arguments,
+        document_root: _,
+    } = root;
+    let (restart, images) = (Takes::Restart, Takes::Images);
+    let origin = match origin.get_ref() {
+        Origin::Program(path) => format!("the program {path}"),
+        Origin::Debian(packages) => format!("Debian's {}", packages.join(", ")),
+        Origin::Oci(path) => format!("the container image {path}"),
+    };
+    let recipe = recipe.as_ref().map(|recipe| match recipe {
+        Recipe::Ready(name) | Recipe::Directory(name) => name,
+    });
+    let links = links.iter().map(|(from, to)| format!("{from} to {to}"));
+    let runs = agent.as_ref().map(|agent| format!("{}:{}", agent.provider, agent.kind));
+    let told = |root: &Root| root.agent.clone().map(|agent| agent.parameters).unwrap_or_default();
+    let user = user.as_ref().map(|user| match user {
+        User::Id(id) => id.to_string(),
+        User::Name(name) => name.clone(),
+    });
+    // Only the image contains the compiled profile.
+    let (filter_takes, filter) = match seccomp {
+        Seccomp::Common => (restart, "common".to_owned()),
+        Seccomp::None => (restart, "none".to_owned()),
+        Seccomp::Profile(path) => (images, format!("the profile {}", path.get_ref())),
+    };
+    let ready = if *notifies { "notify" } else { "probe" };
+    let parameters = variables(&told(root), old.map(told).as_ref());
+    let environment = variables(environment, old.map(|old| &old.environment));
+    vec![
+        ("origin", images, origin),
+        ("recipe", images, or_none(&recipe)),
+        ("keep", images, each(keep)),
+        ("links", images, each(links)),
+        ("ocf", images, or_none(&runs)),
+        ("parameters", restart, parameters),
+        ("files_at", images, or_none(files_at)),
+        ("writable", images, each(writable)),
+        ("user", images, or_none(&user)),
+        ("seccomp", filter_takes, filter),
+        ("command", restart, or_none(command)),
+        ("arguments", restart, or_none(&arguments.as_ref().map(each))),
+        ("check_arguments", Takes::Nothing, or_none(&check_arguments.as_ref().map(each))),
+        ("before_start", restart, each(before_start)),
+        ("before_stop", restart, each(before_stop)),
+        ("ready", restart, ready.to_string()),
+        ("environment", restart, environment),
+        ("directory", restart, or_none(directory)),
+    ]
+}
+
+/// Names the variables without their values, which may be secret.
+fn variables(all: &BTreeMap<String, String>, old: Option<&BTreeMap<String, String>>) -> String {
+    let others = old.is_some_and(|old| old != all && old.keys().eq(all.keys()));
+    each(all.keys()) + if others { " with other values" } else { "" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::Cluster;
+
+    const FILE: &str = include_str!("../../../../../image/examples/web.toml");
+
+    fn service(words: &str) -> Service {
+        let (head, rest) = FILE.split_once("[[service]]").unwrap();
+        let (_, tail) = rest.split_once("[[vip]]").unwrap();
+        let text = format!("{head}[[service]]\nname = \"web\"\n{words}\n[[vip]]{tail}");
+        let cluster = Cluster::parse("web.toml", &text, &|_, _| Err("there is none".into()));
+        let cluster = cluster.unwrap_or_else(|items| panic!("{words}: {}", items[0]));
+        cluster.services[0].clone()
+    }
+
+    /// The engine restarts a service if its hash changes. The list of changes must say the same.
+    #[test]
+    fn what_costs_a_restart_changes_the_hash_of_the_definition() {
+        let root = "debian = [\"a1\"]\ncommand = \"/bin/a\"";
+        let old = service(root);
+        for (word, restarts) in [
+            ("arguments = [\"-x\"]", true),
+            ("environment = { A = \"1\" }", true),
+            ("directory = \"/tmp\"", true),
+            ("writable = [\"/tmp\"]", true),
+            ("user = 33", true),
+            ("seccomp = \"none\"", true),
+            ("keep = [\"/b\"]", true),
+            ("links = { \"/b\" = \"/a\" }", true),
+            ("ready = \"notify\"", true),
+            ("before_start = [\"/bin/b\"]", true),
+            ("before_stop = [\"/bin/b\"]", true),
+            ("files = \"site\"\nfiles_at = \"/site\"", true),
+            ("check_arguments = [\"-t\"]", false),
+            ("memory = \"64M\"", false),
+            ("pids = 64", false),
+            ("cpu = 50", false),
+            ("stop_signal = \"SIGQUIT\"", false),
+            ("reload_signal = \"SIGHUP\"", false),
+            ("start_timeout = \"20s\"", false),
+            ("stop_timeout = \"4s\"", false),
+            ("backoff_min = \"1s\"", false),
+            ("backoff_max = \"50s\"", false),
+        ] {
+            let new = service(&format!("{root}\n{word}"));
+            let rows = old.rows(None).into_iter().zip(new.rows(Some(&old)));
+            let mut differ = rows.filter(|((.., was), (.., becomes))| was != becomes);
+            let told = differ.any(|(_, (_, takes, _))| takes > Takes::Nothing);
+            assert_eq!(told, restarts, "{word}");
+            assert_eq!(old.spec_hash() != new.spec_hash(), restarts, "{word}");
+        }
+    }
+}

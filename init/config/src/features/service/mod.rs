@@ -1,0 +1,362 @@
+//! `[[service]]`: programs that the cluster keeps running.
+//!
+//! A new setting that recipes can have as well goes into [`words`]: its field in `Table` and in
+//! `Words`, its check, and the line that joins both. A setting of services alone goes into
+//! [`Table`] here. Its checked value is a field of [`Service`] or [`root::Root`]. The cost of a
+//! change is a row in [`changes`], which does not compile without it. `docs/cluster-file.md` has a
+//! row for each setting.
+
+pub(crate) mod bounds;
+mod changes;
+mod compose;
+pub(crate) mod probe;
+pub mod recipe;
+#[cfg(feature = "seccomp")]
+pub mod seccomp;
+pub mod start;
+pub(crate) mod words;
+
+use core::ops::Range;
+use core::time::Duration;
+
+use kodo_engine::config as engine;
+use kodo_node::limits;
+use kodo_resource::service::{ProbeConfig, ServiceConfig};
+use kodo_settings::service::{Bounds, ProbeKind};
+use kodo_settings::time::Show;
+use serde::Deserialize;
+use toml::Spanned;
+
+use self::recipe::Edition;
+use self::words::Words;
+use crate::cluster::{Member, Provider, Recipe, Root, Service, ServiceKind};
+use crate::diagnostic::Sink;
+use crate::features::admin::AdminChecked;
+use crate::features::volume::{self, database};
+use crate::shared::check::{at_least, port, take};
+use crate::shared::entry::Entry;
+use crate::shared::fixed::word;
+use crate::shared::lists::{Unique, too_many};
+use crate::shared::resources::Resources;
+use crate::shared::secrets::Loader;
+use crate::shared::spelling;
+use crate::shared::value::{Choice, Name, Text};
+
+/// The settings that only a `[[service]]` has. Those that a recipe can have as well are in
+/// [`words::Table`].
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) name: Text<Name>,
+    pub(crate) from: spelling::Networks,
+    kind: Option<Text<Kind>>,
+    port: Option<Spanned<u16>>,
+    other_ports: Option<Vec<Spanned<u16>>>,
+    open_files: Option<Spanned<u64>>,
+    recipe: Option<Spanned<String>>,
+    files: Option<Spanned<String>>,
+    promotable: Option<Spanned<bool>>,
+    mode: Option<Text<Mode>>,
+    start_timeout: Option<Text<Duration>>,
+    stop_timeout: Option<Text<Duration>>,
+    backoff_min: Option<Text<Duration>>,
+    backoff_max: Option<Text<Duration>>,
+}
+
+/// The kind of a service without an origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Builtin,
+}
+
+impl Choice for Kind {
+    const WHAT: &'static str = "a kind of service";
+    const WORDS: &'static [(&'static str, Self)] = &[("builtin", Self::Builtin)];
+}
+
+/// On which nodes a service runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// On the node that has its group.
+    WithGroup,
+    /// On every node that may have its group.
+    Everywhere,
+}
+
+impl Choice for Mode {
+    const WHAT: &'static str = "a service mode";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("with-group", Self::WithGroup), ("everywhere", Self::Everywhere)];
+}
+
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    services: Vec<ServiceEntry>,
+    admin: Option<&AdminChecked>,
+    load: Loader<'_>,
+    all: &mut Resources,
+) {
+    let mut ports = Unique::new();
+    if let Some(admin) = admin {
+        ports.insert(admin.value.port, admin.port.clone());
+        volume::port_free(sink, all, admin.value.port, &admin.port);
+    }
+    let spans: Vec<_> = services.iter().map(|(entry, _)| entry.span.clone()).collect();
+    too_many(sink, "services", &spans, limits::SERVICES);
+    for (entry, probe) in services {
+        let span = entry.span.clone();
+        let written = entry.place("port");
+        let label = match written {
+            Some(_) => "this port",
+            None => "port 80 is the default",
+        };
+        let port = written.unwrap_or(span);
+        let entry = (entry, probe);
+        let Some((mut service, name)) = service(sink, entry.clone(), Edition::Current, load) else {
+            all.complete = false;
+            continue;
+        };
+        if let Some(Root { recipe: Some(Recipe::Ready(_)), .. }) = service.kind.root() {
+            service.hashed = hashed(sink, entry, load);
+        }
+        all.enter(sink, &name, Member::Service(all.services.len()));
+        volume::port_free(sink, all, service.port, &port);
+        if let Some(first) = ports.insert(service.port, port.clone()) {
+            sink.error(port, format!("port {} is already in use", service.port))
+                .label(label)
+                .see(first, "by this one")
+                .because("a service listens on every address of its node")
+                .help("write another `port`");
+        }
+        all.services.push(service);
+    }
+}
+
+/// The service by the [`Edition::Hashed`] of its recipe. `None` if its settings do not fit that
+/// edition: no release with that edition accepted the file then.
+fn hashed(sink: &Sink<'_>, entry: ServiceEntry, load: Loader<'_>) -> Option<Box<Service>> {
+    let mut unreported = Sink::new("", sink.whole());
+    let (service, _) = service(&mut unreported, entry, Edition::Hashed, load)?;
+    (!unreported.failed()).then(|| Box::new(service))
+}
+
+fn service(
+    sink: &mut Sink<'_>,
+    (entry, probe): ServiceEntry,
+    edition: Edition,
+    load: Loader<'_>,
+) -> Option<(Service, Spanned<Name>)> {
+    let backoff = entry.place("backoff_min").or(entry.place("backoff_max"));
+    let Entry { span, keys, value } = entry;
+    let (raw, words) = value;
+    let own = words::check(sink, &keys, words);
+    let name = take(sink, raw.name);
+    let builtin = raw.kind.and_then(|kind| take(sink, kind));
+    let named = raw.recipe.is_some();
+    let followed = raw.recipe.and_then(|named| recipe::follow(sink, &named, edition, load));
+    // The recipe could not be read, so it is not known what the service runs.
+    let unread = named && followed.is_none();
+    let (recipe, mut base, advised) = match followed {
+        Some(it) => (Some(it.recipe), it.words, it.probe),
+        None => (None, Words::default(), None),
+    };
+    let own_files_at = own.files_at.is_some();
+    // Without its master process, HAProxy cannot reload.
+    let is_haproxy = matches!(recipe.as_ref().map(Spanned::get_ref), Some(Recipe::Ready(name)) if name == "haproxy");
+    if is_haproxy
+        && own.arguments.as_ref().is_some_and(|all| !all.iter().any(|it| it.starts_with("-W")))
+    {
+        base.reload_signal = None;
+    }
+    let words = own.over(sink, base);
+    let other_ports = raw
+        .other_ports
+        .into_iter()
+        .flatten()
+        .map(|it| port(sink, Some(it), 443, "remove it"))
+        .collect();
+    let allowed = 64..=bounds::OPEN_FILES;
+    if let Some(count) = raw.open_files.as_ref().filter(|it| !allowed.contains(it.get_ref())) {
+        sink.error(count, format!("`open_files` cannot be {}", count.get_ref())).help(format!(
+            "write {} to {}",
+            allowed.start(),
+            allowed.end()
+        ));
+    }
+    let agent = words.agent().cloned();
+    let port = port(sink, raw.port, 80, "write the port that clients use: 80");
+    let files = raw.files;
+    if let Some(files) = &files
+        && (files.get_ref().is_empty() || files.get_ref().contains('\0'))
+    {
+        sink.error(files, "`files` is empty")
+            .help("write a directory relative to this file, such as \"site\", or remove the line");
+    }
+    let (start, stop) = match agent {
+        Some(_) => AGENT_ACTIONS,
+        None if edition == Edition::Current
+            && database::is(recipe.as_ref().map(Spanned::get_ref)) =>
+        {
+            database::ACTIONS
+        }
+        None => (10_000, 2_000),
+    };
+    let start_timeout = at_least(sink, raw.start_timeout, "start_timeout", start, 100);
+    let stop_timeout = at_least(sink, raw.stop_timeout, "stop_timeout", stop, 10);
+    let backoff_min = at_least(sink, raw.backoff_min, "backoff_min", 200, 10);
+    let longest = 30_000.max(backoff_min.map_or(0, millis));
+    let backoff_max = at_least(sink, raw.backoff_max, "backoff_max", longest, 10);
+    if let (Some(min), Some(max)) = (backoff_min, backoff_max)
+        && min > max
+    {
+        let [min, max] = [min, max].map(Show);
+        let wrong = format!("`backoff_min` {min} is longer than `backoff_max` {max}");
+        sink.error(backoff.unwrap_or(span.clone()), wrong)
+            .because("the restart delay starts at `backoff_min` and grows to `backoff_max`")
+            .help("swap the two values, or omit one");
+    }
+    let asks = probe.as_ref().and_then(|probe| probe.place("kind"));
+    let probe = probe::read(sink, probe, advised, agent.as_ref());
+    let bounds =
+        Bounds { memory: words.memory, pids: words.pids.unwrap_or(bounds::PIDS), cpu: words.cpu };
+    let stop_signal = words.stop_signal.unwrap_or_default();
+    let reload_signal = words.reload_signal;
+    let builtin = builtin.as_ref().map(Spanned::span);
+    let place = files.as_ref().map(Spanned::span);
+    let kind = match unread {
+        true => None,
+        false => compose::kind(sink, &span, builtin, place.as_ref(), own_files_at, words, recipe),
+    };
+    let mode = raw.mode.and_then(|text| take(sink, text));
+    let everywhere = mode.filter(|mode| *mode.get_ref() == Mode::Everywhere);
+    let promotable = raw.promotable.filter(|promotable| *promotable.get_ref());
+    if let Some(promotable) = &promotable {
+        promoted(sink, promotable, kind.as_ref(), agent.as_ref(), everywhere.as_ref());
+    }
+    if let (Some(ServiceKind::Builtin), Some(probe)) = (&kind, &probe) {
+        builtin_probe(sink, &span, &probe.kind, asks);
+    }
+    let name = name?;
+    let service = Service {
+        name: name.get_ref().0.clone(),
+        kind: kind?,
+        port,
+        other_ports,
+        open_files: raw.open_files.map(Spanned::into_inner),
+        files,
+        promotable: promotable.is_some(),
+        everywhere: everywhere.is_some(),
+        bounds,
+        stop_signal,
+        reload_signal,
+        probe: probe?,
+        start_timeout: start_timeout?,
+        stop_timeout: stop_timeout?,
+        backoff_min: backoff_min?,
+        backoff_max: backoff_max?,
+        hashed: None,
+        proxies_of: None,
+    };
+    Some((service, name))
+}
+
+/// Refuses `promotable` for a service that cannot have a role.
+fn promoted(
+    sink: &mut Sink<'_>,
+    promotable: &Spanned<bool>,
+    kind: Option<&ServiceKind>,
+    agent: Option<&Provider>,
+    everywhere: Option<&Spanned<Mode>>,
+) {
+    if let Some(root) = kind.and_then(ServiceKind::root)
+        && !matches!(agent, Some(Provider::Ocf(_)))
+    {
+        sink.error(promotable, "this program cannot be promoted")
+            .see(&root.origin, "the program's origin")
+            .because("only the built-in web server and OCF agents support promotion")
+            .help("remove `promotable`, or set `ocf` to an agent that can promote it");
+    }
+    if let Some(mode) = everywhere {
+        sink.error(mode, "a promotable service cannot use `mode`")
+            .see(promotable, "one of its instances is promoted")
+            .help("remove `mode`, and write two groups: a clone, and a group that promotes it");
+    }
+}
+
+/// The probe of the built-in web server. Refuses kinds that it cannot answer. `kind` is the place
+/// of the probe's kind.
+fn builtin_probe(
+    sink: &mut Sink<'_>,
+    span: &Range<usize>,
+    probe: &ProbeKind,
+    kind: Option<Range<usize>>,
+) {
+    match (probe, kind) {
+        (ProbeKind::Exec(_), _) => {
+            sink.error(span, "the built-in web server cannot run a health check program")
+                .because(
+                    "a health check of kind \"exec\" runs in the service's root file system, \
+                     and this service has none",
+                )
+                .help("use an HTTP health check with `path`, `status` and `body`");
+        }
+        (ProbeKind::Dns(_), _) => {
+            sink.error(span, "the built-in web server answers no DNS query")
+                .help("use a DNS server: recipe = \"unbound\"");
+        }
+        (ProbeKind::Http { secure: true, .. }, Some(kind)) => {
+            sink.error(kind, "the built-in web server does not support TLS")
+                .because("the health check would always fail")
+                .help("write kind = \"http\", or use a server with TLS: recipe = \"nginx\"")
+                .fix("\"http\"");
+        }
+        _ => {}
+    }
+}
+
+/// The default timeouts for an agent's start and stop in milliseconds. Pacemaker has the same
+/// default for both.
+const AGENT_ACTIONS: (u64, u64) = (20_000, 20_000);
+
+fn millis(value: Duration) -> u64 {
+    u64::try_from(value.as_millis()).unwrap_or(u64::MAX)
+}
+
+impl Service {
+    /// The configuration for the supervisor, which starts, probes and stops the service.
+    pub(crate) fn config(&self) -> ServiceConfig {
+        ServiceConfig {
+            name: word(&self.name),
+            start_timeout: self.start_timeout,
+            stop_timeout: self.stop_timeout,
+            probe: Some(ProbeConfig {
+                interval: self.probe.interval,
+                timeout: self.probe.timeout,
+                rise: self.probe.rise,
+                fall: self.probe.fall,
+                busy_timeout: self.probe.busy_timeout,
+            }),
+            reloads: self.reload_signal.is_some(),
+            told: self.promotable,
+            backoff_min: self.backoff_min,
+            backoff_max: self.backoff_max,
+        }
+    }
+
+    /// The resource for the engine.
+    pub(crate) fn resource(&self, act: Duration) -> engine::Resource {
+        let config = self.config();
+        engine::Resource {
+            exclusivity: engine::Exclusivity::Shared,
+            spec_hash: self.spec_hash(),
+            // The supervisor answers within its own limit. The helper's last answer comes on top.
+            // Before a stop, clients may still need the service for a while.
+            start_timeout: config.start_bound() + act,
+            stop_timeout: kodo_node::limits::LINGER + config.stop_bound() + act,
+            name: config.name,
+        }
+    }
+}
+
+/// The settings that only a service has, those that a recipe can have as well, and
+/// `[service.probe]`.
+pub(crate) type ServiceEntry = (Entry<(Table, words::Table)>, Option<Entry<probe::Table>>);

@@ -1,0 +1,439 @@
+//! The settings of a service's root, each checked by itself. A service or a recipe can have them.
+
+use core::ops::Range;
+use std::collections::BTreeMap;
+
+use kodo_settings::service::Signal;
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::bounds;
+use crate::cluster::{Origin, Provider, Seccomp, User};
+use crate::diagnostic::Sink;
+use crate::shared::check::{take, take_all, value};
+use crate::shared::place::{AgentName, InitScript, Package, Pattern, Place, ResourceScript, below};
+use crate::shared::size::Size;
+use crate::shared::table::fields;
+use crate::shared::value::{Choice, Parse, Text};
+
+/// The settings that a `[[service]]` and a recipe share. A recipe's setting applies if the service
+/// does not have it.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) program: Option<Spanned<String>>,
+    pub(crate) debian: Option<Spanned<Vec<Text<Package>>>>,
+    pub(crate) oci: Option<Spanned<String>>,
+    pub(crate) keep: Option<Spanned<Vec<Text<Pattern>>>>,
+    pub(crate) links: Option<Spanned<BTreeMap<String, Spanned<String>>>>,
+    pub(crate) ocf: Option<Text<AgentName>>,
+    pub(crate) lsb: Option<Text<InitScript>>,
+    pub(crate) resource_d: Option<Text<ResourceScript>>,
+    pub(crate) parameters: Option<Spanned<BTreeMap<String, Spanned<String>>>>,
+    pub(crate) files_at: Option<Text<Place>>,
+    pub(crate) document_root: Option<Text<Place>>,
+    pub(crate) command: Option<Text<Place>>,
+    pub(crate) arguments: Option<Spanned<Vec<Spanned<String>>>>,
+    pub(crate) check_arguments: Option<Spanned<Vec<Spanned<String>>>>,
+    pub(crate) environment: Option<Spanned<BTreeMap<String, Spanned<String>>>>,
+    pub(crate) directory: Option<Text<Place>>,
+    pub(crate) writable: Option<Spanned<Vec<Text<Place>>>>,
+    pub(crate) user: Option<Text<User>>,
+    pub(crate) seccomp: Option<Spanned<String>>,
+    pub(crate) memory: Option<Text<Size>>,
+    pub(crate) pids: Option<Spanned<u32>>,
+    pub(crate) cpu: Option<Spanned<u32>>,
+    pub(crate) stop_signal: Option<Text<Signal>>,
+    pub(crate) reload_signal: Option<Text<Signal>>,
+    pub(crate) ready: Option<Text<Ready>>,
+    pub(crate) before_start: Option<Spanned<Vec<Spanned<String>>>>,
+    pub(crate) before_stop: Option<Spanned<Vec<Spanned<String>>>>,
+}
+
+/// How the supervisor knows that a started service is up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ready {
+    /// By its probe.
+    Probe,
+    /// By the service's own notification, then by its probe.
+    Notify,
+}
+
+impl Choice for Ready {
+    const WHAT: &'static str = "a readiness mechanism";
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("probe", Self::Probe), ("notify", Self::Notify)];
+}
+
+/// The most entries of a list: far more than anybody has needed, and few enough to read.
+const LIST_MAX: usize = 128;
+/// The most writable directories. Each is a separate mount at every start.
+const WRITABLE_MAX: usize = 16;
+/// Directories that every service has for itself. None of them can be made writable.
+const OWN: [&str; 3] = ["/dev", "/proc", "/sys"];
+
+/// The checked settings of a service or a recipe.
+#[derive(Debug, Default)]
+pub(crate) struct Words {
+    pub(crate) origin: Option<Spanned<Origin>>,
+    pub(crate) keep: Vec<String>,
+    pub(crate) links: BTreeMap<String, String>,
+    pub(crate) agent: Option<Spanned<AgentName>>,
+    pub(crate) parameters: BTreeMap<String, String>,
+    pub(crate) files_at: Option<Spanned<String>>,
+    pub(crate) document_root: Option<String>,
+    pub(crate) command: Option<Spanned<String>>,
+    pub(crate) arguments: Option<Vec<String>>,
+    pub(crate) check_arguments: Option<Vec<String>>,
+    pub(crate) environment: BTreeMap<String, String>,
+    pub(crate) directory: Option<String>,
+    pub(crate) writable: Vec<Spanned<String>>,
+    pub(crate) user: Option<User>,
+    pub(crate) seccomp: Option<Seccomp>,
+    pub(crate) before_start: Option<Vec<String>>,
+    pub(crate) before_stop: Option<Vec<String>>,
+    pub(crate) ready: Option<Ready>,
+    pub(crate) memory: Option<u64>,
+    pub(crate) pids: Option<u32>,
+    pub(crate) cpu: Option<u32>,
+    pub(crate) stop_signal: Option<Signal>,
+    pub(crate) reload_signal: Option<Signal>,
+    /// The service's own settings that need an origin, with their places.
+    pub(crate) need_origin: Vec<(String, Range<usize>)>,
+}
+
+impl Words {
+    /// The kind of agent that these settings name.
+    pub(crate) fn agent(&self) -> Option<&Provider> {
+        self.agent.as_ref().map(|agent| &agent.get_ref().provider)
+    }
+
+    /// Joins a service's settings with its recipe's. Lists and tables are merged; otherwise the
+    /// service's setting counts.
+    pub(crate) fn over(self, sink: &mut Sink<'_>, base: Self) -> Self {
+        let both =
+            |base: BTreeMap<_, _>, own| base.into_iter().chain::<BTreeMap<_, _>>(own).collect();
+        // The recipe's check fits neither another program nor files that `before_start` generates.
+        let starts_differently = self.command.is_some() || self.before_start.is_some();
+        let inherited_check = base.check_arguments.filter(|_| !starts_differently);
+        Self {
+            origin: joined(sink, self.origin, base.origin),
+            keep: [base.keep, self.keep].concat(),
+            links: both(base.links, self.links),
+            agent: self.agent.or(base.agent),
+            parameters: both(base.parameters, self.parameters),
+            files_at: self.files_at.or(base.files_at),
+            document_root: self.document_root.or(base.document_root),
+            check_arguments: self.check_arguments.or(inherited_check),
+            command: self.command.or(base.command),
+            arguments: self.arguments.or(base.arguments),
+            environment: both(base.environment, self.environment),
+            directory: self.directory.or(base.directory),
+            writable: [base.writable, self.writable].concat(),
+            user: self.user.or(base.user),
+            seccomp: self.seccomp.or(base.seccomp),
+            before_start: self.before_start.or(base.before_start),
+            before_stop: self.before_stop.or(base.before_stop),
+            ready: self.ready.or(base.ready),
+            memory: self.memory.or(base.memory),
+            pids: self.pids.or(base.pids),
+            cpu: self.cpu.or(base.cpu),
+            stop_signal: self.stop_signal.or(base.stop_signal),
+            reload_signal: self.reload_signal.or(base.reload_signal),
+            need_origin: self.need_origin,
+        }
+    }
+}
+
+/// The origin of the service, or else of its recipe. Debian packages of both are joined.
+fn joined(
+    sink: &mut Sink<'_>,
+    own: Option<Spanned<Origin>>,
+    base: Option<Spanned<Origin>>,
+) -> Option<Spanned<Origin>> {
+    let (own, base) = match (own, base) {
+        (Some(own), Some(base)) => (own, base),
+        (own, base) => return own.or(base),
+    };
+    match (own.get_ref(), base.get_ref()) {
+        (Origin::Debian(more), Origin::Debian(packages)) => {
+            let mut all = packages.clone();
+            all.extend(more.iter().filter(|name| !packages.contains(name)).cloned());
+            Some(Spanned::new(own.span(), Origin::Debian(all)))
+        }
+        (Origin::Debian(_), _) | (_, Origin::Debian(_)) => {
+            sink.error(&own, "the service has two origins")
+                .see(&base, "this recipe sets the other origin")
+                .help("remove one of them");
+            Some(own)
+        }
+        _ => Some(own),
+    }
+}
+
+/// Settings that need no other origin: the origins themselves, and the limits that the built-in web
+/// server has as well.
+const ALWAYS: [&str; 6] = ["program", "debian", "oci", "memory", "pids", "cpu"];
+
+/// Checks the settings of a service or a recipe. `keys` are all keys of its table.
+pub(crate) fn check(sink: &mut Sink<'_>, keys: &[(String, Range<usize>)], table: Table) -> Words {
+    let known = fields::<Table>();
+    let need_origin = keys.iter().filter(|(key, _)| {
+        let key = key.as_str();
+        known.contains(&key) && !ALWAYS.contains(&key)
+    });
+    let command = take_place(sink, table.command);
+    if let Some(command) = command.as_ref().filter(|command| command.get_ref() == "/") {
+        sink.error(command, "the root directory is not a program").help(
+            "write the program's path in the service's root file system, such as \
+                 \"/usr/sbin/nginx\"",
+        );
+    }
+    let keep = list(sink, table.keep, "keep", LIST_MAX);
+    Words {
+        need_origin: need_origin.cloned().collect(),
+        origin: origin(sink, table.program, table.debian, table.oci),
+        keep: keep.into_iter().map(|pattern| pattern.into_inner().0).collect(),
+        links: table.links.map(|all| links(sink, all)).unwrap_or_default(),
+        agent: agent(sink, table.ocf, table.lsb, table.resource_d),
+        parameters: table.parameters.map(|all| parameters(sink, all)).unwrap_or_default(),
+        files_at: take_place(sink, table.files_at),
+        document_root: take_place(sink, table.document_root).map(Spanned::into_inner),
+        check_arguments: table.check_arguments.map(|all| arguments(sink, all)),
+        command,
+        directory: take_place(sink, table.directory).map(Spanned::into_inner),
+        arguments: table.arguments.map(|all| arguments(sink, all)),
+        environment: table.environment.map(|all| environment(sink, all)).unwrap_or_default(),
+        writable: writable(sink, table.writable),
+        user: value(sink, table.user),
+        seccomp: table.seccomp.map(|word| seccomp(sink, word)),
+        before_start: table.before_start.map(|all| program(sink, all)),
+        before_stop: table.before_stop.map(|all| program(sink, all)),
+        ready: value(sink, table.ready),
+        memory: bounds::memory(sink, table.memory),
+        pids: bounds::pids(sink, table.pids),
+        cpu: bounds::cpu(sink, table.cpu),
+        stop_signal: value(sink, table.stop_signal),
+        reload_signal: value(sink, table.reload_signal),
+    }
+}
+
+fn take_place(sink: &mut Sink<'_>, text: Option<Text<Place>>) -> Option<Spanned<String>> {
+    let place = take(sink, text?)?;
+    Some(Spanned::new(place.span(), place.into_inner().0))
+}
+
+fn agent(
+    sink: &mut Sink<'_>,
+    ocf: Option<Text<AgentName>>,
+    lsb: Option<Text<InitScript>>,
+    resource_d: Option<Text<ResourceScript>>,
+) -> Option<Spanned<AgentName>> {
+    let ocf = ocf.and_then(|text| take(sink, text));
+    let lsb = lsb.and_then(|text| take(sink, text));
+    let resource_d = resource_d.and_then(|text| take(sink, text));
+    let lsb = lsb.map(|name| Spanned::new(name.span(), name.into_inner().0));
+    let resource_d = resource_d.map(|name| Spanned::new(name.span(), name.into_inner().0));
+    let mut found: Vec<_> = [ocf, lsb, resource_d].into_iter().flatten().collect();
+    found.sort_by_key(|agent| agent.span().start);
+    if let [first, second, ..] = &found[..] {
+        sink.error(second, "the service has two agents")
+            .see(first, "the first")
+            .because("exactly one of `ocf`, `lsb` and `resource_d` starts and stops a service")
+            .help("remove one of them, or move it to its own service");
+    }
+    found.into_iter().next()
+}
+
+fn origin(
+    sink: &mut Sink<'_>,
+    program: Option<Spanned<String>>,
+    debian: Option<Spanned<Vec<Text<Package>>>>,
+    oci: Option<Spanned<String>>,
+) -> Option<Spanned<Origin>> {
+    let mut found: Vec<Spanned<Origin>> = Vec::new();
+    for (word, path, make) in
+        [("program", program, Origin::Program as fn(String) -> Origin), ("oci", oci, Origin::Oci)]
+    {
+        let Some(path) = path else { continue };
+        if path.get_ref().is_empty() || path.get_ref().contains('\0') {
+            sink.error(&path, format!("`{word}` is empty"))
+                .help("write a file path relative to this file");
+        }
+        found.push(Spanned::new(path.span(), make(path.into_inner())));
+    }
+    if let Some(packages) = debian {
+        let span = packages.span();
+        if packages.get_ref().is_empty() {
+            sink.error(&span, "`debian` is empty")
+                .help("list the packages that contain the program: [\"apache2-bin\"]");
+        }
+        let names = list(sink, Some(packages), "debian", LIST_MAX);
+        let names = names.into_iter().map(|name| name.into_inner().0).collect();
+        found.push(Spanned::new(span, Origin::Debian(names)));
+    }
+    found.sort_by_key(|origin| origin.span().start);
+    if let [first, second, ..] = &found[..] {
+        sink.error(second, "the service has two origins")
+            .see(first, "the first")
+            .because("its root file system is built from one of `program`, `debian` and `oci`")
+            .help("remove one of them");
+    }
+    found.into_iter().next()
+}
+
+fn list<T>(
+    sink: &mut Sink<'_>,
+    texts: Option<Spanned<Vec<Text<T>>>>,
+    word: &str,
+    limit: usize,
+) -> Vec<Spanned<T>> {
+    let Some(texts) = texts else {
+        return Vec::new();
+    };
+    if texts.get_ref().len() > limit {
+        sink.error(&texts, format!("`{word}` has more than {limit} entries"))
+            .help("write fewer entries; one pattern can match many files");
+    }
+    take_all(sink, Some(texts.into_inner()))
+}
+
+fn arguments(sink: &mut Sink<'_>, list: Spanned<Vec<Spanned<String>>>) -> Vec<String> {
+    for argument in list.get_ref() {
+        if argument.get_ref().contains('\0') {
+            sink.error(argument, "an argument cannot contain a null byte")
+                .help("remove the null byte");
+        }
+    }
+    list.into_inner().into_iter().map(Spanned::into_inner).collect()
+}
+
+/// A program of the root that runs beside a service, with its arguments.
+pub(crate) fn program(sink: &mut Sink<'_>, list: Spanned<Vec<Spanned<String>>>) -> Vec<String> {
+    let first = list.get_ref().first();
+    if !first
+        .is_some_and(|first| matches!(Place::parse(first.get_ref()), Ok(Place(at)) if at != "/"))
+    {
+        let place = first.map_or(list.span(), Spanned::span);
+        sink.error(place, "this command has no program")
+            .because(
+                "there is no shell and no search path: the first entry is a path in the \
+                 service's root file system, the others are its arguments",
+            )
+            .help("write both: [\"/usr/bin/check\", \"--quick\"]");
+    }
+    arguments(sink, list)
+}
+
+/// Whether every shell accepts this as the name of a variable.
+fn is_variable(name: &str) -> bool {
+    let plain = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_') && name.chars().all(plain)
+}
+
+fn environment(
+    sink: &mut Sink<'_>,
+    table: Spanned<BTreeMap<String, Spanned<String>>>,
+) -> BTreeMap<String, String> {
+    for (name, value) in table.get_ref() {
+        if !is_variable(name) || value.get_ref().contains('\0') {
+            sink.error(
+                value,
+                format!("{name:?} is not a valid variable name, or its value contains a null byte"),
+            )
+            .help("write a name of letters, digits and '_', such as LANG = \"C.UTF-8\"");
+        } else if name.starts_with("KODO_") {
+            sink.error(value, format!("the variable {name} is reserved"))
+                .because("the node sets the KODO_ variables for every service")
+                .help("choose another name");
+        }
+    }
+    let table = table.into_inner().into_iter();
+    table.map(|(name, value)| (name, value.into_inner())).collect()
+}
+
+/// Checks links. Both ends must be paths in the root.
+fn links(
+    sink: &mut Sink<'_>,
+    table: Spanned<BTreeMap<String, Spanned<String>>>,
+) -> BTreeMap<String, String> {
+    let mut all = BTreeMap::new();
+    for (from, to) in table.into_inner() {
+        match (Place::parse(&from), Place::parse(to.get_ref())) {
+            (Ok(Place(from)), Ok(Place(to))) if from != "/" => {
+                all.insert(from, to);
+            }
+            _ => {
+                sink.error(&to, format!("{from:?} is not a valid link"))
+                    .because(
+                        "a link and its target are absolute paths in the service's root file \
+                         system",
+                    )
+                    .help("write both: { \"/usr/bin/awk\" = \"/usr/bin/mawk\" }");
+            }
+        }
+    }
+    all
+}
+
+fn parameters(
+    sink: &mut Sink<'_>,
+    table: Spanned<BTreeMap<String, Spanned<String>>>,
+) -> BTreeMap<String, String> {
+    for (name, value) in table.get_ref() {
+        if !is_variable(name) {
+            let wrong = format!("{name:?} is not a valid parameter name");
+            sink.error(value, wrong).help(
+                "write a name of letters, digits and '_', as in the agent's meta-data, without \
+                 OCF_RESKEY_",
+            );
+        } else if name.starts_with("OCF_RESKEY_") {
+            let wrong = format!("{name:?} already has the prefix");
+            let short = name.trim_start_matches("OCF_RESKEY_");
+            sink.error(value, wrong)
+                .because("the node adds OCF_RESKEY_ to every parameter name")
+                .help(format!("write `{short}`"));
+        } else if name.starts_with("CRM_meta_") || name.starts_with("crm_") {
+            let wrong = format!("{name:?} is set by the cluster");
+            sink.error(value, wrong)
+                .because("the node passes timeouts, intervals and roles to the agent")
+                .help("write `start_timeout`, `stop_timeout` and `[service.probe]` instead");
+        } else if value.get_ref().contains('\0') {
+            sink.error(value, "a parameter cannot contain a null byte")
+                .help("remove the null byte");
+        }
+    }
+    let table = table.into_inner().into_iter();
+    table.map(|(name, value)| (name, value.into_inner())).collect()
+}
+
+fn writable(sink: &mut Sink<'_>, texts: Option<Spanned<Vec<Text<Place>>>>) -> Vec<Spanned<String>> {
+    let places = list(sink, texts, "writable", WRITABLE_MAX);
+    let mut all: Vec<Spanned<String>> = Vec::new();
+    for place in places {
+        let (span, path) = (place.span(), place.into_inner().0);
+        let within = |outer: &str| below(&path, outer);
+        if path == "/" {
+            sink.error(&span, "the whole root file system cannot be writable")
+                .because("an intruder could modify the service's own programs")
+                .help("list the directories that it writes to: [\"/run/NAME\", \"/tmp\"]");
+        } else if let Some(own) = OWN.into_iter().find(|own| within(own)) {
+            sink.error(&span, format!("{path} cannot be made writable"))
+                .because(format!("the node provides {own} to every service"))
+                .help("name another directory, or remove this one");
+        }
+        all.push(Spanned::new(span, path));
+    }
+    all
+}
+
+/// Reads `seccomp`. The profile itself is read when the image is built; see [`crate::seccomp`].
+fn seccomp(sink: &mut Sink<'_>, word: Spanned<String>) -> Seccomp {
+    if word.get_ref() == "none" {
+        return Seccomp::None;
+    }
+    if word.get_ref().is_empty() || word.get_ref().contains('\0') {
+        sink.error(&word, "`seccomp` is empty")
+            .help("write a profile's path relative to this file, or \"none\"");
+    }
+    Seccomp::Profile(word)
+}

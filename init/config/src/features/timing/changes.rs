@@ -1,0 +1,35 @@
+//! The timings, as `kodo diff` compares them.
+
+use crate::cluster::Cluster;
+use crate::cluster::Timing;
+use crate::shared::changes::List;
+use crate::shared::changes::{Row, Takes, time};
+
+pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
+    list.rows("timing", both.map(|file| rows(&file.timing)));
+}
+
+fn rows(timing: &Timing) -> Vec<Row> {
+    let Timing {
+        profile: _,
+        keepalive,
+        warntime,
+        deadtime,
+        initdead,
+        linkwait,
+        lease,
+        release,
+        written: _,
+    } = *timing;
+    let times = [
+        ("keepalive", keepalive),
+        ("warntime", warntime),
+        ("deadtime", deadtime),
+        ("initdead", initdead),
+        ("linkwait", linkwait),
+        ("lease", lease),
+        ("release", release),
+    ];
+    let rows = times.map(|(word, value)| (word, Takes::Images, time(value)));
+    rows.to_vec()
+}

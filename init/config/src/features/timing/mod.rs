@@ -1,0 +1,341 @@
+//! `[timing]`: profiles, defaults, and the relations between timings that the protocol needs.
+
+pub(crate) mod changes;
+pub(crate) mod watchdog;
+
+use core::ops::Range;
+use core::time::Duration;
+
+use kodo_engine::limits::BEATS_PER_DEADTIME;
+use kodo_engine::timing::{ANSWER, RHO_PERCENT, largest_lease, spare_beats, wait_bound};
+use kodo_settings::time::Show;
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::cluster::{Profile, Timing, Written};
+use crate::diagnostic::Sink;
+use crate::shared::check::value;
+use crate::shared::entry::{self, Entry};
+use crate::shared::value::{Choice, Text};
+
+/// The shortest keepalive. Below it, the scheduling of a loaded machine decides, not the peer's
+/// health.
+const KEEPALIVE_MIN: Duration = Duration::from_millis(10);
+/// The longest deadtime. A takeover after a longer one would not be called failover.
+const DEADTIME_MAX: Duration = Duration::from_secs(600);
+/// The negotiation of a gigabit link can take longer than a fast boot.
+const LINKWAIT: Duration = Duration::from_secs(10);
+/// A peer that was powered on together with this node may take this much longer to boot.
+const INITDEAD_MIN: Duration = Duration::from_secs(10);
+
+/// `[timing]`
+#[derive(Debug, Default, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) keepalive: Option<Text<Duration>>,
+    pub(crate) warntime: Option<Text<Duration>>,
+    pub(crate) deadtime: Option<Text<Duration>>,
+    pub(crate) initdead: Option<Text<Duration>>,
+    pub(crate) linkwait: Option<Text<Duration>>,
+    pub(crate) lease: Option<Text<Duration>>,
+    pub(crate) release: Option<Text<Duration>>,
+}
+
+impl Choice for Profile {
+    const WHAT: &'static str = "a timing profile";
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("default", Self::Default),
+        ("lab", Self::Lab),
+        ("fast", Self::Fast),
+        ("prompt", Self::Prompt),
+        ("instant", Self::Instant),
+    ];
+}
+
+/// The timings that a profile sets; the others follow from these.
+struct Preset {
+    keepalive: Duration,
+    deadtime: Duration,
+    release: Duration,
+}
+
+impl Profile {
+    fn preset(self) -> Preset {
+        let (keepalive, deadtime, release) = match self {
+            Self::Default => (100, 500, 50),
+            // An emulated machine on a busy host takes that much longer to remove an address.
+            Self::Lab => (250, 2_000, 250),
+            Self::Fast => (40, 200, 50),
+            // The gate in the kernel closes by itself, so nothing else has to be done in time.
+            Self::Prompt => (100, 215, 5),
+            // A lease of four heartbeats: one for the acknowledgement, two until pings count, one for a ping.
+            Self::Instant => (10, 45, 2),
+        };
+        Preset {
+            keepalive: Duration::from_millis(keepalive),
+            deadtime: Duration::from_millis(deadtime),
+            release: Duration::from_millis(release),
+        }
+    }
+
+    /// Whether its times need real machines, and leave only the gate enough time for a release.
+    pub(crate) fn is_tight(self) -> bool {
+        matches!(self, Self::Prompt | Self::Instant)
+    }
+
+    /// The profile's name in the cluster file.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        Choice::word(self)
+    }
+}
+
+impl Timing {
+    /// The time between two pings while a reply is missing, or no member renews the lease. An answer renews the lease as a heartbeat does, but has to pass a
+    /// lossy LAN both ways. More than 100 a second are sent only if the lease needs them.
+    pub(crate) fn ping_interval(&self) -> Duration {
+        let half = self.keepalive / 2;
+        if self.lease >= self.keepalive * 4 { half.max(KEEPALIVE_MIN) } else { half }
+    }
+}
+
+/// The timings with their places. A timing that is not written has the place of its table.
+#[derive(Debug)]
+pub(crate) struct Checked {
+    pub(crate) value: Timing,
+    pub(crate) keepalive: Range<usize>,
+    pub(crate) deadtime: Range<usize>,
+}
+
+/// Finds the place of a timing, or else of the table from which it follows.
+type At<'a> = &'a dyn Fn(&str) -> Range<usize>;
+
+/// Reads the table; `None` if a value in it is invalid.
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    table: Option<Entry<Table>>,
+    profile: Option<&Spanned<Profile>>,
+    head: &Range<usize>,
+) -> Option<Checked> {
+    let home = match (&table, profile) {
+        (Some(table), _) => table.span.clone(),
+        (None, Some(profile)) => profile.span(),
+        (None, None) => head.clone(),
+    };
+    let profile = profile.map_or(Profile::Default, |profile| *profile.get_ref());
+    let preset = profile.preset();
+    let (keys, raw) = table.map(|table| (table.keys, table.value)).unwrap_or_default();
+    let place = |key: &str| entry::place(&keys, key);
+    let written = |key: &str| place(key).is_some();
+    let mut whole = true;
+    let mut get = |text: Option<Text<Duration>>, default| {
+        let Some(text) = text else { return default };
+        let value = value(sink, Some(text));
+        whole &= value.is_some();
+        value.unwrap_or(default)
+    };
+    let keepalive = get(raw.keepalive, preset.keepalive);
+    let deadtime = get(raw.deadtime, preset.deadtime);
+    let release = get(raw.release, preset.release);
+    let late = match profile {
+        // A heartbeat that is only a little late is not worth a warning.
+        Profile::Prompt => (deadtime / 2).max(keepalive * 3 / 2),
+        Profile::Default | Profile::Lab | Profile::Fast | Profile::Instant => deadtime / 2,
+    };
+    let largest = largest_lease(deadtime, release).unwrap_or_default();
+    let value = Timing {
+        profile,
+        keepalive,
+        warntime: get(raw.warntime, late),
+        deadtime,
+        initdead: get(raw.initdead, INITDEAD_MIN.max(deadtime * 2)),
+        linkwait: get(raw.linkwait, LINKWAIT),
+        lease: get(raw.lease, largest),
+        release,
+        written: Written {
+            keepalive: written("keepalive"),
+            warntime: written("warntime"),
+            deadtime: written("deadtime"),
+            initdead: written("initdead"),
+            linkwait: written("linkwait"),
+            lease: written("lease"),
+            release: written("release"),
+        },
+    };
+    if !whole {
+        return None;
+    }
+    let at = |key: &str| place(key).unwrap_or(home.clone());
+    relations(sink, &value, &at);
+    Some(Checked { value, keepalive: at("keepalive"), deadtime: at("deadtime") })
+}
+
+/// Reports every relation that does not hold.
+fn relations(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>) {
+    let Timing { keepalive, warntime, deadtime, initdead, written, .. } = *timing;
+    let profile = timing.profile.word();
+    // Names a timing with its value, and with its profile if the value is not in the file.
+    let named = |name: &str, value: Duration, written: bool| match written {
+        true => format!("`{name}` {}", Show(value)),
+        false => format!("`{name}` {} (from profile \"{profile}\")", Show(value)),
+    };
+    let keepalive_text = named("keepalive", keepalive, written.keepalive);
+    let deadtime_text = named("deadtime", deadtime, written.deadtime);
+
+    if keepalive < KEEPALIVE_MIN {
+        sink.error(at("keepalive"), format!("{keepalive_text} is too short"))
+            .because("below 10ms, scheduling delays on a busy machine look like a failed peer")
+            .help("write 10ms or more");
+        return;
+    }
+    if deadtime > DEADTIME_MAX {
+        sink.error(at("deadtime"), format!("{deadtime_text} is too long"))
+            .help(format!("write {} or less", Show(DEADTIME_MAX)));
+        return;
+    }
+    if deadtime <= keepalive * 2 {
+        let place =
+            if written.deadtime || !written.keepalive { at("deadtime") } else { at("keepalive") };
+        sink.error(place, format!("{deadtime_text} is not more than twice {keepalive_text}"))
+            .because("a single lost heartbeat would be taken for a node failure")
+            .help(format!(
+                "write a deadtime of four keepalives or more ({}), or a shorter keepalive",
+                Show(keepalive * 4)
+            ));
+        return;
+    }
+    let beats = deadtime.as_nanos() / keepalive.as_nanos();
+    if beats > BEATS_PER_DEADTIME as u128 {
+        sink.error(
+            at("keepalive"),
+            format!("{deadtime_text} spans {beats} heartbeats at {keepalive_text}"),
+        )
+        .because(format!(
+            "a node remembers the send times of only its last {BEATS_PER_DEADTIME} heartbeats, \
+             to match their acknowledgements"
+        ))
+        .help(format!(
+            "write a keepalive of {} or more",
+            Show(ceil_ms(deadtime / u32::try_from(BEATS_PER_DEADTIME).unwrap_or(u32::MAX)))
+        ));
+    }
+    if warntime <= keepalive || warntime >= deadtime {
+        sink.error(
+            at("warntime"),
+            format!(
+                "`warntime` {} is not between {keepalive_text} and {deadtime_text}",
+                Show(warntime)
+            ),
+        )
+        .because(
+            "warntime is the silence after which a warning is logged: longer than one \
+             heartbeat interval, shorter than deadtime",
+        )
+        .help(format!(
+            "omit it to get half of deadtime ({}), or write a value between the two",
+            Show(deadtime / 2)
+        ));
+    }
+    if initdead < deadtime {
+        sink.error(
+            at("initdead"),
+            format!("`initdead` {} is shorter than {deadtime_text}", Show(initdead)),
+        )
+        .because("a booting node would take over before it could receive a heartbeat from its peer")
+        .help(format!(
+            "write {} or more; {} suits most machines",
+            Show(deadtime),
+            Show(INITDEAD_MIN.max(deadtime * 2))
+        ));
+    }
+    lease(sink, timing, at, &deadtime_text);
+}
+
+/// Checks that the lease ends, and the groups are released, before the peer may take over.
+fn lease(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>, deadtime_text: &str) {
+    let Timing { keepalive, deadtime, lease, release, written, .. } = *timing;
+    let largest = largest_lease(deadtime, release).unwrap_or_default();
+    let minimum = keepalive * 3 / 2;
+    if written.lease {
+        let wait = wait_bound(lease, release);
+        if wait > deadtime {
+            let item = sink
+                .error(
+                    at("lease"),
+                    format!(
+                        "`lease` {} needs a wait of {}, longer than {deadtime_text}",
+                        Show(lease),
+                        Show(ceil_ms(wait))
+                    ),
+                )
+                .because(format!(
+                    "the peer may take over only after the lease has expired on the slowest clock \
+                 ({RHO_PERCENT}% drift), plus {} to release the resources",
+                    Show(release)
+                ));
+            let largest = floor_ms(largest);
+            item.help(match largest > minimum {
+                true => format!(
+                    "write {} or less, or omit it to get the longest lease that fits",
+                    Show(largest)
+                ),
+                false => "write a longer deadtime, or a shorter release".to_owned(),
+            });
+        } else if lease <= minimum {
+            sink.error(
+                at("lease"),
+                format!(
+                    "`lease` {} is not more than one and a half keepalives ({})",
+                    Show(lease),
+                    Show(minimum)
+                ),
+            )
+            .because(ECHO)
+            .help("omit it to get the longest lease that fits into deadtime");
+        } else if spare_beats(lease, keepalive) == 0 {
+            short_lease(sink, at("lease"), lease, keepalive);
+        }
+    } else if largest <= minimum {
+        let place = if written.release { at("release") } else { at("deadtime") };
+        sink.error(
+            place,
+            format!(
+                "{deadtime_text} leaves a lease of {} after a release of {}: not more than one and a half keepalives",
+                Show(floor_ms(largest)),
+                Show(release)
+            ),
+        )
+        .because(ECHO)
+        .help(format!(
+            "write a deadtime of {} or more, or a shorter keepalive",
+            Show(ceil_ms(wait_bound(keepalive * 2 + ANSWER, release)))
+        ));
+    } else if spare_beats(largest, keepalive) == 0 {
+        short_lease(sink, at("deadtime"), floor_ms(largest), keepalive);
+    }
+}
+
+const ECHO: &str = "a heartbeat is sent once per keepalive, and on a slow link its acknowledgement takes \
+     another half: a healthy active node would release its groups";
+
+fn short_lease(sink: &mut Sink<'_>, at: Range<usize>, lease: Duration, keepalive: Duration) {
+    sink.warning(
+        at,
+        format!(
+            "the lease of {} is shorter than two keepalives of {} plus {} for an acknowledgement",
+            Show(lease),
+            Show(keepalive),
+            Show(ANSWER)
+        ),
+    )
+    .because("a single heartbeat lost on every path makes a healthy active node release its groups")
+    .help("write a longer deadtime or a shorter keepalive");
+}
+
+pub(crate) fn ceil_ms(value: Duration) -> Duration {
+    let floor = floor_ms(value);
+    if floor == value { value } else { floor + Duration::from_millis(1) }
+}
+
+fn floor_ms(value: Duration) -> Duration {
+    Duration::new(value.as_secs(), value.subsec_millis() * 1_000_000)
+}

@@ -1,0 +1,91 @@
+//! `[watchdog]`.
+
+use core::ops::Range;
+use core::time::Duration;
+
+use kodo_settings::time::Show;
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::cluster::Cluster;
+use crate::cluster::{Profile, Watchdog};
+use crate::diagnostic::Sink;
+use crate::shared::changes::{List, Takes, time};
+use crate::shared::check::take;
+use crate::shared::entry::Entry;
+use crate::shared::value::Text;
+
+/// `[watchdog]`
+#[derive(Debug, Default, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) timeout: Option<Text<Duration>>,
+    pub(crate) softdog: Option<Spanned<bool>>,
+}
+
+/// `[watchdog]`, with the place of `softdog`.
+pub(crate) struct WatchdogChecked {
+    pub(crate) value: Watchdog,
+    /// The place of `softdog = true`, which accepts the kernel's own timer.
+    pub(crate) softdog: Option<Range<usize>>,
+}
+
+/// Reads `[watchdog]`. Drivers count whole seconds.
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    table: Option<Entry<Table>>,
+    timing: Option<&super::Checked>,
+) -> Option<WatchdogChecked> {
+    let raw = table.map(|table| table.value).unwrap_or_default();
+    let softdog = raw.softdog.filter(|softdog| *softdog.get_ref());
+    let checked = |timeout| WatchdogChecked {
+        value: Watchdog { timeout, softdog: softdog.is_some() },
+        softdog: softdog.as_ref().map(Spanned::span),
+    };
+    let Some(text) = raw.timeout else {
+        let seconds = match timing.map(|timing| timing.value.profile) {
+            Some(Profile::Lab) => 5,
+            _ => 2,
+        };
+        return Some(checked(Duration::from_secs(seconds)));
+    };
+    let timeout = take(sink, text)?;
+    let value = *timeout.get_ref();
+    if value.subsec_nanos() != 0
+        || value < Duration::from_secs(1)
+        || value > Duration::from_secs(60)
+    {
+        sink.error(&timeout, format!("{} is not a valid watchdog timeout", Show(value)))
+            .because(
+                "hardware watchdogs count whole seconds, and a hung node stays hung until its \
+                 watchdog fires",
+            )
+            .help("write 1s to 60s; 2s suits real machines")
+            .fix(format!(
+                "\"{}s\"",
+                (value.as_secs() + u64::from(value.subsec_nanos() != 0)).clamp(1, 60)
+            ));
+    }
+    if let Some(timing) = timing
+        && value < timing.value.keepalive * 3
+    {
+        sink.error(
+            &timeout,
+            format!("the watchdog timeout of {} is less than three keepalives", Show(value)),
+        )
+        .see(&timing.keepalive, "keepalive is derived from this")
+        .because("the watchdog is fed once per keepalive")
+        .help(format!("write {}s or more", (timing.value.keepalive * 3).as_secs() + 1));
+    }
+    Some(checked(value))
+}
+
+pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
+    let rows = |file: &Cluster| {
+        let Watchdog { timeout, softdog } = file.watchdog;
+        vec![
+            ("timeout", Takes::Images, time(timeout)),
+            ("softdog", Takes::Images, softdog.to_string()),
+        ]
+    };
+    list.rows("watchdog", both.map(rows));
+}

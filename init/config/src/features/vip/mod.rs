@@ -1,0 +1,286 @@
+//! `[[vip]]`: addresses on one LAN that move with their group.
+
+mod lan;
+
+use core::net::IpAddr;
+use core::ops::Range;
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use kodo_engine::config as engine;
+use kodo_netstack::limits::{GONE_TIME, PROBE_TIME, PROBES};
+use kodo_node::limits;
+use kodo_settings::network::Cidr;
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::cluster::identity::spec_hash;
+use crate::cluster::{Announcement, Cluster, Community, Group, Member, Vip};
+use crate::diagnostic::Sink;
+use crate::features::node::Nodes;
+use crate::features::node::network::nic::usable;
+use crate::shared::changes::{Named, Row, Takes, each};
+use crate::shared::check::{plain, take, take_all};
+use crate::shared::entry::Entry;
+use crate::shared::fixed::word;
+use crate::shared::lists::too_many;
+use crate::shared::resources::Resources;
+use crate::shared::spelling::{AddressRange, OneOrList, items, ranges};
+use crate::shared::value::{Name, Parsed, Text};
+
+/// Warns of each group whose VIPs lead nowhere. `places` are those of all VIPs.
+pub(crate) fn bare_vips(
+    sink: &mut Sink<'_>,
+    cluster: &Cluster,
+    places: &[core::ops::Range<usize>],
+) {
+    let serves = |group: &Group| {
+        group.promotes.or(group.optional_clone).is_some()
+            || group.members.iter().any(|it| it.service().is_some())
+            || cluster.balancers.iter().any(|it| it.group == group.name)
+    };
+    let forwards = cluster.nodes.iter().flat_map(|it| &it.nics).any(|it| it.forward);
+    for (at, group) in cluster.groups.iter().enumerate().filter(|(_, it)| !forwards && !serves(it))
+    {
+        let tied =
+            cluster.colocations.iter().map(|it| [it.group, it.with]).filter(|it| it.contains(&at));
+        // A clone's instances listen on all addresses of their nodes.
+        let mut near = tied
+            .flatten()
+            .map(|it| &cluster.groups[it])
+            .chain(cluster.groups.iter().filter(|it| it.clones.is_some()));
+        if !near.any(serves)
+            && let Some(Member::Vip(vip)) =
+                group.members.iter().find(|it| matches!(it, Member::Vip(_)))
+        {
+            sink.warning(&places[*vip], "nothing answers clients at this VIP")
+.because(format!("the group `{}` has no service, proxy or balancer, and the nodes do not forward", group.name))
+.help("add one: a node runs only what this file names. For a gateway, set `forward = true` on its LAN ports");
+        }
+    }
+}
+
+/// Time for the kernel to bind one of many IPv4 or IPv6 addresses, on an emulated machine.
+const BIND_IPV4: Duration = Duration::from_millis(4);
+const BIND_IPV6: Duration = Duration::from_millis(20);
+/// The most communities of a VIP.
+const COMMUNITIES: usize = 16;
+/// So many addresses need no more time than one.
+const FEW: usize = 8;
+
+/// `[[vip]]` as it is in the file.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    name: Text<Name>,
+    address: Spanned<OneOrList<Parsed<AddressRange>, AddressRange>>,
+    lan: Option<Spanned<u8>>,
+    #[serde(default)]
+    routed: bool,
+    communities: Option<Vec<Text<Community>>>,
+    peers: Option<Spanned<Vec<Text<core::net::IpAddr>>>>,
+}
+
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    tables: Vec<Entry<Table>>,
+    nodes: &Nodes,
+    all: &mut Resources,
+) {
+    too_many(sink, "VIPs", &tables, limits::VIPS);
+    for Entry { value: table, .. } in tables {
+        let name = take(sink, table.name);
+        let place = table.address.span();
+        let (Some(name), Some(list)) = (name, list(sink, &place, items(table.address))) else {
+            all.complete = false;
+            continue;
+        };
+        all.enter(sink, &name, Member::Vip(all.vips.len()));
+        let name = name.into_inner().0;
+        let each = |range: &Spanned<AddressRange>| {
+            let place = range.span();
+            range.get_ref().iter().map(move |address| Spanned::new(place.clone(), address))
+        };
+        let addresses: Vec<_> = list.iter().flat_map(each).collect();
+        let usable = addresses.iter().all(|address| usable(sink, address));
+        let lan = usable.then(|| match table.routed {
+            true => lan::numbered(sink, table.lan.as_ref()?, nodes),
+            false => lan::find(sink, &name, &list, table.lan.as_ref(), nodes),
+        });
+        let communities = take_all(sink, table.communities);
+        too_many(sink, "communities of one VIP", &communities, COMMUNITIES);
+        if let Some(empty) = table.peers.as_ref().filter(|peers| peers.get_ref().is_empty()) {
+            sink.error(empty, "this list is empty")
+                .help("add a router's address; without `peers`, all routers get the VIP");
+        }
+        let announcement = Announcement {
+            communities: plain(communities),
+            peers: plain(take_all(sink, table.peers.map(Spanned::into_inner))),
+        };
+        if !table.routed && announcement != Announcement::default() {
+            sink.error(&place, "only a routed VIP has `communities` and `peers`")
+                .help("add `routed = true`, or remove them");
+        }
+        all.vips.push(Vip {
+            announcement,
+            name,
+            addresses: addresses.iter().map(|address| *address.get_ref()).collect(),
+            lan: lan.flatten().unwrap_or(0),
+            routed: table.routed,
+        });
+        all.vip_addresses.extend(addresses);
+    }
+    too_many(sink, "addresses in all VIPs", &all.vip_addresses, limits::VIP_ADDRESSES);
+    let ipv6 = all.vip_addresses.iter().filter(|vip| vip.get_ref().address.is_ipv6());
+    let ipv6: Vec<_> = ipv6.map(Spanned::span).collect();
+    too_many(sink, "IPv6 addresses in all VIPs", &ipv6, limits::VIP_ADDRESSES_IPV6);
+    collisions(sink, &all.vip_addresses, nodes);
+}
+
+/// The addresses and ranges of one VIP; `None` if they are refused.
+fn list(
+    sink: &mut Sink<'_>,
+    place: &Range<usize>,
+    written: Vec<Text<AddressRange>>,
+) -> Option<Vec<Spanned<AddressRange>>> {
+    let wanted = written.len();
+    let list = take_all(sink, Some(written));
+    let count: usize = list.iter().map(|range| range.get_ref().count).sum();
+    if wanted == 0 {
+        sink.error(place, "this VIP has no address").help("write one, or remove the VIP");
+    } else if count > limits::LIST {
+        sink.error(place, format!("this VIP has {count} addresses"))
+            .because(format!("one VIP has at most {}", limits::LIST))
+            .help("divide them among several VIPs in the same group");
+    }
+    (list.len() == wanted && (1..=limits::LIST).contains(&count)).then_some(list)
+}
+
+/// Refuses an address that is given twice, or is that of a node or a gateway. A range gets one
+/// message.
+fn collisions(sink: &mut Sink<'_>, vips: &[Spanned<Cidr>], nodes: &Nodes) {
+    let mut seen: BTreeMap<IpAddr, Range<usize>> = BTreeMap::new();
+    let nics = || nodes.list.iter().flat_map(|node| &node.nics);
+    let gateways = nics().flat_map(|nic| &nic.gateways).map(|it| (*it.get_ref(), it.span()));
+    let routers = nics().flat_map(|nic| &nic.routes).map(|it| (it.get_ref().via, it.span()));
+    let mut routers: Vec<_> = gateways.chain(routers).collect();
+    routers.dedup_by_key(|(address, _)| *address);
+    let mut reported = None;
+    for vip in vips.iter().take(limits::VIP_ADDRESSES) {
+        let address = vip.get_ref().address;
+        let first = seen.entry(address).or_insert_with(|| vip.span()).clone();
+        if reported == Some(vip.span()) {
+            continue;
+        }
+        if first != vip.span() {
+            sink.error(vip, format!("the VIP {address} is given twice"))
+                .see(first, "the first time")
+                .help("give every VIP its own address");
+        } else if let Some((node, place)) = nodes.owner(address) {
+            sink.error(vip, format!("the VIP {address} is {}'s own address", node.title()))
+                .see(place, "given here")
+                .because("a VIP moves between the nodes; a node's own address stays")
+                .help("choose an unused address");
+        } else if let Some((_, place)) = routers.iter().find(|(router, _)| *router == address) {
+            sink.error(vip, format!("the VIP {address} is the gateway"))
+                .see(place, "named here")
+                .help("choose an unused address");
+        } else {
+            continue;
+        }
+        reported = Some(vip.span());
+    }
+}
+
+/// A VIP with its file: the cost of a change depends on the other VIPs.
+pub(crate) struct InFile<'c> {
+    file: &'c Cluster,
+    vip: &'c Vip,
+}
+
+impl<'c> InFile<'c> {
+    pub(crate) fn all(file: &'c Cluster) -> Vec<Self> {
+        file.vips.iter().map(|vip| Self { file, vip }).collect()
+    }
+}
+
+impl Named for InFile<'_> {
+    fn name(&self) -> &str {
+        &self.vip.name
+    }
+
+    fn summary(&self) -> String {
+        each(self.vip.ranges())
+    }
+
+    fn rows(&self, old: Option<&Self>) -> Vec<Row> {
+        let Vip { name, addresses: _, lan, routed, announcement } = self.vip;
+        let mut others = self.file.vips.iter().filter(|other| other.name != *name);
+        let moves = old.is_some_and(|old| others.any(|other| other.overlaps(old.vip)));
+        let takes = if moves { Takes::Restart } else { Takes::Nothing };
+        vec![
+            ("address", takes, self.summary()),
+            ("lan", Takes::Restart, (lan + 1).to_string()),
+            ("routed", Takes::Restart, routed.to_string()),
+            ("communities", Takes::Nothing, each(&announcement.communities)),
+            ("peers", Takes::Nothing, each(&announcement.peers)),
+        ]
+    }
+}
+
+impl Vip {
+    /// Its addresses as a file would list them, with ranges.
+    #[must_use]
+    pub fn ranges(&self) -> Vec<String> {
+        ranges(&self.addresses)
+    }
+
+    /// The resource for the engine. `kodo_node::Config::assign_slots` decides whether other
+    /// addresses are another definition.
+    pub(crate) fn resource(&self, at: usize, cluster: &Cluster) -> engine::Resource {
+        let is_shared = cluster
+            .groups
+            .iter()
+            .any(|it| it.clones.is_some() && it.members.contains(&Member::Vip(at)));
+        let bind = cluster.bind_timeout();
+        // The search may wait for the frames of all other VIPs, and for a conflict to end.
+        let conflict = if self.addresses.len() > 1 { GONE_TIME } else { Duration::ZERO };
+        let search = cluster.sending_time(2 * usize::from(PROBES)) + conflict;
+        engine::Resource {
+            name: word(&self.name),
+            exclusivity: if is_shared {
+                engine::Exclusivity::Shared
+            } else {
+                engine::Exclusivity::Gated
+            },
+            spec_hash: spec_hash(&(&self.addresses, self.lan)),
+            // Time to search for another machine with an address, to bind the addresses, and to
+            // undo an overdue binding.
+            start_timeout: PROBE_TIME + search + bind * 3,
+            stop_timeout: bind * 2,
+        }
+    }
+}
+
+impl Cluster {
+    /// The addresses of all VIPs.
+    pub fn vip_addresses(&self) -> impl Iterator<Item = &Cidr> {
+        self.vips.iter().flat_map(|vip| &vip.addresses)
+    }
+
+    /// The number of addresses that are announced on a LAN.
+    pub(crate) fn announced_addresses(&self) -> usize {
+        self.vips.iter().filter(|vip| !vip.routed).map(|vip| vip.addresses.len()).sum()
+    }
+
+    /// The time in which a node sends this many frames for each address, in whole batches.
+    pub(crate) fn sending_time(&self, each: usize) -> Duration {
+        let frames = u64::try_from(each * self.announced_addresses()).unwrap_or(u64::MAX);
+        Duration::from_millis(frames * 100 / u64::from(self.announce_rate) * 10)
+    }
+
+    /// The time within which the net helper binds or removes a VIP, behind all the others.
+    pub(crate) fn bind_timeout(&self) -> Duration {
+        let time = |cidr: &Cidr| if cidr.address.is_ipv4() { BIND_IPV4 } else { BIND_IPV6 };
+        self.act_timeout() + self.vip_addresses().skip(FEW).map(time).sum::<Duration>()
+    }
+}

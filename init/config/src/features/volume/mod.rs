@@ -1,0 +1,344 @@
+//! `[[volume]]`: a file system for the services of its group, on a partition that two nodes mirror,
+//! or on a shared disk. A `[[sync]]` is a volume in memory.
+//!
+//! `group` checks that group and its nodes; `replication` tells how the copies reach each other.
+
+pub(crate) mod database;
+pub(crate) mod group;
+mod replication;
+pub(crate) mod sync;
+
+use core::ops::{Range, RangeInclusive};
+use core::time::Duration;
+
+use kodo_engine::config as engine;
+use kodo_node::config::Target;
+use kodo_node::io::VolumeId;
+use kodo_node::limits::VOLUMES;
+use kodo_settings::time::Show;
+use serde::{Deserialize, Serialize};
+use toml::Spanned;
+
+use crate::cluster::identity::spec_hash;
+use crate::cluster::{Cluster, Member, Store, Volume};
+use crate::diagnostic::Sink;
+use crate::features::node::Nodes;
+use crate::features::node::partition::PartitionName;
+use crate::shared::changes::{Named, Row, Takes, each, or_none};
+use crate::shared::check::take;
+use crate::shared::entry::Entry;
+use crate::shared::fixed::{id, word};
+use crate::shared::lists::{Unique, too_many};
+use crate::shared::place::{Place, below};
+use crate::shared::resources::Resources;
+use crate::shared::size;
+use crate::shared::value::{Choice, Name, Parse, ParseError, Text};
+
+pub(crate) use kodo_settings::volume::{FileSystem, Partition};
+
+/// The default number of days between two comparisons of the copies.
+const COMPARE: u32 = 30;
+/// The most days between two comparisons. Nothing else finds bad sectors that nobody
+/// reads.
+const COMPARE_MAX: u32 = 365;
+/// The partitions of `kodo.img`, from which a node may have started.
+const IMAGE: [&str; 6] = ["kodo-bios", "kodo-esp", "kodo-boot", "kodo-a", "kodo-b", "kodo-state"];
+/// Directories that every service gets from the node.
+const PROVIDED: [&str; 4] = ["/dev", "/proc", "/sys", "/usr/lib/kodo"];
+/// Directories with the programs of a service's root, their libraries and their configuration.
+const PROGRAMS: [&str; 9] =
+    ["/bin", "/etc", "/lib", "/lib64", "/sbin", "/usr", "/usr/bin", "/usr/lib", "/usr/sbin"];
+/// The default `start_timeout`, which includes a check of the file system, and its bounds.
+const START: Duration = Duration::from_secs(60);
+const STARTS: RangeInclusive<Duration> = Duration::from_secs(20)..=Duration::from_secs(3600);
+/// The default `stop_timeout`: everything that was written must reach both disks. After a minute the
+/// kernel takes the unmount for a hung task.
+const STOP: Duration = Duration::from_secs(20);
+const STOPS: RangeInclusive<Duration> = Duration::from_secs(15)..=Duration::from_secs(60);
+
+/// `[[volume]]` as it is in the file.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    name: Text<Name>,
+    partition: Text<PartitionName>,
+    file_system: Option<Text<FileSystem>>,
+    mount: Text<Place>,
+    compare: Option<Text<Compare>>,
+    shared: Option<Spanned<bool>>,
+    start_timeout: Option<Text<Duration>>,
+    stop_timeout: Option<Text<Duration>>,
+}
+
+/// For hashes. That of a mirrored volume is released; no partition has an empty name.
+impl Serialize for Volume {
+    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let Self { name, mount, store, timeouts } = self;
+        match store {
+            _ if *timeouts != [START, STOP] => (name, "", "", store, mount, timeouts).serialize(to),
+            Store::Mirrored(partition, compare) => (name, partition, mount, compare).serialize(to),
+            _ => (name, "", store, mount).serialize(to),
+        }
+    }
+}
+
+impl Choice for FileSystem {
+    const WHAT: &'static str = "a supported file system";
+    const WORDS: &'static [(&'static str, Self)] = &[("ext4", Self::Ext4), ("xfs", Self::Xfs)];
+}
+
+/// The values of `compare`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Compare {
+    Never,
+    Days(u32),
+}
+
+impl Parse for Compare {
+    const WHAT: &'static str = "a number of days, or \"never\" in quotes";
+    fn parse(text: &str) -> Result<Self, ParseError> {
+        match text {
+            "never" => Ok(Self::Never),
+            _ => Err(ParseError::new(
+                format!("\"{text}\" is not a number of days"),
+                "write a number without quotes and without a unit, such as 30, or \"never\"",
+            )),
+        }
+    }
+    fn number(number: i64) -> Option<Result<Self, ParseError>> {
+        let days = u32::try_from(number).ok().filter(|days| (1..=COMPARE_MAX).contains(days));
+        Some(days.map(Self::Days).ok_or_else(|| {
+            ParseError::new(
+                format!("the replicas cannot be compared every {number} days"),
+                format!("write 1 to {COMPARE_MAX}, or \"never\" in quotes"),
+            )
+        }))
+    }
+}
+
+pub(crate) fn read(
+    sink: &mut Sink<'_>,
+    (tables, synced): (Vec<Entry<Table>>, Vec<Entry<sync::Table>>),
+    nodes: &Nodes,
+    all: &mut Resources,
+) {
+    let places = tables.iter().map(|table| &table.span).chain(synced.iter().map(|it| &it.span));
+    let what = if synced.is_empty() { "volumes" } else { "volumes and synced directories" };
+    too_many(sink, what, &places.cloned().collect::<Vec<_>>(), VOLUMES);
+    let mut partitions = Unique::new();
+    let own = nodes.list.iter().flat_map(|node| [&node.state_partition, &node.heartbeat_partition]);
+    for name in own.flatten() {
+        partitions.insert(name.get_ref().0.clone(), name.span());
+    }
+    for Entry { value: table, .. } in tables {
+        let name = take(sink, table.name);
+        let partition = take(sink, table.partition);
+        let file_system = match table.file_system {
+            Some(text) => take(sink, text).map(Spanned::into_inner),
+            None => Some(FileSystem::default()),
+        };
+        let mount = take(sink, table.mount);
+        let shared = table.shared.filter(|shared| *shared.get_ref());
+        if let Some((shared, compare)) = shared.as_ref().zip(table.compare.as_ref()) {
+            sink.error(compare, "a shared volume has no replicas to compare")
+                .see(shared, "the volume is on one disk")
+                .help("remove `compare`");
+        }
+        let compare = match table.compare {
+            Some(text) => take(sink, text).map(Spanned::into_inner),
+            None => Some(Compare::Days(COMPARE)),
+        };
+        let timeouts = [
+            timeout(sink, table.start_timeout, "start_timeout", &STARTS).unwrap_or(START),
+            timeout(sink, table.stop_timeout, "stop_timeout", &STOPS).unwrap_or(STOP),
+        ];
+        if let Some(partition) = &partition {
+            let first = partitions.insert(partition.get_ref().0.clone(), partition.span());
+            free(sink, partition, first);
+        }
+        if let Some(mount) = &mount {
+            directory(sink, mount);
+        }
+        let (Some(name), Some(partition), Some(file_system), Some(mount), Some(compare)) =
+            (name, partition, file_system, mount, compare)
+        else {
+            all.complete = false;
+            continue;
+        };
+        let partition = Partition { name: partition.into_inner().0, file_system };
+        let store = match compare {
+            _ if shared.is_some() => Store::Shared(partition),
+            Compare::Never => Store::Mirrored(partition, None),
+            Compare::Days(days) => Store::Mirrored(partition, Some(days)),
+        };
+        enter(sink, all, name, mount, store, timeouts);
+    }
+    sync::read(sink, synced, all);
+}
+
+fn timeout(
+    sink: &mut Sink<'_>,
+    text: Option<Text<Duration>>,
+    key: &str,
+    bounds: &RangeInclusive<Duration>,
+) -> Option<Duration> {
+    let value = take(sink, text?)?;
+    if !bounds.contains(value.get_ref()) {
+        sink.error(
+            &value,
+            format!("`{key}` {} is out of range for a volume", Show(*value.get_ref())),
+        )
+        .help(format!("write {} to {}", Show(*bounds.start()), Show(*bounds.end())));
+    }
+    Some(value.into_inner())
+}
+
+fn enter(
+    sink: &mut Sink<'_>,
+    all: &mut Resources,
+    name: Spanned<Name>,
+    mount: Spanned<Place>,
+    store: Store,
+    timeouts: [Duration; 2],
+) {
+    all.enter(sink, &name, Member::Volume(all.volumes.len()));
+    all.volume_mounts.push(mount.span());
+    all.volumes.push(Volume {
+        name: name.into_inner().0,
+        mount: mount.into_inner().0,
+        store,
+        timeouts,
+    });
+}
+
+/// Refuses a port of a service or the API that a volume needs.
+pub(crate) fn port_free(sink: &mut Sink<'_>, all: &Resources, port: u16, place: &Range<usize>) {
+    let mut copied = (0..all.volumes.len()).filter(|at| !all.volumes[*at].is_shared());
+    if let Some(at) = copied.find(|at| replication::port(*at) == port) {
+        sink.error(place, format!("port {port} is already in use"))
+            .see(all.name(Member::Volume(at)), "this volume uses it for replication")
+            .because("services and the API listen on every address of their node")
+            .help("write another `port`");
+    }
+}
+
+/// Refuses a partition that something else needs. `first` is the place where it was named before.
+fn free(sink: &mut Sink<'_>, partition: &Spanned<PartitionName>, first: Option<Range<usize>>) {
+    let name = &partition.get_ref().0;
+    if IMAGE.contains(&name.as_str()) {
+        sink.error(partition, format!("the partition {name} is reserved"))
+            .because("it is a partition of `kodo.img`, from which nodes boot")
+            .help(
+                "create a partition for the volume on both nodes, and give it another name \
+                 with `sgdisk -c`",
+            );
+    } else if let Some(first) = first {
+        sink.error(partition, format!("the partition {name} is already in use"))
+            .see(first, "it is named here")
+            .because("a volume uses its whole partition, and would overwrite the other data")
+            .help("create a separate partition with a unique name for each volume");
+    }
+}
+
+/// Refuses a directory that a service needs for something else.
+fn directory(sink: &mut Sink<'_>, mount: &Spanned<Place>) {
+    let path = mount.get_ref().0.as_str();
+    let provided = PROVIDED.into_iter().find(|own| below(path, own));
+    let why = match provided {
+        _ if path == "/" => "the service's own program is there".to_owned(),
+        Some(own) => format!("the node provides {own} to every service"),
+        None if PROGRAMS.contains(&path) => {
+            "the volume would hide the programs, libraries or settings that are there".to_owned()
+        }
+        None => return,
+    };
+    sink.error(mount, format!("a volume cannot be mounted at {path}"))
+        .because(why)
+        .help("write a dedicated data directory, such as \"/data\" or \"/var/lib/NAME\"");
+}
+
+/// A volume with its file, which says on which nodes it is and what their images contain.
+pub(crate) struct InFile<'c> {
+    file: &'c Cluster,
+    volume: &'c Volume,
+    position: usize,
+}
+
+impl<'c> InFile<'c> {
+    pub(crate) fn all(file: &'c Cluster) -> Vec<Self> {
+        let volumes = file.volumes.iter().enumerate();
+        volumes.map(|(position, volume)| Self { file, volume, position }).collect()
+    }
+}
+
+impl Named for InFile<'_> {
+    fn name(&self) -> &str {
+        &self.volume.name
+    }
+
+    fn summary(&self) -> String {
+        let mount = &self.volume.mount;
+        match self.volume.partition() {
+            Some(it) => {
+                format!("{} on the partition {}, at {mount}", it.file_system.name(), it.name)
+            }
+            None => format!("a synced directory at {mount}"),
+        }
+    }
+
+    /// A node has the volumes with which it was started.
+    fn added(&self) -> Takes {
+        Takes::Images
+    }
+
+    fn rows(&self, _: Option<&Self>) -> Vec<Row> {
+        let Volume { name: _, mount, store, timeouts: [start, stop] } = self.volume;
+        let partition = self.volume.partition();
+        let (compare, size) = match store {
+            Store::Mirrored(_, compare) => (*compare, None),
+            Store::Shared(_) => (None, None),
+            Store::Synced(bytes) => (None, Some(size::show(*bytes))),
+        };
+        // A node sets its copies up when it starts, and images have the directories for them.
+        let images = Takes::Images;
+        let nodes = self.file.copies(self.position).map(|node| &self.file.nodes[node].name);
+        let port = replication::port(self.position);
+        vec![
+            ("partition", images, or_none(&partition.map(|it| &it.name))),
+            ("file_system", images, or_none(&partition.map(|it| it.file_system.name()))),
+            ("shared", images, self.volume.is_shared().to_string()),
+            ("size", images, or_none(&size)),
+            ("mount", images, mount.clone()),
+            ("compare", images, compare.map_or("never".to_owned(), |days| days.to_string())),
+            ("start_timeout", images, Show(*start).to_string()),
+            ("stop_timeout", images, Show(*stop).to_string()),
+            ("nodes", images, each(nodes)),
+            ("port", images, port.to_string()),
+        ]
+    }
+}
+
+/// The target for a node, in which the volume has this position.
+pub(crate) fn target(position: usize) -> Target {
+    Target::Volume(VolumeId(id(position)))
+}
+
+impl Volume {
+    /// The resource for the engine. If the hash changes, the volume was redefined and must be
+    /// mounted anew.
+    pub(crate) fn resource(&self, position: usize) -> engine::Resource {
+        let (mount, port) = (&self.mount, replication::port(position));
+        let (exclusivity, spec_hash) = match &self.store {
+            Store::Mirrored(partition, _) => {
+                (engine::Exclusivity::Mirrored, spec_hash(&(partition, mount, port)))
+            }
+            store => (engine::Exclusivity::Seized, spec_hash(&(store, mount, port))),
+        };
+        engine::Resource {
+            name: word(&self.name),
+            exclusivity,
+            spec_hash,
+            start_timeout: self.timeouts[0],
+            stop_timeout: self.timeouts[1],
+        }
+    }
+}

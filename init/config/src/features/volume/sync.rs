@@ -1,0 +1,48 @@
+//! `[[sync]]`: a directory in memory, which the other nodes of its group copy from the one that runs
+//! the group.
+
+use serde::Deserialize;
+
+use super::{START, STOP, directory, enter};
+use crate::cluster::Store;
+use crate::diagnostic::Sink;
+use crate::shared::check::take;
+use crate::shared::entry::Entry;
+use crate::shared::place::Place;
+use crate::shared::resources::Resources;
+use crate::shared::size::{Size, show};
+use crate::shared::value::{Name, Text};
+
+/// The default `size`.
+const SIZE: u64 = 64 << 20;
+/// A new holder must be able to copy all of it within the time for a start.
+const SIZES: core::ops::RangeInclusive<u64> = 1 << 20..=2 << 30;
+
+/// `[[sync]]` as it is in the file.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Table {
+    name: Text<Name>,
+    mount: Text<Place>,
+    size: Option<Text<Size>>,
+}
+
+pub(super) fn read(sink: &mut Sink<'_>, tables: Vec<Entry<Table>>, all: &mut Resources) {
+    for Entry { value: table, .. } in tables {
+        let name = take(sink, table.name);
+        let mount = take(sink, table.mount).inspect(|mount| directory(sink, mount));
+        let size = table.size.and_then(|size| take(sink, size));
+        if let Some(size) = size.as_ref().filter(|size| !SIZES.contains(&size.get_ref().0)) {
+            let [least, most] = [*SIZES.start(), *SIZES.end()].map(show);
+            sink.error(size, format!("a synced directory cannot have {}", show(size.get_ref().0)))
+                .because(
+                    "it is kept in the memory of every node, and a booting node copies all of it",
+                )
+                .help(format!("write \"{least}\" to \"{most}\"; for more, use a `[[volume]]`"));
+        }
+        let store = Store::Synced(size.map_or(SIZE, |size| size.get_ref().0));
+        match name.zip(mount) {
+            Some((name, mount)) => enter(sink, all, name, mount, store, [START, STOP]),
+            None => all.complete = false,
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Compares the settings of two files. Each setting is a row: its key, the cost of a change, and its value.
+//!
+//! Each list of rows names every field of its struct, so that none is forgotten. No secret is shown.
+
+use core::fmt;
+use core::time::Duration;
+
+use kodo_settings::time::Show;
+
+use super::value::Choice;
+
+/// One difference.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// The place in the file, in its own terms: "group www: failback".
+    pub place: String,
+    /// The value in the old file; `None` if it is new.
+    pub was: Option<String>,
+    /// The value in the new file; `None` if it was removed.
+    pub becomes: Option<String>,
+    /// The cost of the change.
+    pub takes: Takes,
+}
+
+/// The cost of a change on a running cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Takes {
+    /// None: all services keep running.
+    Nothing,
+    /// The group concerned stops and starts again.
+    Restart,
+    /// New images must be built, and the nodes booted from them one by one.
+    Images,
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: ", self.place)?;
+        match (&self.was, &self.becomes) {
+            (Some(was), Some(becomes)) => write!(f, "{was} -> {becomes}"),
+            (None, Some(becomes)) => write!(f, "new, {becomes}"),
+            (Some(was), None) => write!(f, "gone, was {was}"),
+            (None, None) => f.write_str("changed"),
+        }?;
+        f.write_str(match self.takes {
+            Takes::Nothing => "",
+            Takes::Restart => " (its group restarts)",
+            Takes::Images => " (needs new images)",
+        })
+    }
+}
+
+/// A setting: its key, the cost of a change, and its value.
+pub(crate) type Row = (&'static str, Takes, String);
+
+/// A table that a file can have several times, each with a name.
+pub(crate) trait Named {
+    fn name(&self) -> &str;
+    /// The text for a table that was added or removed.
+    fn summary(&self) -> String;
+    /// The cost of adding such a table.
+    fn added(&self) -> Takes {
+        Takes::Nothing
+    }
+    /// All settings except the name. `old` is the same table in the running file: the cost of a
+    /// change can depend on both.
+    fn rows(&self, old: Option<&Self>) -> Vec<Row>;
+}
+
+#[derive(Default)]
+pub(crate) struct List(pub(crate) Vec<Change>);
+
+impl List {
+    pub(crate) fn push(
+        &mut self,
+        place: String,
+        was: Option<String>,
+        becomes: Option<String>,
+        takes: Takes,
+    ) {
+        if was != becomes {
+            self.0.push(Change { place, was, becomes, takes });
+        }
+    }
+
+    /// Compares the settings of one place in both files.
+    pub(crate) fn rows(&mut self, place: &str, [old, new]: [Vec<Row>; 2]) {
+        for (word, takes, becomes) in new {
+            if let Some((_, _, was)) = old.iter().find(|(known, ..)| *known == word) {
+                let place = format!("{place}: {word}");
+                self.push(place, Some(was.clone()), Some(becomes), takes);
+            }
+        }
+    }
+
+    /// Compares two lists of named tables, in the order of the file: removed, kept and new ones.
+    pub(crate) fn named<T: Named>(&mut self, kind: &str, old: &[T], new: &[T]) {
+        let find = |list: &[T], wanted: &T| list.iter().position(|one| one.name() == wanted.name());
+        let place = |one: &T| format!("{kind} {}", one.name());
+        for one in old {
+            match find(new, one) {
+                Some(at) => self.rows(&place(one), [one.rows(None), new[at].rows(Some(one))]),
+                None => self.push(place(one), Some(one.summary()), None, Takes::Nothing),
+            }
+        }
+        for one in new.iter().filter(|one| find(old, one).is_none()) {
+            self.push(place(one), None, Some(one.summary()), one.added());
+        }
+    }
+}
+
+/// Text for a value that is never shown, such as a key.
+pub(crate) fn secret(what: &str, other: bool) -> String {
+    match other {
+        true => "another one".to_owned(),
+        false => format!("one {what}"),
+    }
+}
+
+pub(crate) fn time(value: Duration) -> String {
+    Show(value).to_string()
+}
+
+/// The value as it is written in the file.
+pub(crate) fn word<T: Choice + PartialEq>(value: T) -> String {
+    value.word().to_owned()
+}
+
+pub(crate) fn or_none<T: ToString>(value: &Option<T>) -> String {
+    value.as_ref().map_or_else(|| "none".to_owned(), ToString::to_string)
+}
+
+pub(crate) fn each(list: impl IntoIterator<Item = impl ToString>) -> String {
+    let list: Vec<String> = list.into_iter().map(|one| one.to_string()).collect();
+    match list.is_empty() {
+        true => "none".to_owned(),
+        false => list.join(", "),
+    }
+}
+
+/// The places of changes that are not settings, but what an image needs for other changes.
+pub(crate) const MODULES: &str = "kernel modules";
+pub(crate) const PROGRAM: &str = "program";

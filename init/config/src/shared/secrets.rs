@@ -1,0 +1,230 @@
+//! The files with the cluster's keys and the operators' tokens. `crate::password` has those of
+//! BMCs.
+//!
+//! A key file holds one or two keys, each a line of 64 hex digits. The first one signs, and both
+//! are accepted, so that a key is replaced without a missed heartbeat. The witness's key file holds
+//! one: the witness itself accepts two, so nodes need not. After a rotation it also has a line `id HEX`.
+//! Each line of a tokens file is `name
+//! sha256hex`, and optionally a role. Both may have blank lines and `#` comments. No secret is ever shown: errors give the
+//! number of a line, not its text.
+
+use std::path::Path;
+
+use kodo_engine::Key;
+use sha2::{Digest, Sha256};
+
+use super::text;
+use super::value::{Hex256, Name, Parse};
+use crate::cluster::Token;
+
+pub use kodo_sealed::cipher::hex;
+
+/// Begins the line of a key file that has the witness's id.
+const ID: &str = "id ";
+
+/// The kind of a file that the cluster file names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Secret {
+    /// The cluster's `key_file`.
+    Key,
+    /// The witness's `key_file`.
+    Witness,
+    /// The `tokens_file`.
+    Tokens,
+    /// The `password_file` of a BMC.
+    Password,
+    /// Another secret, such as a private key. Images have it sealed with the cluster key.
+    Sealed,
+    /// A recipe. It is no secret, but is read in the same way.
+    Recipe,
+}
+
+/// Returns the text of such a file, or why it cannot be read. The path is the one in the cluster
+/// file.
+pub type Loader<'a> = &'a dyn Fn(Secret, &str) -> Result<String, String>;
+
+/// A loader for files relative to the directory of the cluster file. It decodes them, so a
+/// byte-order mark never becomes part of a secret.
+pub fn beside(cluster_file: &Path) -> impl Fn(Secret, &str) -> Result<String, String> {
+    let directory = cluster_file.parent().map(Path::to_path_buf).unwrap_or_default();
+    move |_, path| text::read(&directory.join(path))
+}
+
+/// The name in an image's `/etc/kodo` of a file that the cluster file names by `path`.
+#[must_use]
+pub fn carried(secret: Secret, path: &str) -> String {
+    let digest = &hex(&sha256(path))[..16];
+    match secret {
+        Secret::Key => "key".to_owned(),
+        Secret::Witness => "witness".to_owned(),
+        Secret::Tokens => "tokens".to_owned(),
+        Secret::Password | Secret::Sealed => format!("password-{digest}"),
+        Secret::Recipe => format!("recipe-{digest}.toml"),
+    }
+}
+
+/// The lines that have content, without comments, with their numbers from 1.
+fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    // Files that were joined with `cat` have a byte-order mark at the start of each part.
+    text.lines()
+        .flat_map(|line| line.trim_start_matches('\u{feff}').split('\r'))
+        .enumerate()
+        .map(|(number, line)| (number + 1, line.split('#').next().unwrap_or_default().trim()))
+        .filter(|(_, line)| !line.is_empty())
+}
+
+/// Parses a key file.
+///
+/// # Errors
+/// Which line is wrong, and why.
+pub fn parse_keys(text: &str) -> Result<Vec<Key>, String> {
+    let mut keys = Vec::new();
+    for (number, line) in lines(text) {
+        let id = line.strip_prefix(ID).map(str::trim);
+        let key = parse_key(id.unwrap_or(line)).map_err(|why| format!("line {number}: {why}"))?;
+        keys.extend(id.is_none().then_some(key));
+    }
+    match keys.len() {
+        0 => Err("it contains no key".into()),
+        1 | 2 => Ok(keys),
+        n => Err(format!(
+            "it contains {n} keys; at most two are allowed, the new one and the old one"
+        )),
+    }
+}
+
+/// The witness's id in its key file. [`parse_keys`] reports a malformed one.
+#[must_use]
+pub fn witness_id(text: &str) -> Option<Key> {
+    lines(text).find_map(|(_, line)| parse_key(line.strip_prefix(ID)?.trim()).ok())
+}
+
+/// The text of a key file.
+#[must_use]
+pub fn key_file(keys: &[Key], witness_id: Option<&Key>) -> String {
+    let id = witness_id.map(|id| format!("{ID}{}\n", hex(&id.0)));
+    keys.iter().map(|key| hex(&key.0) + "\n").chain(id).collect()
+}
+
+/// The text of the key that a cluster file contains itself, if it does.
+#[must_use]
+pub fn inline_key(cluster_file: &str) -> Option<String> {
+    let file = toml::de::DeTable::parse(cluster_file).ok()?;
+    Some(file.get_ref().get("cluster")?.get_ref().get("key")?.get_ref().as_str()?.to_owned())
+}
+
+/// Parses one key of 64 hex digits.
+///
+/// # Errors
+/// Why it is not a key.
+fn parse_key(text: &str) -> Result<Key, String> {
+    Hex256::parse(text).map_err(|error| error.message).and_then(|hex| sound(hex.0))
+}
+
+/// Refuses a key that was typed and not generated: repeated bytes, all zeros.
+pub(crate) fn sound(bytes: [u8; 32]) -> Result<Key, String> {
+    let mut distinct = bytes.to_vec();
+    distinct.sort_unstable();
+    distinct.dedup();
+    // 32 random bytes have fewer than 8 distinct ones with a probability of 10^-30.
+    if distinct.len() < 8 {
+        return Err("the key is not random".into());
+    }
+    Ok(Key(bytes))
+}
+
+/// Parses a tokens file.
+///
+/// # Errors
+/// Which line is wrong, and why.
+pub fn parse_tokens(text: &str) -> Result<Vec<Token>, String> {
+    let mut tokens: Vec<Token> = Vec::new();
+    for (number, line) in lines(text) {
+        let (name, hash) = line
+            .split_once(char::is_whitespace)
+            .ok_or_else(|| format!("line {number}: expected a name and a SHA-256 hash in hex"))?;
+        let Name(name) =
+            Name::parse(name).map_err(|error| format!("line {number}: {}", error.message))?;
+        let (hash, role) =
+            hash.trim().split_once(char::is_whitespace).unwrap_or((hash, "operator"));
+        let role = kodo_settings::admin::TokenRole::parse(role.trim()).map_err(|_| {
+            format!("line {number}: only `viewer` or `operator` may follow the hash")
+        })?;
+        let Hex256(sha256) = Hex256::parse(hash.trim())
+            .map_err(|error| format!("line {number}: {}", error.message))?;
+        if tokens.iter().any(|token| token.name == name) {
+            return Err(format!("line {number}: {name} already has a token"));
+        }
+        tokens.push(Token { name, sha256, role });
+    }
+    Ok(tokens)
+}
+
+/// The line of a tokens file for an operator's token. It has the hash, not the token.
+#[must_use]
+pub fn token_line(name: &str, token: &str) -> String {
+    format!("{name} {}\n", hex(&sha256(token)))
+}
+
+/// The hash of a token. Nodes store only this.
+#[must_use]
+pub fn sha256(token: &str) -> [u8; 32] {
+    Sha256::digest(token).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NEW: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
+
+    #[test]
+    fn key_files() {
+        let two = format!("# rotated in May\n{NEW}  # new\n\n{}\n", NEW.replace("00", "ff"));
+        let keys = parse_keys(&two).unwrap();
+        assert_eq!((keys.len(), keys[0].0[31], keys[1].0[0]), (2, 31, 255));
+        assert_eq!(parse_keys(&two.replace('\n', "\r")).unwrap(), keys);
+        assert_eq!(parse_keys(&two.replace("\n\n", "\n\u{feff}")).unwrap(), keys);
+        assert!(parse_keys("# nothing\n").unwrap_err().contains("no key"));
+        assert!(parse_keys(&format!("{NEW}\n").repeat(3)).unwrap_err().contains("3 keys"));
+        assert_eq!(
+            parse_keys("\n1234\n").unwrap_err(),
+            "line 2: 4 characters where 64 hex digits are needed"
+        );
+        assert!(parse_keys(&"00".repeat(32)).unwrap_err().contains("not random"));
+    }
+
+    #[test]
+    fn witness_id_is_not_an_accepted_key() {
+        let [key, id] = [NEW, &NEW.replace("00", "ff")].map(|it| parse_keys(it).unwrap());
+        let text = key_file(&key, id.first());
+        assert_eq!((parse_keys(&text).unwrap(), witness_id(&text).as_ref()), (key, id.first()));
+        assert!(parse_keys(&format!("{NEW}\nid 12")).unwrap_err().starts_with("line 2"));
+    }
+
+    #[test]
+    fn token_files() {
+        let text =
+            format!("# operators\n{}{}", token_line("ada", "secret"), token_line("bob", "other"));
+        let tokens = parse_tokens(&text).unwrap();
+        assert_eq!(tokens[0].name, "ada");
+        assert_eq!(
+            hex(&tokens[0].sha256),
+            "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b"
+        );
+        assert!(parse_tokens(&token_line("ada", "x").repeat(2)).unwrap_err().contains("already"));
+        assert!(parse_tokens("ada").unwrap_err().contains("line 1"));
+        assert!(parse_tokens("ada 00").unwrap_err().contains("64 hex"));
+    }
+
+    #[test]
+    fn secrets_are_not_shown() {
+        let token = Token {
+            role: kodo_settings::admin::TokenRole::Operator,
+            name: "ada".into(),
+            sha256: [7; 32],
+        };
+        assert_eq!(format!("{token:?}"), "Token { name: \"ada\", .. }");
+        assert_eq!(format!("{:?}", parse_key(NEW).unwrap()), "Key(secret)");
+    }
+}

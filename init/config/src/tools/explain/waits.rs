@@ -1,0 +1,451 @@
+//! How long clients wait after each kind of failure.
+
+use kodo_engine::config::Failback;
+use kodo_settings::time::Show;
+
+use super::bounds::{Bounds, kinds};
+use super::page::{Page, ms};
+use super::routed;
+use crate::cluster::{Bond, Cluster, Group, Member, Service, SplitBrain};
+
+/// Explains every failure of a single machine or cable.
+pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
+    let place = match cluster.runners().count() {
+        1 => "again".to_owned(),
+        _ => format!("on {}", other(cluster)),
+    };
+    page.heading("Outage for clients, by failure");
+    page.paragraph(&format!(
+        "S is the time that the members of the group need to start {place}, one after the \
+         other: for the built-in server tens of milliseconds on real machines, tenths of a \
+         second under emulation. Open connections are lost; new ones succeed after the time \
+         shown."
+    ));
+    if cluster.runners().count() < 2 {
+        page.case(
+            "The only node that runs groups fails",
+            "until it is back",
+            "No failover: no other node may run the groups.",
+        );
+    } else {
+        silent(page, cluster, bounds);
+        moved(page, cluster, bounds);
+        routed::failures(page, cluster, bounds);
+        cut_off(page, cluster);
+    }
+    for service in &cluster.services {
+        crash(page, cluster, service);
+    }
+    lonely(page, cluster, bounds);
+    if cluster.groups.iter().any(|group| group.failback == Failback::Auto) {
+        page.case(
+            "The preferred node returns (failback = \"auto\")",
+            "as with kodo move",
+            "One switchover, when the node is a healthy member.",
+        );
+    }
+    let delayed = |group: &Group| matches!(group.failback, Failback::Delayed(_));
+    if cluster.groups.iter().any(delayed) {
+        page.case(
+            "The preferred node returns (failback = \"delayed\")",
+            "as with kodo move",
+            "One switchover, when the node has been a healthy member for the group's \
+             failback_delay.",
+        );
+    }
+}
+
+/// Whether the old node of a group answers until the new one does.
+pub(super) fn moves_unnoticed(cluster: &Cluster, group: &Group) -> bool {
+    let promoted = group.promotes.map(|of| &cluster.groups[of].members);
+    let mut services = promoted.into_iter().flatten().filter_map(|member| member.service());
+    // A volume is mounted on one node at a time.
+    let mounts = group.members.iter().any(|member| member.volume().is_some());
+    !group.guarded
+        && group.clones.is_none()
+        && !services.any(|at| cluster.services[at].promotable)
+        && !mounts
+        && !routed::is_routed(cluster, group)
+}
+
+/// How long a carrier must stay down before groups fail over.
+pub(super) fn cable_patience(cluster: &Cluster) -> core::time::Duration {
+    kodo_engine::limits::CUT_OFF.min(cluster.timing.warntime)
+}
+
+/// Explains planned moves.
+fn moved(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
+    let other = other(cluster);
+    let gapless = |group: &&Group| moves_unnoticed(cluster, group);
+    let names: Vec<&str> =
+        cluster.groups.iter().filter(gapless).map(|group| group.name.as_str()).collect();
+    let others = cluster.groups.iter().any(|group| group.clones.is_none() && !gapless(&group));
+    if !names.is_empty() {
+        page.case(
+            &format!("kodo move, kodo standby or a failback of {}", names.join(", ")),
+            "none",
+            &format!(
+                "The old node answers until {other} does, and open connections finish on the \
+                 old node. Its services stop 2s after the group has left, or 30s for services \
+                 that run everywhere."
+            ),
+        );
+    }
+    page.case(
+        match (names.is_empty(), others) {
+            (true, _) => "kodo move, kodo standby, graceful shutdown",
+            (false, true) => "The same for other groups, and a graceful shutdown",
+            (false, false) => "Graceful shutdown",
+        },
+        "stop + S",
+        &format!(
+            "The members stop in reverse order, so a VIP that is listed last stops first; an \
+             immediate heartbeat notifies {other}. A service that ignores TERM is killed after \
+             its stop_timeout."
+        ),
+    );
+    let lan = match cluster.ping.is_empty() {
+        true => "The carrier must stay down for this long; then the groups fail over. A LAN \
+             failure behind the switch is not detected, because the file has no `ping` \
+             targets."
+            .to_owned(),
+        false => format!(
+            "The carrier must stay down for this long; then the groups fail over. If the LAN \
+             fails behind the switch, the carrier stays up and unanswered pings detect the \
+             failure, which takes up to {} longer.",
+            Show(kodo_engine::limits::PING_SILENCE * bounds.deadtime + cluster.timing.warntime)
+        ),
+    };
+    let patience = cable_patience(cluster);
+    let wait = format!("{} + stop + S", ms(patience));
+    page.case("The active node's LAN cable is pulled, another path is up", &wait, &lan);
+    networks(page, cluster, patience);
+}
+
+/// Explains a node that loses the way to its real servers.
+fn cut_off(page: &mut Page, cluster: &Cluster) {
+    let routes = cluster.proxies.iter().flat_map(|proxy| &proxy.routes);
+    let routes = routes
+        .filter(|route| route.servers.iter().any(|server| !server.address.ip().is_loopback()));
+    let checks = cluster
+        .balancers
+        .iter()
+        .flat_map(|balancer| &balancer.checks)
+        .chain(routes.map(|route| &route.check));
+    if let Some(noticed) =
+        checks.map(|check| (check.interval + check.timeout) * u32::from(check.fall.max(2))).max()
+    {
+        page.case(
+            "A node reaches no server of a balancer or route, and another node does",
+            &format!("up to {} + stop + S", ms(noticed + kodo_engine::limits::SERVERS_NEWS)),
+            "The health checks fail, and the other nodes confirm that theirs do not. Then the group fails over, or the node \
+             withdraws its route.",
+        );
+    }
+}
+
+/// The waits that bonds and many addresses add.
+fn networks(page: &mut Page, cluster: &Cluster, patience: core::time::Duration) {
+    let monitor = Bond::MONITOR;
+    if cluster.nodes.iter().flat_map(|node| &node.nics).any(|nic| nic.bond.is_some()) {
+        let text = "The bond uses its other members, and nothing fails over. An 802.3ad member \
+             that is silent with its carrier up is dropped only after 3s.";
+        page.case("A member of a bond loses its carrier", &ms(monitor).to_string(), text);
+        let wait = format!("{} + stop + S", ms(monitor + patience));
+        let text = "The bond notices it first, and then counts as a pulled cable.";
+        page.case("All members of the active node's LAN bond lose their carrier", &wait, text);
+    }
+    let announcing = cluster.sending_time(1);
+    if !announcing.is_zero() {
+        let text = format!(
+            "Added to S for the last address: a node sends {} announcements a second \
+             (`announce_rate`).",
+            cluster.announce_rate
+        );
+        let case = format!("All {} addresses move at once", cluster.announced_addresses());
+        page.case(&case, &ms(announcing).to_string(), &text);
+    }
+}
+
+/// The node that takes over, as text.
+fn other(cluster: &Cluster) -> &'static str {
+    match cluster.runners().count() {
+        2 => "the other node",
+        _ => "another node",
+    }
+}
+
+/// Explains a holder that falls silent.
+fn silent(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
+    let kinds = kinds(cluster);
+    let heard = match cluster.nodes.len() {
+        2 => "The other node receives",
+        _ => "The other nodes receive",
+    };
+    for (guarded, whose) in &kinds {
+        let wait = match guarded {
+            false => "deadtime",
+            true => "the data might still be written, so the guarded wait",
+        };
+        page.case(
+            &format!("Power loss or kernel panic of the active node{whose}"),
+            &bounds.range(*guarded),
+            &format!(
+                "{heard} no more heartbeats: {wait}, counted from the last heartbeat, which \
+                 arrived up to one keepalive before the failure."
+            ),
+        );
+    }
+    for (guarded, whose) in &kinds {
+        let [_, latest] = bounds.takeover(*guarded);
+        page.case(
+            &format!("The active node reboots in less than that{whose}"),
+            &format!("at most {} + S", ms(latest)),
+            "Its first heartbeat after the reboot proves that its groups have stopped, so the \
+             wait ends early.",
+        );
+    }
+    for (guarded, whose) in &kinds {
+        let stuck = match guarded {
+            false => format!(
+                "As with power loss. Its kernel keeps running, but the gate on its NIC blocks \
+                 the VIPs {} after {}; the watchdog resets the node within {}.",
+                ms(bounds.lease),
+                match cluster.split_brain {
+                    SplitBrain::Accept | SplitBrain::Fence =>
+                        "the last iteration of its decision loop",
+                    _ => "the last acknowledged heartbeat",
+                },
+                ms(cluster.watchdog.timeout + bounds.keepalive)
+            ),
+            true => format!(
+                "As with power loss: the watchdog resets the node within {}, and the guarded wait includes that.",
+                ms(cluster.watchdog.timeout + bounds.keepalive)
+            ),
+        };
+        page.case(
+            &format!("PID 1 of the active node hangs{whose}"),
+            &bounds.range(*guarded),
+            &stuck,
+        );
+    }
+}
+
+/// Explains the failure of a service.
+fn crash(page: &mut Page, cluster: &Cluster, service: &Service) {
+    let is_it = |member: &Member| {
+        member.service().is_some_and(|at| cluster.services[at].name == service.name)
+    };
+    let own = cluster.groups.iter().position(|group| group.members.iter().any(is_it));
+    let promoted = own.is_some() && cluster.groups.iter().any(|group| group.promotes == own);
+    let own = own.map(|at| &cluster.groups[at]);
+    let several =
+        |clone: &Group| clone.clones > Some(1) && clone.prefer.len() + clone.locations.len() > 1;
+    let has_standby = promoted && own.is_some_and(several);
+    let threshold = match own {
+        _ if has_standby => {
+            format!(
+                " Meanwhile its clients go to the instance on {}, if that instance is healthy.",
+                other(cluster)
+            )
+        }
+        Some(group) => format!(
+            " After {} failures the group {}; the count is cleared after {} without a failure.",
+            group.migration_threshold,
+            match cluster.runners().count() {
+                1 => "stays down".to_owned(),
+                _ => format!("moves to {}", other(cluster)),
+            },
+            Show(group.failure_timeout)
+        ),
+        None => String::new(),
+    };
+    page.case(
+        &format!("Service {} crashes", service.name),
+        &match has_standby {
+            true => "stop + S".to_owned(),
+            false => format!("{} + its start", Show(service.backoff_min)),
+        },
+        &format!(
+            "Detected at once and restarted in place after backoff_min; repeated crashes wait \
+             longer, up to {}.{threshold}",
+            Show(service.backoff_max)
+        ),
+    );
+    let probe = &service.probe;
+    let fall = u32::from(probe.fall);
+    let noticed = probe.interval.max(probe.timeout) * fall + probe.timeout;
+    page.case(
+        &format!("Service {} hangs", service.name),
+        &match has_standby {
+            true => format!("up to {} + stop + S", Show(noticed)),
+            false => format!("up to {} + its start", Show(noticed + service.backoff_min)),
+        },
+        &format!(
+            "{fall} consecutive failed health checks, one every {}, each with a timeout of {}. \
+             Then it is killed and restarted.",
+            Show(probe.interval),
+            Show(probe.timeout)
+        ),
+    );
+}
+
+/// Explains a boot at which another node is missing.
+fn lonely(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
+    let timing = &cluster.timing;
+    let longest = (timing.linkwait + cluster.initdead()).max(bounds.hold_back);
+    let wait = format!("up to {} + S", ms(longest));
+    let end = "An operator who knows that the other nodes are down can end the wait with kodo \
+         takeover-anyway.";
+    let (what, why) = match (cluster.split_brain, cluster.nodes.len()) {
+        (_, 1) => return,
+        (SplitBrain::Quorum, _) => (
+            "A majority boots, the other nodes are down",
+            "linkwait and initdead, from the end of the kernel's boot. A minority waits until \
+             it has quorum.",
+        ),
+        (SplitBrain::Witness, _) => (
+            "One half boots, the other half is down",
+            "linkwait and initdead, from the end of the kernel's boot, if the witness votes \
+             for it.",
+        ),
+        (SplitBrain::Ping, _) => (
+            "One node boots alone, the other node is down",
+            "linkwait and initdead, from the end of the kernel's boot, if it reaches the ping \
+             targets.",
+        ),
+        (SplitBrain::Fence, _) => (
+            "One node boots alone, the other node is off",
+            "linkwait and initdead, from the end of the kernel's boot; then the BMC confirms \
+             that the other node is off.",
+        ),
+        (SplitBrain::Accept, 2) => (
+            "One node boots alone, the other node is down",
+            "linkwait and initdead, from the end of the kernel's boot.",
+        ),
+        (SplitBrain::Accept, _) => (
+            "Some nodes boot, the others are down",
+            "linkwait and initdead, from the end of the kernel's boot.",
+        ),
+    };
+    page.case(what, &wait, &format!("{why} {end}"));
+}
+
+/// Explains a split: live nodes do not hear each other.
+pub(super) fn split(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
+    if cluster.nodes.len() < 2 {
+        return;
+    }
+    page.heading(match cluster.nodes.len() {
+        2 => "Network partition between two running nodes",
+        _ => "Network partition between two parts of the cluster",
+    });
+    match cluster.split_brain {
+        SplitBrain::Accept => page.paragraph(
+            "split_brain = \"accept\": the active node keeps its groups, and every other side \
+             also starts them after deadtime (split brain). Several nodes answer for the VIPs \
+             until a path returns; then all but one release them within one keepalive.",
+        ),
+        SplitBrain::Fence => page.paragraph(
+            "split_brain = \"fence\": the active node keeps its groups and fences the other \
+             node. If both are active, the first node of the file fences. If the BMC confirms \
+             nothing, the active node still keeps its groups, and there is no failover.",
+        ),
+        SplitBrain::Ping => decided(
+            page,
+            cluster,
+            bounds,
+            &Words {
+                rule: "\"ping\": the node that reaches the ping targets serves. If both do, both \
+                 serve until a path returns; then one releases its groups within one \
+                 keepalive.",
+                keeps: "The active node reaches the ping targets, the other node does not",
+                loses: "The other node reaches the ping targets, the active node does not",
+                neither: "Neither node reaches the ping targets",
+                lost: Some("Only the ping targets are lost"),
+            },
+        ),
+        SplitBrain::Quorum => decided(
+            page,
+            cluster,
+            bounds,
+            &Words {
+                rule: "\"quorum\": the side with more than half of the votes serves; in an even \
+                 split, the half that `even_split` selects, or neither.",
+                keeps: "The active node is on the side with quorum",
+                loses: "The active node is on another side",
+                neither: "No side has quorum",
+                lost: None,
+            },
+        ),
+        SplitBrain::Witness => decided(
+            page,
+            cluster,
+            bounds,
+            &Words {
+                rule: "\"witness\": the side with more than half of the votes serves; in an even \
+                 split, the half that the witness votes for. The active node queries the \
+                 witness as soon as its heartbeats go unacknowledged, so its half gets the \
+                 vote if both halves reach the witness.",
+                keeps: "The active node's half reaches the witness",
+                loses: "Only the other half reaches the witness",
+                neither: "Neither half reaches the witness",
+                lost: Some("Only the witness is lost"),
+            },
+        ),
+    }
+}
+
+/// The texts for the cases of a policy.
+struct Words {
+    rule: &'static str,
+    keeps: &'static str,
+    loses: &'static str,
+    neither: &'static str,
+    lost: Option<&'static str>,
+}
+
+fn decided(page: &mut Page, cluster: &Cluster, bounds: &Bounds, words: &Words) {
+    page.paragraph(&format!("split_brain = {}", words.rule));
+    page.case(words.keeps, "none", "Nothing moves.");
+    for (guarded, whose) in kinds(cluster) {
+        let stops = match guarded {
+            false => format!(
+                "its VIPs are silent {} (L and R) after the last acknowledged heartbeat",
+                ms(bounds.lease + bounds.release)
+            ),
+            true => format!(
+                "its VIPs are silent {} (L and R), and all members are stopped or the node is \
+                 reset {} (L and guard), after the last acknowledged heartbeat",
+                ms(bounds.lease + bounds.release),
+                ms(bounds.lease + bounds.guard)
+            ),
+        };
+        page.case(
+            &format!("{}{whose}", words.loses),
+            &bounds.range(guarded),
+            &format!(
+                "The active node releases its groups: {stops}. The other side takes over as \
+                 with power loss."
+            ),
+        );
+    }
+    page.case(
+        words.neither,
+        "until it ends",
+        "The active node releases its groups, and there is no failover until a path returns or \
+         an operator who knows that the other nodes are down runs kodo takeover-anyway.",
+    );
+    if let Some(lost) = words.lost {
+        page.case(lost, "none", "Nothing moves while the nodes exchange heartbeats.");
+    }
+}
+
+/// Explains that the `fast` profile needs proof.
+pub(super) fn fast(page: &mut Page) {
+    page.paragraph("");
+    page.paragraph(
+        "Profile \"fast\" leaves little margin on a busy machine. Test it on your hardware \
+         first: `cargo xtask bench quiet --from fast` counts false alarms.",
+    );
+}
