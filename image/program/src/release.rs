@@ -87,11 +87,11 @@ mod tests {
 
     #[test]
     fn the_build_depends_on_the_sources_only() {
-        let source = ("init/src/a.rs", "one");
+        let source = ("init/worker/src/a.rs", "one");
         let plain = release(&[source]);
-        assert_eq!(plain, release(&[source, ("init/tests/t.rs", ""), ("init/src/a.rs~", "")]));
-        assert_ne!(plain, release(&[("init/src/a.rs", "two")]));
-        assert_ne!(plain, release(&[("init/src/b.rs", "one")]));
+        assert_eq!(plain, release(&[source, ("init/worker/tests/t.rs", ""), ("init/worker/src/a.rs~", "")]));
+        assert_ne!(plain, release(&[("init/worker/src/a.rs", "two")]));
+        assert_ne!(plain, release(&[("init/worker/src/b.rs", "one")]));
     }
 
     #[test]

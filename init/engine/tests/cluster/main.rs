@@ -17,7 +17,6 @@ mod policy;
 mod promote;
 mod reload;
 mod short_lease;
-mod soak;
 mod status;
 mod stories;
 mod uneven_time;

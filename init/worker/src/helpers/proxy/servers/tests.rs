@@ -63,7 +63,7 @@ probe = {{ kind = "http", port = 9200, interval = "100ms", timeout = "30s" }}
 server = [{{ address = "10.9.9.1:3306" }}, {{ address = "10.9.9.2:3306", backup = true }}, {{ address = "10.9.9.3:3306", backup = true }}]
 "#
         );
-        let text = include_str!("../../../../../image/examples/web.toml").to_owned() + &proxy;
+        let text = include_str!("../../../../../../image/examples/web.toml").to_owned() + &proxy;
         let cluster = Cluster::parse("", &text, &|_, _| Err(String::new())).unwrap();
         let service = cluster.services.iter().find(|service| service.proxies_of.is_some()).unwrap();
         let mut instance =

@@ -30,7 +30,7 @@ pub(crate) fn several<const N: usize>() -> Option<[Namespace; N]> {
 
 /// The example of two directors as a gateway with these tables, and without its FTP balancer.
 pub(crate) fn gateway(tables: &str) -> Cluster {
-    let example = include_str!("../../image/examples/directors.toml");
+    let example = include_str!("../../../image/examples/directors.toml");
     let text = example[..example.rfind("[[balancer]]").unwrap()]
         .replace("gateway =", "forward = true\ngateway =")
         .replace("forward = true     ", "routes = [\"10.8.0.0/16 via 10.1.0.8\"]\nforward = true")

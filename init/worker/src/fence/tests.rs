@@ -7,11 +7,11 @@ use kodo_fence::{Bmc as _, Device, Password, Protocol};
 
 use super::*;
 
-#[path = "../../fence/tests/simulator.rs"]
+#[path = "../../../fence/tests/simulator.rs"]
 mod simulator;
 use simulator::{Machine, Simulator};
 
-#[path = "../../fence/tests/endpoint.rs"]
+#[path = "../../../fence/tests/endpoint.rs"]
 mod endpoint;
 use endpoint::Endpoint;
 

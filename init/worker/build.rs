@@ -5,5 +5,5 @@ use std::path::PathBuf;
 fn main() {
     let own = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it"));
     kodo_program::link::tightly("worker");
-    kodo_program::release::declare(own.ancestors().nth(1).expect("it is in the workspace"));
+    kodo_program::release::declare(own.ancestors().nth(2).expect("it is in the workspace"));
 }

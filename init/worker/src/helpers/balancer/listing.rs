@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn open_connections_of_a_balancer_are_read() {
-        let text = include_str!("../../../../image/examples/directors.toml");
+        let text = include_str!("../../../../../image/examples/directors.toml");
         let cluster = kodo_config::Cluster::parse("", text, &|_, _| Err(String::new())).unwrap();
         let read = |to: &str, state: &str| {
             parse(

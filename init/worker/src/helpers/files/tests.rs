@@ -48,7 +48,7 @@ fn check(setup: ServiceSetup) -> std::result::Result<(), String> {
 }
 
 fn plan(key: u8, site: &[Content]) -> Plan {
-    let text = include_str!("../../../../image/examples/services.toml");
+    let text = include_str!("../../../../../image/examples/services.toml");
     let cluster =
         kodo_config::Cluster::parse("services.toml", text, &|_, _| Err(String::new())).unwrap();
     let starts = cluster.services.iter().map(|it| (it.name.clone(), Default::default())).collect();

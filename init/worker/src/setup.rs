@@ -310,7 +310,7 @@ mod tests {
     use kodo_processes::volume::StoreSetup;
 
     fn planned(starts: &Starts) -> Result<Plan, String> {
-        let text = include_str!("../../image/examples/services.toml");
+        let text = include_str!("../../../image/examples/services.toml");
         let cluster = Cluster::parse("services.toml", text, &|_, _| Err("none".into())).unwrap();
         let config = cluster.node("node1").unwrap();
         plan(&cluster, 0, &config, starts)
@@ -344,7 +344,7 @@ mod tests {
     fn both_nodes_mirror_a_volume_and_its_services_see_it() {
         let volume =
             "[[volume]]\nname = \"data\"\npartition = \"data\"\nmount = \"/data\"\n\n[[vip]]";
-        let text = include_str!("../../image/examples/witness.toml")
+        let text = include_str!("../../../image/examples/witness.toml")
             .replace("[[vip]]", volume)
             .replace("kind = \"builtin\"", "program = \"records\"")
             .replace("members = [", "members = [\"data\", ");
