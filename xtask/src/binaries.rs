@@ -53,11 +53,12 @@ struct Profile {
     test: bool,
 }
 
-/// Builds all test programs. Cargo shows its own progress.
-pub(crate) fn build() -> Result<Vec<Binary>> {
+/// Builds the test programs of the packages that these arguments select. Cargo shows its own progress.
+pub(crate) fn build(packages: &[&str]) -> Result<Vec<Binary>> {
     let start = Instant::now();
     let output = cargo()
-        .args(["test", "--locked", "--workspace", "--no-run"])
+        .args(["test", "--locked", "--no-run"])
+        .args(packages)
         .args(["--message-format", "json-render-diagnostics"])
         .current_dir(workspace())
         .stderr(Stdio::inherit())
@@ -95,7 +96,7 @@ impl Binary {
         let text = String::from_utf8(
             Command::new(&self.program).arg("--list").args(words).output()?.stdout,
         )?;
-        Ok(text.lines().filter_map(|it| it.strip_suffix(": test")).map(str::to_owned).collect())
+        Ok(text.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
     }
 
     /// Runs it as `cargo test` does. Returns whether it passed.

@@ -4,6 +4,8 @@
 //! the program `xtask-analysis`, so that a first `cargo xtask lab` does not wait for them to compile.
 
 mod binaries;
+mod changes;
+mod check;
 mod package;
 mod tally;
 mod test;
@@ -35,6 +37,7 @@ enum Command {
     Sim(Forwarded),
     /// Check the engine with the model checker
     Model(Forwarded),
+    Check(check::Args),
     Test(test::Args),
     /// Build a Debian package of `kodo`, which builds images and runs labs without a checkout
     Package,
@@ -55,6 +58,7 @@ fn main() -> ExitCode {
         Command::Image(args) => image::run(&args, &tools),
         Command::Lab(args) => lab::run(&args, &tools),
         Command::Bench(_) | Command::Sim(_) | Command::Model(_) => forward(),
+        Command::Check(args) => check::run(&args),
         Command::Test(args) => test::run(&args, &tools),
         Command::Package => package::run(&tools),
     })

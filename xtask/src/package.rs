@@ -22,7 +22,7 @@ pub(crate) fn run(tools: &Tools) -> Result {
     copy(workspace().join("LICENSE"), documents.join("copyright"))?;
     for example in read_dir(workspace().join("image/examples"))? {
         let example = example?;
-        if example.path().extension().is_some_and(|it| it == "toml") {
+        if example.path().extension().is_some_and(|extension| extension == "toml") {
             copy(example.path(), documents.join("examples").join(example.file_name()))?;
         }
     }

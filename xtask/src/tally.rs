@@ -13,7 +13,7 @@ const ACCEPTED: [(&str, &str); 2] = [
 ];
 
 /// The results of all test programs of a run.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) passed: usize,
     pub(crate) failed: usize,
@@ -36,6 +36,15 @@ impl Tally {
     pub(crate) fn skip(&mut self, test: String, reason: &str) -> bool {
         self.skipped.entry(reason.to_owned()).or_default().push(test);
         !self.strict || accepted(reason).is_some()
+    }
+
+    /// Adds the results of tests that ran at the same time.
+    pub(crate) fn add(&mut self, other: Tally) {
+        self.passed += other.passed;
+        self.failed += other.failed;
+        for (reason, tests) in other.skipped {
+            self.skipped.entry(reason).or_default().extend(tests);
+        }
     }
 
     pub(crate) fn skips(&self) -> usize {

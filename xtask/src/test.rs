@@ -1,16 +1,18 @@
 //! `cargo xtask test`: runs all checks, as named parts with their times. The other parts still run
 //! after a failure.
 
+mod install;
 mod python;
 mod record;
 mod sample;
+mod shard;
 
 pub(crate) use self::record::Record;
 
-use std::cell::OnceCell;
 use std::io::IsTerminal as _;
 use std::process::Command;
-use std::time::Instant;
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
 
 use clap::builder::PossibleValuesParser;
 use kodo_host_tools::{Need, Tools};
@@ -18,9 +20,11 @@ use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
 use kodo_program::cargo;
 
+use self::install::{install, npm};
+use self::shard::Shard;
 use crate::binaries::{Binary, Show};
 use crate::tally::Tally;
-use crate::{Result, binaries, prepare, workspace};
+use crate::{Result, binaries, changes, prepare, workspace};
 
 /// Run the tests
 ///
@@ -38,6 +42,9 @@ pub(crate) struct Args {
     /// List the parts and scenarios that remain, and run none
     #[arg(long)]
     list: bool,
+    /// Run the K-th of N shares, to split a run over N hosts
+    #[arg(long, value_name = "K/N", default_value = "1/1")]
+    shard: Shard,
     /// Run only these parts
     #[arg(value_parser = PossibleValuesParser::new(PARTS.iter().map(|part| part.name)))]
     part: Vec<String>,
@@ -72,6 +79,8 @@ enum Work {
     Page,
     /// The test programs that are not a part of their own.
     Units,
+    /// The test programs in [`RANDOM`].
+    Random,
     /// One test program, named by the directory of its crate and its target.
     Program(&'static str, &'static [&'static str]),
     /// A few of the long scenarios.
@@ -82,6 +91,13 @@ const SIMULATION: &str = "tests/sim scenarios";
 const MODEL: &str = "tests/model quick";
 const LAB: &str = "tests/lab scenarios";
 const SOAK: &str = "tests/lab soak";
+
+/// Test programs that compute with generated input, and have no time limits.
+const RANDOM: [&str; 3] = ["image combinations", "tests/fuzz targets", "tests/sim determinism"];
+
+pub(crate) fn boots_machines(program: &str) -> bool {
+    [LAB, SOAK].contains(&program)
+}
 
 const LINTS: &str = "clippy --quiet --locked --workspace --all-targets -- -D warnings";
 /// The binaries `init` and `kodo` are documented too. `RUSTDOCFLAGS` makes warnings errors.
@@ -96,6 +112,7 @@ const PARTS: &[Part] = &[
     part("docs", Needs::Little, Work::Cargo(DOCS)),
     part("page", Needs::Little, Work::Page),
     part("units", Needs::Little, Work::Units),
+    part("random", Needs::Little, Work::Random),
     part("simulation", Needs::Little, Work::Program(SIMULATION, &[])),
     part("model", Needs::Little, Work::Program(MODEL, &[])),
     part("image", Needs::Machines, Work::Image),
@@ -122,140 +139,65 @@ impl Args {
     }
 }
 
+/// The name of a part, its time, and whether it passed.
+type Outcome = (&'static str, Duration, bool);
+
+/// What the parts of a run share.
+struct Run<'t> {
+    tools: &'t Tools,
+    shard: Shard,
+    programs: OnceLock<Vec<Binary>>,
+}
+
+/// The chosen parts that this shard runs. All shards run the parts with scenarios, and split those.
+fn chosen(args: &Args) -> Vec<&'static Part> {
+    let all = Vec::from_iter(PARTS.iter().filter(|part| args.chooses(part)));
+    let is_shared =
+        |part: &Part| matches!(part.work, Work::Image | Work::Sample | Work::Program(LAB, _));
+    let whole = all.iter().filter(|part| !is_shared(part)).map(|part| part.name);
+    let own = args.shard.select(whole.collect());
+    all.into_iter().filter(|part| is_shared(part) || own.contains(&part.name)).collect()
+}
+
 pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
-    let parts: Vec<&Part> = PARTS.iter().filter(|part| args.chooses(part)).collect();
-    let (mut tally, programs) = (Tally::for_this_host(), OnceCell::new());
+    let (parts, mut tally) = (chosen(args), Tally::for_this_host());
+    let run = Run { tools, shard: args.shard, programs: OnceLock::new() };
     // These variables make other tests of the same sources.
     let is_plain = ["KODO_SEED", "KODO_LAB_FILTER", "KODO_QUICK"]
         .iter()
-        .all(|it| std::env::var_os(it).is_none());
+        .all(|name| std::env::var_os(name).is_none());
     if is_plain && parts.iter().any(|part| part.needs == Needs::Hours) {
         tally.record = Record::of(&crate::target().join("passed"), record::sources(&workspace())?)?;
     }
     let (passed, parts): (Vec<&Part>, Vec<&Part>) =
-        parts.into_iter().partition(|it| tally.record.has(it.name));
+        parts.into_iter().partition(|part| tally.record.has(part.name));
     for part in passed {
         println!("{} has passed on these sources", part.name);
     }
     if args.list {
         for part in parts {
             println!("{} remains", part.name);
-            part.remaining(&programs, &tally.record)?.iter().for_each(|it| println!("  {it}"));
+            run.remaining(part, &tally.record)?.iter().for_each(|test| println!("  {test}"));
         }
         return Ok(());
     }
     tools.host.require(&[Need::StaticLinker, Need::Rustfmt, Need::Clippy])?;
-    let needs_image = parts.iter().any(|part| matches!(part.work, Work::Image));
-    let meanwhile = || {
-        if needs_image {
-            std::thread::spawn(compile_ahead);
-        }
-    };
-    let mut done = Vec::new();
-    let mut run = |part: &&Part| -> Result {
-        println!("== {}", part.name);
-        let (start, skips) = (Instant::now(), tally.skips());
-        let passed = part.run(tools, &programs, &mut tally, meanwhile).unwrap_or_else(|error| {
-            println!("{error}");
-            false
-        });
-        if passed && tally.skips() == skips {
-            tally.record.add(part.name)?;
-        }
-        done.push((part.name, start.elapsed(), passed));
-        Ok(())
-    };
-    // Cargo's own checks run during the installation, unless that may ask the user.
-    let is_early =
-        |part: &&&Part| matches!(part.work, Work::Cargo(_)) && !std::io::stdin().is_terminal();
-    let (early, late) = parts.split_at(parts.iter().take_while(is_early).count());
-    std::thread::scope(|scope| -> Result {
-        let installed = scope.spawn(|| install(&parts, tools).map_err(|why| why.to_string()));
-        early.iter().try_for_each(&mut run)?;
-        Ok(installed.join().map_err(|_| "the installation panicked")??)
-    })?;
-    late.iter().try_for_each(run)?;
+    let start = Instant::now();
+    let outcomes = run.all(&parts, &mut tally)?;
     println!("== parts");
-    for (name, time, passed) in &done {
+    for (name, time, passed) in &outcomes {
         println!("{}", binaries::row(*time, *passed, name));
     }
-    if programs.get().is_some() {
+    let failed = outcomes.iter().filter(|(_, _, passed)| !passed);
+    let failed = Vec::from_iter(failed.map(|(name, ..)| *name)).join(" ");
+    println!("{}", binaries::row(start.elapsed(), failed.is_empty(), "in all"));
+    if run.programs.get().is_some() {
         println!("{}", tally.summary());
     }
-    done.retain(|(_, _, passed)| !passed);
-    let failed: Vec<&str> = done.iter().map(|(name, ..)| *name).collect();
-    match failed[..] {
-        [] => Ok(()),
-        _ => Err(format!("failed: {0}; again: cargo xtask test {0}", failed.join(" ")).into()),
-    }
-}
-
-/// Installs the programs that the tests of these parts start.
-fn install(parts: &[&Part], tools: &Tools) -> Result {
-    let mut needs = vec![Need::Git, Need::Sgdisk];
-    // Unit tests start these too: QEMU with a tiny guest, not with an image.
-    needs.extend([Need::IpmiSim, Need::Pyghmi, Need::Venv, Need::Curl, Need::Ip, Need::Qemu]);
-    needs.extend([Need::Mkfs, Need::SqlClients, Need::Openssl, Need::Haproxy]);
-    needs.extend([Need::Monitors, Need::Browser, Need::Npm]);
-    if parts.iter().any(|part| part.needs != Needs::Little) {
-        needs.extend([Need::Ovmf, Need::Umoci, Need::Grub, Need::Sbsign]);
-    }
-    if parts.iter().any(|part| part.needs == Needs::Hours) {
-        needs.push(Need::Iscsi);
-    }
-    tools.host.require(&needs)?;
-    if parts.iter().any(|part| matches!(part.work, Work::Units)) {
-        // Its test reports itself as skipped.
-        python::install(python::SUSHY).unwrap_or_else(|error| println!("{error}"));
-    }
-    if parts.iter().any(|part| part.name == "lab-long") {
-        python::install(python::SCHEMATHESIS)?;
-    }
-    if parts
-        .iter()
-        .any(|part| matches!(part.work, Work::Page | Work::Sample | Work::Program(LAB, _)))
-    {
-        install_page_tools()?;
+    if !failed.is_empty() {
+        return Err(format!("failed: {failed}; again: cargo xtask test {failed}").into());
     }
     Ok(())
-}
-
-fn npm(words: &[&str]) -> Result<bool> {
-    Ok(Command::new("npm")
-        .args(words)
-        .current_dir(workspace().join("tests/page"))
-        .status()?
-        .success())
-}
-
-fn install_page_tools() -> Result {
-    let is_installed =
-        npm(&["ls", "--silent"])? || npm(&["ci", "--no-audit", "--no-fund", "--ignore-scripts"])?;
-    is_installed.then_some(()).ok_or_else(|| "`npm ci` failed in tests/page".into())
-}
-
-/// Compiles the node's programs at a low priority. The parts `image` and `lab` wait for cargo's lock,
-/// and report errors.
-fn compile_ahead() {
-    // On Linux this concerns only the thread and its children.
-    let _ = rustix::process::nice(10);
-    let programs = Programs::checkout(workspace());
-    let _ = programs.node(&kodo_program::NODE)(&mut Silent);
-}
-
-/// The test programs. The first call builds them.
-fn built(programs: &OnceCell<Vec<Binary>>) -> Result<&Vec<Binary>> {
-    match programs.get() {
-        Some(built) => Ok(built),
-        None => binaries::build().map(|built| programs.get_or_init(|| built)),
-    }
-}
-
-fn program<'p>(programs: &'p OnceCell<Vec<Binary>>, name: &str) -> Result<&'p Binary> {
-    Ok(built(programs)?
-        .iter()
-        .find(|it| it.name == name)
-        .ok_or_else(|| format!("there is no test program {name}"))?)
 }
 
 impl Part {
@@ -268,69 +210,156 @@ impl Part {
         }
     }
 
-    /// Its tests that have not passed yet.
-    fn remaining(&self, programs: &OnceCell<Vec<Binary>>, record: &Record) -> Result<Vec<String>> {
-        let Some((name, words)) = self.program() else { return Ok(Vec::new()) };
-        let binary = program(programs, name)?;
+    /// Whether it has no time limits, and so can run at a low priority beside other tests.
+    fn only_computes(&self) -> bool {
+        matches!(self.work, Work::Random | Work::Program(SIMULATION | MODEL, _))
+    }
+}
+
+impl Run<'_> {
+    /// Runs the parts: first those without machines, some of them at the same time, then the others in turn.
+    fn all(&self, parts: &[&Part], tally: &mut Tally) -> Result<Vec<Outcome>> {
+        // Cargo's own checks run during the installation, unless that may ask the user.
+        let is_early =
+            |part: &&&Part| matches!(part.work, Work::Cargo(_)) && !std::io::stdin().is_terminal();
+        let (early, late) = parts.split_at(parts.iter().take_while(is_early).count());
+        let mut background_tally = tally.clone();
+        let mut outcomes = std::thread::scope(|scope| -> Result<_> {
+            let installed =
+                scope.spawn(|| install(parts, self.tools).map_err(|why| why.to_string()));
+            let outcomes = self.in_turn(early, tally);
+            installed.join().map_err(|_| "the installation panicked")??;
+            Ok(outcomes)
+        })?;
+        let (little, heavy): (Vec<&Part>, Vec<&Part>) =
+            late.iter().partition(|part| part.needs == Needs::Little);
+        let (computing, waiting): (Vec<&Part>, Vec<&Part>) =
+            little.iter().partition(|part| part.only_computes());
+        let needs_image = heavy.iter().any(|part| matches!(part.work, Work::Image));
+        if !computing.is_empty() {
+            self.built()?;
+        }
+        // Most unit tests wait, so the processors have time for other work.
+        std::thread::scope(|scope| -> Result {
+            let background = scope.spawn(|| {
+                // On Linux this concerns only the thread and its children.
+                let _ = rustix::process::nice(10);
+                if needs_image {
+                    // The part `image` reports errors.
+                    let _ = Programs::checkout(workspace()).node(&kodo_program::NODE)(&mut Silent);
+                }
+                self.in_turn(&computing, &mut background_tally)
+            });
+            outcomes.extend(self.in_turn(&waiting, tally));
+            outcomes.extend(background.join().map_err(|_| "a part panicked")?);
+            Ok(())
+        })?;
+        tally.add(background_tally);
+        outcomes.extend(self.in_turn(&heavy, tally));
+        Ok(outcomes)
+    }
+
+    fn in_turn(&self, parts: &[&Part], tally: &mut Tally) -> Vec<Outcome> {
+        let mut outcomes = Vec::new();
+        for part in parts {
+            println!("== {}", part.name);
+            let (start, skips) = (Instant::now(), tally.skips());
+            let result = self.part(part, tally).and_then(|passed| {
+                let is_whole =
+                    self.shard.is_whole() || part.program().is_none_or(|(name, _)| name != LAB);
+                if passed && is_whole && tally.skips() == skips {
+                    tally.record.add(part.name)?;
+                }
+                Ok(passed)
+            });
+            let passed = result.inspect_err(|error| println!("{error}")).unwrap_or(false);
+            outcomes.push((part.name, start.elapsed(), passed));
+        }
+        outcomes
+    }
+
+    /// The test programs. The first call builds them.
+    fn built(&self) -> Result<&Vec<Binary>> {
+        match self.programs.get() {
+            Some(built) => Ok(built),
+            None => {
+                binaries::build(&["--workspace"]).map(|built| self.programs.get_or_init(|| built))
+            }
+        }
+    }
+
+    fn program(&self, name: &str) -> Result<&Binary> {
+        let found = self.built()?.iter().find(|binary| binary.name == name);
+        Ok(found.ok_or_else(|| format!("there is no test program {name}"))?)
+    }
+
+    /// The tests of a part that have not passed yet.
+    fn remaining(&self, part: &Part, record: &Record) -> Result<Vec<String>> {
+        let Some((name, words)) = part.program() else { return Ok(Vec::new()) };
+        let binary = self.program(name)?;
         let (mut all, long) = (binary.list(&[])?, binary.list(&["--ignored"])?);
-        all.retain(|it| long.contains(it) == words.contains(&"--ignored"));
+        all.retain(|test| long.contains(test) == words.contains(&"--ignored"));
         if all.is_empty() {
             return Err(format!("{name} lists no tests").into());
         }
-        if matches!(self.work, Work::Sample) {
-            all = sample::choose(all, record::sources(&workspace())?);
+        if matches!(part.work, Work::Sample) {
+            all =
+                sample::choose(all, &changes::latest(&workspace()), record::sources(&workspace())?);
         }
-        all.retain(|it| !record.has(&format!("{name} {it}")));
+        if name == LAB {
+            all = self.shard.select(all);
+        }
+        all.retain(|test| !record.has(&format!("{name} {test}")));
         Ok(all)
     }
 
-    /// Runs the part. Returns whether it passed. Calls `meanwhile` when a processor becomes free: most unit tests wait.
-    fn run(
-        &self,
-        tools: &Tools,
-        programs: &OnceCell<Vec<Binary>>,
-        tally: &mut Tally,
-        meanwhile: impl FnOnce(),
-    ) -> Result<bool> {
+    /// Runs a part. Returns whether it passed.
+    fn part(&self, part: &Part, tally: &mut Tally) -> Result<bool> {
         let succeeds = |command: &mut Command| -> Result<bool> {
             Ok(command.current_dir(workspace()).status()?.success())
         };
-        match self.work {
-            Work::Image => prepare(tools).map(|()| true),
+        let mut passed = true;
+        match part.work {
+            Work::Image => prepare(self.tools)?,
             Work::Cargo(words) => {
-                succeeds(cargo().args(words.split(' ')).env("RUSTDOCFLAGS", "-D warnings"))
+                passed =
+                    succeeds(cargo().args(words.split(' ')).env("RUSTDOCFLAGS", "-D warnings"))?;
             }
             Work::Xtask(words) => {
-                succeeds(Command::new(std::env::current_exe()?).args(words.split(' ')))
+                passed = succeeds(Command::new(std::env::current_exe()?).args(words.split(' ')))?;
             }
-            Work::Page => Ok(npm(&["run", "--silent", "check"])? && npm(&["test", "--silent"])?),
+            Work::Page => {
+                passed = npm(&["run", "--silent", "check"])? && npm(&["test", "--silent"])?
+            }
             Work::Units => {
-                let mut passed = true;
-                let all = built(programs)?;
-                meanwhile();
-                for binary in all {
-                    if ![SIMULATION, MODEL, LAB, SOAK].contains(&binary.name.as_str()) {
+                let in_other_parts = [&[SIMULATION, MODEL, LAB, SOAK][..], &RANDOM].concat();
+                for binary in self.built()? {
+                    if !in_other_parts.contains(&binary.name.as_str()) {
                         passed &= binary.run(&[], Show::Program, tally)?;
                     }
                 }
-                Ok(passed)
+            }
+            Work::Random => {
+                for name in RANDOM {
+                    passed &= self.program(name)?.run(&[], Show::Program, tally)?;
+                }
             }
             Work::Program(..) | Work::Sample => {
-                let tests = self.remaining(programs, &tally.record)?;
+                let tests = self.remaining(part, &tally.record)?;
                 println!("{} to run", tests.len());
-                let Some((name, words)) = self.program().filter(|_| !tests.is_empty()) else {
+                let Some((name, words)) = part.program().filter(|_| !tests.is_empty()) else {
                     return Ok(true);
                 };
                 // A test program prints its failures when it ends, so a stopped run would lose them.
-                let at_once = if self.needs == Needs::Hours { 1 } else { tests.len() };
-                let mut passed = true;
+                let at_once = if part.needs == Needs::Hours { 1 } else { tests.len() };
+                let show = if part.only_computes() { Show::Program } else { Show::EachTest };
                 for tests in tests.chunks(at_once) {
                     let mut words = [words, &["--exact"]].concat();
                     words.extend(tests.iter().map(String::as_str));
-                    passed &= program(programs, name)?.run(&words, Show::EachTest, tally)?;
+                    passed &= self.program(name)?.run(&words, show, tally)?;
                 }
-                Ok(passed)
             }
         }
+        Ok(passed)
     }
 }

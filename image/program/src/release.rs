@@ -1,6 +1,6 @@
 //! The name of a release: its version and its build, as in `0.2.0+3fa9c1d27b04`.
 //!
-//! The build is a digest of the product's sources. It depends neither on the time nor on the host,
+//! The build is a digest of the images' sources. It depends neither on the time nor on the host,
 //! so equal sources still give equal programs.
 
 use std::io;
@@ -8,8 +8,9 @@ use std::path::Path;
 
 use sha2::{Digest as _, Sha256};
 
-/// The files and directories of the workspace from which the product is made.
-const SOURCES: [&str; 7] = ["Cargo.toml", "Cargo.lock", "cli", "image", "init", "netstack", "qemu"];
+/// The files and directories of the workspace from which images are made. The command and the lab are
+/// left out, so that an edit there does not recompile the node's programs.
+const SOURCES: [&str; 5] = ["Cargo.toml", "Cargo.lock", "image", "init", "netstack"];
 /// Directories in them that are not a part of the product.
 const IGNORED: [&str; 3] = ["samples", "target", "tests"];
 /// Bytes of the digest in the name.
@@ -43,7 +44,8 @@ fn of_sources(workspace: &Path) -> io::Result<String> {
     for source in SOURCES {
         add(&mut digest, workspace, Path::new(source))?;
     }
-    let build: String = digest.finalize()[..DIGEST].iter().map(|it| format!("{it:02x}")).collect();
+    let build: String =
+        digest.finalize()[..DIGEST].iter().map(|byte| format!("{byte:02x}")).collect();
     Ok(format!("{}+{build}", env!("CARGO_PKG_VERSION")))
 }
 
@@ -89,7 +91,15 @@ mod tests {
     fn the_build_depends_on_the_sources_only() {
         let source = ("init/worker/src/a.rs", "one");
         let plain = release(&[source]);
-        assert_eq!(plain, release(&[source, ("init/worker/tests/t.rs", ""), ("init/worker/src/a.rs~", "")]));
+        assert_eq!(
+            plain,
+            release(&[
+                source,
+                ("init/worker/tests/t.rs", ""),
+                ("cli/import/src/lib.rs", ""),
+                ("init/worker/src/a.rs~", "")
+            ])
+        );
         assert_ne!(plain, release(&[("init/worker/src/a.rs", "two")]));
         assert_ne!(plain, release(&[("init/worker/src/b.rs", "one")]));
     }

@@ -25,7 +25,7 @@ pub(super) fn sources(root: &Path) -> Result<u64> {
 }
 
 /// A file with one name a line. The default one remembers nothing.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Record(Option<PathBuf>);
 
 impl Record {
@@ -35,7 +35,7 @@ impl Record {
     }
 
     pub(super) fn has(&self, name: &str) -> bool {
-        self.0.iter().flat_map(fs::read_to_string).any(|text| text.lines().any(|it| it == name))
+        self.0.iter().flat_map(fs::read_to_string).any(|text| text.lines().any(|line| line == name))
     }
 
     pub(crate) fn add(&self, name: &str) -> std::io::Result<()> {

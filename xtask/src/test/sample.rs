@@ -1,5 +1,7 @@
 //! Chooses the long scenarios that one commit must pass too.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 const COUNT: usize = 2;
@@ -33,10 +35,61 @@ const TOO_LONG: &[&str] = &[
     "tutorial::",
 ];
 
-/// The same sources always get the same scenarios.
-pub(super) fn choose(mut all: Vec<String>, sources: u64) -> Vec<String> {
-    all.retain(|name| !TOO_LONG.iter().any(|it| name.starts_with(it)));
-    all.sort_by_key(|name| BuildHasherDefault::<DefaultHasher>::new().hash_one((sources, name)));
+/// Modules of scenarios, each with parts of the paths whose code it runs. A path that contains the
+/// module's own name needs no entry.
+const SUBJECTS: &[(&str, &[&str])] = &[
+    ("addresses", &["vip", "netstack/"]),
+    ("agents", &["/agent", "/svc/"]),
+    ("archives", &["archive"]),
+    ("boots", &["/pid1/", "loader"]),
+    ("cables", &["/engine/", "netstack/", "/net/"]),
+    ("deaths", &["/engine/", "/node/", "/resource/"]),
+    ("diagnosis", &["diagnose", "capture"]),
+    ("hardware", &["/dev/", "modules"]),
+    ("health", &["/probe/"]),
+    ("hostile", &["netstack/", "/gate"]),
+    ("imported", &["/import/"]),
+    ("media", &["image/src/disk", "slots"]),
+    ("monitoring", &["/notify/"]),
+    ("nat", &["conntrack", "/filter"]),
+    ("network", &["boot-server", "dhcp"]),
+    ("operator_plane", &["/admin/", "/api/"]),
+    ("origins", &["image/src/root", "recipes"]),
+    ("policy", &["/group/", "place"]),
+    ("ports", &["/net/", "nics"]),
+    ("processors", &["queues", "sysctl"]),
+    ("reload", &["apply", "changes", "reader"]),
+    ("routed", &["bgp"]),
+    ("security", &["/tls/", "/sealed/"]),
+    ("services", &["/svc/", "/service"]),
+    ("sites", &["files"]),
+    ("state", &["helpers/disk"]),
+    ("synced", &["/sync"]),
+    ("tcp_proxy", &["proxy"]),
+    ("time", &["sntp"]),
+    ("volumes", &["volume"]),
+    ("votes", &["quorum", "/engine/"]),
+];
+
+/// Whether a scenario runs the code in this file.
+fn concerns(scenario: &str, path: &str) -> bool {
+    let module = scenario.split("::").next().unwrap_or(scenario);
+    let mut subjects =
+        SUBJECTS.iter().filter(|(name, _)| *name == module).flat_map(|(_, parts)| *parts);
+    path.split(['/', '.']).any(|name| name == module) || subjects.any(|part| path.contains(part))
+}
+
+/// Prefers the scenarios that concern the most changed paths. Among equals, the digest of the sources decides.
+pub(super) fn choose(
+    mut all: Vec<String>,
+    changed: &BTreeSet<String>,
+    sources: u64,
+) -> Vec<String> {
+    all.retain(|name| !TOO_LONG.iter().any(|prefix| name.starts_with(prefix)));
+    all.sort_by_cached_key(|name| {
+        let concerned = changed.iter().filter(|path| concerns(name, path)).count();
+        (Reverse(concerned), BuildHasherDefault::<DefaultHasher>::new().hash_one((sources, name)))
+    });
     all.truncate(COUNT);
     all
 }
@@ -45,12 +98,34 @@ pub(super) fn choose(mut all: Vec<String>, sources: u64) -> Vec<String> {
 mod tests {
     use super::*;
 
+    fn scenarios() -> Vec<String> {
+        let others = ["routed::a", "proxy::a", "acme::a"].map(str::to_owned);
+        (0..50).map(|number| format!("cables::{number}")).chain(others).collect()
+    }
+
     #[test]
-    fn commits_cover_all_affordable_scenarios() {
-        let all =
-            Vec::from_iter((0..50).map(|n| format!("cables::{n}")).chain([TOO_LONG[0].to_owned()]));
-        let seen =
-            std::collections::BTreeSet::from_iter((0..500).flat_map(|it| choose(all.clone(), it)));
-        assert_eq!(seen, all[..50].iter().cloned().collect());
+    fn changed_paths_choose_their_scenarios() {
+        let changed = [
+            "init/pid1/src/pid1/bgp.rs",
+            "init/worker/src/helpers/proxy/mod.rs",
+            "init/acme/src/main.rs",
+        ];
+        let mut chosen = choose(scenarios(), &changed.map(str::to_owned).into(), 1);
+        chosen.sort();
+        assert_eq!(chosen, ["proxy::a", "routed::a"]);
+    }
+
+    #[test]
+    fn unrelated_commits_cover_all_affordable_scenarios() {
+        let chosen = (0..500).flat_map(|sources| choose(scenarios(), &BTreeSet::new(), sources));
+        assert_eq!(BTreeSet::from_iter(chosen).len(), scenarios().len() - 1);
+    }
+
+    #[test]
+    fn every_subject_is_a_module_of_scenarios() {
+        let directory = crate::workspace().join("tests/lab/tests/scenarios");
+        for (module, _) in SUBJECTS {
+            assert!(directory.join(format!("{module}.rs")).exists(), "{module}");
+        }
     }
 }

@@ -1,0 +1,30 @@
+//! Finds the files that a change touches.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+
+use crate::Result;
+
+fn git(root: &Path, arguments: &[&str]) -> Option<BTreeSet<String>> {
+    let output = Command::new("git").args(arguments).current_dir(root).output().ok()?;
+    let names = String::from_utf8_lossy(&output.stdout);
+    output.status.success().then(|| names.split_terminator('\0').map(str::to_owned).collect())
+}
+
+/// The paths that differ from a commit, with the files that Git does not track yet.
+pub(crate) fn since(root: &Path, commit: &str) -> Result<BTreeSet<String>> {
+    let mut paths = git(root, &["diff", "-z", "--name-only", "--no-renames", commit, "--"])
+        .ok_or_else(|| format!("Git cannot compare this checkout with {commit}"))?;
+    paths.extend(
+        git(root, &["ls-files", "-z", "--others", "--exclude-standard"]).unwrap_or_default(),
+    );
+    Ok(paths)
+}
+
+/// The paths of the work that is not pushed yet, or else those of the last commit.
+pub(crate) fn latest(root: &Path) -> BTreeSet<String> {
+    let mut candidates =
+        ["@{upstream}", "HEAD", "HEAD~1"].into_iter().flat_map(|commit| since(root, commit));
+    candidates.find(|paths| !paths.is_empty()).unwrap_or_default()
+}
