@@ -77,7 +77,7 @@ impl Access {
 
     /// The same, with an authority for the case that the operator named none.
     pub(crate) fn login_or(&self, authority: Option<&Path>) -> Result<Login, Error> {
-        let named = self.ca.as_deref().filter(|it| !it.is_empty()).map(Path::new);
+        let named = self.ca.as_deref().filter(|path| !path.is_empty()).map(Path::new);
         self.login_with(named.or(authority))
     }
 

@@ -44,12 +44,15 @@ pub(crate) enum Action {
 /// The regular servers that an address means, with or without a port, each with its balancer.
 fn meant<'s>(status: &'s Status, server: &str) -> impl Iterator<Item = (&'s Balancer, &'s Server)> {
     let wanted = Endpoint::read(server);
-    let all = status.balancers.iter().flat_map(|it| it.servers.iter().map(move |one| (it, one)));
-    all.filter(move |(_, it)| {
-        let both = wanted.zip(Endpoint::read(&it.address));
-        !it.emergency
-            && both.is_some_and(|(wanted, it)| {
-                wanted == it || (wanted.port.is_none() && wanted.address == it.address)
+    let all = status
+        .balancers
+        .iter()
+        .flat_map(|balancer| balancer.servers.iter().map(move |one| (balancer, one)));
+    all.filter(move |(_, known)| {
+        let both = wanted.zip(Endpoint::read(&known.address));
+        !known.emergency
+            && both.is_some_and(|(wanted, known)| {
+                wanted == known || (wanted.port.is_none() && wanted.address == known.address)
             })
     })
 }
@@ -58,25 +61,25 @@ fn meant<'s>(status: &'s Status, server: &str) -> impl Iterator<Item = (&'s Bala
 /// show whether it is drained.
 pub(crate) fn drained_ports(status: &Status, server: &str) -> BTreeSet<String> {
     meant(status, server)
-        .filter(|(_, it)| it.state != ServerState::Up)
-        .map(|(_, it)| it.address.clone())
+        .filter(|(_, known)| known.state != ServerState::Up)
+        .map(|(_, known)| known.address.clone())
         .filter(|address| address != server)
         .collect()
 }
 
 /// Waits until the node's balancers show a drain or its end, and prints the server's states.
 pub(crate) fn confirm(client: &Client, server: &str, drained: bool) -> Result<(), Error> {
-    let is_old = |route: &Balancer, it: &Server| match drained {
-        true if route.proxy => it.state != ServerState::Drained,
-        true => it.state == ServerState::Up,
-        false => it.state == ServerState::Drained,
+    let is_old = |route: &Balancer, server: &Server| match drained {
+        true if route.proxy => server.state != ServerState::Drained,
+        true => server.state == ServerState::Up,
+        false => server.state == ServerState::Drained,
     };
     let status = client.watch(LOOK, PATIENCE, |status| {
         let status = status.ok_or("no node answers")?;
         let waits = meant(&status, server)
-            .find(|(balancer, it)| is_old(balancer, it) && it.weight > 0)
-            .map(|(balancer, it)| {
-                format!("waiting for the change of {} in {}", it.address, balancer.name)
+            .find(|(balancer, known)| is_old(balancer, known) && known.weight > 0)
+            .map(|(balancer, known)| {
+                format!("waiting for the change of {} in {}", known.address, balancer.name)
             });
         waits.map_or(Ok(status), Err)
     })?;
@@ -87,8 +90,10 @@ pub(crate) fn confirm(client: &Client, server: &str, drained: bool) -> Result<()
     if drained && all().next().is_none() {
         return Err(Error::Refused("the drain is ordered, but no proxy runs on the node that answered\n  try: kodo balancer, on the active node".into()));
     }
-    print(&table(all().map(|(it, server)| [vec![it.name.clone()], row(server)].concat())))?;
-    for (balancer, _) in all().filter(|(it, _)| serves_nobody(it)) {
+    print(&table(
+        all().map(|(balancer, server)| [vec![balancer.name.clone()], row(server)].concat()),
+    ))?;
+    for (balancer, _) in all().filter(|(balancer, _)| serves_nobody(balancer)) {
         print(&format!("warning: {} has no server that takes clients\n", balancer.name))?;
     }
     Ok(())
@@ -99,21 +104,31 @@ pub(crate) fn confirm(client: &Client, server: &str, drained: bool) -> Result<()
 pub(crate) fn before_move(client: &Client, group: &str, node: &str) -> Result<(), Error> {
     let waited = client.watch(LOOK, TABLE, |status| {
         let Some(status) = status else { return Ok(()) };
-        if status.forwarded.as_ref().is_some_and(|it| it.group == group)
+        if status.forwarded.as_ref().is_some_and(|forwarded| forwarded.group == group)
             && let Some(gap) = status.forwarded_gap(node)
         {
             return Err(gap);
         }
-        let is_balanced = status.balancers.iter().any(|it| !it.proxy && it.group == group);
-        let target = status.nodes.iter().find(|it| it.name == node && it.role != ClusterRole::Dead);
-        target.filter(|_| is_balanced).and_then(|it| status.table_gap(it)).map_or(Ok(()), Err)
+        let is_balanced =
+            status.balancers.iter().any(|balancer| !balancer.proxy && balancer.group == group);
+        let target = status
+            .nodes
+            .iter()
+            .find(|member| member.name == node && member.role != ClusterRole::Dead);
+        target
+            .filter(|_| is_balanced)
+            .and_then(|target| status.table_gap(target))
+            .map_or(Ok(()), Err)
     })?;
     waited.or_else(|why| print(&format!("warning: {why}. So does this move\n")))
 }
 
 /// Whether every server of a balancer is down or drained, the emergency server too.
 pub(crate) fn serves_nobody(balancer: &Balancer) -> bool {
-    balancer.servers.iter().all(|it| matches!(it.state, ServerState::Down | ServerState::Drained))
+    balancer
+        .servers
+        .iter()
+        .all(|server| matches!(server.state, ServerState::Down | ServerState::Drained))
 }
 
 fn state(server: &Server) -> &'static str {
@@ -146,14 +161,15 @@ pub(crate) fn show(status: &Status) -> String {
         let place = status
             .groups
             .iter()
-            .find(|it| it.name == *group)
+            .find(|known| known.name == *group)
             .map(crate::show::place)
             .unwrap_or_default();
         let _ = writeln!(out, "  {name}   {address} ({method})   {place}");
         out.extend(table(servers.iter().map(row)).lines().map(|line| format!("  {line}\n")));
     }
-    let now = status.clock.as_ref().map_or(0, |it| (it.time_ms / 1000).cast_signed());
-    for (proxy, expires) in status.acme.iter().filter_map(|it| Some((&it.proxy, it.expires?))) {
+    let now = status.clock.as_ref().map_or(0, |clock| (clock.time_ms / 1000).cast_signed());
+    for (proxy, expires) in status.acme.iter().filter_map(|acme| Some((&acme.proxy, acme.expires?)))
+    {
         let _ = writeln!(
             out,
             "  {proxy} has a certificate by ACME, with {} days left",

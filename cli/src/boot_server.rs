@@ -46,7 +46,7 @@ fn network(text: &str) -> Result<Network, String> {
 
 /// Parses `NODE=MAC`. The MAC address is returned in lower case.
 fn machine(text: &str) -> Result<(String, String), String> {
-    let is_byte = |part: &str| part.len() == 2 && part.bytes().all(|it| it.is_ascii_hexdigit());
+    let is_byte = |part: &str| part.len() == 2 && part.bytes().all(|byte| byte.is_ascii_hexdigit());
     let is_mac = |mac: &str| mac.split(':').count() == 6 && mac.split(':').all(is_byte);
     match text.split_once('=') {
         Some((node, mac)) if !node.is_empty() && is_mac(mac) => {

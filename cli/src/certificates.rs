@@ -6,8 +6,8 @@
 
 use std::path::{Path, PathBuf};
 
-use kodo_config::cluster::{Tls, TlsMode};
 use kodo_config::cluster::{Cidr, Node};
+use kodo_config::cluster::{Tls, TlsMode};
 use kodo_config::{Cluster, secrets};
 use kodo_tls::{Authority, Identity, Permitted};
 use rcgen::{
@@ -100,8 +100,9 @@ impl<'a> Certificates<'a> {
         let mut report = String::new();
         if !path.exists() {
             let mut all = self.cluster.nodes.iter().map(|node| self.path(node));
-            if let Some(other) =
-                all.find(|it| it.exists()).or(Some(self.authority()).filter(|it| it.exists()))
+            if let Some(other) = all
+                .find(|path| path.exists())
+                .or(Some(self.authority()).filter(|path| path.exists()))
             {
                 return Err(format!(
                     "{} exists without {}, so nothing was written\n  try: restore the key; renew \
@@ -135,8 +136,9 @@ impl<'a> Certificates<'a> {
         let key = KeyPair::from_pem(&read(&path)?.unwrap_or_default())
             .map_err(|why| format!("{} is not a private key: {why}", path.display()))?;
         let mut trusted = read(&self.authority())?.unwrap_or_default();
-        let is_ours =
-            |pem: &&str| Authority::read(pem).is_some_and(|it| it.has_key(key.public_key_raw()));
+        let is_ours = |pem: &&str| {
+            Authority::read(pem).is_some_and(|authority| authority.has_key(key.public_key_raw()))
+        };
         let (ours, others): (String, String) =
             trusted.split_inclusive("-----END CERTIFICATE-----").partition(is_ours);
         let own = self.own_parameters(&key, &ours)?;
@@ -197,7 +199,8 @@ impl<'a> Certificates<'a> {
         own.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         // By default it follows from the key, and browsers refuse a second certificate with it.
         own.serial_number = Some(random::<16>().map_err(failed)?.to_vec().into());
-        let earlier = Authority::read(earlier).into_iter().flat_map(|it| it.permitted());
+        let earlier =
+            Authority::read(earlier).into_iter().flat_map(|authority| authority.permitted());
         let nodes = &self.cluster.nodes;
         let networks = nodes.iter().flat_map(|node| &node.nics).flat_map(|nic| &nic.addresses);
         let names = nodes.iter().map(|node| GeneralSubtree::DnsName(node.name.clone()));
@@ -251,12 +254,16 @@ fn network(cidr: &Cidr) -> GeneralSubtree {
 /// A node's name and its static addresses.
 fn names(node: &Node) -> Vec<String> {
     let addresses = node.nics.iter().flat_map(|nic| &nic.addresses);
-    [node.name.clone()].into_iter().chain(addresses.map(|it| it.address.to_string())).collect()
+    [node.name.clone()]
+        .into_iter()
+        .chain(addresses.map(|address| address.address.to_string()))
+        .collect()
 }
 
 fn is_valid(identity: &Identity, trusted: &str, names: &[String]) -> bool {
     let mut names = names.iter().filter(|name| ServerName::try_from(name.as_str()).is_ok());
-    Authority::read(trusted).is_some_and(|it| names.all(|name| it.accepts(identity, name).is_ok()))
+    Authority::read(trusted)
+        .is_some_and(|authority| names.all(|name| authority.accepts(identity, name).is_ok()))
 }
 
 fn parameters(name: &str, days: i64) -> CertificateParams {

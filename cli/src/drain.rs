@@ -69,7 +69,7 @@ pub(crate) fn wait(client: &Client, node: &str, timeout: Duration) -> Result<(),
 
 fn look(status: &Status, name: &str) -> Seen {
     let node = status.nodes.iter().find(|node| node.name == name);
-    let held: Vec<&Group> = status.groups.iter().filter(|it| it.is_on(name)).collect();
+    let held: Vec<&Group> = status.groups.iter().filter(|group| group.is_on(name)).collect();
     let names = |groups: &[&Group]| groups.iter().map(|group| &group.name).join(", ");
     if node.is_some_and(|node| node.role == ClusterRole::Dead) {
         return Seen::Silent;

@@ -28,12 +28,12 @@ pub(crate) fn show(node: &str, filter: &Filter, only_drops: bool) -> String {
         summary.dropped_input, summary.dropped_forward
     );
     out.extend(summary.problem.iter().map(|why| format!("warning: {why}\n")));
-    let row = |it: &FilterRule| {
+    let row = |rule: &FilterRule| {
         vec![
-            format!("line {}", it.line),
-            format!("{} packets", it.packets),
-            it.reason.clone(),
-            it.rule.clone(),
+            format!("line {}", rule.line),
+            format!("{} packets", rule.packets),
+            rule.reason.clone(),
+            rule.rule.clone(),
         ]
     };
     out.extend(

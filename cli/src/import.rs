@@ -15,10 +15,10 @@ const BYTES: u64 = 256 << 20;
 const FILES: usize = 50_000;
 
 pub(crate) fn run(asked: &Import) -> Result<(), String> {
-    let given = asked.files.iter().map(|it| source(it)).collect::<Result<Vec<_>, _>>()?;
+    let given = asked.files.iter().map(|file| source(file)).collect::<Result<Vec<_>, _>>()?;
     let known = Known { nodes: asked.nodes.clone(), gateway: asked.gateway };
     let imported =
-        kodo_import::import_with(&given, &known, &|it| find(it).map_err(|why| why.to_string()));
+        kodo_import::import_with(&given, &known, &|path| find(path).map_err(|why| why.to_string()));
     let Imported { text, notes, files } = imported.map_err(|fault| fault.to_string())?;
     for notes in notes.chunk_by(|one, other| one.heading() == other.heading()) {
         eprintln!("{}:", notes[0].heading());
@@ -30,7 +30,7 @@ pub(crate) fn run(asked: &Import) -> Result<(), String> {
         return Ok(());
     };
     let (written, output) = (
-        File::create_new(output).and_then(|mut it| it.write_all(text.as_bytes())),
+        File::create_new(output).and_then(|mut file| file.write_all(text.as_bytes())),
         output.display(),
     );
     written.map_err(|error| {
@@ -81,7 +81,7 @@ fn find(pattern: &str) -> io::Result<Vec<(String, Found)>> {
 fn carry(base: &Path, files: &[Source]) -> Result<(), String> {
     let top = |file: &Source| base.join(file.path.split('/').next().unwrap_or_default());
     if let Some(file) =
-        files.iter().find(|it| fs::read(base.join(&it.path)).is_ok_and(|old| old != it.bytes))
+        files.iter().find(|file| fs::read(base.join(&file.path)).is_ok_and(|old| old != file.bytes))
     {
         return Err(format!(
             "{} exists with other content, so nothing was written; move {} away",

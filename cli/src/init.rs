@@ -165,7 +165,7 @@ fn example_files(text: &str, path: &Path) -> io::Result<Vec<NewFile>> {
     let mut files = vec![NewFile { path: path.to_owned(), mode, content: own.into_bytes() }];
     let table: toml::Table = text.parse().map_err(io::Error::other)?;
     let value = |section: &str, key: &str| table.get(section)?.get(key)?.as_str();
-    for name in ["cluster", "witness"].into_iter().filter_map(|it| value(it, "key_file")) {
+    for name in ["cluster", "witness"].into_iter().filter_map(|table| value(table, "key_file")) {
         files.push(secret(name, secrets::hex(&random::<32>()?) + "\n"));
     }
     if let Some(name) = value("admin", "tokens_file") {

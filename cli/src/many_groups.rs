@@ -24,8 +24,12 @@ pub(crate) fn allow(groups: usize, nodes: &[&Status], keeps_slots: bool) -> Resu
     };
     for node in nodes.iter().take(1).flat_map(|status| &status.nodes).map(|node| &node.name) {
         let own = nodes.iter().find(|status| status.node == *node);
-        let mut told = nodes.iter().flat_map(|status| &status.nodes).filter(|it| it.name == *node);
-        match own.map(|it| &it.release).or_else(|| told.find_map(|it| it.release.as_ref())) {
+        let mut told =
+            nodes.iter().flat_map(|status| &status.nodes).filter(|member| member.name == *node);
+        match own
+            .map(|member| &member.release)
+            .or_else(|| told.find_map(|member| member.release.as_ref()))
+        {
             None => return refuse(node, "does not answer, so its release is unknown", "boot it"),
             Some(release) if release.starts_with(OLD) => {
                 let remedy = "first install this release with the old file, by `kodo update`";
@@ -33,7 +37,8 @@ pub(crate) fn allow(groups: usize, nodes: &[&Status], keeps_slots: bool) -> Resu
             }
             Some(_) => {}
         }
-        let is_safe = own.is_some_and(|it| it.image.as_ref().is_none_or(|it| !it.old_fallback));
+        let is_safe =
+            own.is_some_and(|member| member.image.as_ref().is_none_or(|image| !image.old_fallback));
         if keeps_slots && !is_safe {
             let remedy =
                 "build an image of the new file and run `kodo update`: it overwrites that slot";

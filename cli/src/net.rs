@@ -22,8 +22,13 @@ pub(crate) fn show(node: &str, net: &Net) -> String {
         let via = route.via.map_or(String::new(), |via| format!("via {via}"));
         row(&[to, &via, &route.link, &format!("metric {}", route.metric)])
     });
-    let neighbours = net.neighbours.iter().map(|it| {
-        row(&[&it.address.to_string(), it.mac.as_deref().unwrap_or(""), &it.link, &it.state])
+    let neighbours = net.neighbours.iter().map(|neighbour| {
+        row(&[
+            &neighbour.address.to_string(),
+            neighbour.mac.as_deref().unwrap_or(""),
+            &neighbour.link,
+            &neighbour.state,
+        ])
     });
     format!(
         "{node}\n\nLINKS\n{links}{}\nADDRESSES\n{}\nROUTES\n{}\nNEIGHBOURS\n{}{}",
@@ -62,17 +67,17 @@ fn queues(links: &[NetLink]) -> String {
 
 /// The table of a node's BGP sessions, if it has any.
 pub(crate) fn peerings(node: &str, all: &[kodo_api::Peering]) -> String {
-    let rows = all.iter().map(|it| {
+    let rows = all.iter().map(|session| {
         vec![
-            it.peer.to_string(),
-            format!("AS {}", it.asn),
-            match (it.bfd_off, it.bfd) {
+            session.peer.to_string(),
+            format!("AS {}", session.asn),
+            match (session.bfd_off, session.bfd) {
                 (true, _) => "no BFD",
                 (false, true) => "BFD up",
                 (false, false) => "BFD DOWN",
             }
             .to_owned(),
-            it.state.clone(),
+            session.state.clone(),
         ]
     });
     if all.is_empty() { String::new() } else { format!("\nBGP of {node}\n{}\n", table(rows)) }

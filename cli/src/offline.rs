@@ -34,9 +34,9 @@ pub(crate) fn check(path: &Path) -> Result<(), Error> {
     say(&remarks);
     crate::apply::check_published(path, &cluster).map_err(Error::Refused)?;
     crate::certificates::check(&cluster, path).map_err(Error::Refused)?;
-    for directory in cluster.services.iter().filter_map(|it| it.files.as_ref()) {
+    for directory in cluster.services.iter().filter_map(|service| service.files.as_ref()) {
         for file in ["haproxy.cfg", "etc/haproxy/haproxy.cfg"]
-            .map(|it| path.with_file_name(directory.get_ref()).join(it))
+            .map(|name| path.with_file_name(directory.get_ref()).join(name))
         {
             for (line, why) in
                 kodo_import::unfit_haproxy_lines(&text::read(&file).unwrap_or_default())
@@ -73,7 +73,7 @@ pub(crate) fn simulate(asked: &Simulate, status: Option<&Status>) -> Result<(), 
     let (file, _) = drawn(&asked.file)?;
     let style = style(io::stdout().is_terminal());
     let cluster = |path: &Path| load(path, style).map(|(cluster, _)| cluster);
-    say(&simulate::tell(&file, status, asked, &cluster).map_err(Error::Refused)?);
+    say(&simulate::render_prediction(&file, status, asked, &cluster).map_err(Error::Refused)?);
     Ok(())
 }
 

@@ -84,7 +84,8 @@ impl File {
 fn with_rule(text: &str, rule: &str) -> Option<String> {
     let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
     let begins = |line: &str, word| line.replace([' ', '\t', '\u{feff}'], "").starts_with(word);
-    let line = lines.iter_mut().find(|it| begins(it, "[cluster]") || begins(it, "cluster={"))?;
+    let line =
+        lines.iter_mut().find(|line| begins(line, "[cluster]") || begins(line, "cluster={"))?;
     *line = match begins(line, "[") {
         true => format!("{line}\nresizing = \"{rule}\""),
         false => line.replacen('{', &format!("{{ resizing = \"{rule}\","), 1),
@@ -119,7 +120,8 @@ pub(crate) fn run(asked: &Resize, access: &Access, tools: &Tools) -> Result<(), 
     if let Err(std::fs::TryLockError::WouldBlock) = lock.try_lock() {
         return Err(refusal("another command is changing this cluster", "wait for it"));
     }
-    let tls = Certificates::of(&large.cluster, &large.path).filter(|it| it.mode() != TlsMode::Off);
+    let tls = Certificates::of(&large.cluster, &large.path)
+        .filter(|certificates| certificates.mode() != TlsMode::Off);
     let login = access.login_or(tls.as_ref().map(Certificates::authority).as_deref())?;
     let (between, last) =
         (large.transitional(rule)?, large.cluster.nodes[small.cluster.nodes.len()].name.clone());
@@ -154,8 +156,8 @@ impl Change<'_> {
         let places = nodes::places(&self.large.cluster, &self.access.addresses()?)
             .map_err(Error::Refused)?;
         let mut nodes = nodes::find(&self.large.cluster, places, &self.login)?;
-        let last = nodes.found.pop_if(|it| it.name == self.last);
-        nodes.missing.retain(|it| *it != self.last);
+        let last = nodes.found.pop_if(|node| node.name == self.last);
+        nodes.missing.retain(|name| *name != self.last);
         if !nodes.missing.is_empty() {
             return Err(Error::Unknown(format!(
                 "{} did not answer\n  {}\n  try: wait for a node that boots; --node or KODO_NODE must name all nodes",
@@ -177,12 +179,12 @@ impl Change<'_> {
         }
         for node @ Node { name, status, .. } in &nodes.found {
             let file =
-                [&self.small, &self.between, &self.large].into_iter().find(|it| it.is_on(node));
+                [&self.small, &self.between, &self.large].into_iter().find(|file| file.is_on(node));
             let served = file
-                .map(|it| Served::read(&it.path, &it.cluster))
+                .map(|file| Served::read(&file.path, &file.cluster))
                 .transpose()
                 .map_err(Error::Refused)?;
-            if !served.is_some_and(|it| it.is_on(status)) {
+            if !served.is_some_and(|file| file.is_on(status)) {
                 return Err(refusal(
                     &format!("{name} runs another cluster file, or other `files`"),
                     &format!("kodo diff {}", self.asked.old.display()),
@@ -191,15 +193,15 @@ impl Change<'_> {
             let is_diskless = status
                 .nodes
                 .iter()
-                .any(|it| it.name == *name && matches!(it.disk, Disk::None | Disk::Failing));
-            if is_diskless || status.image.as_ref().is_none_or(|it| it.slot == NETWORK) {
+                .any(|node| node.name == *name && matches!(node.disk, Disk::None | Disk::Failing));
+            if is_diskless || status.image.as_ref().is_none_or(|image| image.slot == NETWORK) {
                 return Err(refusal(
                     &format!("{name} did not boot from a kodo.img with a working state partition"),
                     "docs/resizing.md has a way with an outage",
                 ));
             }
         }
-        let others = and(&Vec::from_iter(nodes.found.iter().map(|it| &it.name)));
+        let others = and(&Vec::from_iter(nodes.found.iter().map(|node| &node.name)));
         say(&match grows {
             true => format!(
                 "This adds {last}: {others} reboot into a new image in turn, you boot {last} from it, and it joins.\n"
@@ -225,7 +227,7 @@ impl Change<'_> {
     /// Has the nodes with the transitional file count without the last one, and reboots all into an image.
     fn install(&self, image: &Path) -> Result<(), Error> {
         let (nodes, _) = self.find()?;
-        for node in nodes.found.iter().filter(|it| self.between.is_on(it)) {
+        for node in nodes.found.iter().filter(|node| self.between.is_on(node)) {
             let refusal = || node.client.order(&Order::Shrink {}).err();
             wait(SETTLE, || {
                 refusal().map(|why| {
@@ -244,7 +246,7 @@ impl Change<'_> {
         };
         crate::update::run(
             &update,
-            nodes.found.into_iter().map(|it| it.address).collect(),
+            nodes.found.into_iter().map(|node| node.address).collect(),
             &self.login,
         )
     }
@@ -263,7 +265,7 @@ impl Change<'_> {
     }
 
     fn add(&self, nodes: &Nodes) -> Result<(), Error> {
-        if !nodes.found.iter().any(|it| self.large.is_on(it)) {
+        if !nodes.found.iter().any(|node| self.large.is_on(node)) {
             let image = self.build(&self.between)?;
             say(&format!(
                 "\nWrite {} to the disk of {} and boot it, now or when the others are done.\n",
@@ -278,7 +280,7 @@ impl Change<'_> {
         }
         // The new node fetches it from the others.
         apply::store(&self.large.path, true, &self.find()?.0, &self.login)?;
-        self.await_last(SETTLE, |last| Defect::of(&last.status).map(|it| it.to_string()))?;
+        self.await_last(SETTLE, |last| Defect::of(&last.status).map(|defect| defect.to_string()))?;
         say(&format!(
             "\n{} is a member. The cluster file is now {}.\n",
             self.last,
@@ -289,15 +291,16 @@ impl Change<'_> {
 
     fn remove(&self, nodes: &Nodes) -> Result<(), Error> {
         let image = self.build(&self.small)?;
-        if !nodes.found.iter().any(|it| self.small.is_on(it)) {
+        if !nodes.found.iter().any(|node| self.small.is_on(node)) {
             let (mut members, last) = self.find()?;
-            if let Some(last) = last.filter(|it| it.status.view.is_some()) {
+            if let Some(last) = last.filter(|node| node.status.view.is_some()) {
                 last.client.post::<()>(&format!("{}?check=true", api::IMAGE_REBOOT), b"")?;
                 members.found.push(last);
             }
             // An image with that file needs no stored copy of it.
-            let has_image = |it: &Node| {
-                self.between.is_on(it) && it.status.active.as_ref().is_some_and(|it| it.number == 0)
+            let has_image = |node: &Node| {
+                self.between.is_on(node)
+                    && node.status.active.as_ref().is_some_and(|active| active.number == 0)
             };
             if !members.found.iter().all(has_image) {
                 apply::store(&self.between.path, true, &members, &self.login)?;

@@ -38,9 +38,9 @@ pub(crate) fn run<'a>(
                 continue;
             }
         };
-        let Some(group) = group_of(&status, name)
-            .filter(|it| it.state != GroupState::Stopped && it.state != GroupState::Blocked)
-        else {
+        let Some(group) = group_of(&status, name).filter(|group| {
+            group.state != GroupState::Stopped && group.state != GroupState::Blocked
+        }) else {
             continue;
         };
         match client.order(&order) {
@@ -67,7 +67,7 @@ pub(crate) fn run<'a>(
 
 /// The group that has this member.
 pub(crate) fn group_of<'s>(status: &'s Status, member: &str) -> Option<&'s Group> {
-    status.groups.iter().find(|group| group.members.iter().any(|it| it.name == member))
+    status.groups.iter().find(|group| group.members.iter().any(|known| known.name == member))
 }
 
 /// Waits until all of a group runs on a node again. `before` is its state before its services stopped.
@@ -76,7 +76,9 @@ pub(crate) fn wait(client: &Client, node: &str, before: &Group) -> Result<(), Er
     let ready = client.watch(LOOK, PATIENCE, |status| {
         let Some(status) = status else { return Ok(None) };
         let group = status.groups.iter().find(|group| group.name == *name);
-        let runs = |it: &&Group| it.state == GroupState::Started && it.failures <= before.failures;
+        let runs = |group: &&Group| {
+            group.state == GroupState::Started && group.failures <= before.failures
+        };
         let Some(group) = group.filter(runs) else { return Ok(Some(false)) };
         match group.members.iter().find(|member| member.state != GroupState::Started) {
             Some(member) => Err(format!("waiting for {} on {node}", member.name)),

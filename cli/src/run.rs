@@ -191,8 +191,10 @@ fn balancer(access: &Access, action: Option<balancer::Action>) -> Result<(), Err
             // Only the active node counts a proxy's connections.
             let first = client.status()?;
             let holds = |status: &kodo_api::Status| {
-                let mut held = status.groups.iter().filter(|it| it.is_on(&status.node));
-                held.any(|group| status.balancers.iter().any(|it| it.group == group.name))
+                let mut held = status.groups.iter().filter(|group| group.is_on(&status.node));
+                held.any(|group| {
+                    status.balancers.iter().any(|balancer| balancer.group == group.name)
+                })
             };
             let active = access
                 .each()?

@@ -34,7 +34,8 @@ pub(crate) fn status(status: &Status) -> String {
     if !paths.is_empty() {
         let _ = write!(out, "\nPATHS\n{paths}");
     }
-    let volumes = table(status.volumes.iter().map(|it| crate::volume::row(&it.name, it)));
+    let volumes =
+        table(status.volumes.iter().map(|volume| crate::volume::row(&volume.name, volume)));
     if !volumes.is_empty() {
         let _ = write!(out, "\nVOLUMES on {}\n{volumes}", status.node);
     }

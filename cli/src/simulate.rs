@@ -107,7 +107,7 @@ impl FromArgMatches for Simulate {
 /// # Errors
 /// When the command line names something that the file does not have, another file is refused, or
 /// the status lacks facts.
-pub(crate) fn tell(
+pub(crate) fn render_prediction(
     cluster: &Cluster,
     status: Option<&Status>,
     asked: &Simulate,
@@ -227,7 +227,7 @@ mod tests {
         let line = ["simulate", file].into_iter().chain(events.iter().copied());
         let line = Line::try_parse_from(line).map_err(|error| error.to_string())?;
         let load = |path: &Path| Ok(load(path, Style::Plain)?.0);
-        tell(&load(&line.simulate.file)?, status, &line.simulate, &load)
+        render_prediction(&load(&line.simulate.file)?, status, &line.simulate, &load)
     }
 
     #[test]
@@ -357,7 +357,8 @@ mod tests {
             _ => Ok(load(path, Style::Plain)?.0),
         };
         let simulate = line.unwrap().simulate;
-        let told = tell(&load(&simulate.file).unwrap(), None, &simulate, &load).unwrap();
+        let told =
+            render_prediction(&load(&simulate.file).unwrap(), None, &simulate, &load).unwrap();
         let says = "`kodo apply` would refuse it: cluster: ping: 192.168.0.1 -> 192.168.0.9";
         assert!(told.contains(says), "{told}");
     }

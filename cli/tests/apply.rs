@@ -66,10 +66,14 @@ impl Files {
 
     /// It lacks only the files whose names begin with "new".
     fn offer(&mut self, manifest: Manifest) {
-        let new = manifest.listings["web"].entries.iter().filter(|it| it.path.starts_with("new"));
-        self.wanted =
-            transfer::pieces(new.map(|it| Range { id: it.id, offset: 0, length: it.size }))
-                .collect();
+        let new =
+            manifest.listings["web"].entries.iter().filter(|entry| entry.path.starts_with("new"));
+        self.wanted = transfer::pieces(new.map(|entry| Range {
+            id: entry.id,
+            offset: 0,
+            length: entry.size,
+        }))
+        .collect();
         self.wanted.reverse();
         self.offered = Some(manifest);
     }
@@ -99,7 +103,10 @@ impl Node {
             files: None,
         }));
         let served = Arc::clone(&state);
-        Node { address: mock::node(move |it| Some(serve(it, &mut served.lock().unwrap()))), state }
+        Node {
+            address: mock::node(move |request| Some(serve(request, &mut served.lock().unwrap()))),
+            state,
+        }
     }
 
     fn asked(&self) -> Vec<String> {
@@ -542,7 +549,7 @@ fn failed_trial_on_the_standby_leaves_the_active_node_alone() {
     );
     for (node, tries) in [(one, false), (two, true)] {
         let asked = node.asked();
-        let was_asked = |what: &str| asked.iter().any(|it| it == what);
+        let was_asked = |what: &str| asked.iter().any(|path| path == what);
         assert_eq!(["try web", "Cancel", "/v1/file"].map(was_asked), [tries, true, false]);
     }
 }

@@ -65,7 +65,10 @@ fn a_token_is_appended_in_the_encoding_of_its_file() {
         fs::write(&path, bytes).unwrap();
         output(home.path(), &["keygen", "--token", "bob", "tokens"]);
         let tokens = kodo_config::secrets::parse_tokens(&kodo_config::text::read(&path).unwrap());
-        assert_eq!(tokens.unwrap().iter().map(|it| &it.name).collect::<Vec<_>>(), ["ada", "bob"]);
+        assert_eq!(
+            tokens.unwrap().iter().map(|token| &token.name).collect::<Vec<_>>(),
+            ["ada", "bob"]
+        );
     }
 }
 

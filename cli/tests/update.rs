@@ -126,8 +126,9 @@ impl Node {
 fn update(guarded: bool, slot: &[u8], options: &[&str]) -> (i32, String, Node) {
     let node = Arc::new(Mutex::new(Node { guarded, ..Node::default() }));
     let served = Arc::clone(&node);
-    let address = mock::node(move |it| {
-        let (status, body) = served.lock().unwrap().answer(&it.path, it.token(), it.body.clone());
+    let address = mock::node(move |request| {
+        let (status, body) =
+            served.lock().unwrap().answer(&request.path, request.token(), request.body.clone());
         Some(Response::new(status, body.to_string()))
     });
     let mut file = tempfile::NamedTempFile::new().unwrap();

@@ -209,7 +209,7 @@ fn assemble(
     listed[0] = on_disk.as_ref().unwrap_or(&modules);
     let list = Contents::of(&kernel, &listed, &roots);
     write_json(&out(name::MANIFEST), &list)?;
-    tell(request, &lacks, progress);
+    warn_of_lacks(request, &lacks, progress);
     let write = |disk: &Disk| {
         let first = on_disk_packed.as_ref().unwrap_or(&packed[0]);
         let initrd = [&[first.clone()][..], &packed[1..]].concat();
@@ -285,7 +285,7 @@ struct Lacks {
 }
 
 /// Reports machines that will not boot or work with this image.
-fn tell(request: &Request, lacks: &Lacks, progress: &mut dyn Progress) {
+fn warn_of_lacks(request: &Request, lacks: &Lacks, progress: &mut dyn Progress) {
     if request.disk.is_some() {
         let found = |node: &&Machine| {
             node.has_serial_number || node.nics.iter().any(|nic| nic.mac.is_some())

@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use kodo_config::cluster::{Tls, TlsMode};
 use kodo_config::cluster::{Cluster, NicRole, Node};
+use kodo_config::cluster::{Tls, TlsMode};
 use kodo_tls::{Authority, Identity, Validity};
 use rustls::CertificateError::{NotValidForNameContext, UnknownIssuer};
 
@@ -31,14 +31,14 @@ pub fn check(cluster: &Cluster, file: &Path) -> Result<Vec<String>> {
     // Whoever needs these files reports that they cannot be read.
     for path in cluster.proxies.iter().flat_map(|proxy| &proxy.certificates) {
         let identity = crate::served::certificate(&base.join(path)).ok();
-        warnings.extend(identity.and_then(|it| expiry(path, it.validity())));
+        warnings.extend(identity.and_then(|identity| expiry(path, identity.validity())));
     }
-    for service in cluster.services.iter().filter(|it| it.proxies_of.is_none()) {
+    for service in cluster.services.iter().filter(|service| service.proxies_of.is_none()) {
         let files = crate::served::files(cluster, service, base).ok().flatten().unwrap_or_default();
         for file in files.iter().filter(|file| kodo_config::files::is_certificate(&file.path)) {
             let validity = Validity::of_pem(&String::from_utf8_lossy(&file.content));
             let name = format!("{} of service {}", file.path, service.name);
-            warnings.extend(validity.and_then(|it| expiry(&name, it)));
+            warnings.extend(validity.and_then(|validity| expiry(&name, validity)));
         }
     }
     Ok(warnings)
@@ -69,7 +69,7 @@ fn of_api(cluster: &Cluster, tls: &Tls, base: &Path) -> Result<Vec<String>> {
         let identity = Identity::read(&own.0).map_err(|why| unusable(tls, node, &why))?;
         // Without the issuer, the addresses can still be verified.
         let authority = Authority::read(&pem).or_else(|| Authority::read(&own.0));
-        match authority.and_then(|it| flaw(&it, &identity, node)) {
+        match authority.and_then(|authority| flaw(&authority, &identity, node)) {
             Some(Flaw { why, locks_out: true }) if tls.mode == TlsMode::Required => {
                 return Err(unusable(tls, node, &format!("{why}, so `kodo` would be locked out")));
             }
@@ -101,14 +101,15 @@ fn flaw(authority: &Authority, identity: &Identity, node: &Node) -> Option<Flaw>
     }
     let ports = node.nics.iter().filter(|nic| nic.role != NicRole::Crossover);
     let (mut refused, mut locks_out) = (Vec::new(), !node.nics.iter().any(|nic| nic.dhcp));
-    for address in ports.flat_map(|nic| &nic.addresses).map(|it| it.address.to_string()) {
+    for address in ports.flat_map(|nic| &nic.addresses).map(|address| address.address.to_string()) {
         let Err(error) = authority.accepts(identity, &address) else {
             locks_out = false;
             continue;
         };
         if let rustls::Error::InvalidCertificate(NotValidForNameContext { presented, .. }) = error {
-            let has =
-                |kind, part| presented.iter().any(|it| it.starts_with(kind) && it.contains(part));
+            let has = |kind, part| {
+                presented.iter().any(|line| line.starts_with(kind) && line.contains(part))
+            };
             let is_for_names = has("DnsName", ".") || (has("DnsName", "") && !has("IpAddress", ""));
             locks_out &= !is_for_names;
         }

@@ -413,7 +413,7 @@ mod tests {
         selection.load_at_boot(&added);
         let index = selection.index();
         assert_eq!(
-            index.lines().filter(|it| it.starts_with("load")).collect::<Vec<_>>(),
+            index.lines().filter(|line| line.starts_with("load")).collect::<Vec<_>>(),
             ["load timer"]
         );
     }

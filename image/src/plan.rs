@@ -24,8 +24,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use kodo_config::cluster::{Cluster, End, Firmware, PathKind, ServiceKind, Volume};
-use kodo_config::files::{DIRECTORY, Listing};
 use kodo_config::cluster::{Console, Image};
+use kodo_config::files::{DIRECTORY, Listing};
 use kodo_config::published::Exposed;
 use kodo_config::start::{COMMON_FILTER, FILTERS};
 use kodo_config::{Diagnostic, Secret, Severity, seccomp};
@@ -243,7 +243,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
 }
 
 fn refused(name: &str, mistakes: &[Diagnostic]) -> Error {
-    let errors = mistakes.iter().filter(|it| it.severity == Severity::Error);
+    let errors = mistakes.iter().filter(|mistake| mistake.severity == Severity::Error);
     let text: Vec<String> = errors.map(ToString::to_string).collect();
     Error::new(format!("{name} is refused"))
         .because(format!("\n{}", text.join("\n")))
@@ -259,8 +259,9 @@ fn machine(cluster: &Cluster, node: usize) -> Machine {
         peer: other_end(cluster, End { node, port }),
     });
     let volumes = cluster.volumes.iter().enumerate();
-    let copies = volumes
-        .filter(|(at, volume)| volume.is_mirrored() && cluster.copies(*at).any(|it| it == node));
+    let copies = volumes.filter(|(at, volume)| {
+        volume.is_mirrored() && cluster.copies(*at).any(|replica| replica == node)
+    });
     Machine {
         name: own.name.clone(),
         nics,

@@ -43,7 +43,7 @@ impl Programs {
         };
         move |progress| match build {
             Ok(build) => build?.finish(progress)?.iter().map(|path| read(path)).collect(),
-            Err(all) => programs.iter().map(|it| carried(all, it)).collect(),
+            Err(all) => programs.iter().map(|program| carried(all, program)).collect(),
         }
     }
 
@@ -68,7 +68,7 @@ pub fn release(workspace: &Path, progress: &mut dyn Progress) -> Result<PathBuf>
 }
 
 fn carried(all: &[&[u8]], program: &Program) -> Result<Vec<u8>> {
-    match NODE.iter().zip(all).find(|(it, _)| *it == program) {
+    match NODE.iter().zip(all).find(|(known, _)| *known == program) {
         Some((_, bytes)) if !bytes.is_empty() => Ok(bytes.to_vec()),
         _ => Err(Error::new(format!("this kodo was built without {}", program.what))
             .next("use a released kodo")),
@@ -117,10 +117,10 @@ impl Build {
                 }
             })
         });
-        let what = Vec::from_iter(programs.iter().map(|it| it.what)).join(" and ");
+        let what = Vec::from_iter(programs.iter().map(|program| program.what)).join(" and ");
         Ok(Build {
             what,
-            results: programs.iter().map(|it| compiled(it, effort, &target)).collect(),
+            results: programs.iter().map(|program| compiled(program, effort, &target)).collect(),
             crates,
             cargo,
         })
@@ -137,7 +137,8 @@ impl Build {
                 "correct what the compiler names; a missing linker or libc is `apt-get install gcc libc6-dev`",
             ));
         }
-        let size = self.results.iter().flat_map(std::fs::metadata).map(|it| it.len()).sum();
+        let size =
+            self.results.iter().flat_map(std::fs::metadata).map(|metadata| metadata.len()).sum();
         progress.end(&crate::report::size(size));
         Ok(self.results)
     }

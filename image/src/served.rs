@@ -28,10 +28,11 @@ fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<Fi
     for proxy in cluster.proxies_of(service) {
         let of_proxy = |error: Error| error.within(&format!("proxy {}", proxy.name));
         regexes(proxy).map_err(of_proxy)?;
-        for (path, _) in proxy.routes.iter().flat_map(|it| &it.servers).flat_map(|it| &it.verified)
+        for (path, _) in
+            proxy.routes.iter().flat_map(|route| &route.servers).flat_map(|server| &server.verified)
         {
             let name = haproxy::authority(path);
-            if files.iter().all(|it| it.path != name) {
+            if files.iter().all(|file| file.path != name) {
                 files.push(file(name, authorities(&base.join(path)).map_err(of_proxy)?));
             }
         }
@@ -94,7 +95,7 @@ fn authorities(path: &Path) -> Result<String> {
     let refusal = || {
         Error::file("use", path, &"it has no certificate in PEM format").next("correct `ca_file`")
     };
-    Some(kodo_tls::certificates_as_pem(&text)).filter(|it| !it.is_empty()).ok_or_else(refusal)
+    Some(kodo_tls::certificates_as_pem(&text)).filter(|pem| !pem.is_empty()).ok_or_else(refusal)
 }
 
 /// The files that the node's proxy helper replaces.

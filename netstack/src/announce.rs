@@ -231,7 +231,7 @@ impl Vip {
         if quiet {
             self.conflicted = Some(now);
             if self.may_defend && self.link {
-                self.tell(now, [at].into_iter().collect());
+                self.queue_announcement(now, [at].into_iter().collect());
             }
         }
         match by {
@@ -274,7 +274,7 @@ impl Vip {
                 (Phase::Slow, limits::REFRESH - spread)
             }
         };
-        self.tell(now, self.held);
+        self.queue_announcement(now, self.held);
         let starts = [Phase::First(limits::BURST), Phase::Second(limits::BURST), Phase::Slow];
         if starts.contains(&phase) {
             self.search.ask(now);
@@ -360,7 +360,7 @@ impl Vip {
     }
 
     /// Queues one announcement of these addresses.
-    fn tell(&mut self, now: Now, mut addresses: Selection) {
+    fn queue_announcement(&mut self, now: Now, mut addresses: Selection) {
         if self.pending.is_empty() {
             self.pending.queued_at = now;
         }

@@ -210,8 +210,13 @@ impl Stack {
         self.heartbeat(port, packet, direct.then_some(from))
     }
 
-    fn heartbeat<'a>(&'a mut self, port: Port, it: Packet<'a>, source: Option<Mac>) -> Ingress<'a> {
-        let payload = match it {
+    fn heartbeat<'a>(
+        &'a mut self,
+        port: Port,
+        packet: Packet<'a>,
+        source: Option<Mac>,
+    ) -> Ingress<'a> {
+        let payload = match packet {
             Packet::Heartbeat(payload) => Some(payload),
             Packet::Part(part) => self.joiner.join(port, part),
             _ => None,
@@ -409,7 +414,9 @@ impl Stack {
         loop {
             let Heartbeat { wire, payload, built } = self.heartbeats.front_mut()?;
             let (frames, transmit) = match *wire {
-                Wire::Line(line) => (1, serial::encode(payload).map(|it| Transmit::Line(line, it))),
+                Wire::Line(line) => {
+                    (1, serial::encode(payload).map(|frame| Transmit::Line(line, frame)))
+                }
                 Wire::Port(port) => {
                     let mut peers = self.peers.iter().filter(|peer| peer.hop.port == port);
                     let count = peers.clone().count();
@@ -479,7 +486,7 @@ impl Stack {
     }
 
     fn witness_on(&mut self, port: Port) -> Option<&mut Witness> {
-        self.witness.as_mut().filter(|it| it.hop.port == port)
+        self.witness.as_mut().filter(|witness| witness.hop.port == port)
     }
 
     fn is_own(&self, mac: Mac) -> bool {
@@ -492,14 +499,14 @@ impl Stack {
         port: Port,
         address: IpAddr,
         mac: Mac,
-        tell: impl Fn(&mut Vip, Now, usize, Claimant, &mut Jitter),
+        handle: impl Fn(&mut Vip, Now, usize, Claimant, &mut Jitter),
     ) {
         let by = || match self.members.iter().any(|member| *member == mac) {
             true => Claimant::Member(mac),
             false => Claimant::Stranger(mac),
         };
         let (now, jitter) = (self.now, &mut self.jitter);
-        self.vips.rival((port, address), by, |vip, at, by| tell(vip, now, at, by, jitter));
+        self.vips.rival((port, address), by, |vip, at, by| handle(vip, now, at, by, jitter));
     }
 }
 

@@ -43,7 +43,7 @@ impl VipTable {
             let slot = self.vips.get_mut(usize::from(index.0));
             let remains = !old.is_empty()
                 && !new.is_empty()
-                && self.config.get(index).is_some_and(|it| it.routed == vip.routed);
+                && self.config.get(index).is_some_and(|known| known.routed == vip.routed);
             let mut fresh = || {
                 let mut fresh = Vip::new(new.len(), vip.standing);
                 fresh.link(now, usable(vip.port) && !vip.routed, true, jitter);
@@ -90,26 +90,26 @@ impl VipTable {
             .vips
             .iter_mut()
             .zip(self.config.iter())
-            .filter(|(_, (_, it))| it.port == port && !it.routed)
+            .filter(|(_, (_, settings))| settings.port == port && !settings.routed)
         {
             vip.link(now, up, anew, jitter);
         }
     }
 
-    /// Calls `tell` with the VIP that has this address on this port, and the address's position.
+    /// Calls `handle` with the VIP that has this address on this port, and the address's position.
     pub(crate) fn rival(
         &mut self,
         (port, address): (Port, IpAddr),
         by: impl FnOnce() -> Claimant,
-        tell: impl FnOnce(&mut Vip, usize, Claimant),
+        handle: impl FnOnce(&mut Vip, usize, Claimant),
     ) {
         let mut vips = (0..).map(VipIndex).zip(&mut self.vips).filter(|(_, (at, _))| *at == port);
         let found = vips.find_map(|(index, (_, vip))| {
-            self.config.get(index).filter(|it| !it.routed)?;
+            self.config.get(index).filter(|vip| !vip.routed)?;
             Some((vip, self.config.addresses(index).binary_search(&address).ok()?))
         });
         if let Some((vip, at)) = found {
-            tell(vip, at, by());
+            handle(vip, at, by());
         }
     }
 

@@ -92,6 +92,6 @@ impl<'a> Client<'a> {
     }
 
     fn ask<T>(&self, look: impl FnOnce(&Prober) -> T) -> Option<T> {
-        self.core.pump.with(|world| world.probers.get(self.service).map(|(_, it)| look(it)))
+        self.core.pump.with(|world| world.probers.get(self.service).map(|(_, prober)| look(prober)))
     }
 }

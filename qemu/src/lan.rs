@@ -43,8 +43,10 @@ pub(crate) fn plans(
     let mut plans = vec![Plan::default(); segments.len()];
     for (n, vip) in boot.vips.iter().enumerate() {
         let lan = segments.iter().enumerate();
-        let lan = lan.filter(|(_, it)| it.role == NicRole::Lan && it.number == boot.lan_of_vip(n));
-        let home = lan.min_by_key(|(_, it)| !own(it).any(|net| net.contains(vip.addr)));
+        let lan = lan.filter(|(_, segment)| {
+            segment.role == NicRole::Lan && segment.number == boot.lan_of_vip(n)
+        });
+        let home = lan.min_by_key(|(_, segment)| !own(segment).any(|net| net.contains(vip.addr)));
         if let Some((at, _)) = home {
             plans[at].vips.push(*vip);
         }

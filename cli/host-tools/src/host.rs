@@ -125,11 +125,11 @@ impl Need {
             Self::Curl => in_path("curl").is_some(),
             Self::Iscsi => Path::new("/usr/lib/x86_64-linux-gnu/qemu/block-iscsi.so").exists(),
             Self::Sgdisk => in_path("sgdisk").is_some(),
-            Self::Mkfs => {
-                ["mke2fs", "mkfs.xfs"].iter().all(|it| Path::new("/usr/sbin").join(it).exists())
-            }
+            Self::Mkfs => ["mke2fs", "mkfs.xfs"]
+                .iter()
+                .all(|program| Path::new("/usr/sbin").join(program).exists()),
             Self::SqlClients => {
-                ["psql", "mariadb"].iter().all(|it| in_path(it).is_some())
+                ["psql", "mariadb"].iter().all(|program| in_path(program).is_some())
                     && Path::new("/usr/sbin/mariadbd").exists()
             }
             Self::Haproxy => Path::new("/usr/sbin/haproxy").exists(),
@@ -142,7 +142,7 @@ impl Need {
                     ]
                     .concat(),
                 );
-                listed.is_some_and(|all| all.split_whitespace().all(|it| it == "installed"))
+                listed.is_some_and(|all| all.split_whitespace().all(|word| word == "installed"))
             }
             Self::Browser => in_path("chromium").is_some(),
             Self::Npm => in_path("npm").is_some(),

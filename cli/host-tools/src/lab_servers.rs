@@ -8,20 +8,23 @@ use std::net::IpAddr;
 /// Adds the servers. If a balancer or proxy listens on the first VIP, the client uses that.
 pub(crate) fn fit(options: &mut Options, cluster: &Cluster, first_vip: Option<IpAddr>) {
     options.servers = servers(cluster);
-    let balancers = |protocol| cluster.balancers.iter().filter(move |it| it.protocol == protocol);
-    let ftp = balancers(Transport::Ftp).find(|it| it.address.is_ipv4());
-    options.ftp = ftp.map(|it| (it.address, it.ports[0]).into());
+    let balancers =
+        |protocol| cluster.balancers.iter().filter(move |balancer| balancer.protocol == protocol);
+    let ftp = balancers(Transport::Ftp).find(|balancer| balancer.address.is_ipv4());
+    options.ftp = ftp.map(|ftp| (ftp.address, ftp.ports[0]).into());
 
     // Each with its address, its port, and whether it speaks plain HTTP in the lab.
-    let proxies = cluster.proxies.iter().flat_map(|it| {
+    let proxies = cluster.proxies.iter().flat_map(|proxy| {
         // A redirect is not a good answer.
-        let pages = it.routes.last().is_some_and(|route| !route.servers.is_empty());
-        it.addresses
+        let pages = proxy.routes.last().is_some_and(|route| !route.servers.is_empty());
+        proxy
+            .addresses
             .iter()
-            .map(move |address| (*address, it.port, pages && it.certificates.is_empty()))
+            .map(move |address| (*address, proxy.port, pages && proxy.certificates.is_empty()))
     });
     let balancers = balancers(Transport::Tcp).chain(balancers(Transport::Ftp));
-    let balancers = balancers.map(|it| (it.address, it.ports[0], it.protocol == Transport::Tcp));
+    let balancers = balancers
+        .map(|balancer| (balancer.address, balancer.ports[0], balancer.protocol == Transport::Tcp));
     let listeners = balancers.chain(proxies).filter(|(address, ..)| Some(*address) == first_vip);
     if let Some((_, port, http)) = listeners.min_by_key(|(_, port, http)| (!http, *port != 80)) {
         options.service_ports = vec![port];
@@ -42,10 +45,12 @@ fn servers(cluster: &Cluster) -> Vec<RealServer> {
             Transport::Udp => Protocol::Udp,
             Transport::Ftp => Protocol::Ftp,
         };
-        let regular =
-            balancer.servers.iter().map(|it| (it.endpoint, balancer.checks[it.check].port));
-        let emergency = balancer.emergency.filter(|it| it.address != balancer.address);
-        for (endpoint, checked) in regular.chain(emergency.map(|it| (it, None))) {
+        let regular = balancer
+            .servers
+            .iter()
+            .map(|server| (server.endpoint, balancer.checks[server.check].port));
+        let emergency = balancer.emergency.filter(|server| server.address != balancer.address);
+        for (endpoint, checked) in regular.chain(emergency.map(|server| (server, None))) {
             let server = entry(&mut all, endpoint.address);
             let ports = endpoint.port.map_or_else(|| balancer.ports.clone(), |port| vec![port]);
             server.ports.extend(ports.into_iter().map(|port| (port, protocol)));
@@ -61,7 +66,7 @@ fn servers(cluster: &Cluster) -> Vec<RealServer> {
 }
 
 fn entry(all: &mut Vec<RealServer>, address: IpAddr) -> &mut RealServer {
-    let at = all.iter().position(|it| it.address == address).unwrap_or_else(|| {
+    let at = all.iter().position(|server| server.address == address).unwrap_or_else(|| {
         all.push(RealServer { address, vips: BTreeSet::new(), ports: BTreeSet::new() });
         all.len() - 1
     });
@@ -78,7 +83,8 @@ mod tests {
         let cluster = Cluster::parse("", text, &|_, _| Err(String::new())).unwrap();
         let mut options = Options { service_ports: Vec::new(), ..Options::default() };
         fit(&mut options, &cluster, "192.168.0.33".parse().ok());
-        let addresses: Vec<_> = options.servers.iter().map(|it| it.address.to_string()).collect();
+        let addresses: Vec<_> =
+            options.servers.iter().map(|server| server.address.to_string()).collect();
         assert_eq!(addresses, ["10.1.0.21", "10.1.0.22"]);
         assert_eq!(options.servers[1].ports, [(21, Protocol::Ftp), (80, Protocol::Http)].into());
         assert_eq!(options.ftp, "192.168.0.33:21".parse().ok());

@@ -146,8 +146,8 @@ impl Balancer {
         self.drop_unfit_servers(draft);
         self.fit_servers(draft);
         self.fit_emergency(draft);
-        let key = |it: &Self| (it.address, it.port, it.udp);
-        let servers: usize = draft.balancers.iter().map(|it| it.servers.len()).sum();
+        let key = |balancer: &Self| (balancer.address, balancer.port, balancer.udp);
+        let servers: usize = draft.balancers.iter().map(|balancer| balancer.servers.len()).sum();
         let why = match draft.balancers.iter().find(|known| key(known) == key(&self)) {
             // Each node has a copy of the file.
             Some(known) if known.section().same(&self.section()) => return,

@@ -207,7 +207,7 @@ impl<'a> Reader<'a> {
 
     fn cib(&mut self, root: &'a Element) -> Result<(), Fault> {
         let children = |name| root.all(name).into_iter().flat_map(|list| &list.children);
-        let options = |name| root.all(name).into_iter().flat_map(|it| it.all("nvpair"));
+        let options = |name| root.all(name).into_iter().flat_map(|set| set.all("nvpair"));
         for node in children("nodes").filter(|node| node.is("node")) {
             self.node(node)?;
         }
@@ -228,7 +228,7 @@ impl<'a> Reader<'a> {
             }
         }
         let [resources, rules] =
-            ["resources", "constraints"].map(|it| Vec::from_iter(children(it)));
+            ["resources", "constraints"].map(|section| Vec::from_iter(children(section)));
         resources.iter().for_each(|resource| self.resource(resource));
         self.tie(&resources, &rules);
         rules.iter().for_each(|rule| self.rule(rule));

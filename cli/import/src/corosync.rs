@@ -88,7 +88,8 @@ fn rings(draft: &mut Draft, (file, text): File<'_>) {
     for (place, line) in lines(file, text) {
         let (key, value) = line.split_once(':').unwrap_or((line, ""));
         let (key, value) = (key.trim(), value.trim());
-        let ring = key.strip_prefix("ring").and_then(|it| it.strip_suffix("_addr")?.parse().ok());
+        let ring =
+            key.strip_prefix("ring").and_then(|rest| rest.strip_suffix("_addr")?.parse().ok());
         match (key, ring) {
             (_, Some(ring)) => match value.parse() {
                 Ok(address) => addresses.push((ring, address, place)),

@@ -68,7 +68,9 @@ impl Statement {
     /// The address of `address [ipv4|ipv6] ADDRESS:PORT`.
     fn address(&self) -> Option<IpAddr> {
         let mut words = self.words.iter().skip_while(|word| *word != "address");
-        words.find_map(|word| word.parse().map(|it: SocketAddr| it.ip()).or(word.parse()).ok())
+        words.find_map(|word| {
+            word.parse().map(|socket: SocketAddr| socket.ip()).or(word.parse()).ok()
+        })
     }
 }
 
@@ -82,7 +84,8 @@ enum Token {
 fn tokens(file: &str, text: &str) -> Vec<(Place, Token)> {
     let mut tokens = Vec::new();
     for (place, line) in numbered(file, text) {
-        let mut push = |token: Option<Token>| tokens.extend(token.map(|it| (place.clone(), it)));
+        let mut push =
+            |token: Option<Token>| tokens.extend(token.map(|token| (place.clone(), token)));
         let mut word: Option<String> = None;
         let mut quoted = false;
         let mut chars = line.chars();
@@ -155,7 +158,7 @@ pub(crate) fn is_drbd(path: &str, text: &str) -> bool {
     let is_evidence = |statement: &Statement| match statement.word(0) {
         "resource" => !statement.options("address").is_empty() || is_named(path),
         "global" => !statement.options("usage-count").is_empty(),
-        "common" => statement.inside().iter().any(|it| is_in(TUNING, it.word(0))),
+        "common" => statement.inside().iter().any(|inner| is_in(TUNING, inner.word(0))),
         "include" => is_named(statement.word(1)),
         _ => false,
     };
@@ -203,7 +206,7 @@ fn resource(draft: &mut Draft, section: &Statement) {
         name,
         devices: section.options("device").iter().filter_map(device).collect(),
         disks,
-        hosts: section.inside().iter().filter(|it| it.word(0) == "on").map(host).collect(),
+        hosts: section.inside().iter().filter(|host| host.word(0) == "on").map(host).collect(),
         place: section.place.clone(),
     };
     match draft.drbd.iter().find(|known| known.name == new.name) {
@@ -222,7 +225,7 @@ fn resource(draft: &mut Draft, section: &Statement) {
 
 /// Reports the options that are not imported, by their keywords only.
 fn tuning(draft: &mut Draft, section: &Statement, what: &str) {
-    for inner in section.inside().iter().filter(|it| is_in(TUNING, it.word(0))) {
+    for inner in section.inside().iter().filter(|inner| is_in(TUNING, inner.word(0))) {
         let keywords = inner.inside().iter().map(|option| option.word(0));
         let keywords: Vec<&str> = keywords.filter(|word| is_made_of(word, "-")).collect();
         if !keywords.is_empty() {

@@ -107,7 +107,7 @@ pub(crate) fn device(
         place: place.clone(),
     };
     let is_read =
-        |name: &str| [TARGET, ADDRESS, USER, PASSWORD, OTHERS].iter().any(|it| is_in(it, name));
+        |name: &str| [TARGET, ADDRESS, USER, PASSWORD, OTHERS].iter().any(|keys| is_in(keys, name));
     let others = parameters.keys().copied().filter(|name| !is_read(name) && is_made_of(name, "_-"));
     let others: Vec<&str> = others.collect();
     if !others.is_empty() {

@@ -107,7 +107,7 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                 }
                 "mcast" | "mcast6" => {
                     medium(&mut media, first, &place);
-                    draft.udp_port = draft.udp_port.or(rest.get(2).and_then(|it| udp_port(it)));
+                    draft.udp_port = draft.udp_port.or(rest.get(2).and_then(|rest| udp_port(rest)));
                     let why =
                         "heartbeats are sent to each node's own address, not to a multicast group";
                     draft.note(&place, line, why);

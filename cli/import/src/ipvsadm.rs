@@ -79,7 +79,8 @@ pub(crate) fn read(draft: &mut Draft, (file, text): File<'_>) {
                     None => Err("no earlier line adds its service"),
                 };
                 if let Err(why) = added {
-                    let at = rest.iter().find(|(option, _)| *option == "-r").map_or("", |it| it.1);
+                    let at =
+                        rest.iter().find(|(option, _)| *option == "-r").map_or("", |rest| rest.1);
                     draft.lost(&place, &format!("the server {}", shorten(at)), why);
                 }
             }

@@ -56,8 +56,8 @@ pub(crate) fn read(
     let mut views: Vec<View> = Vec::new();
     for (at, (file, source)) in sources.iter().enumerate() {
         // A single file for all nodes is copied to each of them.
-        let copied =
-            !source.hosts().is_empty() && sources[..at].iter().any(|(_, it)| it.same(source));
+        let copied = !source.hosts().is_empty()
+            && sources[..at].iter().any(|(_, earlier)| earlier.same(source));
         if copied || parts.contains(*file) {
             continue;
         }
@@ -89,7 +89,7 @@ pub(crate) fn read(
                 named: name,
                 by_router,
                 file: (*file).to_owned(),
-                instances: instances.map(|it| Instance::read(draft, it)).collect(),
+                instances: instances.map(|instance| Instance::read(draft, instance)).collect(),
                 blocks,
             });
         }
@@ -105,7 +105,7 @@ pub(crate) fn read(
     let forwarding = views.iter().find_map(|view| routes::forwarding(&view.blocks));
     draft.forwards = draft.forwards.take().or(forwarding.map(|line| line.place.clone()));
     let slowest = views.iter().flat_map(|view| &view.instances);
-    if let Some((advert, place)) = slowest.map(|it| it.advert.clone()).max() {
+    if let Some((advert, place)) = slowest.map(|instance| instance.advert.clone()).max() {
         let source = match &place {
             Some(place) => place.to_string(),
             None => "keepalived's default".to_owned(),
@@ -122,8 +122,8 @@ pub(crate) fn read(
     shared::join(draft, &views);
     for list in views
         .iter()
-        .flat_map(|it| &it.blocks)
-        .flat_map(|it| named(it.inside(), "track_script"))
+        .flat_map(|view| &view.blocks)
+        .flat_map(|block| named(block.inside(), "track_script"))
         .filter(|_| !has_scripts)
     {
         draft.lost(&list.place, &shown(list), "its `vrrp_script` is not in the given files");
@@ -132,7 +132,8 @@ pub(crate) fn read(
 }
 
 fn router_id(blocks: &[Statement]) -> Option<String> {
-    let mut lines = named(blocks, "global_defs").flat_map(|it| named(it.inside(), "router_id"));
+    let mut lines =
+        named(blocks, "global_defs").flat_map(|globals| named(globals.inside(), "router_id"));
     let line = lines.next()?;
     Some(line.word(1).to_lowercase()).filter(|name| is_host(name))
 }
@@ -152,14 +153,14 @@ fn name(draft: &mut Draft, views: &mut [View]) -> Result<(), Fault> {
         let is_new = draft.find(named).is_none();
         view.node = draft.node(named, &Place::new(&view.file, 1))?;
         let mut machines = draft.nodes.iter_mut();
-        if is_new && let Some(machine) = machines.find(|it| it.name == view.node) {
+        if is_new && let Some(machine) = machines.find(|machine| machine.name == view.node) {
             let remark = format!("the machine of {}, by its router_id", view.file);
             machine.remark = view.by_router.then_some(remark);
         }
     }
     // The lists of peers show how many nodes there are.
     let instances = views.iter().flat_map(|view| &view.instances);
-    let most = instances.map(|it| it.peers.len() + 1).max();
+    let most = instances.map(|instance| instance.peers.len() + 1).max();
     for _ in views.len()..most.unwrap_or(1).clamp(2, NODES_MAX) {
         let what = draft.unnamed(from, "REPLACE: the machine whose file was not given");
         let why = "the keepalived.conf of this machine was not given: pass that file too, or check \
@@ -175,14 +176,14 @@ fn timeouts(draft: &mut Draft, line: &Statement) {
     let seconds = |(word, key)| {
         let at = [1, 3, 5].into_iter().find(|at| line.word(*at) == word)?;
         // With 0, the kernel's own time stays.
-        let seconds = line.word(at + 1).parse::<u32>().ok().filter(|it| *it > 0)?;
+        let seconds = line.word(at + 1).parse::<u32>().ok().filter(|number| *number > 0)?;
         Some((key, format!("\"{seconds}s\"")))
     };
     let names = [("tcp", "tcp_timeout"), ("tcpfin", "tcp_fin_timeout"), ("udp", "udp_timeout")];
     let keys: Vec<_> = names.into_iter().filter_map(seconds).collect();
     let (place, was, header) = (line.place.clone(), shown(line), "[balancing]");
     // Each node's file has the line.
-    match draft.tables.iter().find(|it| it.header == header) {
+    match draft.tables.iter().find(|table| table.header == header) {
         Some(known) if known.keys == keys => {}
         Some(_) => draft.dropped(&place, &was, "another file has other timeouts"),
         None if keys.is_empty() => draft.dropped(&place, &was, "it names no time in seconds"),

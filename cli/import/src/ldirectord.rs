@@ -146,6 +146,6 @@ fn real(
     if range.clone().nth(SERVERS_MAX.saturating_sub(servers.len())).is_some() {
         return Err("the range has more servers than a cluster may have");
     }
-    servers.extend(range.map(|it: Ipv4Addr| server(Endpoint { address: it.into(), ..last })));
+    servers.extend(range.map(|ip: Ipv4Addr| server(Endpoint { address: ip.into(), ..last })));
     Ok(())
 }

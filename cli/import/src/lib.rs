@@ -166,9 +166,9 @@ fn read(files: &[Recognised<'_>], find: Find<'_>) -> Result<Draft, Fault> {
     let mut draft = Draft::default();
     for (at, ((path, _), format)) in files.iter().enumerate() {
         let is_first =
-            |it: &&Format| files[..at].iter().all(|other| other.1.as_ref().ok() != Some(it));
+            |own: &&Format| files[..at].iter().all(|other| other.1.as_ref().ok() != Some(own));
         if let Some(why) =
-            format.as_ref().ok().filter(is_first).and_then(|it| it.changed_defaults())
+            format.as_ref().ok().filter(is_first).and_then(|own| own.changed_defaults())
         {
             draft.note(&Place::new(path, 1), "defaults", why);
         }
@@ -230,12 +230,16 @@ fn read(files: &[Recognised<'_>], find: Find<'_>) -> Result<Draft, Fault> {
     // A pattern such as `*.conf` also matches a server's includes.
     let is_foreign =
         |(_, line): (Place, &str)| line.ends_with([';', ':']) || line.starts_with("nameserver");
-    let parts =
-        Vec::from_iter(of(None).into_iter().filter(|it| {
-            !text::lines("", it.1).filter(|it| !it.1.starts_with('!')).any(is_foreign)
-        }));
+    let parts = Vec::from_iter(of(None).into_iter().filter(|part| {
+        !text::lines("", part.1).filter(|line| !line.1.starts_with('!')).any(is_foreign)
+    }));
     included.extend(keepalived::read(&mut draft, &keepalived, &parts)?);
-    included.extend(site::read(&mut draft, |it| of(Some(Format::Site(it))), &of(None), find));
+    included.extend(site::read(
+        &mut draft,
+        |program| of(Some(Format::Site(program))),
+        &of(None),
+        find,
+    ));
     piranha::read(&mut draft, &of(Some(Format::Piranha)))?;
     of(Some(Format::Conntrackd)).into_iter().for_each(|file| conntrackd::read(&mut draft, file));
     drbd::read(&mut draft, &of(Some(Format::Drbd)))?;

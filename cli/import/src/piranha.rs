@@ -82,7 +82,7 @@ pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<(), Fault> {
         match service(draft, part, forward) {
             Ok(balancer) => {
                 let new = vip(draft, &part.lines, "address", "vip_nmask");
-                vips.extend(new.filter(|new| vips.iter().all(|it| it.address != new.address)));
+                vips.extend(new.filter(|new| vips.iter().all(|vip| vip.address != new.address)));
                 balancer.add_to(draft);
                 part.lines.report_unused(draft, FORMAT);
             }
@@ -167,7 +167,7 @@ fn service(draft: &mut Draft, part: &Part<'_>, forward: Forward) -> Result<Balan
         return Err("only `virtual` blocks are imported: write a `[[service]]` instead".to_owned());
     }
     part.check_active()?;
-    let host = own.value("address").and_then(|it| it.split_whitespace().next()).unwrap_or("");
+    let host = own.value("address").and_then(|text| text.split_whitespace().next()).unwrap_or("");
     let at = Endpoint::of(host, own.value("port").unwrap_or("80"));
     let is_marked = own.value("fwmark").is_some_and(|mark| mark != "0");
     let mut balancer = Balancer::new(&part.place, if is_marked { Err(FIREWALL_MARK) } else { at })?;
@@ -183,7 +183,7 @@ fn service(draft: &mut Draft, part: &Part<'_>, forward: Forward) -> Result<Balan
     let probe = check(draft, own, balancer.udp);
     for name in ["timeout", "reentry", "scheduler"]
         .into_iter()
-        .filter(|name| own.0.iter().all(|it| it.name != *name))
+        .filter(|name| own.0.iter().all(|setting| setting.name != *name))
     {
         draft.guessed(&part.place, name, "it is not set: kodo's default applies");
     }
@@ -194,7 +194,7 @@ fn service(draft: &mut Draft, part: &Part<'_>, forward: Forward) -> Result<Balan
         match server.check_active().and(at) {
             Ok(at) => {
                 let weight =
-                    lines.get("weight").map_or(1, |it| weight(draft, &it.place, it.value()));
+                    lines.get("weight").map_or(1, |line| weight(draft, &line.place, line.value()));
                 let (place, probe) = (server.place.clone(), probe.clone());
                 balancer.servers.push(Server { place, at, forward, weight, probe });
                 lines.report_unused(draft, FORMAT);
@@ -218,7 +218,7 @@ fn check(draft: &mut Draft, own: &Block<'_>, udp: bool) -> Probe {
     match send.split_whitespace().collect::<Vec<_>>()[..] {
         _ if udp => {
             probe.send = Some(send.clone());
-            probe.body = own.value("expect").filter(|it| *it != "*").map(str::to_owned);
+            probe.body = own.value("expect").filter(|text| *text != "*").map(str::to_owned);
         }
         ["GET" | "HEAD", path, ref headers @ ..] => {
             probe.kind = "http";

@@ -206,7 +206,7 @@ fn listener(
         }
         None => {
             let proxy = Proxy { address, port: number, section };
-            if proxy.addresses().any(|it| it == address) {
+            if proxy.addresses().any(|bound| bound == address) {
                 draft.lost(
                     &block.place,
                     &format!("the program behind the server {address}"),

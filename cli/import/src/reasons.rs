@@ -9,7 +9,7 @@ const TABLE: &str = include_str!("reasons.txt");
 pub(crate) fn weight(why: &str) -> Weight {
     match why.split(':').next() {
         Some("not needed" | "built in") => Weight::Unneeded,
-        _ if why == crate::balancer::NO_EQUIVALENT || TABLE.lines().any(|it| it == why) => {
+        _ if why == crate::balancer::NO_EQUIVALENT || TABLE.lines().any(|line| line == why) => {
             Weight::Dropped
         }
         _ => Weight::Different,
@@ -20,7 +20,7 @@ pub(crate) fn weight(why: &str) -> Weight {
 pub(crate) fn reason(place: &str, word: &str) -> Option<&'static str> {
     let mut reason = "";
     for line in TABLE.lines() {
-        let words = line.strip_prefix("  ").map(|it| it.split_once(": "));
+        let words = line.strip_prefix("  ").map(|rest| rest.split_once(": "));
         match words.flatten() {
             Some((there, words)) if there == place && is_in(words, word) => return Some(reason),
             Some(_) => {}

@@ -128,7 +128,7 @@ impl Scripts {
                 false => "",
             };
             let shown = parameters.iter().copied();
-            let shown = shown.map(|it| if shows(it) { it } else { "..." });
+            let shown = shown.map(|word| if shows(word) { word } else { "..." });
             words.push(("arguments", format!("[{}]{mark}", listed(shown))));
         }
         let package = name.to_lowercase();

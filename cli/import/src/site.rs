@@ -40,12 +40,12 @@ impl Program {
     pub(crate) fn of(name: &str, text: &str) -> Option<Program> {
         let lines = || text::lines("", text).map(|(_, line)| line);
         let has = |words: &[&str]| {
-            lines().any(|it| {
-                it.split([' ', '\t', '{']).next().is_some_and(|first| words.contains(&first))
+            lines().any(|line| {
+                line.split([' ', '\t', '{']).next().is_some_and(|first| words.contains(&first))
             })
         };
         let has_statements =
-            lines().any(|it| it.ends_with(';') || it.contains("; }") || it.contains(";}"));
+            lines().any(|line| line.ends_with(';') || line.contains("; }") || line.contains(";}"));
         match () {
             () if has(&["frontend", "listen"])
                 && has(&["bind", "defaults", "balance"])
@@ -183,9 +183,9 @@ impl Site<'_> {
     fn server(&mut self, place: &Place, written: &str) {
         let (host, ports) = host_and_ports(written);
         let address = host.parse::<IpAddr>().ok();
-        if address
-            .is_some_and(|it| it.is_loopback() || self.draft.vips().any(|vip| vip.address == it))
-            || host == "localhost"
+        if address.is_some_and(|address| {
+            address.is_loopback() || self.draft.vips().any(|vip| vip.address == address)
+        }) || host == "localhost"
             || host.starts_with('/')
             || host.starts_with("unix:")
         {
@@ -212,7 +212,7 @@ pub(crate) fn read<'a>(
     find: Find<'_>,
 ) -> BTreeSet<String> {
     let mut used = BTreeSet::new();
-    let count = Program::ALL.iter().filter(|it| !of(**it).is_empty()).count();
+    let count = Program::ALL.iter().filter(|program| !of(**program).is_empty()).count();
     for program in Program::ALL {
         let files = of(program);
         let is_whole = |file: &&File<'_>| program != Program::Nginx || nginx::is_whole(file.1);
@@ -248,7 +248,9 @@ pub(crate) fn read<'a>(
             Program::Unbound => unbound::adapt(&mut site, &path),
         }
         name_servers(&mut site);
-        used.extend(others.iter().filter(|it| site.tree.uses(it)).map(|it| it.0.to_owned()));
+        used.extend(
+            others.iter().filter(|file| site.tree.uses(file)).map(|file| file.0.to_owned()),
+        );
         for file in files.iter().filter(|file| !site.tree.uses(file)) {
             let why = match is_whole(&file) {
                 true => format!(
@@ -279,8 +281,8 @@ fn name_servers(site: &mut Site<'_>) {
         text::lines("", &text).filter_map(move |(_, line)| line.strip_prefix(key)).map(str::trim)
     };
     let servers = values("nameserver")
-        .filter_map(|it| it.parse::<IpAddr>().ok())
-        .filter(|it| !it.is_loopback());
+        .filter_map(|value| value.parse::<IpAddr>().ok())
+        .filter(|address| !address.is_loopback());
     site.draft.dns = servers.take(3).collect();
     if site.draft.dns.is_empty() {
         let why = "no name server was found: pass resolv.conf too, or write `dns` in `[cluster]`";

@@ -81,8 +81,9 @@ impl<'a> Tree<'a> {
     /// Each node may have a copy.
     fn mark_used(&mut self, bytes: &[u8]) {
         let text = (bytes.len() <= crate::TEXT_MAX).then(|| text::decode(bytes));
-        self.used
-            .extend(self.given.iter().filter(|it| Some(it.1) == text.as_deref()).map(|it| it.0));
+        self.used.extend(
+            self.given.iter().filter(|file| Some(file.1) == text.as_deref()).map(|file| file.0),
+        );
     }
 
     pub(crate) fn uses(&self, file: &File<'_>) -> bool {
@@ -102,7 +103,7 @@ impl<'a> Tree<'a> {
         let root = home.strip_suffix(&old_home[1..]).map(|root| ("/", root));
         let beside = (!pattern.contains(['*', '?', '['])).then_some((directory, *home));
         for (old, here) in root.into_iter().chain([(&**old_home, *home)]).chain(beside) {
-            let Some(rest) = pattern.strip_prefix(old).filter(|it| !it.is_empty()) else {
+            let Some(rest) = pattern.strip_prefix(old).filter(|rest| !rest.is_empty()) else {
                 continue;
             };
             let (here, mut all) = (here.trim_start_matches("./"), Vec::new());
@@ -121,7 +122,9 @@ impl<'a> Tree<'a> {
                             return Err(format!("{path} is a link to {to}, which was not found"));
                         }
                         all.extend(
-                            found.into_iter().map(|(path, it)| (path.replacen(&to, &at, 1), it)),
+                            found
+                                .into_iter()
+                                .map(|(path, file)| (path.replacen(&to, &at, 1), file)),
                         );
                     }
                 }
@@ -137,7 +140,7 @@ impl<'a> Tree<'a> {
                     && (text.contains('{')
                         || text.contains(":\n")
                         || split(path).1.ends_with(".nft"))
-                    && glob::Pattern::new(name).is_ok_and(|it| it.matches(split(path).1))
+                    && glob::Pattern::new(name).is_ok_and(|pattern| pattern.matches(split(path).1))
             }
         };
         Ok(self
@@ -160,8 +163,8 @@ impl<'a> Tree<'a> {
             return Err("it was not found".into());
         }
         found.retain(|(path, _)| !self.files.contains_key(path));
-        found.iter().for_each(|(_, it)| self.mark_used(&it.bytes));
-        let paths = found.iter().map(|it| it.0.clone()).collect();
+        found.iter().for_each(|(_, file)| self.mark_used(&file.bytes));
+        let paths = found.iter().map(|file| file.0.clone()).collect();
         self.files.extend(found);
         Ok(paths)
     }
@@ -184,19 +187,19 @@ impl<'a> Tree<'a> {
 
     /// The beginning and the text of a file that was added.
     pub(crate) fn read(&self, path: &str) -> (Place, String) {
-        self.files
-            .get(path)
-            .map_or_else(Default::default, |it| (Place::new(&it.path, 1), text::decode(&it.bytes)))
+        self.files.get(path).map_or_else(Default::default, |file| {
+            (Place::new(&file.path, 1), text::decode(&file.bytes))
+        })
     }
 
     pub(crate) fn write(&mut self, path: &str, text: String) {
-        self.files.entry(path.to_owned()).and_modify(|it| it.bytes = text.into_bytes());
+        self.files.entry(path.to_owned()).and_modify(|file| file.bytes = text.into_bytes());
     }
 
     /// All files, below this directory.
     pub(crate) fn below(self, directory: &str) -> impl Iterator<Item = Source> {
         self.files
             .into_iter()
-            .map(move |(path, it)| Source { path: format!("{directory}{path}"), ..it })
+            .map(move |(path, file)| Source { path: format!("{directory}{path}"), ..file })
     }
 }

@@ -66,8 +66,8 @@ impl Delivery<'_> {
             };
             let uploads: Vec<_> = self.nodes.iter().map(upload).collect();
             show_progress(reports);
-            let join = |it: thread::ScopedJoinHandle<'_, _>| {
-                it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            let join = |thread: thread::ScopedJoinHandle<'_, _>| {
+                thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
             };
             uploads.into_iter().map(join).collect::<Result<Vec<u64>, Error>>()
         })?;
@@ -94,7 +94,7 @@ impl Delivery<'_> {
         report: &Sender<u64>,
     ) -> Result<u64, Error> {
         patiently(|| node.client.post::<()>(api::FILES_OFFER, sealed))
-            .map_err(|it| failed(node, it))?;
+            .map_err(|error| failed(node, error))?;
         let extent = |&Range { id, offset, length }: &Range| {
             let (start, length) = (usize::try_from(offset).ok()?, usize::try_from(length).ok()?);
             let bytes = contents.get(&id)?.get(start..)?.get(..length)?.to_vec();
@@ -122,7 +122,8 @@ impl Delivery<'_> {
         let rank = |node: &&Node| {
             let groups = &node.status.groups;
             let mut members = groups.iter().flat_map(|group| &group.members);
-            let runs = members.any(|it| it.name == *name && it.state == GroupState::Started);
+            let runs =
+                members.any(|member| member.name == *name && member.state == GroupState::Started);
             let is_active = groups.iter().any(|group| group.holder.as_ref() == Some(&node.name));
             (!served.differ_on(name, &node.status), !runs, is_active)
         };
@@ -166,7 +167,7 @@ impl Delivery<'_> {
         let nonce = random().map_err(|error| Error::Refused(error.to_string()))?;
         let sealed = message.seal(self.key, nonce).map_err(|_| unexpected(node))?;
         let answer = patiently(|| node.client.bytes("POST", api::FILES, &sealed));
-        Message::open(answer.map_err(|it| failed(node, it))?, self.key)
+        Message::open(answer.map_err(|error| failed(node, error))?, self.key)
             .ok_or_else(|| unexpected(node))
     }
 }

@@ -23,7 +23,7 @@ pub(super) fn prevent(node: &Node, login: &Login, sealed: &[u8], hash: &str) -> 
         let asked = Instant::now();
         match Client::new(vec![node.address.clone()], login)
             .status()
-            .map(|it| it.filter.filter(|it| it.trial.as_deref() == Some(hash)))
+            .map(|status| status.filter.filter(|filter| filter.trial.as_deref() == Some(hash)))
         {
             Ok(Some(api::FilterSummary { refusal: Some(why), .. })) => {
                 return Err(Error::Refused(format!("{name} refuses the new rules: {why}")));

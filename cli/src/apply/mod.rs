@@ -63,7 +63,8 @@ pub(crate) fn run(asked: &Apply, look_only: bool, access: &Access) -> Result<(),
     let (cluster, bundle) = read(&asked.file, !look_only).map_err(Error::Refused)?;
     eprint!("{}", warnings(&asked.file, &cluster));
     let certificates = Certificates::of(&cluster, &asked.file);
-    let required = certificates.as_ref().filter(|it| it.mode() == TlsMode::Required);
+    let required =
+        certificates.as_ref().filter(|certificate| certificate.mode() == TlsMode::Required);
     let login = access.login_or(required.map(Certificates::authority).as_deref())?;
     let served = Served::read(&asked.file, &cluster).map_err(Error::Refused)?;
     let places = nodes::places(&cluster, &access.addresses()?).map_err(Error::Refused)?;
@@ -71,9 +72,11 @@ pub(crate) fn run(asked: &Apply, look_only: bool, access: &Access) -> Result<(),
     check_missing(asked, &nodes)?;
     let mode = if look_only { Mode::Look } else { Mode::Apply };
     change(asked, mode, (&cluster, bundle, &served), &nodes, &login)?;
-    for node in nodes.found.iter().filter(|it| it.status.certificate_due && !look_only) {
+    for node in nodes.found.iter().filter(|node| node.status.certificate_due && !look_only) {
         if node.client.status().is_ok_and(|status| status.certificate_due)
-            && let Some(why) = certificates.as_ref().and_then(|it| it.why_not_renewed(&node.name))
+            && let Some(why) = certificates
+                .as_ref()
+                .and_then(|certificate| certificate.why_not_renewed(&node.name))
         {
             eprintln!("kodo: warning: {why}");
         }
@@ -123,7 +126,7 @@ fn change(
         status.file == hash
             && is_served(status)
             && (cluster.filter.is_none()
-                || status.filter.as_ref().is_some_and(|it| it.file == hash))
+                || status.filter.as_ref().is_some_and(|filter| filter.file == hash))
             && install(status) == Install::Done
             && served.is_loaded_on(status)
     };
@@ -164,10 +167,11 @@ fn change(
         false => Ok(()),
     };
     let mut filtering =
-        nodes.found.iter().filter(|it| cluster.filter.is_some() && it.status.file != hash);
+        nodes.found.iter().filter(|node| cluster.filter.is_some() && node.status.file != hash);
     let prepared = prepared.and_then(|()| {
         peers::try_out(&nodes.found, &read, &sealed, &hash).map_err(unchanged)?;
-        filtering.try_for_each(|it| lockout::prevent(it, login, &sealed, &hash).map_err(unchanged))
+        filtering
+            .try_for_each(|node| lockout::prevent(node, login, &sealed, &hash).map_err(unchanged))
     });
     if let Err(error) = prepared.and_then(|()| verdicts(&nodes.found, &sealed, step)) {
         if nodes.take_manifests() {
@@ -525,6 +529,7 @@ fn after(file: &Path, stored: &Stored<'_>, step: Option<KeyStep>, nodes: &Nodes)
 /// That is enough to recognise the last step, after which old images are useless.
 fn key_step(cluster: &Cluster, read: &[FileRead]) -> Option<KeyStep> {
     let mut changes = read.iter().flat_map(|verdict| &verdict.changes);
-    let is_last = cluster.keys.len() == 1 && changes.any(|it| it.starts_with("cluster: key:"));
+    let is_last =
+        cluster.keys.len() == 1 && changes.any(|change| change.starts_with("cluster: key:"));
     read.iter().find_map(|verdict| verdict.key_step).or(is_last.then_some(KeyStep::Remove))
 }

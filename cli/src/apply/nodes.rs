@@ -96,7 +96,7 @@ impl Nodes {
     pub(crate) fn take_manifests(&self) -> bool {
         self.found
             .iter()
-            .all(|node| node.status.active.as_ref().is_some_and(|it| it.applied.is_some()))
+            .all(|node| node.status.active.as_ref().is_some_and(|active| active.applied.is_some()))
     }
 
     /// Whether all nodes report the files that they serve, and give each other updates. Older

@@ -40,7 +40,7 @@ pub(crate) fn check_published(path: &Path, cluster: &Cluster) -> Result<(), Stri
 pub(crate) fn differences(old: (&Path, &Cluster), new: (&Path, &Cluster)) -> Vec<String> {
     let compare = |service: &Service| {
         let name = &service.name;
-        let before = old.1.services.iter().find(|it| it.name == *name)?;
+        let before = old.1.services.iter().find(|service| service.name == *name)?;
         let (before, after) = match (read(old.0, old.1, before)?, read(new.0, new.1, service)?) {
             (Ok(before), Ok(after)) => (before, after),
             (Err(why), _) | (_, Err(why)) => {
@@ -91,8 +91,8 @@ impl Served {
         status.loaded.iter().all(|(service, loaded)| {
             let mut files = self.0.get(service).into_iter().flat_map(|(files, _)| files);
             let own = files.find(|file| file.path == haproxy::CONFIGURATION);
-            own.is_none_or(|it| {
-                haproxy::description(&String::from_utf8_lossy(&it.content)) == Some(loaded)
+            own.is_none_or(|file| {
+                haproxy::description(&String::from_utf8_lossy(&file.content)) == Some(loaded)
             })
         })
     }

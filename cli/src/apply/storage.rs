@@ -49,7 +49,12 @@ pub(super) struct Stored<'a>(Vec<(&'a str, Kept)>);
 impl<'a> Stored<'a> {
     /// The state when the nodes were found.
     pub(super) fn before(nodes: &'a [Node]) -> Stored<'a> {
-        Stored(nodes.iter().map(|it| (it.name.as_str(), Kept::of(applied(&it.status)))).collect())
+        Stored(
+            nodes
+                .iter()
+                .map(|node| (node.name.as_str(), Kept::of(applied(&node.status))))
+                .collect(),
+        )
     }
 
     /// Waits until the nodes have written the update, for as long as they make progress.
@@ -58,7 +63,7 @@ impl<'a> Stored<'a> {
     }
 
     fn nodes(&self, kept: &Kept) -> Vec<&str> {
-        self.0.iter().filter(|(_, it)| it == kept).map(|(name, _)| *name).collect()
+        self.0.iter().filter(|(_, state)| state == kept).map(|(name, _)| *name).collect()
     }
 
     pub(super) fn is_everywhere(&self) -> bool {
@@ -66,7 +71,7 @@ impl<'a> Stored<'a> {
     }
 
     pub(super) fn has_failed(&self) -> bool {
-        self.0.iter().any(|(_, it)| matches!(it, Kept::Failed(_)))
+        self.0.iter().any(|(_, state)| matches!(state, Kept::Failed(_)))
     }
 
     pub(super) fn is_unknown(&self) -> bool {

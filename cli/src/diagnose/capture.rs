@@ -119,12 +119,14 @@ fn read_block(stream: &mut impl Read, block: &mut Vec<u8>) -> io::Result<u32> {
     block.clear();
     block.extend(head.as_flattened());
     block.resize(length as usize, 0);
-    stream.read_exact(&mut block[8..]).map(|()| kind)
+    stream.read_exact(&mut block[size_of_val(&head)..]).map(|()| kind)
 }
 
 impl Summary {
     fn read_statistics(&mut self, block: &[u8]) -> Option<()> {
-        let mut options = block.get(20..)?;
+        /// The options follow the type, length, interface and time.
+        const OPTIONS: usize = 20;
+        let mut options = block.get(OPTIONS..)?;
         loop {
             let [code, length] =
                 [0, 2].map(|at| Some(u16::from_le_bytes(*options.get(at..)?.first_chunk()?)));

@@ -41,9 +41,10 @@ fn test_one(node: &Client, named: &str) -> Result<(), Error> {
     while !waiting.is_empty() && begun.elapsed() < PATIENCE {
         progress.say(&format!("{named}: waiting for {}", waiting.join(", ")), begun.elapsed());
         sleep(LOOK);
-        let since = own(next)?.events.into_iter().skip_while(|it| it.kind != EventKind::AlertTest);
-        for event in
-            since.filter(|it| matches!(it.kind, EventKind::AlertSent | EventKind::AlertFailed))
+        let since =
+            own(next)?.events.into_iter().skip_while(|event| event.kind != EventKind::AlertTest);
+        for event in since
+            .filter(|event| matches!(event.kind, EventKind::AlertSent | EventKind::AlertFailed))
         {
             let Some(at) = waiting.iter().position(|name| *name == event.subject) else { continue };
             let channel = waiting.remove(at);

@@ -68,7 +68,7 @@ struct Reader<'a> {
 pub(crate) fn run(asked: &Log, access: &Access) -> Result<(), Error> {
     let nodes = access.each()?.map(|(node, _)| node).collect();
     if let Some(name) = &asked.from {
-        let all: Vec<_> = access.any()?.status()?.nodes.into_iter().map(|it| it.name).collect();
+        let all: Vec<_> = access.any()?.status()?.nodes.into_iter().map(|node| node.name).collect();
         if !all.contains(name) {
             let all = all.join(", ");
             return Err(Error::Usage(format!("the cluster has no node {name:?}; it has {all}")));
@@ -131,7 +131,7 @@ impl Reader<'_> {
         let mut all = Vec::new();
         loop {
             let path = format!("{}?from={from}", api::LOG);
-            let (mut pages, _) = answers(ask_all(&self.nodes, |it| it.get::<api::Log>(&path)))?;
+            let (mut pages, _) = answers(ask_all(&self.nodes, |node| node.get::<api::Log>(&path)))?;
             let page = pages.swap_remove(0);
             // After a reboot the log begins again.
             let has_rebooted = page.next < *from;

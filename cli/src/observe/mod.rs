@@ -21,7 +21,9 @@ pub(crate) fn ask_all<T: Send>(
     scope(|scope| {
         let asked: Vec<_> = nodes.iter().map(|node| scope.spawn(|| ask(node))).collect();
         let joined = asked.into_iter().map(std::thread::ScopedJoinHandle::join);
-        joined.map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+        joined
+            .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
     })
 }
 
@@ -48,7 +50,7 @@ pub(crate) fn answers<T>(
 fn events(nodes: &[Client], query: &str) -> Result<Option<Vec<Event>>, Failure> {
     let path = format!("{}{query}", api::EVENTS);
     let (all, _) = answers(ask_all(nodes, |node| node.get_if_there::<api::Events>(&path)))?;
-    Ok(all.into_iter().flatten().map(|it| it.events).reduce(merge))
+    Ok(all.into_iter().flatten().map(|page| page.events).reduce(merge))
 }
 
 /// Adds events that another node dated by its own clock. An event that both have gives the
@@ -56,10 +58,13 @@ fn events(nodes: &[Client], query: &str) -> Result<Option<Vec<Event>>, Failure> 
 fn merge(mut known: Vec<Event>, other: Vec<Event>) -> Vec<Event> {
     let id = |event: &Event| (event.node.clone(), event.boot.clone(), event.seq);
     let times: HashMap<_, _> = known.iter().map(|event| (id(event), event.time_ms)).collect();
-    let shared = other.iter().rev().find_map(|it| Some((*times.get(&id(it))?, it.time_ms)));
+    let shared =
+        other.iter().rev().find_map(|event| Some((*times.get(&id(event))?, event.time_ms)));
     let (here, there) = shared.unwrap_or_default();
     let new = other.into_iter().filter(|event| !times.contains_key(&id(event)));
-    known.extend(new.map(|it| Event { time_ms: (it.time_ms + here).saturating_sub(there), ..it }));
+    known.extend(
+        new.map(|event| Event { time_ms: (event.time_ms + here).saturating_sub(there), ..event }),
+    );
     known.sort_by_key(|event| event.time_ms);
     known
 }
@@ -87,7 +92,7 @@ mod tests {
     fn merges_by_the_first_nodes_clock() {
         let here = vec![event("a", 0, 1_000), event("b", 0, 2_000), event("a", 1, 5_000)];
         let an_hour_ahead = vec![event("b", 0, 3_602_000), event("b", 1, 3_603_000)];
-        let all = merge(here, an_hour_ahead).into_iter().map(|it| (it.node, it.time_ms));
+        let all = merge(here, an_hour_ahead).into_iter().map(|event| (event.node, event.time_ms));
         let want = [("a", 1_000), ("b", 2_000), ("b", 3_000), ("a", 5_000)];
         assert_eq!(all.collect::<Vec<_>>(), want.map(|(node, time)| (node.to_owned(), time)));
     }

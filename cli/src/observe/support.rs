@@ -102,9 +102,11 @@ fn collect(node: &Client, with_output: bool) -> Result<(Vec<Entry>, Vec<String>)
 /// An overview without the lines of services that rollbacks quote.
 fn without_output(overview: &[u8]) -> Vec<u8> {
     let mut overview: serde_json::Value = serde_json::from_slice(overview).unwrap_or_default();
-    let rollbacks =
-        overview.pointer_mut("/status/image/rollbacks").and_then(|it| it.as_array_mut());
-    for output in rollbacks.into_iter().flatten().filter_map(|it| it.get_mut("output")) {
+    let rollbacks = overview
+        .pointer_mut("/status/image/rollbacks")
+        .and_then(|rollbacks| rollbacks.as_array_mut());
+    for output in rollbacks.into_iter().flatten().filter_map(|rollback| rollback.get_mut("output"))
+    {
         *output = "".into();
     }
     overview.to_string().into()

@@ -25,7 +25,8 @@ pub(crate) fn run(asked: &Timeline, access: &Access) -> Result<(), Error> {
     let nodes: Vec<_> = access.each()?.map(|(node, _)| node).collect();
     let old = || Error::Refused("the nodes' release keeps no events\n  try: kodo log".to_owned());
     let events = events(&nodes, "")?.ok_or_else(old)?;
-    let is_meant = |it: &Failover| asked.group.as_ref().is_none_or(|group| *group == it.group);
+    let is_meant =
+        |failover: &Failover| asked.group.as_ref().is_none_or(|group| *group == failover.group);
     let all: Vec<_> = Failover::all(&events).filter(is_meant).collect();
     let of = asked.group.as_ref().map(|group| format!(" of {group:?}")).unwrap_or_default();
     let Some(failover) = all.get(asked.back) else {
@@ -38,10 +39,10 @@ pub(crate) fn run(asked: &Timeline, access: &Access) -> Result<(), Error> {
         0 => String::new(),
         count => format!("\nEarlier failovers: {count}. Next: --back {}\n", asked.back + 1),
     };
-    print(&(tell(failover) + &earlier))
+    print(&(describe(failover) + &earlier))
 }
 
-fn tell(failover: &Failover) -> String {
+fn describe(failover: &Failover) -> String {
     let Failover { group, from, to, time_ms, events, .. } = failover;
     let outcome = match failover.duration_ms {
         Some(ms) => format!("running again after {ms} ms"),
@@ -55,7 +56,7 @@ fn tell(failover: &Failover) -> String {
         let after = format!("+{}", at.saturating_sub(*time_ms));
         let _ = writeln!(text, "{after:>7} ms  {node:<width$}  {}", printable(what));
     };
-    if events.iter().any(|it| it.kind == EventKind::NodeDead && it.peer == *from) {
+    if events.iter().any(|event| event.kind == EventKind::NodeDead && event.peer == *from) {
         row(*time_ms, to, &format!("the last heartbeat of {from} arrives"));
     }
     events.iter().for_each(|event| row(event.time_ms, &event.node, &event.text));

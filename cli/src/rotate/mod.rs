@@ -97,8 +97,8 @@ pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), 
         return Err(Error::Refused("another `kodo rotate` is running for this file".to_owned()));
     }
     let named = Named::in_file(&asked.file, &cluster).map_err(Error::Refused)?;
-    let certificates =
-        Certificates::of(&cluster, &asked.file).filter(|it| it.mode() != TlsMode::Off);
+    let certificates = Certificates::of(&cluster, &asked.file)
+        .filter(|certificates| certificates.mode() != TlsMode::Off);
     let rotation = Rotation { asked, access, tools, cluster: &cluster, certificates };
     let is_needed = |step| {
         cluster.witness.is_some() || !matches!(step, Step::AddWitnessKey | Step::RemoveWitnessKey)
@@ -154,7 +154,7 @@ pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), 
 impl Rotation<'_> {
     /// The certificates, if this command replaces them.
     fn own_authority(&self) -> Option<&Certificates<'_>> {
-        self.certificates.as_ref().filter(|it| it.can_issue())
+        self.certificates.as_ref().filter(|certificate| certificate.can_issue())
     }
 
     fn replaced(&self) -> String {
@@ -195,7 +195,7 @@ impl Rotation<'_> {
         let places = nodes::places(self.cluster, &self.access.addresses()?);
         let nodes = nodes::find(self.cluster, places.map_err(Error::Refused)?, login)?;
         if !nodes.missing.is_empty() {
-            let silent: String = nodes.silent.iter().map(|it| format!("\n  {it}")).collect();
+            let silent: String = nodes.silent.iter().map(|node| format!("\n  {node}")).collect();
             return Err(Error::Unknown(format!(
                 "a rotation needs all nodes, and {} did not answer{silent}\n  try: wait for a node \
                  that boots, and replace a dead one first; --node or KODO_NODE must name all nodes",
@@ -248,7 +248,7 @@ impl Rotation<'_> {
         let served = Served::read(&self.asked.file, self.cluster).map_err(Error::Refused)?;
         for Node { name, status, client, .. } in self.members(&self.login()?)?.found {
             let disk = status.nodes.iter().find(|node| node.name == name).map(|node| node.disk);
-            let Some(slots) = status.image.as_ref().filter(|it| it.slot != NETWORK) else {
+            let Some(slots) = status.image.as_ref().filter(|image| image.slot != NETWORK) else {
                 return refuse(&format!("{name} did not boot from a disk with kodo.img"), BY_HAND);
             };
             if slots.upload_id.is_none() {
@@ -274,7 +274,7 @@ impl Rotation<'_> {
                 client.post::<()>(&format!("{}?check=true", api::IMAGE_REBOOT), b"")?;
             }
         }
-        self.cluster.witness.iter().try_for_each(|it| witness::reach(self.cluster, it))
+        self.cluster.witness.iter().try_for_each(|witness| witness::reach(self.cluster, witness))
     }
 
     fn confirm(&self, steps: &[(Step, &str)]) -> Result<(), Error> {

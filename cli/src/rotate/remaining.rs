@@ -7,35 +7,39 @@ use super::secrets::Named;
 
 /// Lists them. `has_new_authority`: the rotation has replaced the API's certificates.
 pub(super) fn describe(cluster: &Cluster, named: &Named, has_new_authority: bool) -> String {
-    let files = |kind| named.all.iter().filter(move |(it, _)| *it == kind).map(|(_, path)| path);
+    let files = |kind| named.all.iter().filter(move |(own, _)| *own == kind).map(|(_, path)| path);
     let is_of_api = |path: &&String| {
         let mut all = cluster.admin.iter().cartesian_product(&cluster.nodes);
         all.any(|(admin, node)| admin.tls.path(&node.name) == **path)
     };
-    let services = cluster.services.iter().filter(|it| it.proxies_of.is_none());
-    let services = services.filter(|it| it.files.is_some() || it.kind.root().is_some());
+    let services = cluster.services.iter().filter(|service| service.proxies_of.is_none());
+    let services =
+        services.filter(|service| service.files.is_some() || service.kind.root().is_some());
     let tokens = cluster.admin.iter().flat_map(|admin| &admin.tokens);
     let rows: [(&str, Vec<&String>); 7] = [
         (
             "the API's certificates",
-            files(Secret::Sealed).filter(|it| is_of_api(it) && !has_new_authority).collect(),
+            files(Secret::Sealed).filter(|file| is_of_api(file) && !has_new_authority).collect(),
         ),
         ("BMC passwords", files(Secret::Password).collect()),
         (
             "passwords, communities and URLs for monitoring, and keys for BGP and ACME",
             files(Secret::Sealed)
-                .filter(|it| !is_of_api(it) && !named.public.contains(it))
+                .filter(|file| !is_of_api(file) && !named.public.contains(file))
                 .collect(),
         ),
-        ("the proxies' TLS keys", cluster.proxies.iter().flat_map(|it| &it.certificates).collect()),
+        (
+            "the proxies' TLS keys",
+            cluster.proxies.iter().flat_map(|proxy| &proxy.certificates).collect(),
+        ),
         (
             "keys and passwords in the files and settings of services",
-            services.map(|it| &it.name).collect(),
+            services.map(|service| &service.name).collect(),
         ),
-        ("secrets on volumes", cluster.volumes.iter().map(|it| &it.name).collect()),
+        ("secrets on volumes", cluster.volumes.iter().map(|volume| &volume.name).collect()),
         (
             "tokens, if a host may have posed as a node until now",
-            tokens.map(|it| &it.name).collect(),
+            tokens.map(|token| &token.name).collect(),
         ),
     ];
     let rows = rows.iter().filter(|(_, names)| !names.is_empty());

@@ -101,9 +101,11 @@ impl Secrets {
             directory: directory(file),
             done: None,
             cluster: pair(&cluster.keys[0])?,
-            witness: witness.map(|it| pair(&it.key)).transpose()?,
-            witness_id: witness.map(|it| it.id.as_ref().unwrap_or(&it.key).clone()),
-            old_authority: certificates.map(|it| required(&it.authority())).transpose()?,
+            witness: witness.map(|witness| pair(&witness.key)).transpose()?,
+            witness_id: witness.map(|witness| witness.id.as_ref().unwrap_or(&witness.key).clone()),
+            old_authority: certificates
+                .map(|certificate| required(&certificate.authority()))
+                .transpose()?,
         };
         // An interrupted removal may have left the authority that is now to be replaced.
         secrets.remove()?;

@@ -90,7 +90,7 @@ pub(super) fn hand_over(
 
 /// Waits until the restarted witness would vote for each node again.
 pub(super) fn await_votes(nodes: &Nodes) -> Result<(), Error> {
-    let votes = |status: Option<Status>| match status.and_then(|it| it.witness) {
+    let votes = |status: Option<Status>| match status.and_then(|status| status.witness) {
         Some(witness)
             if witness.reachable
                 && matches!(

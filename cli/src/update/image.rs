@@ -108,17 +108,17 @@ impl Image {
             .and_then(|mut incoming| incoming.take(&bytes[PAGE..]).and_then(|()| incoming.end()));
         let label = verified.map_err(|_| damaged("its signature does not match".to_owned()))?;
         // A hot standby is a group of its own.
-        let hot = file.service.iter().filter(|it| it.mode.as_deref() == Some("everywhere"));
+        let hot =
+            file.service.iter().filter(|service| service.mode.as_deref() == Some("everywhere"));
         let groups = label.many_groups.then(|| file.group.len() + hot.count());
         let port = file.admin.port.unwrap_or(crate::client::PORT);
         let fixed = file.node.iter().filter(|node| !node.uses_dhcp());
         let addresses = fixed.map(|node| (node.name.clone(), node.addresses(port)));
-        let written = file
-            .filter
-            .iter()
-            .filter_map(|it| it.get("admin_from"))
-            .flat_map(|it| it.as_array().map_or(std::slice::from_ref(it), Vec::as_slice));
-        let admin_from = written.filter_map(|it| Network::read(it.as_str()?)).collect();
+        let written =
+            file.filter.iter().filter_map(|filter| filter.get("admin_from")).flat_map(|value| {
+                value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
+            });
+        let admin_from = written.filter_map(|value| Network::read(value.as_str()?)).collect();
         let (configuration, warnings) = (Configuration::of(&files, &keys), expiring(&files));
         Ok(Image {
             name,
@@ -143,7 +143,8 @@ impl Image {
             .filter(|_| !self.admin_from.is_empty())
             .find_map(own)?
             .ip();
-        (!own.is_loopback() && !self.admin_from.iter().any(|it| it.0.contains(own))).then_some(own)
+        (!own.is_loopback() && !self.admin_from.iter().any(|network| network.0.contains(own)))
+            .then_some(own)
     }
 
     /// The address at which a node answers with this image, if that is not the present one. A
@@ -166,8 +167,8 @@ impl NodeTable {
     fn addresses(&self, port: u16) -> Vec<SocketAddr> {
         let lan = self.nic.iter().filter(|nic| nic.role != "crossover");
         let values = lan.filter_map(|nic| nic.address.as_ref());
-        let values =
-            values.flat_map(|it| it.as_array().map_or(std::slice::from_ref(it), |all| all));
+        let values = values
+            .flat_map(|value| value.as_array().map_or(std::slice::from_ref(value), |all| all));
         let ip = |value: &toml::Value| value.as_str()?.split('/').next()?.parse::<IpAddr>().ok();
         values.filter_map(ip).map(|ip| SocketAddr::new(ip, port)).collect()
     }

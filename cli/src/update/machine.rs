@@ -214,7 +214,7 @@ impl Machine {
             }
             (Phase::Drain(n), Outcome::Refused(_)) => Phase::Leave(n),
             (Phase::Drain(n), _) => Phase::Draining(n, now),
-            (Phase::Leave(n), _) => Phase::Reboot(n, report.and_then(|it| it.boot.clone())),
+            (Phase::Leave(n), _) => Phase::Reboot(n, report.and_then(|report| report.boot.clone())),
             (Phase::Withdraw(n, true), _) => Phase::Revert(n),
             (Phase::Withdraw(..) | Phase::Revert(_), _) => Phase::Failed,
             (Phase::Choose, Outcome::Refused(why) | Outcome::Lost(why)) => {
@@ -367,9 +367,12 @@ impl Machine {
             return self.enter(now, Phase::Check(n));
         }
         // The running image is the wanted one, so traces of any other are out of date.
-        let stale = |it: &Report| it.guarded && (it.rollback.is_some() || it.next.is_some());
+        let stale = |report: &Report| {
+            report.guarded && (report.rollback.is_some() || report.next.is_some())
+        };
         let mut all = self.nodes.iter_mut().zip(reports).enumerate();
-        match all.find(|(_, (node, it))| !node.cleared && it.as_ref().is_some_and(stale)) {
+        match all.find(|(_, (node, release))| !node.cleared && release.as_ref().is_some_and(stale))
+        {
             Some((n, (node, _))) => {
                 node.cleared = true;
                 Some(Action::Request(n, Request::Clear))
@@ -417,11 +420,12 @@ impl Machine {
                 return Some(Action::Say(format!("{name} runs this image already")));
             }
             Condition::Outdated if node.switched => {
-                let reason = report.and_then(|it| it.rollback.as_ref()).or(node.defect.as_ref());
+                let reason =
+                    report.and_then(|report| report.rollback.as_ref()).or(node.defect.as_ref());
                 return Some(Action::Fail(format!(
                     "{name} rolled back to its old image: {}\n  \
                      try: correct the image; no further node was changed",
-                    reason.map_or("the new image did not boot, or was replaced", |it| it)
+                    reason.map_or("the new image did not boot, or was replaced", |reason| reason)
                 )));
             }
             Condition::Outdated => return None,

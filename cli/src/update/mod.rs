@@ -48,7 +48,8 @@ pub(crate) fn run(asked: &Update, nodes: Vec<Authority>, login: &Login) -> Resul
         login,
         allow_clear_text: asked.allow_clear_text,
     };
-    if let Some(own) = peers.iter().find_map(|it| upgrade.image.locks_out(&it.address.to_string()))
+    if let Some(own) =
+        peers.iter().find_map(|peer| upgrade.image.locks_out(&peer.address.to_string()))
     {
         return Err(Error::Refused(format!(
             "the image's packet filter would lock this host out, so nothing was changed\n  try: add {own} to `admin_from`, and build the image again"
@@ -89,7 +90,9 @@ pub(crate) fn run(asked: &Update, nodes: Vec<Authority>, login: &Login) -> Resul
             }
             Action::Succeed => {
                 say(&upgrade.overridden(&peers, true));
-                return upgrade.server.map_or(Ok(()), |it| it.accept().map_err(Error::Refused));
+                return upgrade
+                    .server
+                    .map_or(Ok(()), |server| server.accept().map_err(Error::Refused));
             }
             Action::Fail(why) => return Err(Error::Refused(why)),
             Action::Unreachable(why) => return Err(Error::Unknown(why)),
@@ -185,7 +188,11 @@ impl Upgrade<'_> {
     fn report(&self, peer: &mut Peer) -> Result<Option<Report>, Error> {
         let known = peer.status.as_ref().map(|status| (&status.cluster, &status.node));
         let status = match peer.client(self.login).status() {
-            Ok(status) if known.is_none_or(|it| it == (&status.cluster, &status.node)) => status,
+            Ok(status)
+                if known.is_none_or(|identity| identity == (&status.cluster, &status.node)) =>
+            {
+                status
+            }
             Ok(_) | Err(Failure::Unreachable(_)) => {
                 if let Some(other) = &mut peer.moved {
                     std::mem::swap(other, &mut peer.address);
@@ -272,7 +279,8 @@ impl Upgrade<'_> {
                 progress.say(&format!("{name}: uploaded {n} of {total} MB"), begun.elapsed());
             }
             let at = (n * PART) as u64;
-            let nonce = crate::offline::random().map_err(|it| Outcome::Refused(it.to_string()))?;
+            let nonce =
+                crate::offline::random().map_err(|error| Outcome::Refused(error.to_string()))?;
             let body = if sealed { seal(part, at, &signer, nonce) } else { part.to_vec() };
             client.post::<()>(&format!("{}?at={at}", api::IMAGE), &body).map_err(failed)?;
         }

@@ -46,8 +46,9 @@ impl Report {
             leaving: slots.leaving || own.is_some_and(is_leaving),
             cancelled: slots.cancelled.clone(),
             defect: Defect::of(status).map(|defect| defect.to_string()),
-            rollback: rollback
-                .map(|it| format!("{}\n  {}", it.reason, it.output).trim_end().to_owned()),
+            rollback: rollback.map(|rollback| {
+                format!("{}\n  {}", rollback.reason, rollback.output).trim_end().to_owned()
+            }),
             holds: held(status).next().is_some(),
             obstacle: obstacle(status),
             peer_silent: dead.filter_map(|node| node.silent_ms).min().map(Duration::from_millis),
@@ -84,7 +85,10 @@ fn obstacle(status: &Status) -> Option<String> {
     others.find_map(|node| {
         let banned = |group: &&Group| {
             let runs = !group.nodes.is_empty();
-            runs && group.placement.as_ref().is_some_and(|it| it.banned.contains(&node.name))
+            runs && group
+                .placement
+                .as_ref()
+                .is_some_and(|placement| placement.banned.contains(&node.name))
         };
         let why = match node.role {
             ClusterRole::Active | ClusterRole::Standby if is_leaving(node) => {

@@ -181,7 +181,7 @@ impl World {
         }
         if matches!(request, Request::Reboot | Request::Halt) && self.faulty_until == 0 {
             let mut others = self.nodes.iter().enumerate().filter(|(other, _)| *other != n);
-            assert!(!others.any(|(_, it)| unproven(it)), "a turn began during another's trial");
+            assert!(!others.any(|(_, node)| unproven(node)), "a turn began during another's trial");
         }
         if self.fault(12) { lost } else { Outcome::Done }
     }

@@ -71,7 +71,7 @@ fn export(session: &mut Session<'_>, file: &str, stop: bool) -> Result<Summary, 
     if file == PIPE {
         return match io::stdout().is_terminal() {
             true => Err(Error::Usage("an archive is not written to a terminal".to_owned())),
-            false => session.run(|it| it.download(stop, &mut io::stdout().lock())),
+            false => session.run(|session| session.download(stop, &mut io::stdout().lock())),
         };
     }
     if Path::new(file).symlink_metadata().is_ok() {
@@ -81,7 +81,7 @@ fn export(session: &mut Session<'_>, file: &str, stop: bool) -> Result<Summary, 
     let unwritten = |error| Error::Refused(format!("cannot write {partial}: {error}"));
     let created = File::options().write(true).create_new(true).mode(0o600).open(&partial);
     let mut out = created.map_err(unwritten)?;
-    let result = session.run(|it| it.download(stop, &mut out)).and_then(|summary| {
+    let result = session.run(|session| session.download(stop, &mut out)).and_then(|summary| {
         let directory = Path::new(".").join(file).with_file_name(".");
         let kept = out.sync_all().and_then(|()| fs::rename(&partial, file));
         kept.and_then(|()| File::open(directory)?.sync_all()).map(|()| summary).map_err(unwritten)
@@ -110,7 +110,7 @@ fn import(
     asked.confirm(&format!(
         "All files on {name} will be replaced with those of {file}, and its services restarted. Continue?"
     ))?;
-    session.run(|it| it.upload(&mut input, size))
+    session.run(|session| session.upload(&mut input, size))
 }
 
 /// The requests of one transfer.
@@ -131,7 +131,8 @@ impl Session<'_> {
         &mut self,
         transfer: impl FnOnce(&mut Self) -> Result<Summary, Error>,
     ) -> Result<Summary, Error> {
-        let answer = u64::from_le_bytes(random().map_err(|it| Error::Refused(it.to_string()))?);
+        let answer =
+            u64::from_le_bytes(random().map_err(|error| Error::Refused(error.to_string()))?);
         let hello = Request::Hello { answer, volume: self.volume.to_owned() };
         let Answer::Session(first) = self.exchange(&hello, [0, answer])? else {
             return Err(unexpected());
@@ -200,7 +201,7 @@ impl Session<'_> {
 
     /// One request and its answer, with their serial numbers.
     fn exchange(&mut self, request: &Request, [ours, theirs]: [u64; 2]) -> Result<Answer, Error> {
-        let nonce = random().map_err(|it| Error::Refused(it.to_string()))?;
+        let nonce = random().map_err(|error| Error::Refused(error.to_string()))?;
         let sealed = request.seal(&self.key, ours, nonce).map_err(|_| unexpected())?;
         let Session { volume, direction, number, .. } = self;
         let path =

@@ -159,7 +159,7 @@ impl Server {
                     _ => &mut rejects.malformed,
                 } += 1;
                 rejects.newest = Some(from);
-                self.tell_rejects(now);
+                self.log_rejects(now);
                 None
             }
         }
@@ -179,7 +179,7 @@ impl Server {
             cluster.compare(now, &mut self.lines);
             cluster.miss(now, &mut self.lines);
         }
-        self.tell_rejects(now);
+        self.log_rejects(now);
     }
 
     /// Takes the log lines that are not written yet.
@@ -204,7 +204,7 @@ impl Server {
         Err(why)
     }
 
-    fn tell_rejects(&mut self, now: Now) {
+    fn log_rejects(&mut self, now: Now) {
         let rejects = &mut self.rejects;
         let (before, at) = rejects.told;
         let total = rejects.total();

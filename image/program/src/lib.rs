@@ -75,8 +75,8 @@ pub fn compile(workspace: &Path, programs: &[Program], effort: Effort, target: &
     command
         .current_dir(workspace)
         .args(["build", "--quiet", "--locked"])
-        .args(packages.iter().flat_map(|it| ["--package", it.package]))
-        .args(programs.iter().flat_map(|it| ["--bin", it.bin]))
+        .args(packages.iter().flat_map(|package| ["--package", package.package]))
+        .args(programs.iter().flat_map(|program| ["--bin", program.bin]))
         .args(["--profile", effort.profile(), "--target", TARGET])
         .arg("--target-dir")
         .arg(target)

@@ -46,7 +46,9 @@ impl Lock {
             text.starts_with(|c: char| c.is_ascii_alphanumeric())
                 && text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.:~".contains(c))
         };
-        let valid = |it: &&Package| plain(&it.name) && plain(&it.version) && it.sha256.len() == 64;
+        let valid = |package: &&Package| {
+            plain(&package.name) && plain(&package.version) && package.sha256.len() == 64
+        };
         match lock.packages.iter().find(|package| !valid(package)) {
             Some(package) => Err(refuse(&format!("the entry of {:?} is damaged", package.name))),
             None => Ok(lock),

@@ -189,6 +189,9 @@ fn what_this_host_has_changes_no_answer() {
     let text = said(Lists::Host.install(&["web".to_owned()]));
     assert_eq!(text.lines().filter_map(chosen).collect::<Vec<_>>(), both);
     let text = said(Lists::Host.show(&["web"]));
-    let offered = text.split("\n\n").find_map(|it| Package::parse(it, None)).expect("a candidate");
+    let offered = text
+        .split("\n\n")
+        .find_map(|paragraph| Package::parse(paragraph, None))
+        .expect("a candidate");
     assert_eq!(offered.version, "1");
 }

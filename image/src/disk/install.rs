@@ -42,7 +42,8 @@ impl Target {
     /// Keeps the partitions that the cluster file names for volumes and heartbeats. On a disk that
     /// has a `kodo.img`, keeps every partition that was added to it.
     pub fn keep_data(&mut self, plan: &Plan) -> Result<()> {
-        let volumes = plan.volumes.iter().filter_map(|it| Some(it.partition()?.name.as_str()));
+        let volumes =
+            plan.volumes.iter().filter_map(|volume| Some(volume.partition()?.name.as_str()));
         let heartbeats = plan.nodes.iter().filter_map(|node| node.heartbeat_partition.as_deref());
         let data: Vec<&str> = volumes.chain(heartbeats).collect();
         self.keep(&data, &Vec::from_iter(plan.state_partitions()))

@@ -38,7 +38,7 @@ impl Sizes {
     pub(super) fn layout(self, content: u64, states: u64) -> Result<Layout> {
         let whole = |bytes: u64| bytes / MIB * MIB;
         let [slot, state] =
-            [self.slot, self.state].map(|set| set.map(|it| it.next_multiple_of(MIB)));
+            [self.slot, self.state].map(|set| set.map(|size| size.next_multiple_of(MIB)));
         if let Some(slot) = slot.filter(|slot| *slot < content) {
             return Err(Error::new(format!(
                 "the image does not fit into a slot of {}",

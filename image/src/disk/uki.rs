@@ -42,7 +42,8 @@ pub(super) fn join(stub: &[u8], append: &str, kernel: &[u8], initrd: &[u8]) -> R
     let sections = stub.get(table..);
     let sections = sections.and_then(|rest| pod::slice_from_bytes(rest, count).ok());
     let (sections, _) = sections.ok_or_else(|| damaged("its list of sections is cut off"))?;
-    let end = |it: &ImageSectionHeader| it.virtual_address.get(LE) + it.virtual_size.get(LE);
+    let end =
+        |header: &ImageSectionHeader| header.virtual_address.get(LE) + header.virtual_size.get(LE);
     let mut address = sections.iter().map(end).max().unwrap_or(0) as usize;
     let mut places = Vec::new();
     for (name, content) in

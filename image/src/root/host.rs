@@ -120,7 +120,7 @@ fn configured(file: &Path, depth: usize) -> Vec<String> {
             Some(pattern) if depth < 4 => {
                 let base = file.parent().unwrap_or(Path::new("/"));
                 let pattern = base.join(pattern.trim());
-                let files = pattern.to_str().and_then(|it| glob::glob(it).ok());
+                let files = pattern.to_str().and_then(|text| glob::glob(text).ok());
                 for file in files.into_iter().flatten().flatten() {
                     all.extend(configured(&file, depth + 1));
                 }

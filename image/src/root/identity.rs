@@ -15,7 +15,7 @@ impl Line {
 }
 
 fn lines(tree: &Tree, path: &str) -> Vec<Line> {
-    let text = tree.content(path).map(|it| String::from_utf8_lossy(it));
+    let text = tree.content(path).map(|bytes| String::from_utf8_lossy(bytes));
     let text = text.unwrap_or_default();
     let fields = |line: &str| Line(line.split(':').map(str::to_owned).collect());
     text.lines().map(fields).collect()

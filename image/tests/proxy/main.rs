@@ -15,7 +15,7 @@ fn route(keys: &str, names: &str) -> String {
 
 #[track_caller]
 fn has(answer: &str, line: &str) {
-    assert!(answer.lines().any(|it| it == line), "no {line:?} in\n{answer}");
+    assert!(answer.lines().any(|own| own == line), "no {line:?} in\n{answer}");
 }
 
 #[test]
@@ -148,7 +148,10 @@ fn a_certificate_with_another_key_is_refused() {
     let part = |name: &str, label: &str| {
         site.certificate(name);
         let pem = std::fs::read_to_string(site.home.path().join(format!("{name}.pem"))).unwrap();
-        format!("-----BEGIN {}", pem.split("-----BEGIN ").find(|it| it.starts_with(label)).unwrap())
+        format!(
+            "-----BEGIN {}",
+            pem.split("-----BEGIN ").find(|block| block.starts_with(label)).unwrap()
+        )
     };
     std::fs::write(site.home.path().join("x.pem"), part("a", "CERT") + &part("b", "PRIVATE"))
         .unwrap();

@@ -171,7 +171,9 @@ impl Site {
 
 impl Drop for Site {
     fn drop(&mut self) {
-        self.haproxy.iter_mut().for_each(|it| drop(it.kill().and_then(|()| it.wait())));
+        self.haproxy
+            .iter_mut()
+            .for_each(|process| drop(process.kill().and_then(|()| process.wait())));
     }
 }
 

@@ -186,7 +186,7 @@ impl Client {
     async fn send(self, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse> {
         let (mut head, body) = request.into_parts();
         let server = head.uri.authority().ok_or("a URL has no host")?.clone();
-        head.uri = head.uri.path_and_query().map_or("/", |it| it.as_str()).parse()?;
+        head.uri = head.uri.path_and_query().map_or("/", |target| target.as_str()).parse()?;
         head.headers.insert(header::HOST, server.as_str().parse()?);
         head.headers.insert(header::USER_AGENT, "kodo".parse()?);
         let host = server.host().trim_matches(['[', ']']);
@@ -194,8 +194,11 @@ impl Client {
         let stream = self.tls.connect(host.to_owned().try_into()?, stream).await?;
         let request = Request::from_parts(head, body.collect().await?.to_bytes());
         let answer = kodo_http::send(stream, request, ANSWER).await?;
-        let asked =
-            answer.head.headers.get(header::RETRY_AFTER).and_then(|it| wait(it.to_str().ok()?));
+        let asked = answer
+            .head
+            .headers
+            .get(header::RETRY_AFTER)
+            .and_then(|header| wait(header.to_str().ok()?));
         if let Some(seconds) = asked.filter(|_| !answer.head.status.is_success()) {
             self.retry_at.store(now() + seconds, Ordering::Relaxed);
         }
@@ -257,7 +260,7 @@ pub(crate) async fn order(
         let mut all = order.authorizations();
         while let Some(mut one) = all.next().await.transpose()? {
             if let Some(problem) =
-                one.refresh().await?.challenges.iter().find_map(|it| it.error.clone())
+                one.refresh().await?.challenges.iter().find_map(|challenge| challenge.error.clone())
             {
                 return Err(Error::Api(problem).into());
             }

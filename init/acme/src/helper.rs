@@ -30,7 +30,7 @@ pub(crate) async fn talk(node: Arc<Node>, helper: Channel) -> Result<()> {
         let wish = wish(&node, &known);
         if sent.as_ref() != Some(&wish) {
             helper.send_with(&[0], &memory::encode(&wish)?).await?;
-            node.change(|it| it.wishes += 1);
+            node.change(|node| node.wishes += 1);
             sent = Some(wish);
         }
     }
@@ -57,7 +57,7 @@ fn wish(node: &Node, known: &Known) -> Wish {
         .state
         .records
         .iter()
-        .filter_map(|(proxy, it)| Some((proxy.clone(), it.issued.clone()?.pem)));
+        .filter_map(|(proxy, record)| Some((proxy.clone(), record.issued.clone()?.pem)));
     Wish {
         // An empty state must not replace a stored one whose key comes with a later cluster file.
         state: if known.state == State::default() {
@@ -67,7 +67,7 @@ fn wish(node: &Node, known: &Known) -> Wish {
         },
         thumbprint: known.thumbprint.clone(),
         certificates: issued.collect(),
-        report: node.setup.wanted.iter().map(|it| report(node, known, it)).collect(),
+        report: node.setup.wanted.iter().map(|wanted| report(node, known, wanted)).collect(),
     }
 }
 
@@ -78,7 +78,7 @@ fn report(node: &Node, known: &Known, wanted: &Wanted) -> AcmeCertificate {
         issued.and_then(|issued| parse_x509_pem(issued.pem.as_bytes()).ok()).map(|(_, pem)| pem);
     let certificate = pem.as_ref().and_then(|pem| pem.parse_x509().ok());
     let expiry = issued
-        .and_then(|it| Validity { from: it.from, until: it.until }.due())
+        .and_then(|issued| Validity { from: issued.from, until: issued.until }.due())
         .map(|days| format!("it {}", kodo_api::expiry(days)));
     let failure = record
         .attempt
@@ -89,7 +89,10 @@ fn report(node: &Node, known: &Known, wanted: &Wanted) -> AcmeCertificate {
     let problems =
         Vec::from_iter([expiry, failure, known.facts.trouble.clone()].into_iter().flatten());
     let lacks = |peer: &&String| {
-        known.theirs.get(*peer).is_none_or(|it| it.record(&wanted.proxy).issued != record.issued)
+        known
+            .theirs
+            .get(*peer)
+            .is_none_or(|theirs| theirs.record(&wanted.proxy).issued != record.issued)
     };
     AcmeCertificate {
         proxy: wanted.proxy.clone(),
@@ -101,15 +104,15 @@ fn report(node: &Node, known: &Known, wanted: &Wanted) -> AcmeCertificate {
             .as_ref()
             .map(|certificate| format!("{:.64}", certificate.serial.to_str_radix(16))),
         next_order: Some(node.next_order(known, wanted)),
-        expires: issued.map(|it| it.until),
+        expires: issued.map(|issued| issued.until),
         failed_orders: record.attempt.failures,
         problem: (!problems.is_empty()).then(|| problems.join("; ")),
         pending: match issued {
-            Some(it) if it.subject == subject && node.due_at(known, wanted) == i64::MIN => Some(
+            Some(issued) if issued.subject == subject && node.due_at(known, wanted) == i64::MIN => Some(
                 "it is being replaced, after a command, a key rotation or the authority's advice"
                     .to_owned(),
             ),
-            Some(it) if it.subject == subject => node.alive(known).find(lacks).map(|peer| {
+            Some(issued) if issued.subject == subject => node.alive(known).find(lacks).map(|peer| {
                 format!(
                     "{peer} lacks it; if that lasts, open TCP port {} between the nodes",
                     kodo_settings::acme::PORT

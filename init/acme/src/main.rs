@@ -64,15 +64,18 @@ impl Node {
             for wanted in &self.setup.wanted {
                 known.state.inherit(now(), &wanted.proxy, self.subject(wanted));
             }
-            known.state.trim(|proxy| self.setup.wanted.iter().any(|it| it.proxy == proxy));
+            known.state.trim(|proxy| self.setup.wanted.iter().any(|wanted| wanted.proxy == proxy));
             known.state.note_origins(&self.setup.keys);
             *known != before
         });
     }
 
     fn note(&self, wanted: &Wanted, change: impl FnOnce(&mut Record, Subject)) {
-        self.change(|it| {
-            change(it.state.records.entry(wanted.proxy.clone()).or_default(), self.subject(wanted));
+        self.change(|known| {
+            change(
+                known.state.records.entry(wanted.proxy.clone()).or_default(),
+                self.subject(wanted),
+            );
         });
     }
 
@@ -90,7 +93,7 @@ impl Node {
 
     /// The other nodes that run this program, and are alive.
     fn alive(&self, known: &Known) -> impl Iterator<Item = &String> {
-        self.setup.peers.iter().map(|it| &it.0).filter(|it| known.facts.peers.contains(it))
+        self.setup.peers.iter().map(|peer| &peer.0).filter(|peer| known.facts.peers.contains(peer))
     }
 
     fn is_shared(&self, known: &Known) -> bool {
@@ -139,10 +142,10 @@ impl Node {
             self.change(|known| known.state.replace_account(key));
         }
         let before = self.known.borrow().wishes;
-        self.change(|it| account.key_thumbprint().clone_into(&mut it.thumbprint));
+        self.change(|known| account.key_thumbprint().clone_into(&mut known.thumbprint));
         self.note(wanted, |record, subject| record.begin(now(), subject));
-        self.until(PATIENCE, |it| {
-            it.wishes > before && it.facts.fulfilled == it.wishes && self.is_shared(it)
+        self.until(PATIENCE, |known| {
+            known.wishes > before && known.facts.fulfilled == known.wishes && self.is_shared(known)
         })
         .await;
         let record = state.record(&wanted.proxy);
@@ -162,9 +165,9 @@ impl Node {
 async fn renew(node: Arc<Node>) -> Result<()> {
     let client = Client::new(&node.setup.authority.trust)?;
     loop {
-        node.until(LOOK, |it| node.due(it).is_some()).await;
+        node.until(LOOK, |known| node.due(known).is_some()).await;
         // Another node may have the certificate, or know of a wait.
-        node.until(PATIENCE, |it| node.is_shared(it) || node.due(it).is_none()).await;
+        node.until(PATIENCE, |known| node.is_shared(known) || node.due(known).is_none()).await;
         let Some(wanted) = node.due(&node.known.borrow()) else { continue };
         if let Err(why) = node.order(&client, wanted).await {
             let earliest = client.retry_at.swap(0, Ordering::Relaxed).max(now() + FIRST_WAIT);

@@ -43,7 +43,7 @@ pub(crate) async fn serve(node: Arc<Node>) -> Result<()> {
     loop {
         let Ok((mut stream, from)) = listener.accept().await else { continue };
         if let Some((peer, _)) =
-            node.setup.peers.iter().find(|it| it.1.contains(&from.ip().to_canonical()))
+            node.setup.peers.iter().find(|peer| peer.1.contains(&from.ip().to_canonical()))
         {
             // After a failure, the other node tries again.
             let _ = timeout(PATIENCE, async {
@@ -62,7 +62,7 @@ pub(crate) async fn follow(
 ) -> Result<()> {
     for address in addresses.iter().cycle() {
         loop {
-            node.until(Duration::MAX, |it| it.facts.peers.contains(&peer)).await;
+            node.until(Duration::MAX, |node| node.facts.peers.contains(&peer)).await;
             let exchange = async {
                 let mut stream = TcpStream::connect((*address, PORT)).await?;
                 send(&node, &mut stream).await?;
@@ -73,7 +73,7 @@ pub(crate) async fn follow(
             if has_failed {
                 break;
             }
-            node.until(REFRESH, |it| it.theirs.get(&peer) != Some(&it.state)).await;
+            node.until(REFRESH, |node| node.theirs.get(&peer) != Some(&node.state)).await;
         }
     }
     std::future::pending().await

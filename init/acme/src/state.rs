@@ -139,7 +139,8 @@ impl Record {
         let kept = Some(attempt.next_at).filter(|at| *at <= earliest + WEEK);
         (attempt.next_at, attempt.failures) =
             (earliest.max(kept.unwrap_or(0)), attempt.failures + 1);
-        attempt.error = Some(why.chars().filter(|it| matches!(it, ' '..='~')).take(300).collect());
+        attempt.error =
+            Some(why.chars().filter(|letter| matches!(letter, ' '..='~')).take(300).collect());
     }
 
     pub(crate) fn succeed(
@@ -229,7 +230,7 @@ impl State {
     /// Drops records of other proxies than the wanted ones, until it fits its place.
     pub(crate) fn trim(&mut self, is_wanted: impl Fn(&str) -> bool) {
         while self.encoded().len() > STATE - 1024
-            && let Some(name) = self.records.keys().find(|it| !is_wanted(it)).cloned()
+            && let Some(name) = self.records.keys().find(|key| !is_wanted(key)).cloned()
         {
             self.records.remove(&name);
         }
@@ -279,28 +280,41 @@ mod tests {
 
     #[test]
     fn failed_and_interrupted_orders_wait_ever_longer() {
-        let failed = orders(9, |it, now| it.fail(SHOP, "refused", now));
+        let failed = orders(9, |record, now| record.fail(SHOP, "refused", now));
         assert_eq!(failed[..6], [0, 1, 5, 21, 81, 141].map(|minutes| minutes * 60));
         assert_eq!(failed[failed.len() - 1] - failed[failed.len() - 2], LONGEST_WAIT);
         assert_eq!(orders(9, |_, _| {}), failed);
-        let renewals = orders(56, |it, now| match now {
-            0 => it.succeed(now, SHOP, (now, now + 90 * DAY), String::new()),
-            _ => it.fail(SHOP, "refused", now),
+        let renewals = orders(56, |record, now| match now {
+            0 => record.succeed(now, SHOP, (now, now + 90 * DAY), String::new()),
+            _ => record.fail(SHOP, "refused", now),
         });
         let minutes = Vec::from_iter(renewals[1..8].iter().map(|at| (at - renewals[1]) / 60));
         assert_eq!(minutes, [0, 1, 5, 21, 85, 341, 1061]);
-        assert_eq!(orders(3, |it, now| it.fail(SHOP, "rate limit", now + 2 * DAY)), [0, 2 * DAY]);
+        assert_eq!(
+            orders(3, |record, now| record.fail(SHOP, "rate limit", now + 2 * DAY)),
+            [0, 2 * DAY]
+        );
     }
 
     #[test]
     fn a_certificate_is_renewed_once_and_a_wrong_clock_causes_no_loop() {
         assert_eq!(
-            orders(90, |it, now| it.succeed(now, SHOP, (now, now + 90 * DAY), String::new())),
+            orders(90, |record, now| record.succeed(
+                now,
+                SHOP,
+                (now, now + 90 * DAY),
+                String::new()
+            )),
             [0, 54 * DAY + 60]
         );
         assert_eq!(
-            orders(7, |it, now| it.succeed(now, SHOP, (-400 * DAY, -310 * DAY), String::new()))
-                .len(),
+            orders(7, |record, now| record.succeed(
+                now,
+                SHOP,
+                (-400 * DAY, -310 * DAY),
+                String::new()
+            ))
+            .len(),
             4
         );
     }
@@ -319,7 +333,7 @@ mod tests {
         let (sealed, mut merged) = (old.seal(&keys[1]), new.clone());
         assert!(
             State::open(&keys[..1], &sealed).is_none()
-                && !sealed.windows(6).any(|it| it == b"secret")
+                && !sealed.windows(6).any(|window| window == b"secret")
         );
         merged.merge(State::open(&keys, &sealed).unwrap());
         old.merge(new.clone());

@@ -500,7 +500,7 @@ fn a_file_goes_to_pid_1_unread() {
 }
 
 /// A PID 1 that reports this active configuration, and passes on the messages that it receives.
-fn teller(
+fn recording_pid1(
     active: relay::Active,
     update: Option<Vec<u8>>,
     others: admin::Others,
@@ -549,11 +549,11 @@ fn an_update_that_a_node_missed_comes_from_another_one() {
     let tokens = vec!["of the cluster".to_owned()];
     let alone = || admin::Others { tokens: tokens.clone(), ..admin::Others::default() };
     let update = vec![7; 300_000];
-    let (ahead, _) = teller(active(5, 50), Some(update.clone()), alone());
+    let (ahead, _) = recording_pid1(active(5, 50), Some(update.clone()), alone());
     let name = |name: &str| name.try_into().unwrap();
     let others =
         admin::Others { nodes: vec![(name("node2"), vec![ahead.address.ip()])], ..alone() };
-    let (_behind, kept) = teller(active(4, 40), None, others);
+    let (_behind, kept) = recording_pid1(active(4, 40), None, others);
     assert_eq!(kept.recv().unwrap(), ("node2".to_owned(), update));
     // An operator's token is not valid for a node, nor the other way round.
     assert_eq!(ahead.get("/v1/active").0, 401);

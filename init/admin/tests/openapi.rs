@@ -75,108 +75,117 @@ fn query(all: &[(&str, &Value)]) -> Value {
 fn document() -> Value {
     let mut settings = SchemaSettings::draft2020_12();
     settings.definitions_path = "/components/schemas".into();
-    let mut it = Document { schemas: settings.into_generator(), paths: Map::new() };
+    let mut described = Document { schemas: settings.into_generator(), paths: Map::new() };
     let (number, text) = (&json!({"type": "integer", "minimum": 0}), &json!({"type": "string"}));
     let bytes =
         json!({"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}});
     let sealed = body_of(&bytes);
 
-    it.get::<api::Status>(api::STATUS, "The cluster as this node sees it.");
-    it.get::<api::Overview>(
+    described.get::<api::Status>(api::STATUS, "The cluster as this node sees it.");
+    described.get::<api::Overview>(
         api::OVERVIEW,
         "The status, all nodes' reports, and the last failovers.",
     );
-    it.get::<api::Events>(
+    described.get::<api::Events>(
         api::EVENTS,
         "The events of all nodes; with `after`, of this node's boot.",
     )["parameters"] = query(&[("limit", number), ("after", number)]);
-    it.get::<api::Log>(api::LOG, "This node's log, by its uptime.")["parameters"] =
+    described.get::<api::Log>(api::LOG, "This node's log, by its uptime.")["parameters"] =
         query(&[("from", number)]);
-    it.get::<api::Output>(api::OUTPUT, "What the services on this node printed.")["parameters"] =
+    described.get::<api::Output>(api::OUTPUT, "What the services on this node printed.")["parameters"] =
         query(&[("service", text), ("after", number)]);
-    it.get::<api::Output>(api::KERNEL_LOG, "The kernel's log.")["parameters"] =
+    described.get::<api::Output>(api::KERNEL_LOG, "The kernel's log.")["parameters"] =
         query(&[("after", number)]);
-    it.get::<api::Net>(api::NET, "Links, routes and neighbours.");
-    it.get::<api::Filter>(api::FILTER, "The packet filter's rules, counters and recent drops.");
-    it.get::<api::Processes>(
+    described.get::<api::Net>(api::NET, "Links, routes and neighbours.");
+    described
+        .get::<api::Filter>(api::FILTER, "The packet filter's rules, counters and recent drops.");
+    described.get::<api::Processes>(
         api::PROCESSES,
         "Every process, with its state, processor time and memory.",
     );
     let lines = |document: Value| json!({"application/jsonl": document["application/json"]});
-    let connections = lines(it.json::<api::Line<api::Connection>>());
+    let connections = lines(described.json::<api::Line<api::Connection>>());
     let (kind, port) = (
         json!({"enum": ["socket", "balanced", "flow"]}),
         json!({"type": "integer", "minimum": 0, "maximum": 65535}),
     );
-    it.add("get", api::CONNECTIONS, "The selected connections, one on each line.", &connections)
-        ["parameters"] = query(&[
+    described.add(
+        "get",
+        api::CONNECTIONS,
+        "The selected connections, one on each line.",
+        &connections,
+    )["parameters"] = query(&[
         ("address", text),
         ("port", &port),
         ("protocol", text),
         ("kind", &kind),
         ("limit", number),
     ]);
-    let selection = body_of(&it.json::<api::Selection>());
-    it.add(
+    let selection = body_of(&described.json::<api::Selection>());
+    described.add(
         "post",
         api::CONNECTIONS_DELETE,
         "Deletes the selected flows on this node, and lists them.",
         &connections,
     )["requestBody"] = selection;
-    let (test, attempts) =
-        (body_of(&it.json::<api::NetTest>()), lines(it.json::<api::Line<api::Attempt>>()));
-    it.add("post", api::NET_TEST, "Pings, connects or looks up a name.", &attempts)["requestBody"] =
+    let (test, attempts) = (
+        body_of(&described.json::<api::NetTest>()),
+        lines(described.json::<api::Line<api::Attempt>>()),
+    );
+    described.add("post", api::NET_TEST, "Pings, connects or looks up a name.", &attempts)["requestBody"] =
         test;
     let (capture, packets) = (
-        body_of(&it.json::<api::Capture>()),
+        body_of(&described.json::<api::Capture>()),
         json!({"application/x-pcapng": bytes["application/octet-stream"]}),
     );
-    it.add("post", api::CAPTURE, "Captures packets. Needs HTTPS.", &packets)["requestBody"] =
+    described.add("post", api::CAPTURE, "Captures packets. Needs HTTPS.", &packets)["requestBody"] =
         capture;
-    it.get::<api::Machine>(api::MACHINE, "Counters of processors, memory and interfaces.");
-    it.get::<api::History>(api::HISTORY, "The load of the last hour.");
+    described.get::<api::Machine>(api::MACHINE, "Counters of processors, memory and interfaces.");
+    described.get::<api::History>(api::HISTORY, "The load of the last hour.");
     let events = json!({"enum": ["move", "standby", "online", "maintenance"]});
-    it.get::<api::Prediction>(api::SIMULATE, "What a command would cause.")["parameters"] =
+    described.get::<api::Prediction>(api::SIMULATE, "What a command would cause.")["parameters"] =
         query(&[("event!", &events), ("value!", text)]);
-    it.add(
+    described.add(
         "get",
         api::METRICS,
         "Metrics for Prometheus.",
         &json!({"text/plain": {"schema": text}}),
     );
 
-    it.orders();
-    it.post::<Vec<String>>(api::ALERT_TEST, "Sends a test alert. Answers with the channels.");
-    let order = body_of(&it.json::<api::VolumeOrder>());
-    it.post::<()>(api::VOLUME, "Compares, grows or repairs this node's replica.")["requestBody"] =
+    described.orders();
+    described
+        .post::<Vec<String>>(api::ALERT_TEST, "Sends a test alert. Answers with the channels.");
+    let order = body_of(&described.json::<api::VolumeOrder>());
+    described.post::<()>(api::VOLUME, "Compares, grows or repairs this node's replica.")["requestBody"] =
         order;
     let archive =
-        it.add("post", api::VOLUME_ARCHIVE, "A sealed step of an export or import.", &bytes);
+        described.add("post", api::VOLUME_ARCHIVE, "A sealed step of an export or import.", &bytes);
     archive["requestBody"] = sealed.clone();
     let direction = json!({"enum": ["export", "import"]});
     archive["parameters"] =
         query(&[("volume!", text), ("direction!", &direction), ("number!", number)]);
-    it.post::<api::FileRead>(api::FILE, "Stages a sealed cluster file.")["requestBody"] =
+    described.post::<api::FileRead>(api::FILE, "Stages a sealed cluster file.")["requestBody"] =
         sealed.clone();
-    it.post::<api::FileRead>(api::FILE_DIFF, "Compares a sealed cluster file.")["requestBody"] =
+    described.post::<api::FileRead>(api::FILE_DIFF, "Compares a sealed cluster file.")["requestBody"] =
         sealed.clone();
-    it.post::<api::FileRead>(
+    described.post::<api::FileRead>(
         api::IMAGE_DIFF,
         "Compares an image's sealed configuration with the applied one.",
     )["requestBody"] = sealed.clone();
-    it.post::<()>(api::FILES_OFFER, "Announces a sealed update's files.")["requestBody"] =
+    described.post::<()>(api::FILES_OFFER, "Announces a sealed update's files.")["requestBody"] =
         sealed.clone();
-    it.add("post", api::FILES, "Transfers and tries services' files, sealed.", &bytes)["requestBody"] =
+    described.add("post", api::FILES, "Transfers and tries services' files, sealed.", &bytes)["requestBody"] =
         sealed.clone();
-    it.post::<()>(api::ENROL, "Stores the cluster's keys in the firmware.");
-    let part = it.post::<()>(api::IMAGE, "Writes a part of an image to the spare slot.");
+    described.post::<()>(api::ENROL, "Stores the cluster's keys in the firmware.");
+    let part = described.post::<()>(api::IMAGE, "Writes a part of an image to the spare slot.");
     (part["requestBody"], part["parameters"]) = (sealed, query(&[("at!", number)]));
-    it.post::<()>(api::IMAGE_START, "Boots the spare slot next, on trial.");
-    it.post::<()>(api::IMAGE_REBOOT, "Hands over and reboots, if the other nodes can serve.")["parameters"] =
+    described.post::<()>(api::IMAGE_START, "Boots the spare slot next, on trial.");
+    described
+        .post::<()>(api::IMAGE_REBOOT, "Hands over and reboots, if the other nodes can serve.")["parameters"] =
         query(&[("check", &json!({"type": "boolean"}))]);
-    it.post::<()>(api::IMAGE_CLEAR, "Dismisses a reported rollback.");
+    described.post::<()>(api::IMAGE_CLEAR, "Dismisses a reported rollback.");
 
-    let error = json!({"description": "Not done: the reason, and a remedy.", "content": it.json::<api::Error>()});
+    let error = json!({"description": "Not done: the reason, and a remedy.", "content": described.json::<api::Error>()});
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -186,11 +195,11 @@ fn document() -> Value {
                 /v1/active are left out: they accept only the token of another node.",
         },
         "security": [{"token": []}],
-        "paths": it.paths,
+        "paths": described.paths,
         "components": {
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
             "responses": {"Error": error},
-            "schemas": it.schemas.take_definitions(true),
+            "schemas": described.schemas.take_definitions(true),
         },
     })
 }
@@ -209,10 +218,10 @@ fn every_path_in_the_sources_is_documented() {
     let (document, own) = (document(), Path::new(env!("CARGO_MANIFEST_DIR")));
     let directories = [own.join("src/admin"), own.join("../api/src")];
     let mut seen = 0;
-    for file in directories.iter().flat_map(|it| it.read_dir().unwrap()) {
+    for file in directories.iter().flat_map(|directory| directory.read_dir().unwrap()) {
         let text = std::fs::read_to_string(file.unwrap().path()).unwrap_or_default();
-        let paths = text.split('"').filter(|it| it.starts_with("/v1/") && it.len() > 4);
-        for path in paths.filter(|it| !it.contains('{') && !it.starts_with(api::ACTIVE)) {
+        let paths = text.split('"').filter(|path| path.starts_with("/v1/") && path.len() > 4);
+        for path in paths.filter(|path| !path.contains('{') && !path.starts_with(api::ACTIVE)) {
             assert!(document["paths"].get(path).is_some(), "{path}");
             seen += 1;
         }
@@ -228,7 +237,7 @@ fn a_viewer_can_change_nothing() {
     let (child, document) = (Child::ok(), document());
     let paths = document["paths"].as_object().unwrap();
     let (changing, reading): (Vec<_>, Vec<_>) =
-        paths.iter().partition(|it| it.1.get("post").is_some());
+        paths.iter().partition(|path| path.1.get("post").is_some());
     for (path, _) in &changing {
         let (status, answer) = child.call("POST", path, Some(VIEWER), r#"{"on": true}"#);
         assert!(status == 403 && answer.to_string().contains("viewer"), "{path}: {answer}");

@@ -7,8 +7,8 @@ mod common;
 use std::process::Command;
 
 use common::child::{self, Child, PORT, SECRET};
-use kodo_config::cluster::TlsMode;
 use kodo_config::cluster::Password;
+use kodo_config::cluster::TlsMode;
 use kodo_engine::NodeSet;
 use kodo_node::io::Reply;
 

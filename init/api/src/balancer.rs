@@ -72,10 +72,11 @@ impl Balancer {
     /// The sentence for a balancer whose regular servers are all down or drained.
     #[must_use]
     pub fn outage(&self) -> Option<String> {
-        let is_out = |it: &Server| matches!(it.state, ServerState::Down | ServerState::Drained);
+        let is_out =
+            |server: &Server| matches!(server.state, ServerState::Down | ServerState::Drained);
         let (name, mut servers) = (&self.name, self.servers.iter());
-        servers.clone().all(|it| it.emergency || is_out(it)).then(|| {
-            match servers.find(|it| it.emergency && !is_out(it)) {
+        servers.clone().all(|server| server.emergency || is_out(server)).then(|| {
+            match servers.find(|server| server.emergency && !is_out(server)) {
                 Some(spare) => format!("{name} has only its emergency server, {}", spare.address),
                 None => format!("{name} has no server that takes clients"),
             }
@@ -85,12 +86,14 @@ impl Balancer {
     /// What is wrong with it, if anything.
     pub(crate) fn concerns(&self) -> impl Iterator<Item = crate::Problem> {
         let name = &self.name;
-        let is_served = self.servers.iter().any(|it| !it.emergency && it.state == ServerState::Up);
+        let is_served =
+            self.servers.iter().any(|server| !server.emergency && server.state == ServerState::Up);
         let unknown =
             || (!is_served).then(|| format!("{name} has no server that is known to be up"));
         let down = self.servers.iter().filter(|server| server.state == ServerState::Down);
-        let down =
-            down.map(move |it| format!("{name}: server {} is down: {}", it.address, it.reason));
+        let down = down.map(move |server| {
+            format!("{name}: server {} is down: {}", server.address, server.reason)
+        });
         let outage =
             self.outage().or_else(unknown).map(|text| crate::Reason::NoServer.of(name, text));
         outage.into_iter().chain(down.map(|text| crate::Reason::ServerDown.of(name, text)))
@@ -101,8 +104,9 @@ impl Status {
     /// The sentence for a node that lacks connections which the others have.
     #[must_use]
     pub fn table_gap(&self, node: &Node) -> Option<String> {
-        let (name, has) = (&node.name, node.table.filter(|it| !it.complete)?.connections);
-        let most = self.nodes.iter().filter_map(|it| it.table).map(|it| it.connections).max()?;
+        let (name, has) = (&node.name, node.table.filter(|table| !table.complete)?.connections);
+        let most =
+            self.nodes.iter().filter_map(|node| node.table).map(|table| table.connections).max()?;
         Some(match has {
             0 => format!(
                 "{name} lacks the connection table: a failover resets connections; if that lasts, \

@@ -103,33 +103,39 @@ impl Failover {
     /// The failovers among events that are in the order of their times, newest first.
     pub fn all(events: &[Event]) -> impl Iterator<Item = Failover> {
         let starts =
-            events.iter().enumerate().rev().filter(|(_, it)| it.kind == EventKind::Failover);
+            events.iter().enumerate().rev().filter(|(_, event)| event.kind == EventKind::Failover);
         starts.map(|(at, start)| Failover::of(&events[..at], start, &events[at + 1..]))
     }
 
     fn of(before: &[Event], start: &Event, after: &[Event]) -> Failover {
         let (group, from, to) = (&start.subject, &start.peer, &start.node);
-        let ran = |it: &Event| it.kind == EventKind::GroupStarted && it.subject == *group;
-        let recent =
-            before.iter().rev().take_while(|it| it.time_ms + CAUSE_MS >= start.time_ms && !ran(it));
-        let mut seen = recent.clone().filter(|it| it.node == *to && it.peer == *from);
-        let fate = seen.find(|it| matches!(it.kind, EventKind::NodeDead | EventKind::NodeUp));
-        let death = fate.filter(|it| it.kind == EventKind::NodeDead);
-        let last_heartbeat = death.map(|it| it.time_ms.saturating_sub(it.duration_ms.unwrap_or(0)));
-        let mut own = recent.filter(|it| it.node == *from);
+        let ran = |event: &Event| event.kind == EventKind::GroupStarted && event.subject == *group;
+        let recent = before
+            .iter()
+            .rev()
+            .take_while(|event| event.time_ms + CAUSE_MS >= start.time_ms && !ran(event));
+        let mut seen = recent.clone().filter(|event| event.node == *to && event.peer == *from);
+        let fate = seen.find(|event| matches!(event.kind, EventKind::NodeDead | EventKind::NodeUp));
+        let death = fate.filter(|event| event.kind == EventKind::NodeDead);
+        let last_heartbeat =
+            death.map(|event| event.time_ms.saturating_sub(event.duration_ms.unwrap_or(0)));
+        let mut own = recent.filter(|event| event.node == *from);
         let failure = own
             .clone()
-            .find(|it| matches!(it.kind, EventKind::ServiceFailed | EventKind::CarrierLost));
-        let failure = failure
-            .or_else(|| own.find(|it| it.kind == EventKind::GroupStopped && it.subject == *group));
-        let time_ms = last_heartbeat.or(failure.map(|it| it.time_ms)).unwrap_or(start.time_ms);
-        let ends = |it: &Event| {
-            (&it.node, &it.boot, &it.subject) == (to, &start.boot, group)
-                && matches!(it.kind, EventKind::GroupStarted | EventKind::GroupStopped)
+            .find(|event| matches!(event.kind, EventKind::ServiceFailed | EventKind::CarrierLost));
+        let failure = failure.or_else(|| {
+            own.find(|event| event.kind == EventKind::GroupStopped && event.subject == *group)
+        });
+        let time_ms =
+            last_heartbeat.or(failure.map(|event| event.time_ms)).unwrap_or(start.time_ms);
+        let ends = |event: &Event| {
+            (&event.node, &event.boot, &event.subject) == (to, &start.boot, group)
+                && matches!(event.kind, EventKind::GroupStarted | EventKind::GroupStopped)
         };
         let end = after.iter().position(ends);
         let until = end.map_or(after, |end| &after[..=end]);
-        let all = before.iter().filter(|it| it.time_ms >= time_ms).chain([start]).chain(until);
+        let all =
+            before.iter().filter(|event| event.time_ms >= time_ms).chain([start]).chain(until);
         Failover {
             group: group.clone(),
             from: from.clone(),
@@ -137,10 +143,10 @@ impl Failover {
             time_ms,
             duration_ms: end
                 .map(|end| &after[end])
-                .filter(|it| ran(it))
-                .map(|it| it.time_ms.saturating_sub(time_ms)),
+                .filter(|event| ran(event))
+                .map(|event| event.time_ms.saturating_sub(time_ms)),
             events: all
-                .filter(|it| [from, to].contains(&&it.node))
+                .filter(|event| [from, to].contains(&&event.node))
                 .take(EVIDENCE)
                 .cloned()
                 .collect(),
@@ -180,8 +186,9 @@ mod tests {
             event(9_050, "b", EventKind::GroupStopped, ""),
             event(9_100, "a", EventKind::Failover, "b"),
         ];
-        let all =
-            Failover::all(&events).map(|it| (it.to, it.time_ms, it.duration_ms, it.events.len()));
+        let all = Failover::all(&events).map(|failover| {
+            (failover.to, failover.time_ms, failover.duration_ms, failover.events.len())
+        });
         assert_eq!(
             all.collect::<Vec<_>>(),
             [("a".into(), 9_000, None, 3), ("b".into(), 5_000, Some(300), 3)]

@@ -101,15 +101,18 @@ impl Status {
     /// The warning if a node could take over a gateway, but lacks its connections.
     #[must_use]
     pub fn forwarded_gap(&self, node: &str) -> Option<String> {
-        let group =
-            &self.forwarded.as_ref().filter(|it| it.lacking.iter().any(|it| it == node))?.group;
+        let group = &self
+            .forwarded
+            .as_ref()
+            .filter(|forwarded| forwarded.lacking.iter().any(|name| name == node))?
+            .group;
         self.groups
             .iter()
-            .find(|it| it.name == *group)?
+            .find(|known| known.name == *group)?
             .holder
             .as_ref()
-            .filter(|it| *it != node)?;
-        self.nodes.iter().find(|it| it.name == node && it.role != ClusterRole::Dead)?;
+            .filter(|holder| *holder != node)?;
+        self.nodes.iter().find(|member| member.name == node && member.role != ClusterRole::Dead)?;
         Some(format!(
             "{node} lacks connections that {group} forwards (if that lasts, compare the nodes' memory, and open TCP port 5584 between them): a failover breaks them"
         ))

@@ -147,8 +147,9 @@ fn check_certificates(status: &Status, concerns: &mut Vec<Problem>) {
 pub fn load_concerns(status: &Status) -> impl Iterator<Item = String> {
     let own = &status.node;
     let members = status.groups.iter().flat_map(|group| &group.members);
-    let busy =
-        members.filter_map(move |it| Some(format!("{} on {own} {}", it.name, it.busy.as_ref()?)));
+    let busy = members.filter_map(move |member| {
+        Some(format!("{} on {own} {}", member.name, member.busy.as_ref()?))
+    });
     busy.chain(status.limits.iter().filter_map(|limit| limit.concern(own)))
 }
 
@@ -416,7 +417,7 @@ impl Group {
     /// Whether this node holds it, or runs one of its clones.
     #[must_use]
     pub fn is_on(&self, node: &str) -> bool {
-        self.holder.iter().chain(&self.nodes).any(|it| it == node)
+        self.holder.iter().chain(&self.nodes).any(|name| name == node)
     }
 }
 

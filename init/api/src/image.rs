@@ -137,7 +137,7 @@ impl Defect {
             _ if !status.reachable => Some(Defect::NoNetwork),
             _ if waits => None,
             _ if !member => Some(Defect::NoMember),
-            (None, group) => group.map(|it| Defect::Unsettled(it.name.clone(), it.state)),
+            (None, group) => group.map(|group| Defect::Unsettled(group.name.clone(), group.state)),
         }
     }
 }

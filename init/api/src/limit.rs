@@ -111,9 +111,9 @@ impl Limit {
     #[must_use]
     pub fn concern(&self, node: &str) -> Option<String> {
         let (_, what, then) = self.kind.texts();
-        let [used, limit] = [self.used, self.limit].map(|it| match self.kind {
-            LimitKind::Memory => Bytes(it).to_string(),
-            _ => it.to_string(),
+        let [used, limit] = [self.used, self.limit].map(|amount| match self.kind {
+            LimitKind::Memory => Bytes(amount).to_string(),
+            _ => amount.to_string(),
         });
         let who = match self.service.as_str() {
             "" => node.to_owned(),

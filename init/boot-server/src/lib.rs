@@ -98,7 +98,7 @@ impl BootServer {
         let IpAddr::V4(client) = client else {
             return false;
         };
-        self.lan().contains(client) || self.networks.iter().any(|it| it.contains(client))
+        self.lan().contains(client) || self.networks.iter().any(|network| network.contains(client))
     }
 
     /// Whether machines with unknown MAC addresses are answered.

@@ -142,7 +142,8 @@ fn transfer(request: &ReadRequest, client: SocketAddr, config: &BootServer, even
         let (file, size) = open(&config.directory, request).inspect_err(|_| {
             let _ = socket.send(&error(NOT_FOUND, "file not found"));
         })?;
-        let timeout = request.timeout.map_or(limits::RESEND, |it| Duration::from_secs(it.into()));
+        let timeout =
+            request.timeout.map_or(limits::RESEND, |seconds| Duration::from_secs(seconds.into()));
         Transfer { socket, timeout }.send(request, &file, size)
     };
     let (client, file) = (client.ip(), request.name.clone());

@@ -191,7 +191,7 @@ impl<'a> Sink<'a> {
         place: impl Located,
         message: impl Into<String>,
     ) -> &mut Diagnostic {
-        self.tell(Severity::Error, place.span(), message.into())
+        self.add(Severity::Error, place.span(), message.into())
     }
 
     /// Adds a [`Severity::Warning`]; the file is still accepted.
@@ -200,7 +200,7 @@ impl<'a> Sink<'a> {
         place: impl Located,
         message: impl Into<String>,
     ) -> &mut Diagnostic {
-        self.tell(Severity::Warning, place.span(), message.into())
+        self.add(Severity::Warning, place.span(), message.into())
     }
 
     /// Adds a [`Severity::Note`]; the file is still accepted.
@@ -209,10 +209,10 @@ impl<'a> Sink<'a> {
         place: impl Located,
         message: impl Into<String>,
     ) -> &mut Diagnostic {
-        self.tell(Severity::Note, place.span(), message.into())
+        self.add(Severity::Note, place.span(), message.into())
     }
 
-    fn tell(&mut self, severity: Severity, span: Range<usize>, message: String) -> &mut Diagnostic {
+    fn add(&mut self, severity: Severity, span: Range<usize>, message: String) -> &mut Diagnostic {
         let item = Diagnostic {
             severity,
             file: self.file.into(),

@@ -27,7 +27,9 @@ fn read(text: &str) -> (String, Vec<Case<'_>>) {
     let (mut head, mut cases) = (String::new(), Vec::<Case<'_>>::new());
     let mut answers = false;
     for line in text.lines() {
-        if let Some((name, base)) = line.strip_prefix("== ").and_then(|it| it.split_once(" on ")) {
+        if let Some((name, base)) =
+            line.strip_prefix("== ").and_then(|rest| rest.split_once(" on "))
+        {
             answers = false;
             cases.push(Case { name, base, edits: Vec::new(), says: Vec::new() });
             continue;

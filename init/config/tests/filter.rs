@@ -8,8 +8,8 @@ fn admitted(tables: &str, port: &str) -> Vec<String> {
     let read = |_, _: &str| Ok("monitoring".to_owned());
     let cluster = Cluster::parse("web.toml", &text, &read).unwrap();
     let rules = cluster.ruleset(&cluster.nodes[0]).unwrap().rules.into_iter();
-    let accepted = rules.filter(|it| it.action == "accept").map(|it| it.matches);
-    accepted.filter(|it| it.split([' ', ',']).any(|word| word == port)).collect()
+    let accepted = rules.filter(|rule| rule.action == "accept").map(|rule| rule.matches);
+    accepted.filter(|rule| rule.split([' ', ',']).any(|word| word == port)).collect()
 }
 
 #[test]

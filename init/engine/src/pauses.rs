@@ -34,7 +34,9 @@ impl Pauses {
     /// shows that this node's clock has run since the last one.
     pub(crate) fn has_run(&mut self, now: Now, node: Option<NodeId>, new: Reading) -> bool {
         let known = node.map_or(&mut self.witness, |node| &mut self.nodes[node.index()]);
-        let at_most = |it: &Reading| it.clock + timing::surely_over(now.saturating_sub(it.asked));
+        let at_most = |reading: &Reading| {
+            reading.clock + timing::surely_over(now.saturating_sub(reading.asked))
+        };
         let old = known.filter(|old| old.boot == new.boot && new.clock <= at_most(old) + ROUNDING);
         // Answers that waited during a pause arrive together, each only a little later than the last.
         *known = old.filter(|old| at_most(old) < at_most(&new)).or(Some(new));

@@ -30,7 +30,7 @@ impl Sends {
     }
 
     /// Skips a number if the next one has the wrong parity.
-    pub(crate) fn tell_apart(&mut self, answer: bool) {
+    pub(crate) fn skip_to_parity(&mut self, answer: bool) {
         self.last += u64::from(is_answer(self.last + 1) != answer);
     }
 

@@ -61,19 +61,19 @@ pub fn power(steps: &[Step<'_>]) -> Option<Power> {
     known.filter(|power| *power != Power::Off).max_by_key(|power| *power == Power::On)
 }
 
-/// Carries out an order. `tell` gets the steps of each level that was tried, as soon as they are
+/// Carries out an order. `report` gets the steps of each level that was tried, as soon as they are
 /// done. Returns whether the order was carried out; not so without any device.
 pub fn carry_out<'d>(
     devices: &'d [Device],
     order: Order,
-    mut tell: impl FnMut(&[Step<'d>]),
+    mut report: impl FnMut(&[Step<'d>]),
 ) -> bool {
     let mut switched = |level: u8, power: Power| {
         let steps = at_once(devices.iter().filter(|device| device.level == level), |device| {
             let done = if power == Power::On { device.on() } else { device.off() };
             Step { device, result: done.map(|()| power) }
         });
-        tell(&steps);
+        report(&steps);
         steps.iter().all(|step| step.result.is_ok())
     };
     levels(devices).into_iter().any(|level| match order {

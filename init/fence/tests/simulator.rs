@@ -31,7 +31,9 @@ impl Simulator {
     /// inherits the ports until its exec.
     pub(crate) fn start(machine: Machine) -> Simulator {
         let mut starts = (0..3).map(|_| Simulator::spawn(machine));
-        starts.find(|it| it.device().status().is_ok()).expect("a controller that answers")
+        starts
+            .find(|simulator| simulator.device().status().is_ok())
+            .expect("a controller that answers")
     }
 
     fn spawn(machine: Machine) -> Simulator {

@@ -12,7 +12,8 @@ use super::pyghmi::Process;
 
 /// Where `cargo xtask test` installs the emulator.
 fn emulator() -> Option<PathBuf> {
-    let variable = |name| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
+    let variable =
+        |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let cache = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")))?;
     Some(cache.join("kodo/sushy-tools/bin/sushy-emulator")).filter(|path| path.exists())
 }

@@ -151,19 +151,22 @@ impl Node {
     }
 
     pub(crate) fn departure_deadline(&self) -> Option<Now> {
-        self.departure.map(|departure| departure.check_at).or(self.halt.and_then(|it| it.at))
+        self.departure.map(|departure| departure.check_at).or(self.halt.and_then(|halt| halt.at))
     }
 
     pub(crate) fn poll_halt(&mut self) -> Option<Halt> {
         let (now, has_left) = (self.now, self.engine.role() == MemberState::Left);
-        let due = self.halt.take_if(|it| has_left && *it.at.get_or_insert(now + it.delay) <= now);
-        due.map(|it| it.halt)
+        let due = self
+            .halt
+            .take_if(|pending| has_left && *pending.at.get_or_insert(now + pending.delay) <= now);
+        due.map(|pending| pending.halt)
     }
 
     /// Completes or cancels the handover when its time has come.
     pub(crate) fn check_departure(&mut self) {
         let (now, engine) = (self.now, &self.engine);
-        let Some(departure) = self.departure.as_mut().filter(|it| it.check_at <= now) else {
+        let Some(departure) = self.departure.as_mut().filter(|departure| departure.check_at <= now)
+        else {
             return;
         };
         let Departure { halt, guarded, groups, file, began_at, .. } = *departure;
@@ -222,7 +225,7 @@ impl Node {
     }
 
     fn depart(&mut self, halt: Halt) {
-        let has_peers = self.engine.view().is_some_and(|it| it.members.len() > 1);
+        let has_peers = self.engine.view().is_some_and(|view| view.members.len() > 1);
         let delay = if has_peers { self.config.proxy_notice.min(LINGER) } else { Now::ZERO };
         (self.departure, self.halt) = (None, Some(PendingHalt { halt, delay, at: None }));
         // The engine never refuses this command, which only stops things.
@@ -234,8 +237,9 @@ struct Explained<'a>(&'a Config, Hindrance);
 
 impl fmt::Display for Explained<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let node = |id: NodeId| self.0.nodes.get(id.index()).map_or("a node", |it| it.as_str());
-        let group = |id: GroupId| self.0.groups.get(id.index()).map_or("a group", |it| &it.name);
+        let node = |id: NodeId| self.0.nodes.get(id.index()).map_or("a node", |node| node.as_str());
+        let group =
+            |id: GroupId| self.0.groups.get(id.index()).map_or("a group", |group| &group.name);
         let obstacle = match self.1 {
             Hindrance::Obstacle(obstacle) => obstacle,
             Hindrance::Timeout => return f.write_str("its groups did not move within 10 minutes"),

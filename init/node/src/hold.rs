@@ -51,14 +51,16 @@ impl Node {
             let (free, held) = hold.services.split_at(hold.services.len() - hold.held);
             if hold.wanted {
                 if let Some(next) = free.last()
-                    && held.first().is_none_or(|it| self.supervisor.is_held_down(*it))
+                    && held.first().is_none_or(|resource| self.supervisor.is_held_down(*resource))
                 {
                     self.supervisor.hold(self.now, *next);
                     hold.held += 1;
                     return true;
                 }
             } else if let Some(next) = held.first()
-                && free.last().is_none_or(|it| self.supervisor.state(*it) != State::Restarting)
+                && free
+                    .last()
+                    .is_none_or(|resource| self.supervisor.state(*resource) != State::Restarting)
             {
                 self.supervisor.release(self.now, *next);
                 hold.held -= 1;
@@ -72,7 +74,8 @@ impl Node {
     #[must_use]
     pub fn is_held(&self, id: VolumeId) -> bool {
         self.holds.get(usize::from(id.0)).is_some_and(|hold| {
-            hold.wanted && hold.services.iter().all(|it| self.supervisor.is_held_down(*it))
+            hold.wanted
+                && hold.services.iter().all(|service| self.supervisor.is_held_down(*service))
         })
     }
 }

@@ -97,7 +97,7 @@ impl Node {
         let until = self.now + limits::HAND_OVER;
         self.gates[n].shared = address.map(|mac| (mac, until));
         self.gates[n].balanced =
-            self.group_of(resource).is_some_and(|it| self.config.balanced & (1 << it.0) != 0);
+            self.group_of(resource).is_some_and(|group| self.config.balanced & (1 << group.0) != 0);
     }
 
     /// Stops a VIP: at once, or after the time for its connections.
@@ -147,7 +147,8 @@ impl Node {
 
     /// The group whose VIP has just moved away, and whose clients use this service.
     fn clients_of(&self, service: ServiceId) -> Option<GroupId> {
-        let own = [Target::Service(service), Target::Role(service)].map(|it| self.resource_of(it));
+        let own = [Target::Service(service), Target::Role(service)]
+            .map(|target| self.resource_of(target));
         let serves = |member: &ResourceId| own.contains(&Some(*member));
         let aside = |member: &ResourceId| match self.target(*member) {
             Target::Vip(index) => self.vips[usize::from(index.0)] == Vip::Aside,
@@ -176,7 +177,7 @@ impl Node {
                     .engine
                     .groups
                     .get(stop.group.index())
-                    .is_some_and(|it| it.clones.is_some())
+                    .is_some_and(|group| group.clones.is_some())
             {
                 stop.moved_at.get_or_insert(self.now);
             }

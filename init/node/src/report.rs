@@ -79,7 +79,7 @@ impl Node {
         let targets = (0..).map(ResourceId).zip(&self.config.resources);
         let strangers = targets.filter_map(|(resource, target)| {
             let (address, mac) = self.netstack.stranger(target.vip()?)?;
-            let group = groups.iter().find(|it| it.members.contains(&resource))?;
+            let group = groups.iter().find(|group| group.members.contains(&resource))?;
             Some(Stranger { address: text(&address), mac: text(&mac), group: group.name.clone() })
         });
         strangers.take(limits::VIPS).collect()

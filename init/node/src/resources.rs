@@ -59,7 +59,7 @@ impl Node {
     /// node may read the answer to a VIP's own last question too late.
     fn probe_vips_after(&mut self, resource: ResourceId) {
         for group in &self.config.engine.groups {
-            for member in group.members.iter().skip_while(|it| **it != resource) {
+            for member in group.members.iter().skip_while(|member| **member != resource) {
                 if let Some(vip) = self.target(*member).vip()
                     && self.vips[usize::from(vip.0)] == Vip::Down
                     && !self.is_routed(vip)

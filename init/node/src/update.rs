@@ -111,13 +111,14 @@ impl Config {
         for (slot, target) in arranged.resources.iter().enumerate() {
             let Target::Vip(index) = *target else { continue };
             let from =
-                slots.iter().position(|it| *it == slot).and_then(|n| self.resources[n].vip());
+                slots.iter().position(|known| *known == slot).and_then(|n| self.resources[n].vip());
             match from {
                 Some(from) => vips.push(new.get(from)?, new.addresses(from).iter().copied())?,
                 None => vips.push(VipConfig { standing: false, ..old.get(index)? }, [])?,
             }
             if let Some(was) = old.get(index) {
-                let mut others = new.iter().map(|(other, _)| other).filter(|it| Some(*it) != from);
+                let mut others =
+                    new.iter().map(|(other, _)| other).filter(|other| Some(*other) != from);
                 let redefined = was.port != vips.get(index)?.port
                     || was.routed != vips.get(index)?.routed
                     || others.any(|other| overlap(old.addresses(index), new.addresses(other)));
@@ -164,7 +165,7 @@ impl Config {
             Target::Vip(_) => match known {
                 Some(target @ Target::Vip(_)) => target,
                 _ => {
-                    let count = self.resources.iter().filter_map(|it| it.vip()).count();
+                    let count = self.resources.iter().filter_map(|resource| resource.vip()).count();
                     Target::Vip(VipIndex(count.try_into().map_err(|_| Unfit::Full)?))
                 }
             },
@@ -195,7 +196,7 @@ impl Config {
         let addresses = |n: &usize| Some(self.netstack.vips.addresses(self.resources[*n].vip()?));
         let is_named = |n: &usize| {
             let name = &self.engine.resources[*n].name;
-            file.engine.resources.iter().any(|it| it.name == *name)
+            file.engine.resources.iter().any(|resource| resource.name == *name)
         };
         let unnamed = || {
             all().filter(|n| {
@@ -203,7 +204,7 @@ impl Config {
             })
         };
         let renamed = |n: &usize| {
-            addresses(n).is_some_and(|it| overlap(it, file.netstack.vips.addresses(vip)))
+            addresses(n).is_some_and(|address| overlap(address, file.netstack.vips.addresses(vip)))
         };
         let retired = |n: &usize| addresses(n).is_some_and(<[_]>::is_empty);
         all().find(same).or_else(|| unnamed().find(renamed)).or_else(|| unnamed().find(retired))
@@ -217,8 +218,8 @@ impl Config {
                 let vip = self.netstack.vips.get(index);
                 let port =
                     vip.is_some_and(|vip| usize::from(vip.port.0) < self.netstack.ports.len());
-                let is_shared =
-                    resource.exclusivity == Exclusivity::Shared && vip.is_some_and(|it| it.routed);
+                let is_shared = resource.exclusivity == Exclusivity::Shared
+                    && vip.is_some_and(|vip| vip.routed);
                 (resource.exclusivity == Exclusivity::Gated || is_shared) && port
             }
             Target::Service(id) => {
@@ -239,7 +240,8 @@ impl Config {
             && engine.resources.iter().zip(targets).all(fits)
             && !(0..targets.len()).any(twice)
             && members.all(|member| member.index() < targets.len())
-            && targets.iter().filter_map(|it| it.vip()).count() == self.netstack.vips.count()
+            && targets.iter().filter_map(|target| target.vip()).count()
+                == self.netstack.vips.count()
             && self.netstack.vips.is_valid()
             && self.netstack.announce_rate > 0
             && self.supervisor.fault().is_none()

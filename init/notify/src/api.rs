@@ -67,7 +67,7 @@ impl Api {
     /// The newest events of all nodes.
     pub(crate) fn cluster_events(&self) -> Vec<Event> {
         let events = self.get(&format!("{}?limit={}", kodo_api::EVENTS, limits::SEARCHED));
-        events.map_or_else(Vec::new, |it: Events| it.events)
+        events.map_or_else(Vec::new, |page: Events| page.events)
     }
 
     /// The services' output from line `first` on.

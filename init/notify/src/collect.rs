@@ -70,21 +70,24 @@ impl Collector {
 
     /// The stop of a group after one of this node's services has failed.
     fn gave_up(&self) -> Option<&Event> {
-        let mut after = self.batch.iter().skip_while(|it| it.kind != EventKind::ServiceFailed);
-        after.find(|it| it.kind == EventKind::GroupStopped)
+        let mut after =
+            self.batch.iter().skip_while(|event| event.kind != EventKind::ServiceFailed);
+        after.find(|event| event.kind == EventKind::GroupStopped)
     }
 
     /// Whether a group has failed over between two live nodes, and the other one's events are missing.
     fn awaits_other_side(&self, status: &Status, others: &[Event]) -> bool {
         let has_moved = |stop: &&Event| {
-            let holder = status.groups.iter().find(|it| it.name == stop.subject);
-            holder.and_then(|it| it.holder.as_ref()).is_some_and(|it| *it != status.node)
+            let holder = status.groups.iter().find(|group| group.name == stop.subject);
+            holder
+                .and_then(|group| group.holder.as_ref())
+                .is_some_and(|holder| *holder != status.node)
         };
-        let mut failovers = self.batch.iter().filter(|it| it.kind == EventKind::Failover);
+        let mut failovers = self.batch.iter().filter(|event| event.kind == EventKind::Failover);
         self.gave_up().filter(has_moved).is_some_and(|stop| !was_taken_over(stop, others))
-            || failovers.any(|it| {
-                is_alive(status, &it.peer)
-                    && of_former(it, EventKind::GroupStopped, others).is_none()
+            || failovers.any(|failover| {
+                is_alive(status, &failover.peer)
+                    && of_former(failover, EventKind::GroupStopped, others).is_none()
             })
     }
 
@@ -137,7 +140,7 @@ impl Collector {
                 None if event.kind == EventKind::ServiceFailed && is_failover => false,
                 // A path to a node that boots works one way for a moment.
                 None if event.kind == EventKind::PathDown
-                    && batch[at..].iter().any(|it| ended_by(it) == Some(problem(event))) =>
+                    && batch[at..].iter().any(|later| ended_by(later) == Some(problem(event))) =>
                 {
                     false
                 }
@@ -195,15 +198,18 @@ fn is_alive(status: &Status, name: &str) -> bool {
 
 /// Whether another node reports the failover of the group that this node stopped.
 fn was_taken_over(stop: &Event, others: &[Event]) -> bool {
-    others.iter().any(|it| {
-        (it.kind, &it.subject, &it.peer) == (EventKind::Failover, &stop.subject, &stop.node)
-            && is_near(it, stop)
+    others.iter().any(|other| {
+        (other.kind, &other.subject, &other.peer)
+            == (EventKind::Failover, &stop.subject, &stop.node)
+            && is_near(other, stop)
     })
 }
 
 /// The newest event of a kind that the formerly active node logged around a failover.
 fn of_former<'e>(failover: &Event, kind: EventKind, others: &'e [Event]) -> Option<&'e Event> {
-    others.iter().rfind(|it| it.kind == kind && it.node == failover.peer && is_near(it, failover))
+    others.iter().rfind(|other| {
+        other.kind == kind && other.node == failover.peer && is_near(other, failover)
+    })
 }
 
 fn problem(event: &Event) -> Problem {
@@ -235,8 +241,9 @@ pub(crate) fn speaker(status: &Status) -> &String {
 
 /// Whether this node reports the servers of a balancer or route.
 pub(crate) fn speaks_for(balancer: &str, status: &Status) -> bool {
-    let balancer = status.balancers.iter().find(|it| it.name == balancer);
-    let group = balancer.and_then(|it| status.groups.iter().find(|group| group.name == it.group));
+    let balancer = status.balancers.iter().find(|known| known.name == balancer);
+    let group = balancer
+        .and_then(|balancer| status.groups.iter().find(|group| group.name == balancer.group));
     *group.and_then(|group| group.holder.as_ref()).unwrap_or(speaker(status)) == status.node
 }
 
@@ -249,7 +256,7 @@ fn is_sender(event: &Event, status: &Status, others: &[Event]) -> bool {
         EventKind::PathDown => {
             // The speaker does not see a cable between two other nodes.
             let shared =
-                |it: &kodo_api::Node| it.paths.iter().any(|path| path.name == event.subject);
+                |node: &kodo_api::Node| node.paths.iter().any(|path| path.name == event.subject);
             speaker == me || (!node(speaker).is_some_and(shared) && *me < event.peer)
         }
         // A node that has left may be off before its alert is sent.

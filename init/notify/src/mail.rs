@@ -43,7 +43,8 @@ pub(crate) fn send(mail: &Mail, alert: &mut Alert) -> Result<Sent, Failure> {
     connection.abort();
     let refused = result.map_err(failed)?;
     let Some((_, first)) = refused.first() else { return Ok(Sent::Accepted(mail.server.clone())) };
-    let is_deferred = |to: &String| refused.iter().any(|(it, why)| it == to && why.is_transient());
+    let is_deferred =
+        |to: &String| refused.iter().any(|(recipient, why)| recipient == to && why.is_transient());
     alert.settled = mail.to.iter().filter(|to| !is_deferred(to)).cloned().collect();
     let names: Vec<&str> = refused.iter().map(|(to, _)| to.as_str()).collect();
     let only = if names.len() < mail.to.len() { "only " } else { "" };

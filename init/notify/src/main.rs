@@ -74,7 +74,7 @@ fn start_channels(setup: &Arc<Setup>, api: &Api, parent: &Parent) -> Result<Chan
     for hook in setup.monitoring.webhooks.clone() {
         let (name, format) = (hook.name.clone(), hook.format);
         let outbox =
-            Outbox::start(Some(parent.reporter(&name)), move |it| webhook::send(&hook, it));
+            Outbox::start(Some(parent.reporter(&name)), move |batch| webhook::send(&hook, batch));
         channels.all_well.extend(all_well(&name, &outbox));
         match format {
             WebhookFormat::PagerDuty => channels.problems.receivers.push((outbox, false)),
@@ -84,7 +84,8 @@ fn start_channels(setup: &Arc<Setup>, api: &Api, parent: &Parent) -> Result<Chan
     }
     for mail in setup.monitoring.mail.clone() {
         let name = mail.name.clone();
-        let outbox = Outbox::start(Some(parent.reporter(&name)), move |it| mail::send(&mail, it));
+        let outbox =
+            Outbox::start(Some(parent.reporter(&name)), move |batch| mail::send(&mail, batch));
         channels.all_well.extend(all_well(&name, &outbox));
         channels.alerts.push(outbox);
     }

@@ -68,16 +68,24 @@ struct Queue<T> {
     dropped: u64,
 }
 
+enum Next<T> {
+    Send(Waiting<T>),
+    Wait(Duration),
+}
+
 impl<T> Queue<T> {
     /// Takes the next message, or returns the time until one is due.
-    fn next(&mut self, now: Instant) -> Result<Waiting<T>, Duration> {
-        let first = self.waiting.iter().position(|it| it.retry == Retry::InOrder);
-        let free =
-            self.waiting.iter().enumerate().filter(|(at, _)| first.is_none_or(|it| *at <= it));
-        let pauses = free.map(|(at, it)| (it.due_at.saturating_duration_since(now), at));
-        match pauses.rev().min_by_key(|(pause, _)| *pause).ok_or(limits::GIVE_UP)? {
-            (Duration::ZERO, at) => self.waiting.remove(at).ok_or(Duration::ZERO),
-            (pause, _) => Err(pause),
+    fn next(&mut self, now: Instant) -> Next<T> {
+        // A message that must be sent in order blocks those behind it.
+        let blocker = self.waiting.iter().position(|message| message.retry == Retry::InOrder);
+        let candidates = self.waiting.iter().take(blocker.map_or(usize::MAX, |at| at + 1));
+        let pauses = candidates.map(|message| message.due_at.saturating_duration_since(now));
+        match pauses.enumerate().rev().min_by_key(|(_, pause)| *pause) {
+            Some((position, Duration::ZERO)) => {
+                self.waiting.remove(position).map_or(Next::Wait(Duration::ZERO), Next::Send)
+            }
+            Some((_, pause)) => Next::Wait(pause),
+            None => Next::Wait(limits::GIVE_UP),
         }
     }
 }
@@ -116,8 +124,9 @@ impl<T: Send + 'static> Outbox<T> {
         let queue = Queue { waiting: VecDeque::new(), test: None, dropped: 0 };
         let shared = Arc::new((Mutex::new(queue), Condvar::new()));
         let worker = Outbox(shared.clone());
-        let report =
-            move |outcome, text: String| reporter.iter().for_each(|it| it.report(outcome, &text));
+        let report = move |outcome, text: String| {
+            reporter.iter().for_each(|reporter| reporter.report(outcome, &text))
+        };
         std::thread::spawn(move || worker.deliver(send, report));
         Outbox(shared)
     }
@@ -183,8 +192,8 @@ impl<T: Send + 'static> Outbox<T> {
                 continue;
             }
             let mut waiting = match queue.next(Instant::now()) {
-                Ok(waiting) => waiting,
-                Err(pause) => {
+                Next::Send(waiting) => waiting,
+                Next::Wait(pause) => {
                     drop(self.0.1.wait_timeout(queue, pause));
                     continue;
                 }

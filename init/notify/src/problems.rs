@@ -45,7 +45,9 @@ impl Problems {
             let is_old = now_ms.abs_diff(alert.event.time_ms) >= limits::SHORTEST_PROBLEM_MS;
             // One alert stands for all problems of an incident.
             let mut parts = alert.events.iter().chain([&alert.event]);
-            if is_old && status.as_ref().is_some_and(|status| !parts.any(|it| lasts(it, status))) {
+            if is_old
+                && status.as_ref().is_some_and(|status| !parts.any(|part| lasts(part, status)))
+            {
                 alert.ended_ms = Some(now_ms);
                 let what = format!("end of the {} alert", alert.kind());
                 self.receivers.iter().for_each(|(outbox, _)| outbox.push(&what, alert.clone()));
@@ -65,30 +67,31 @@ fn lasts(Event { kind, subject, peer, .. }: &Event, status: &Status) -> bool {
         return true;
     }
     let mut peer = status.nodes.iter().filter(|node| node.name == *peer);
-    let is_subject =
-        |it: &&Group| it.name == *subject || it.members.iter().any(|it| it.name == *subject);
+    let is_subject = |group: &&Group| {
+        group.name == *subject || group.members.iter().any(|member| member.name == *subject)
+    };
     let mut group = status.groups.iter().filter(is_subject);
     let is_troubled = |group: &Group| {
         group.nodes.is_empty()
-            || group.placement.as_ref().is_some_and(|it| !it.banned.is_empty())
+            || group.placement.as_ref().is_some_and(|placement| !placement.banned.is_empty())
             || group
                 .members
                 .iter()
-                .any(|it| matches!(it.state, GroupState::Starting | GroupState::Blocked))
+                .any(|member| matches!(member.state, GroupState::Starting | GroupState::Blocked))
     };
     match kind {
         EventKind::Overloaded => kodo_api::load_concerns(status).next().is_some(),
         // The status has no problem for the paths to a node that is dead.
-        EventKind::PathDown => {
-            peer.flat_map(|it| &it.paths).any(|it| it.name == *subject && it.state != PathState::Up)
-        }
+        EventKind::PathDown => peer
+            .flat_map(|peer| &peer.paths)
+            .any(|path| path.name == *subject && path.state != PathState::Up),
         EventKind::SplitBrain
         | EventKind::GroupDown
         | EventKind::Failover
         | EventKind::NodeDead
         | EventKind::NodeFenced
         | EventKind::ServiceFailed => {
-            peer.any(|it| !matches!(it.role, ClusterRole::Active | ClusterRole::Standby))
+            peer.any(|peer| !matches!(peer.role, ClusterRole::Active | ClusterRole::Standby))
                 || group.any(is_troubled)
         }
         _ => false,

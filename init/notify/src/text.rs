@@ -21,12 +21,17 @@ pub(crate) fn cut(text: &str, bytes: usize) -> &str {
 
 /// The API's word for a kind or a reason.
 pub(crate) fn word(kind: impl serde::Serialize) -> String {
-    serde_json::to_value(kind).ok().and_then(|it| Some(it.as_str()?.to_owned())).unwrap_or_default()
+    serde_json::to_value(kind)
+        .ok()
+        .and_then(|value| Some(value.as_str()?.to_owned()))
+        .unwrap_or_default()
 }
 
 /// Milliseconds since 1970.
 pub(crate) fn now_ms() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |it| it.as_millis().try_into().unwrap_or(u64::MAX))
+    SystemTime::UNIX_EPOCH
+        .elapsed()
+        .map_or(0, |elapsed| elapsed.as_millis().try_into().unwrap_or(u64::MAX))
 }
 
 /// A time in UTC, as in RFC 3339.

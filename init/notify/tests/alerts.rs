@@ -252,7 +252,8 @@ fn slow_relay_gets_one_copy() {
 fn chats_get_their_own_fields_and_no_markup() {
     let Some(site) = site() else { return };
     let server = web(&site, "http", &[]);
-    let tables = ["teams", "discord", "google-chat"].map(|it| format!("{HOOK}format = '{it}'\n"));
+    let tables =
+        ["teams", "discord", "google-chat"].map(|name| format!("{HOOK}format = '{name}'\n"));
     let node = Node::start("b", &site, &tables.concat());
     node.log("no-quorum", "", "", "`*a*` <users/all>");
     let card = &server.json("AdaptiveCard")["body"]["attachments"][0]["content"];

@@ -70,8 +70,8 @@ impl Node {
             cluster: "web".into(),
             node: name.into(),
             addresses: vec![site.address],
-            api_port: mock::serve(move |it| {
-                (it.token() == TOKEN).then(|| answer(&it.path, &shared))
+            api_port: mock::serve(move |request| {
+                (request.token() == TOKEN).then(|| answer(&request.path, &shared))
             })
             .port(),
             token: TOKEN.into(),
@@ -103,8 +103,9 @@ impl Node {
 
     /// Waits for more requests for events, if the program has a channel.
     pub(crate) fn polled(&self, times: usize) {
-        let count =
-            || self.state().requests.iter().filter(|it| it.contains("events?after")).count();
+        let count = || {
+            self.state().requests.iter().filter(|request| request.contains("events?after")).count()
+        };
         let wanted = count() + times;
         if !self.setup.monitoring.channels().is_empty() {
             until(|| (count() >= wanted).then_some(()).ok_or("it does not poll".to_owned()));
@@ -153,7 +154,7 @@ impl Node {
         let mut results: Vec<Delivery> = channels.iter().map(|_| self.delivery()).collect();
         results.sort_by(|a, b| a.channel.cmp(&b.channel));
         assert!(
-            channels.iter().all(|name| results.iter().any(|it| it.channel == *name)),
+            channels.iter().all(|name| results.iter().any(|result| result.channel == *name)),
             "{results:?}"
         );
         results
@@ -189,7 +190,7 @@ fn answer(target: &str, state: &Mutex<State>) -> Response {
     state.requests.push(target.into());
     let (path, number) = target.split_once('=').unwrap_or((target, "0"));
     let from = |all: &[Value]| -> Vec<Value> {
-        all.iter().filter(|it| it["seq"].as_u64() >= number.parse().ok()).cloned().collect()
+        all.iter().filter(|event| event["seq"].as_u64() >= number.parse().ok()).cloned().collect()
     };
     let body = match path {
         "/v1/events?after" => json!({ "events": from(&state.events) }),

@@ -123,7 +123,7 @@ fn mrtg_configures_itself_and_reads_the_counters() {
     let ran = run(mrtg.current_dir(site.path()));
     let log = std::fs::read_to_string(site.path().join("127.0.0.1_eth0.log")).unwrap_or_default();
     assert!(
-        log.lines().next().is_some_and(|it| it.ends_with(" 4294968407 2222")),
+        log.lines().next().is_some_and(|line| line.ends_with(" 4294968407 2222")),
         "{made}{ran}{log}"
     );
 }
@@ -170,7 +170,9 @@ fn every_version_gets_one_notification_and_heartbeats_traps() {
     }
     let reports = [(); 4].map(|()| node.delivery());
     assert!(
-        reports.iter().all(|it| (it.outcome == Outcome::Sent) == (it.channel != "trap-4")),
+        reports
+            .iter()
+            .all(|report| (report.outcome == Outcome::Sent) == (report.channel != "trap-4")),
         "{reports:?}"
     );
     assert_eq!(receiver.lines(KODO).len(), 3);

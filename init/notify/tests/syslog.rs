@@ -21,7 +21,7 @@ fn each_transport_carries_events_and_output() {
     let Some(site) = site() else { return };
     let servers = TRANSPORTS.map(|transport| site.rsyslog(site.free_port(), transport));
     let tables: String =
-        servers.iter().zip(TRANSPORTS).map(|(it, how)| table(it.port, how)).collect();
+        servers.iter().zip(TRANSPORTS).map(|(server, how)| table(server.port, how)).collect();
     let mut node = Node::start("b", &site, &tables);
     node.log("failover", "www", "a", AWKWARD);
     node.print(0, "first line");

@@ -40,7 +40,8 @@ pub struct Info {
 /// The state of the newest worker of the proxy service with this port, if it answers.
 pub async fn info(port: u16) -> Option<Info> {
     let text = ask(STATISTICS, port, "show info").await.ok()?;
-    let value = |key: &str| text.lines().find_map(|it| it.strip_prefix(key)?.strip_prefix(": "));
+    let value =
+        |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(": "));
     Some(Info {
         connections: value("CurrConns")?.parse().ok()?,
         limit: value("Maxconn")?.parse().ok()?,
@@ -140,12 +141,13 @@ impl Servers {
         let rows: Vec<_> = self.rows().filter(|((route, _), _)| !route.contains(':')).collect();
         let mut routes = Routes::default();
         for route in rows.chunk_by(|one, other| one.0.0 == other.0.0) {
-            let mut usable = route.iter().filter(|(_, it)| !it.is_down() && !it.is_drained());
+            let mut usable =
+                route.iter().filter(|(_, server)| !server.is_down() && !server.is_drained());
             if usable.clone().next().is_none() {
                 routes.unserved += 1;
                 route[0].0.0.clone_into(&mut routes.example);
             } else {
-                routes.unchecked |= usable.all(|(_, it)| it.is_unchecked());
+                routes.unchecked |= usable.all(|(_, server)| server.is_unchecked());
             }
         }
         routes

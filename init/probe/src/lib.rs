@@ -76,7 +76,7 @@ struct Asker {
 }
 
 impl Asker {
-    async fn tell(&self, message: &FromProbe) {
+    async fn send(&self, message: &FromProbe) {
         let mut buffer = [0; MESSAGE];
         if let Ok(message) = kodo_channel::encode(message, &mut buffer) {
             // If PID 1 is gone, the receiving side notices.
@@ -114,8 +114,8 @@ async fn serve(fd: OwnedFd) -> Result<Infallible, Error> {
                         let servers = timeout(target.timeout, haproxy::Servers::of(target.port));
                         let unknown = Routes { unchecked: true, ..Routes::default() };
                         let servers = servers.await.ok().and_then(Result::ok);
-                        let routes = servers.map_or(unknown, |it| it.routes());
-                        asker.tell(&FromProbe::Routes { service: request.service, routes }).await;
+                        let routes = servers.map_or(unknown, |server| server.routes());
+                        asker.send(&FromProbe::Routes { service: request.service, routes }).await;
                     }
                     asked.unwrap_or(Err(ProbeError::Timeout))
                 }
@@ -125,9 +125,9 @@ async fn serve(fd: OwnedFd) -> Result<Infallible, Error> {
             let token = request.token;
             let result = FromProbe::Result(ProbeResult { token, result });
             if let Some(days) = days {
-                asker.tell(&FromProbe::Certificate { service: request.service, days }).await;
+                asker.send(&FromProbe::Certificate { service: request.service, days }).await;
             }
-            asker.tell(&result).await;
+            asker.send(&result).await;
             drop(place);
         });
     }
@@ -145,7 +145,7 @@ async fn check(
             tokio::time::sleep(target.timeout / 6).await;
             if haproxy::info(target.port)
                 .await
-                .is_some_and(|it| it.connections * 10 >= it.limit * 9)
+                .is_some_and(|info| info.connections * 10 >= info.limit * 9)
             {
                 break;
             }

@@ -67,7 +67,7 @@ pub fn run(pid1: OwnedFd, helper: OwnedFd, balancers: &[Balancer]) -> Result<Inf
     })
 }
 
-async fn watch_over(target: &Target, tls: &tls::Client, tell: impl Fn(Checked)) {
+async fn watch_over(target: &Target, tls: &tls::Client, report: impl Fn(Checked)) {
     let check = &target.1;
     let mut ticks = interval(check.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -84,7 +84,7 @@ async fn watch_over(target: &Target, tls: &tls::Client, tell: impl Fn(Checked)) 
         };
         let was_in_doubt = count.against > 0;
         if count.changes(check, result) || was_in_doubt != (count.against > 0) {
-            tell((count.verdict, count.against > 0));
+            report((count.verdict, count.against > 0));
         }
     }
 }

@@ -78,17 +78,17 @@ impl Pid1 {
         let config = ProbeConfig { services: services.iter().map(target).collect() };
         thread::spawn(move || probe::run(child));
         let pid1 = Pid1(pid1);
-        pid1.tell(&ToProbe::Setup(config));
+        pid1.send(&ToProbe::Setup(config));
         pid1
     }
 
-    fn tell(&self, message: &ToProbe) {
+    fn send(&self, message: &ToProbe) {
         let mut buffer = [0; DATAGRAM];
         self.0.send(kodo_channel::encode(message, &mut buffer).unwrap()).unwrap();
     }
 
     fn ask(&self, token: u32, service: u8) {
-        self.tell(&ToProbe::Ask(ProbeRequest {
+        self.send(&ToProbe::Ask(ProbeRequest {
             routes: false,
             token: Token(token),
             service: ServiceId(service),
@@ -238,7 +238,7 @@ fn services_change_while_it_runs() {
         kind: page(None, None),
         timeout: Duration::from_secs(5),
     };
-    pid1.tell(&ToProbe::Setup(ProbeConfig { services: vec![None, Some(well)] }));
+    pid1.send(&ToProbe::Setup(ProbeConfig { services: vec![None, Some(well)] }));
     assert_eq!(pid1.verdict(0), Err(ProbeError::Refused));
     assert_eq!(pid1.verdict(1), Ok(0));
 }

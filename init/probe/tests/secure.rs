@@ -99,11 +99,11 @@ impl Pid1 {
         let services = ports.iter().map(target).collect();
         thread::spawn(move || probe::run(child));
         let pid1 = Pid1(pid1);
-        pid1.tell(&ToProbe::Setup(ProbeConfig { services }));
+        pid1.send(&ToProbe::Setup(ProbeConfig { services }));
         pid1
     }
 
-    fn tell(&self, message: &ToProbe) {
+    fn send(&self, message: &ToProbe) {
         let mut buffer = [0; DATAGRAM];
         let message = kodo_channel::encode(message, &mut buffer).unwrap();
         self.0.send(message).unwrap();
@@ -117,7 +117,7 @@ impl Pid1 {
 
     /// The answer to one probe.
     fn verdict(&self, service: u8) -> Result<i16, ProbeError> {
-        self.tell(&ToProbe::Ask(ProbeRequest {
+        self.send(&ToProbe::Ask(ProbeRequest {
             routes: false,
             token: Token(7),
             service: ServiceId(service),
@@ -188,12 +188,15 @@ fn people_are_told_once_when_a_certificate_ends() {
         // Each check reports it, so PID 1 also learns when the certificate was renewed.
         for _ in 0..2 {
             let service = ServiceId(0);
-            pid1.tell(&ToProbe::Ask(ProbeRequest { routes: false, token: Token(7), service }));
+            pid1.send(&ToProbe::Ask(ProbeRequest { routes: false, token: Token(7), service }));
             if let Some(days) = told {
                 assert_eq!(pid1.hear(), FromProbe::Certificate { service, days });
             }
             let answer = pid1.hear();
-            assert!(matches!(answer, FromProbe::Result(it) if it.result.is_ok()), "{answer:?}");
+            assert!(
+                matches!(answer, FromProbe::Result(report) if report.result.is_ok()),
+                "{answer:?}"
+            );
         }
     }
 }

@@ -151,7 +151,7 @@ fn open(reads: Reads, devices: &mut Vec<(i32, OwnedFd)>) -> Result<Files> {
 /// The first call of a started process: takes its name, its priority and its channel.
 pub fn enter(process: Process) -> Result<Link> {
     process::set_name(&format!("kodo-{}", process.name()));
-    // No process goes on without one of its threads.
+    // A panic in any thread ends the whole process.
     std::panic::set_hook(Box::new(move |panic| {
         report(process.name(), panic);
         std::process::abort();

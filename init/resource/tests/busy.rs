@@ -59,22 +59,28 @@ impl Node {
     fn run(&mut self, seconds: u64, behaviour: Behaviour) -> Vec<(u64, Event)> {
         let mut events = Vec::new();
         for second in 0..seconds {
-            let (now, it) = (self.now, &mut self.supervisor);
-            it.handle_timer(now);
-            while let Some(action) = it.poll_action() {
+            let (now, supervisor) = (self.now, &mut self.supervisor);
+            supervisor.handle_timer(now);
+            while let Some(action) = supervisor.poll_action() {
                 match (action, behaviour) {
-                    (Action::Spawn(..), _) => it.handle_acted(now, WEB, ActionKind::Spawn, Ok(())),
-                    (Action::Kill(_), _) => it.handle_acted(now, WEB, ActionKind::Kill, Ok(())),
+                    (Action::Spawn(..), _) => {
+                        supervisor.handle_acted(now, WEB, ActionKind::Spawn, Ok(()))
+                    }
+                    (Action::Kill(_), _) => {
+                        supervisor.handle_acted(now, WEB, ActionKind::Kill, Ok(()))
+                    }
                     (Action::Probe(_), Behaviour::Answers(result)) => {
-                        it.handle_probed(now, WEB, result);
+                        supervisor.handle_probed(now, WEB, result);
                     }
                     (Action::Examine(..), Behaviour::Silent(Some(finding))) => {
-                        it.handle_examined(now, WEB, finding);
+                        supervisor.handle_examined(now, WEB, finding);
                     }
                     _ => {}
                 }
             }
-            events.extend(std::iter::from_fn(|| it.poll_event()).map(|event| (second, event)));
+            events.extend(
+                std::iter::from_fn(|| supervisor.poll_event()).map(|event| (second, event)),
+            );
             self.now += SECOND;
         }
         events
@@ -114,7 +120,8 @@ fn busy_service_that_then_fails_is_killed_as_soon() {
 #[test]
 fn doubt_ends_at_the_busy_timeout_and_a_useless_kill_is_not_repeated() {
     let events = Node::running().run(3600, Behaviour::Silent(Some(FULL)));
-    let kills: Vec<_> = events.iter().filter(|(_, it)| matches!(it, Event::Failed(..))).collect();
+    let kills: Vec<_> =
+        events.iter().filter(|(_, event)| matches!(event, Event::Failed(..))).collect();
     assert_eq!(kills, [&(121, Event::Failed(WEB, FailedWhy::Busy))]);
     assert!(events.contains(&(124, Event::Recovered(WEB))), "{events:?}");
 }

@@ -74,9 +74,9 @@ pub fn open<'p>(part: &'p mut [u8], at: u64, accepted: &Uploads) -> Result<&'p [
     };
     let (nonce, rest) =
         part[SEALED.len()..].split_first_chunk_mut::<NONCE>().ok_or_else(refused)?;
-    let mut signers = signers.iter().flat_map(|it| [bind(it, id), *it]);
+    let mut signers = signers.iter().flat_map(|key| [bind(key, id), *key]);
     let length =
-        signers.find_map(|it| Cipher::new(&it, SEALED).open(*nonce, &at.to_le_bytes(), rest));
+        signers.find_map(|key| Cipher::new(&key, SEALED).open(*nonce, &at.to_le_bytes(), rest));
     Ok(&rest[..length.ok_or_else(refused)?])
 }
 

@@ -155,7 +155,10 @@ impl core::fmt::Display for Check {
             }
             CheckKind::Http { secure, path, status, body } => {
                 write!(f, "{} {path}", if *secure { "HTTPS" } else { "HTTP" })?;
-                status.iter().try_for_each(|it| write!(f, " with status {it:x<3}")).map(|()| body)
+                status
+                    .iter()
+                    .try_for_each(|status| write!(f, " with status {status:x<3}"))
+                    .map(|()| body)
             }
         }?;
         body.iter().try_for_each(|body| write!(f, " containing {body:?}"))?;
@@ -194,7 +197,9 @@ impl Endpoint {
     /// Whether one of these marks drains it, by its address alone or with its port.
     #[must_use]
     pub fn is_drained(self, marks: &[u32]) -> bool {
-        [self, Endpoint { port: None, ..self }].iter().any(|it| marks.contains(&it.mark()))
+        [self, Endpoint { port: None, ..self }]
+            .iter()
+            .any(|endpoint| marks.contains(&endpoint.mark()))
     }
 }
 

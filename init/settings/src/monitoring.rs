@@ -29,10 +29,10 @@ impl Monitoring {
     /// The names of all channels that get alerts.
     #[must_use]
     pub fn channels(&self) -> Vec<String> {
-        let traps = self.traps().iter().map(|it| &it.name);
-        let syslog = self.syslog.iter().map(|it| &it.name);
-        let webhooks = self.webhooks.iter().map(|it| &it.name);
-        let mail = self.mail.iter().map(|it| &it.name);
+        let traps = self.traps().iter().map(|trap| &trap.name);
+        let syslog = self.syslog.iter().map(|server| &server.name);
+        let webhooks = self.webhooks.iter().map(|webhook| &webhook.name);
+        let mail = self.mail.iter().map(|server| &server.name);
         traps.chain(syslog).chain(webhooks).chain(mail).cloned().collect()
     }
 

@@ -67,8 +67,10 @@ impl Channel {
             return Err(invalid("it speaks another protocol"));
         }
         let both = if side == Side::Caller { [own, theirs] } else { [theirs, own] };
-        let keys =
-            secrets.iter().map(|it| Cipher::new(it.as_bytes(), both.as_flattened())).collect();
+        let keys = secrets
+            .iter()
+            .map(|secret| Cipher::new(secret.as_bytes(), both.as_flattened()))
+            .collect();
         Ok(Channel { stream, side, keys, sent: 0, received: 0 })
     }
 

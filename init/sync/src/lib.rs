@@ -85,7 +85,7 @@ impl Replica {
             misses: 0,
             source: None,
         };
-        let number = fs::read_to_string(home.join(NUMBER)).ok().and_then(|it| it.parse().ok());
+        let number = fs::read_to_string(home.join(NUMBER)).ok().and_then(|text| text.parse().ok());
         let listing = replica.scan().unwrap_or_default();
         replica.adopt(number.unwrap_or(0), listing)?;
         Ok(replica)
@@ -99,7 +99,7 @@ impl Replica {
             Round::Follow | Round::Take => self.copy(round),
             Round::Own | Round::Release => self.publish(round),
             Round::Confirm => {
-                match self.heads().iter().find(|(_, it)| it.hash != self.version.head.hash) {
+                match self.heads().iter().find(|(_, head)| head.hash != self.version.head.hash) {
                     Some((at, _)) => {
                         Err(Error::other(format!("{} does not have them yet", at.ip())))
                     }

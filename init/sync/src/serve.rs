@@ -73,7 +73,11 @@ impl Server {
             match channel.receive()? {
                 Request::Head => channel.send(&head)?,
                 Request::Listing => {
-                    listing.iter().map(Some).chain([None]).try_for_each(|it| channel.send(&it))?;
+                    listing
+                        .iter()
+                        .map(Some)
+                        .chain([None])
+                        .try_for_each(|item| channel.send(&item))?;
                 }
                 Request::File(name, whole) => {
                     let Some(Entry::File { size, .. }) = listing.get(&name) else {

@@ -139,8 +139,8 @@ pub type Change = (Tuple, Option<Entry>);
 
 fn octets(address: IpAddr) -> Vec<u8> {
     match address {
-        IpAddr::V4(it) => it.octets().into(),
-        IpAddr::V6(it) => it.octets().into(),
+        IpAddr::V4(ipv4) => ipv4.octets().into(),
+        IpAddr::V6(ipv6) => ipv6.octets().into(),
     }
 }
 
@@ -210,7 +210,7 @@ impl Tuple {
 
 /// The connection in a message, if its mark has these bits.
 fn read(kind: u16, payload: &[u8], bits: u32) -> Option<Change> {
-    let all = payload.get(4..)?;
+    let all = payload.get(crate::netlink::NETFILTER_HEADER..)?;
     let mark = Some(word(all, MARK).unwrap_or(0)).filter(|mark| mark & (bits | SPACER) == bits)?;
     let of_tcp = |kind| find(find(find(all, PROTOCOL_INFO)?, 1)?, kind)?.first().copied();
     let tcp = of_tcp(TCP_STATE).unwrap_or(ESTABLISHED);
@@ -360,7 +360,8 @@ impl Changes {
         let mut buffer = [0; 1024];
         loop {
             match self.0.receive(&mut buffer).map(|length| {
-                Messages::new(&buffer[..length]).find_map(|it| read(it.kind, it.payload, bits))
+                Messages::new(&buffer[..length])
+                    .find_map(|message| read(message.kind, message.payload, bits))
             }) {
                 Ok(None) => {}
                 Err(error) if errno(&error) == libc::ENOBUFS => *lost = true,

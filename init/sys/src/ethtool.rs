@@ -71,6 +71,7 @@ pub fn rings(link: &str) -> Result<Rings> {
 /// Sets [`Rings::sizes`]. A driver may reset a NIC that is up.
 pub fn set_rings(link: &str, sizes: [u32; 2]) -> Result<()> {
     let mut rings = call(link, GET_RINGS, Argument::default())?;
-    [rings[5], rings[8]] = sizes;
+    let [_, _, _, _, _, size_in, _, _, size_out, ..] = &mut rings;
+    [*size_in, *size_out] = sizes;
     call(link, SET_RINGS, rings).map(drop)
 }

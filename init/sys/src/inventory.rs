@@ -128,7 +128,7 @@ impl Link {
             name: text(find(all, link::IFLA_IFNAME)?),
             alias: find(all, link::IFLA_IFALIAS).map(text),
             mac: find(all, link::IFLA_ADDRESS)?.try_into().ok()?,
-            permanent_mac: find(all, IFLA_PERM_ADDRESS).and_then(|it| it.try_into().ok()),
+            permanent_mac: find(all, IFLA_PERM_ADDRESS).and_then(|bytes| bytes.try_into().ok()),
             mtu: number(all, link::IFLA_MTU)?,
             kind,
             bond: number(all, link::IFLA_MASTER),

@@ -260,7 +260,8 @@ impl Ipvs {
 
     /// Sets after how many seconds an idle TCP connection, a half-closed one and a UDP flow end.
     pub fn set_timeouts(&mut self, seconds: [u32; 3]) -> Result<()> {
-        let all = (4..).zip(seconds).flat_map(|(kind, it)| attribute(kind, &it.to_ne_bytes()));
+        let all =
+            (4..).zip(seconds).flat_map(|(kind, timeout)| attribute(kind, &timeout.to_ne_bytes()));
         self.request(Command::SetTimeouts, &all.collect::<Vec<u8>>())
     }
 

@@ -147,8 +147,8 @@ impl LinkChange {
             _ => return None,
         };
         let member = find(&message.payload[16..], IFLA_LINKINFO);
-        let state =
-            member.and_then(|it| find(find(it, IFLA_INFO_SLAVE_DATA)?, IFLA_BOND_SLAVE_STATE));
+        let state = member
+            .and_then(|member| find(find(member, IFLA_INFO_SLAVE_DATA)?, IFLA_BOND_SLAVE_STATE));
         Some(LinkChange { index, carrier, backup: state == Some(&[1]) })
     }
 }

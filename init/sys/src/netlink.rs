@@ -12,6 +12,9 @@ use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, 
 
 use crate::{Error, Result};
 
+/// Bytes of `struct nfgenmsg`, which precedes the attributes in netfilter's messages.
+pub(crate) const NETFILTER_HEADER: usize = 4;
+
 /// `NETLINK_ROUTE` is protocol 0, which is the default.
 const ROUTE: Option<rustix::net::Protocol> = None;
 const HEADER: usize = 16;

@@ -33,7 +33,7 @@ pub struct Logged {
 pub struct Group(Events);
 
 fn read(payload: &[u8]) -> Option<Logged> {
-    let all = payload.get(4..)?;
+    let all = payload.get(crate::netlink::NETFILTER_HEADER..)?;
     Some(Logged {
         prefix: str::from_utf8(find(all, PREFIX)?).ok()?.trim_end_matches('\0').to_owned(),
         link: number(all, ARRIVAL_LINK).map_or(0, u32::from_be),

@@ -115,11 +115,11 @@ pub fn mark(rules: &[Rule], patience: Duration) -> Result<()> {
 pub fn counters(patience: Duration, mut each: impl FnMut(&str, [u64; 2])) -> Result<()> {
     const GET_OBJECT: u16 = 19;
     let mut read = |payload: &[u8]| {
-        let all = payload.get(4..)?;
+        let all = payload.get(crate::netlink::NETFILTER_HEADER..)?;
         let value = |kind| Some(u64::from_be_bytes(*find(find(all, 4)?, kind)?.first_chunk()?));
         each(str::from_utf8(find(all, 2)?).ok()?.trim_end_matches('\0'), [value(2)?, value(1)?]);
         Some(())
     };
     Route::of(Some(NETFILTER), patience)?
-        .dump(SUBSYSTEM << 8 | GET_OBJECT, &[0; 4], |it| _ = read(it))
+        .dump(SUBSYSTEM << 8 | GET_OBJECT, &[0; 4], |message| _ = read(message))
 }

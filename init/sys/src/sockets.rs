@@ -15,6 +15,21 @@ const INFO: u16 = 2;
 /// Bytes of `struct inet_diag_msg`, and of the `inet_diag_sockid` in it.
 const MESSAGE: usize = 72;
 const ID: usize = 48;
+/// Offsets in that message.
+const STATE: usize = 1;
+const LOCAL_PORT: usize = 4;
+const LOCAL_ADDRESS: usize = 8;
+const COOKIE: usize = 44;
+const UNREAD: usize = 56;
+const UNSENT: usize = 60;
+const USER: usize = 64;
+const INODE: usize = 68;
+/// The offset of `tcpi_bytes_acked` in `struct tcp_info`.
+const BYTES_ACKED: usize = 120;
+/// The kernel's numbers of TCP states.
+const TCP_ESTABLISHED: u8 = 1;
+const TCP_CLOSE_WAIT: u8 = 8;
+const TCP_LISTEN: u8 = 10;
 
 /// The state of a socket, as far as it tells what its program did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,36 +66,40 @@ pub struct Socket {
 fn parse(message: &[u8]) -> Option<Socket> {
     let word = |at: usize| Some(u32::from_ne_bytes(*message.get(at..)?.first_chunk()?));
     let address = match i32::from(*message.first()?) {
-        libc::AF_INET => IpAddr::from(*message.get(8..)?.first_chunk::<4>()?),
-        _ => IpAddr::from(*message.get(8..)?.first_chunk::<16>()?).to_canonical(),
+        libc::AF_INET => IpAddr::from(*message.get(LOCAL_ADDRESS..)?.first_chunk::<4>()?),
+        _ => IpAddr::from(*message.get(LOCAL_ADDRESS..)?.first_chunk::<16>()?).to_canonical(),
     };
-    let state = match *message.get(1)? {
-        10 => State::Listening,
-        1 => State::Open,
-        8 => State::PeerClosed,
+    let state = match *message.get(STATE)? {
+        TCP_LISTEN => State::Listening,
+        TCP_ESTABLISHED => State::Open,
+        TCP_CLOSE_WAIT => State::PeerClosed,
         _ => State::Closed,
     };
-    // `tcpi_bytes_acked`. A socket in TIME_WAIT has no such figures.
-    let acked = find(message.get(MESSAGE..)?, INFO).and_then(|it| it.get(120..)?.first_chunk());
+    // A socket in TIME_WAIT has no such figures.
+    let acked =
+        find(message.get(MESSAGE..)?, INFO).and_then(|info| info.get(BYTES_ACKED..)?.first_chunk());
     // A FIN counts as one byte.
-    let [theirs, ours] = [State::PeerClosed, State::Closed].map(|it| u8::from(state == it));
-    let unsent = word(60)?;
-    let written = acked.map_or(0, |it| u64::from_ne_bytes(*it) + u64::from(unsent));
+    let [theirs, ours] = [State::PeerClosed, State::Closed].map(|other| u8::from(state == other));
+    let unsent = word(UNSENT)?;
+    let written = acked.map_or(0, |bytes| u64::from_ne_bytes(*bytes) + u64::from(unsent));
     Some(Socket {
-        cookie: u64::from(word(44)?) | u64::from(word(48)?) << 32,
-        local: SocketAddr::new(address, u16::from_be_bytes(*message.get(4..)?.first_chunk()?)),
+        cookie: u64::from(word(COOKIE)?) | u64::from(word(COOKIE + 4)?) << 32,
+        local: SocketAddr::new(
+            address,
+            u16::from_be_bytes(*message.get(LOCAL_PORT..)?.first_chunk()?),
+        ),
         state,
-        user: (word(68)? != 0).then_some(word(64)?),
+        user: (word(INODE)? != 0).then_some(word(USER)?),
         written: written.saturating_sub(ours.into()),
         unsent,
-        unread: word(56)?.saturating_sub(theirs.into()),
+        unread: word(UNREAD)?.saturating_sub(theirs.into()),
     })
 }
 
 fn dump(states: u32, patience: Duration, mut each: impl FnMut(Socket, &[u8])) -> Result<()> {
     let mut socket = Route::of(Some(SOCK_DIAG), patience)?;
     for family in [libc::AF_INET, libc::AF_INET6] {
-        let [family, tcp] = [family, libc::IPPROTO_TCP].map(|it| it.to_le_bytes()[0]);
+        let [family, tcp] = [family, libc::IPPROTO_TCP].map(|number| number.to_le_bytes()[0]);
         let head = [family, tcp, 1 << (INFO - 1), 0];
         let request = [&head[..], &states.to_ne_bytes(), &[0; ID]].concat();
         socket.dump(BY_FAMILY, &request, |message| {

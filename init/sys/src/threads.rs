@@ -89,12 +89,12 @@ mod tests {
 
     /// Waits until a thread with this work is seen doing that.
     fn shows(expected: Doing, work: impl FnOnce() + Send + 'static) {
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
-            tell.send(rustix::thread::gettid().as_raw_nonzero().to_string()).unwrap();
+            sender.send(rustix::thread::gettid().as_raw_nonzero().to_string()).unwrap();
             work();
         });
-        let (thread, end) = (told.recv().unwrap(), Instant::now() + Duration::from_secs(10));
+        let (thread, end) = (receiver.recv().unwrap(), Instant::now() + Duration::from_secs(10));
         while doing(&thread) != Some(expected) {
             assert!(Instant::now() < end, "{:?}, not {expected:?}", doing(&thread));
             std::thread::yield_now();

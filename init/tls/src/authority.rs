@@ -61,7 +61,8 @@ impl Authority {
         const NAME: u8 = 0x82;
         const NETWORK: u8 = 0x87;
         let mut all = Vec::new();
-        for constraints in self.roots.roots.iter().filter_map(|it| it.name_constraints.as_ref()) {
+        for constraints in self.roots.roots.iter().filter_map(|root| root.name_constraints.as_ref())
+        {
             let Some((PERMITTED, mut list, _)) = element(constraints) else { continue };
             while let Some((_, subtree, rest)) = element(list) {
                 all.extend(match element(subtree) {
@@ -89,8 +90,10 @@ impl Authority {
         name: &ServerName<'_>,
     ) -> Result<(), Error> {
         let issued = Validity::of(leaf).ok_or(CertificateError::BadEncoding)?.from;
-        let newest =
-            rest.iter().filter_map(|it| Validity::of(it)).fold(issued, |at, it| at.max(it.from));
+        let newest = rest
+            .iter()
+            .filter_map(|rest| Validity::of(rest))
+            .fold(issued, |at, validity| at.max(validity.from));
         let is_listed = self.listed.contains(leaf);
         let then = UnixTime::since_unix_epoch(Duration::from_secs(newest.unsigned_abs()));
         let leaf = ParsedCertificate::try_from(leaf)?;

@@ -28,7 +28,10 @@ fn section((label, der): (&str, &[u8])) -> String {
 /// The certificates in a text as clean PEM, without anything else.
 #[must_use]
 pub fn certificates_as_pem(text: &str) -> String {
-    crate::der::certificates(text).iter().map(|it| section(("CERTIFICATE", it))).collect()
+    crate::der::certificates(text)
+        .iter()
+        .map(|certificate| section(("CERTIFICATE", certificate)))
+        .collect()
 }
 
 impl Identity {

@@ -33,7 +33,8 @@ pub(crate) fn select(request: &Parts, tag: Option<&str>, size: u64) -> Selection
     if lists(header::IF_NONE_MATCH, true) {
         return Selection::NotModified;
     }
-    let is_unchanged = headers.get(header::IF_RANGE).is_none_or(|it| tag.is_some_and(|t| it == t));
+    let is_unchanged =
+        headers.get(header::IF_RANGE).is_none_or(|header| tag.is_some_and(|t| header == t));
     let wanted = headers.get(header::RANGE).and_then(|value| value.to_str().ok());
     let wanted = wanted.filter(|_| is_unchanged && request.method == Method::GET && size > 0);
     match wanted.and_then(|text| range(text, size)) {

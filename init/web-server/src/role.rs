@@ -71,7 +71,7 @@ impl Present {
 ///
 /// # Errors
 /// When the server is gone or answers something else.
-pub fn tell(fd: OwnedFd, role: InstanceRole) -> io::Result<()> {
+pub fn send_role(fd: OwnedFd, role: InstanceRole) -> io::Result<()> {
     let socket = UnixDatagram::from(fd);
     socket.set_nonblocking(false)?;
     socket.send(role.word().as_bytes())?;

@@ -94,7 +94,8 @@ fn configure(interface: &mut Interface, event: &Event<'_>) -> News {
         Event::Configured(lease) => Some(lease),
         Event::Deconfigured => None,
     };
-    interface.update_ip_addrs(|all| *all = lease.iter().map(|it| it.address.into()).collect());
+    interface
+        .update_ip_addrs(|all| *all = lease.iter().map(|lease| lease.address.into()).collect());
     interface.routes_mut().remove_default_ipv4_route();
     let (lease, packet) = (lease?, lease?.packet.as_ref()?);
     let router = option(packet, ROUTERS).map(Ipv4Addr::from);

@@ -64,9 +64,9 @@ fn serve(link: Link, interval: Duration) -> Outcome {
                 thread::Builder::new().spawn(move || {
                     let result = carry_out(&nodes, node, Order::Off);
                     let is_off = result.is_ok();
-                    tell(&answers, &FromFence::Off(node, result));
+                    send_answer(&answers, &FromFence::Off(node, result));
                     if is_off && let Err(why) = carry_out(&nodes, node, Order::On) {
-                        tell(&answers, &FromFence::StaysOff(node, why));
+                        send_answer(&answers, &FromFence::StaysOff(node, why));
                     }
                     // This fails only if the process is ending.
                     let _ = ends.send(node);
@@ -78,7 +78,7 @@ fn serve(link: Link, interval: Duration) -> Outcome {
 }
 
 /// Sends a message. If PID 1 is gone, the receiving side notices.
-fn tell(answers: &Channel, message: &FromFence) {
+fn send_answer(answers: &Channel, message: &FromFence) {
     let mut buffer = [0; kodo_processes::fence::FENCE_TEXT * 2];
     if let Ok(bytes) = kodo_channel::encode(message, &mut buffer) {
         let _ = answers.send_waiting(bytes, None);
@@ -111,7 +111,10 @@ fn check_regularly(changed: &Receiver<Nodes>, interval: Duration, answers: &Chan
                         scope.spawn(move || {
                             let result = check(&node.devices, passed.is_multiple_of(PRIVILEGES));
                             *passed = if result.is_ok() { passed.wrapping_add(1) } else { 0 };
-                            tell(answers, &FromFence::Checked(NodeId::from_index(id), result));
+                            send_answer(
+                                answers,
+                                &FromFence::Checked(NodeId::from_index(id), result),
+                            );
                         });
                     }
                 }

@@ -120,7 +120,7 @@ pub(crate) fn duties(
             signers: cluster.keys.iter().map(signer).collect(),
             // PID 1 adds it.
             id: String::new(),
-            plain: cluster.admin.as_ref().is_some_and(|it| it.tls.mode != TlsMode::Required),
+            plain: cluster.admin.as_ref().is_some_and(|admin| admin.tls.mode != TlsMode::Required),
         },
         sysctls: cluster.sysctls(),
         fences: fences(cluster, node),

@@ -12,7 +12,7 @@ pub(crate) fn web_role(arguments: &[String]) -> Outcome {
     let word = arguments.first().map_or("", String::as_str);
     let role = web::role::InstanceRole::of(word).ok_or_else(|| format!("{word} is no role"))?;
     let channel = kodo_sys::process::inherited(CHANNEL)?;
-    web::role::tell(channel, role).map_err(|error| format!("not taken: {error}"))?;
+    web::role::send_role(channel, role).map_err(|error| format!("not taken: {error}"))?;
     Ok(())
 }
 

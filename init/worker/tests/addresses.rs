@@ -81,8 +81,8 @@ fn with_second_vip(address: &str) -> String {
 #[test]
 fn addresses_of_a_list_come_and_go_and_nothing_stops() {
     let mut pair = Pair::new(CLUSTER);
-    assert_eq!(pair.after(|it| it.apply(&CLUSTER.replace(ONE, THREE))), [rebind(&[0, 1, 2])]);
-    assert_eq!(pair.after(|it| it.apply(CLUSTER)), [rebind(&[0])]);
+    assert_eq!(pair.after(|pair| pair.apply(&CLUSTER.replace(ONE, THREE))), [rebind(&[0, 1, 2])]);
+    assert_eq!(pair.after(|pair| pair.apply(CLUSTER)), [rebind(&[0])]);
     let mut gates = pair.world.gates.iter().filter(|(_, node, _)| *node == 0);
     let is_open = |gate: &(Duration, usize, kodo_node::io::Passage)| gate.2.until > gate.0;
     assert!(gates.any(is_open) && gates.all(is_open), "the gate never closes");
@@ -92,8 +92,8 @@ fn addresses_of_a_list_come_and_go_and_nothing_stops() {
 fn a_vip_of_a_running_group_comes_and_goes_and_nothing_stops() {
     let mut pair = Pair::new(CLUSTER);
     let bound = (0, Action::Bind(VipIndex(1), Selection::first(1)));
-    assert_eq!(pair.after(|it| it.apply(&with_second_vip("192.168.0.34"))), [bound]);
-    assert_eq!(pair.after(|it| it.apply(CLUSTER)), [(0, Action::Unbind(VipIndex(1)))]);
+    assert_eq!(pair.after(|pair| pair.apply(&with_second_vip("192.168.0.34"))), [bound]);
+    assert_eq!(pair.after(|pair| pair.apply(CLUSTER)), [(0, Action::Unbind(VipIndex(1)))]);
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn a_slow_answer_during_the_start_of_services_keeps_the_vip_unbound() {
     }
     pair.world.run(2 * tick);
     pair.conflict(33, SETTLE);
-    let binds = |pair: &Pair| pair.world.acts.iter().any(|it| matches!(it.1, Action::Bind(..)));
+    let binds = |pair: &Pair| pair.world.acts.iter().any(|act| matches!(act.1, Action::Bind(..)));
     assert!(!binds(&pair), "{:?}", pair.world.acts);
     pair.world.run(2 * SETTLE);
     assert!(binds(&pair), "the host has gone");

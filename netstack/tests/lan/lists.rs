@@ -38,7 +38,9 @@ fn announcements_keep_their_rate_and_each_address_has_its_first_before_any_secon
         assert_eq!(first[1023].0, start + period * u32::try_from(1023 / batch).unwrap());
         first.dedup_by_key(|(_, address)| *address);
         assert_eq!(first.len(), 1024);
-        assert!(lan.frames.windows(batch + 1).all(|it| it[batch].0 >= it[0].0 + period));
+        assert!(
+            lan.frames.windows(batch + 1).all(|frames| frames[batch].0 >= frames[0].0 + period)
+        );
     }
 }
 

@@ -55,7 +55,7 @@ fn a_router_is_not_taken_for_the_peer() {
     (0..2).for_each(|_| beat(&mut lan, a, b"beat"));
     // The hub shows it to everybody.
     assert_eq!(lan.beats, [(b, None, b"beat".to_vec())]);
-    assert_eq!(lan.frames.iter().rfind(|it| it.1 == a).unwrap().2[..6], mac(9).0);
+    assert_eq!(lan.frames.iter().rfind(|frame| frame.1 == a).unwrap().2[..6], mac(9).0);
 }
 
 #[test]

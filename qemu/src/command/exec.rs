@@ -196,7 +196,7 @@ impl Session {
             Switch::Off => lab.power_off(node),
             Switch::Reset => lab.reset(node),
             Switch::Button => lab.press_power_button(node),
-            Switch::Nmi => lab.tell(node, "nmi", "inject-nmi"),
+            Switch::Nmi => lab.send_to_qemu(node, "nmi", "inject-nmi"),
             Switch::Pause => lab.pause(node),
             Switch::Resume => lab.resume(node),
             Switch::Stall => lab.stall(node),

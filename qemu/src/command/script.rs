@@ -45,17 +45,17 @@ impl Script {
         Ok(Self { lines, name })
     }
 
-    /// Runs the script until it or the session ends. `tell` gets each line before it runs, and then
+    /// Runs the script until it or the session ends. `report` gets each line before it runs, and then
     /// its output. The error names the first command that failed, and its line.
-    pub(crate) fn run(&self, session: &Session, tell: &mut dyn FnMut(&str)) -> Result<()> {
+    pub(crate) fn run(&self, session: &Session, report: &mut dyn FnMut(&str)) -> Result<()> {
         for (number, line, command) in &self.lines {
             let fail = |why: String| Error::Command(format!("{}:{number}: {why}", self.name));
             if session.is_over() {
                 return Err(fail("ended from outside".to_owned()));
             }
-            tell(&format!("{:>10}  > {line}\n", seconds(session.lab().now())));
+            report(&format!("{:>10}  > {line}\n", seconds(session.lab().now())));
             match session.execute(command) {
-                Ok(Outcome::Said(said)) => tell(&said),
+                Ok(Outcome::Said(said)) => report(&said),
                 Ok(Outcome::Watch(_)) => {}
                 Ok(Outcome::Quit) => return Ok(()),
                 Err(error) => return Err(fail(format!("`{line}`: {error}"))),

@@ -20,7 +20,7 @@ pub(super) fn run(session: &Arc<Session>, stay: bool) -> Result<()> {
         say(&format!("the service will be at {url} {hint}\n"));
     }
     let news = Arc::clone(session);
-    let news = thread("news", move || tell_news(&news))?;
+    let news = thread("news", move || print_news(&news))?;
     // This thread may block for ever, so nothing waits for it. It ends with the process.
     let input = Arc::clone(session);
     thread("input", move || take_commands(&input, stay))?;
@@ -47,7 +47,7 @@ fn take_commands(session: &Session, stay: bool) {
     }
 }
 
-fn tell_news(session: &Session) {
+fn print_news(session: &Session) {
     let journal = session.lab().journal();
     let mut seen = 0;
     while !session.is_over() {

@@ -59,14 +59,14 @@ pub(super) fn run(session: &Arc<Session>) -> Result<()> {
     let terminal = ratatui::try_init_with_options(options);
     let mut terminal = terminal.context("cannot use the terminal")?;
     let (commands, queue) = channel();
-    let (tell, said) = channel();
+    let (report, said) = channel();
     // Nothing waits for this thread. A command that still waits ends with the process.
-    let (worker, told) = (Arc::clone(session), tell.clone());
+    let (worker, told) = (Arc::clone(session), report.clone());
     thread("commands", move || work(&worker, &queue, &told))?;
     let starter = Arc::clone(session);
     thread("power", move || {
         if let Err(error) = starter.lab().power_on_all() {
-            let _ = tell.send(Err(error.to_string()));
+            let _ = report.send(Err(error.to_string()));
         }
     })?;
     let mut front = Front {
@@ -85,7 +85,7 @@ pub(super) fn run(session: &Arc<Session>) -> Result<()> {
     shown.and(cleared).context("the terminal failed")
 }
 
-fn work(session: &Session, queue: &Receiver<String>, tell: &Sender<Said>) {
+fn work(session: &Session, queue: &Receiver<String>, report: &Sender<Said>) {
     while let Ok(line) = queue.recv() {
         let said = match session.run(&line) {
             Ok(Outcome::Said(text)) => Ok(text),
@@ -96,7 +96,7 @@ fn work(session: &Session, queue: &Receiver<String>, tell: &Sender<Said>) {
             Ok(Outcome::Quit) => return session.end(),
             Err(error) => Err(error.to_string()),
         };
-        if tell.send(said).is_err() {
+        if report.send(said).is_err() {
             return;
         }
     }

@@ -260,7 +260,8 @@ impl Prober {
 
     fn advance(&mut self, now: LabTime, at: usize, client: &mut Host) -> Option<Outcome> {
         let mac = client.known.get(&self.target.ip());
-        let owner = self.nodes.iter().find(|(own, _)| Some(own) == mac).map(|(_, it)| it.clone());
+        let owner =
+            self.nodes.iter().find(|(own, _)| Some(own) == mac).map(|(_, name)| name.clone());
         let flight = &mut self.flights[at];
         let socket = client.socket(flight.handle);
         if !self.options.http && socket.may_send() {

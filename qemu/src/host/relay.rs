@@ -48,7 +48,9 @@ impl Relay {
         if !host.socket(self.listening).is_listening() {
             let handle = std::mem::replace(&mut self.listening, host.listen(self.port));
             // Loopback answers at once.
-            match TcpStream::connect(self.to).and_then(|it| it.set_nonblocking(true).map(|()| it)) {
+            match TcpStream::connect(self.to)
+                .and_then(|stream| stream.set_nonblocking(true).map(|()| stream))
+            {
                 Ok(local) => self.conns.push(Conn::new(local, handle)),
                 Err(_) => host.remove(handle),
             }

@@ -130,7 +130,7 @@ impl Conn {
         self.input.extend(host.read(self.handle));
         match &mut self.ftp {
             Some(session) => session.poll(host, self.handle, &mut self.input, text),
-            None if self.input.windows(4).any(|it| it == b"\r\n\r\n") => {
+            None if self.input.windows(4).any(|window| window == b"\r\n\r\n") => {
                 let body = if self.input.starts_with(b"HEAD ") { "" } else { text };
                 let head = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Type: text/plain";
                 let length = text.len();

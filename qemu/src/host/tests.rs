@@ -289,7 +289,10 @@ fn announcements_of_a_long_list_displace_no_neighbour() {
     }
     lan.pass(500 * MS);
     let samples = lan.prober.samples(since);
-    assert!(samples.len() >= 20 && samples.iter().all(|it| it.outcome.is_good()), "{samples:?}");
+    assert!(
+        samples.len() >= 20 && samples.iter().all(|sample| sample.outcome.is_good()),
+        "{samples:?}"
+    );
 }
 
 #[test]

@@ -98,8 +98,8 @@ impl Lab {
     pub fn attach(&self, switch: &str, name: &str) -> Result<UnixStream> {
         let path = self.install(|installer| {
             let switches = || installer.world.fabric.switches();
-            let unknown = || Error::unknown("switch", switch, switches().map(|(_, it)| it));
-            let (found, _) = switches().find(|(_, it)| *it == switch).ok_or_else(unknown)?;
+            let unknown = || Error::unknown("switch", switch, switches().map(|(_, name)| name));
+            let (found, _) = switches().find(|(_, name)| *name == switch).ok_or_else(unknown)?;
             installer.outlet(name, found)
         })?;
         self.note(format!("host {name} joins {switch}"));

@@ -50,22 +50,22 @@ impl Lab {
 
     /// Presses a machine's ACPI power button, which asks it to shut down.
     pub fn press_power_button(&self, node: &str) -> Result<()> {
-        self.tell(node, "button", "system_powerdown")
+        self.send_to_qemu(node, "button", "system_powerdown")
     }
 
     /// Presses a machine's reset button.
     pub fn reset(&self, node: &str) -> Result<()> {
-        self.tell(node, "reset", "system_reset")
+        self.send_to_qemu(node, "reset", "system_reset")
     }
 
     /// Stops a machine and its clocks, as a hypervisor does when it pauses a guest.
     pub fn pause(&self, node: &str) -> Result<()> {
-        self.tell(node, "pause", "stop")
+        self.send_to_qemu(node, "pause", "stop")
     }
 
     /// Resumes a paused machine.
     pub fn resume(&self, node: &str) -> Result<()> {
-        self.tell(node, "resume", "cont")
+        self.send_to_qemu(node, "resume", "cont")
     }
 
     /// Stops a machine's whole emulator. The guest's clocks go on.
@@ -115,7 +115,7 @@ impl Lab {
     }
 
     /// Sends a command to a machine's QEMU. The timeline shows it as `word`.
-    pub(crate) fn tell(&self, node: &str, word: &str, command: &'static str) -> Result<()> {
+    pub(crate) fn send_to_qemu(&self, node: &str, word: &str, command: &'static str) -> Result<()> {
         let machine = self.machine_of(node)?;
         self.note(format!("{word} {node}"));
         machine.command(command, Value::Null).map(drop)

@@ -173,7 +173,7 @@ impl World {
         for change in self.fabric.take_ownership() {
             let (vip, owners) = (change.vip, change.owners);
             // Hundreds of addresses that move together would fill the timeline.
-            if owners.len() > 1 || self.fabric.vips().take(FEW).any(|it| it == vip) {
+            if owners.len() > 1 || self.fabric.vips().take(FEW).any(|known| known == vip) {
                 self.journal.add(change.at, Event::Owners { vip, owners });
             }
         }

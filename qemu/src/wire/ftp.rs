@@ -10,7 +10,8 @@ pub(crate) fn host_port(ip: Ipv4Addr, port: u16) -> String {
 
 /// The reverse of [`host_port`].
 pub(crate) fn parse_host_port(text: &str) -> Option<SocketAddr> {
-    let bytes: Vec<u8> = text.split(',').map(|it| it.parse().ok()).collect::<Option<_>>()?;
+    let bytes: Vec<u8> =
+        text.split(',').map(|number| number.parse().ok()).collect::<Option<_>>()?;
     let [a, b, c, d, high, low] = bytes.try_into().ok()?;
     Some(([a, b, c, d], u16::from_be_bytes([high, low])).into())
 }

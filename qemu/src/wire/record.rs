@@ -259,7 +259,7 @@ mod tests {
         for (second, frame) in (0..).zip([&old, &claim, &new, &accept, &claim, &accept]) {
             record.observe(Duration::from_secs(second), &node, frame);
         }
-        let marks: Vec<bool> = record.all().iter().map(|it| it.released).collect();
+        let marks: Vec<bool> = record.all().iter().map(|tenure| tenure.released).collect();
         assert_eq!(marks, [false, true, true, false]);
     }
 

@@ -65,7 +65,7 @@ pub(crate) fn connects_to(frame: &[u8]) -> Option<IpAddr> {
     let eth = EthernetFrame::new_checked(frame).ok()?;
     let is_request = |protocol: IpProtocol, payload: &[u8]| {
         protocol == IpProtocol::Tcp
-            && TcpPacket::new_checked(payload).is_ok_and(|it| it.syn() && !it.ack())
+            && TcpPacket::new_checked(payload).is_ok_and(|tcp| tcp.syn() && !tcp.ack())
     };
     match EtherType::of(frame)? {
         EtherType::IPV4 => {

@@ -55,7 +55,8 @@ struct Site<'a> {
 impl Installer<'_> {
     /// Adds the lab's own hosts, and opens the loopback ports.
     pub(crate) fn hosts(&mut self, net: &Network, ends: &[MachineEnds]) -> Result<LoopbackPorts> {
-        let servers: Vec<IpAddr> = self.options.servers.iter().map(|it| it.address).collect();
+        let servers: Vec<IpAddr> =
+            self.options.servers.iter().map(|server| server.address).collect();
         let plans = lan::plans(self.boot, &net.segments, &self.options.gateway, &servers);
         let mut sites = Vec::new();
         for ((segment, switch), plan) in net.segments.iter().zip(&net.switches).zip(plans) {
@@ -64,7 +65,9 @@ impl Installer<'_> {
                 sites.push(self.site(segment, switch, plan, ends)?);
             }
         }
-        let nics = ends.iter().flat_map(|it| it.nics.iter().map(|nic| (nic.mac, it.node.clone())));
+        let nics = ends
+            .iter()
+            .flat_map(|machine| machine.nics.iter().map(|nic| (nic.mac, machine.node.clone())));
         let nics: Vec<(Mac, Arc<str>)> = nics.collect();
         self.world.transits = transits(&sites, &nics);
         let mut ports = LoopbackPorts::default();
@@ -139,8 +142,8 @@ impl Installer<'_> {
             self.world.observers.push((observer, Census::new(vips, self.options.census)));
         }
         let known = lan::own(segment).chain(plan.vips.iter().chain(&plan.client).copied());
-        let witness = self.boot.witness.map(|it| it.address);
-        let witness = witness.filter(|it| lan::own(segment).any(|net| net.contains(*it)));
+        let witness = self.boot.witness.map(|witness| witness.address);
+        let witness = witness.filter(|witness| lan::own(segment).any(|net| net.contains(*witness)));
         self.world.router.add_leg(gateway, known.map(|cidr| cidr.addr).chain(witness));
         for &((machine, nic), address) in &plan.leases {
             self.world.router.add_lease(gateway, ends[machine].nics[nic].mac, address);
@@ -152,9 +155,14 @@ impl Installer<'_> {
     /// else the lab's router.
     fn server(&mut self, number: u16, server: &RealServer, sites: &[Site<'_>]) -> Result<()> {
         let mut lans = sites.iter().filter(|site| site.segment.role == NicRole::Lan);
-        let home = lans.find_map(|it| Some((it, lan::within(&it.plan.client, server.address)?)));
+        let home = lans.find_map(|candidate| {
+            Some((candidate, lan::within(&candidate.plan.client, server.address)?))
+        });
         let Some((site, own)) = home else { return Ok(()) };
-        if lan::own(site.segment).chain(site.plan.vips.clone()).any(|it| it.addr == own.addr) {
+        if lan::own(site.segment)
+            .chain(site.plan.vips.clone())
+            .any(|network| network.addr == own.addr)
+        {
             return Ok(());
         }
         let vips = server.vips.iter().copied().map(Cidr::alone);
@@ -163,8 +171,10 @@ impl Installer<'_> {
         let mac = Mac([0x52, 0x54, 0x00, 0x6c, high, low]);
         let index = self.host(&name, mac, &addresses, site.switch)?;
         let host = self.world.host(index);
-        let mut routers = site.plan.vips.iter().chain(&site.plan.gateway).map(|it| it.addr);
-        if let Some(router) = routers.find(|it| own.contains(*it) && !server.vips.contains(it)) {
+        let mut routers = site.plan.vips.iter().chain(&site.plan.gateway).map(|vip| vip.addr);
+        if let Some(router) =
+            routers.find(|router| own.contains(*router) && !server.vips.contains(router))
+        {
             host.route_via(router);
         }
         let server = Server::new(&name, server, host);
@@ -183,7 +193,9 @@ impl Installer<'_> {
         let service = service.copied().unwrap_or(80);
         for (machine, port) in &site.segment.ports {
             let lease = site.plan.leases.iter().find(|((of, _), _)| of == machine);
-            let Some(own) = port.addresses.first().or(lease.map(|(_, it)| it)) else { continue };
+            let Some(own) = port.addresses.first().or(lease.map(|(_, lease)| lease)) else {
+                continue;
+            };
             let mut forward = |port| self.forward(site.client, 0, (own.addr, port).into());
             let node = Arc::clone(&ends[*machine].node);
             match port.role {
@@ -222,7 +234,8 @@ fn transits(sites: &[Site<'_>], nics: &[(Mac, Arc<str>)]) -> Vec<Transit> {
         let end = |site: &Site<'_>| Some((site.client, ipv4(&site.plan.client)?));
         Some(Transit::new(name, end(from)?, ipv4(&from.plan.vips)?, end(to)?, nics.to_vec()))
     };
-    let mut lans = sites.iter().filter(|site| site.segment.ports.iter().any(|(_, it)| it.forward));
+    let mut lans =
+        sites.iter().filter(|site| site.segment.ports.iter().any(|(_, port)| port.forward));
     let Some(first) = lans.next() else { return Vec::new() };
     lans.flat_map(|other| [(other, first), (first, other)]).filter_map(transit).collect()
 }

@@ -55,18 +55,18 @@ struct GateReport {
     deadline: f64,
 }
 
-/// Runs the bench. `tell` gets each step. Needs root, and a kernel that supports the gate.
-pub fn run(rounds: usize, mut tell: impl FnMut(&str) + Send) -> Result<impl Report, String> {
+/// Runs the bench. `report` gets each step. Needs root, and a kernel that supports the gate.
+pub fn run(rounds: usize, mut report: impl FnMut(&str) + Send) -> Result<impl Report, String> {
     // In a separate thread, because it changes its network namespace.
     let measured = std::thread::scope(|scope| {
-        let bench = scope.spawn(|| measure(rounds, &mut tell));
+        let bench = scope.spawn(|| measure(rounds, &mut report));
         bench.join()
     });
     let measured = measured.map_err(|_| "the bench panicked".to_owned())?;
     measured.map_err(|error| format!("{error}; this needs root and Linux 6.6 or later"))
 }
 
-fn measure(rounds: usize, tell: &mut impl FnMut(&str)) -> kodo_sys::Result<GateReport> {
+fn measure(rounds: usize, report: &mut impl FnMut(&str)) -> kodo_sys::Result<GateReport> {
     process::new_network()?;
     let gate = Gate::load([(VIP.into(), 0)].into())?;
     let deadlines = Slots::map(gate.slots())?;
@@ -75,7 +75,7 @@ fn measure(rounds: usize, tell: &mut impl FnMut(&str)) -> kodo_sys::Result<GateR
     let open = || deadlines.set(0, clock::boottime() + Duration::from_secs(3600));
     open();
 
-    tell("the programs by themselves");
+    report("the programs by themselves");
     let nobody = [STATIC; 2];
     let programs = [
         ("heartbeat", frame(0x88b5, &[0; 300])),
@@ -97,7 +97,7 @@ fn measure(rounds: usize, tell: &mut impl FnMut(&str)) -> kodo_sys::Result<GateR
         (address, question, Vec::new())
     });
     for round in 1..=rounds {
-        tell(&format!("round {round} of {rounds}"));
+        report(&format!("round {round} of {rounds}"));
         for (_, question, times) in &mut pings {
             let without = echo(&wire, question)?;
             let attached = gate.attach(wire.nic())?;

@@ -38,11 +38,11 @@ struct KernelsReport {
     kernels: [Kernel; 2],
 }
 
-/// Runs the bench. `tell` gets each step.
-pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
+/// Runs the bench. `report` gets each step.
+pub fn run(times: usize, mut report: impl FnMut(&str)) -> impl Report {
     let clusters = [("debian", PAIR), ("tuned", PAIR.tuned())];
     let mut kernels = clusters.map(|(name, cluster)| {
-        tell(&format!("{name}: the image"));
+        report(&format!("{name}: the image"));
         let boot = boot_json(cluster);
         let file = |name: &str| std::fs::metadata(boot.with_file_name(name));
         let size = |name: &str| file(name).map_or(0, |file| file.len());
@@ -51,7 +51,7 @@ pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
     });
     for n in 1..=times {
         for (kernel, (_, cluster)) in kernels.iter_mut().zip(clusters) {
-            tell(&format!("{}: start {n} of {times}", kernel.name));
+            report(&format!("{}: start {n} of {times}", kernel.name));
             let story = Story::sized(cluster, MEMORY_MB);
             let (pid1, page) = start(&story).expect("a page");
             kernel.pid1.push(pid1);
@@ -63,7 +63,7 @@ pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
         kernel.memory_mb = MEMORY_MB;
         for less in 1..MEMORY_MB / STEP_MB {
             let memory_mb = MEMORY_MB - less * STEP_MB;
-            tell(&format!("{}: {memory_mb} MB", kernel.name));
+            report(&format!("{}: {memory_mb} MB", kernel.name));
             let story = Story::sized(cluster, memory_mb);
             let started = start(&story);
             story.measured();

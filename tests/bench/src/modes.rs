@@ -61,21 +61,21 @@ struct ModesReport {
     everywhere: Missed,
 }
 
-/// Runs the bench. `tell` gets each step.
-pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
-    tell("boot");
+/// Runs the bench. `report` gets each step.
+pub fn run(times: usize, mut report: impl FnMut(&str)) -> impl Report {
+    report("boot");
     let story = Story::sized(PAIR.with(WORDS).serving(&[80, 81]), MEMORY_MB).up();
     let mut active = "node1".to_owned();
     story.all_served_by(&[&active, &active], SOON);
     let mut missed = [Missed::default(), Missed::default()];
     for n in 1..=times {
-        tell(&format!("graceful-move {n} of {times}"));
+        report(&format!("graceful-move {n} of {times}"));
         let heir = story.other(&active);
         for (vip, missed) in missed.iter_mut().enumerate() {
             missed.graceful_move.push(moved(&story, vip, &heir));
         }
 
-        tell(&format!("service-crash {n} of {times}"));
+        report(&format!("service-crash {n} of {times}"));
         let before = story.now();
         story.drill(&heir, "service-kill");
         story.says(&heir, "web: runs again", before, SOON);
@@ -87,7 +87,7 @@ pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
         }
         moved(&story, 1, &heir);
 
-        tell(&format!("power-loss {n} of {times}"));
+        report(&format!("power-loss {n} of {times}"));
         let before = story.now();
         story.lab.power_off(&heir).expect("power off");
         story.all_served_by(&[&active, &active], SOON);

@@ -73,13 +73,14 @@ impl Comparison<'_> {
 
     /// The chosen rows with one setup, and their positions.
     fn chosen(&self, setup: Setup) -> impl Iterator<Item = (usize, &Row)> {
-        let is_named = |row: &Row| self.rows.is_empty() || self.rows.iter().any(|it| it == row.key);
+        let is_named =
+            |row: &Row| self.rows.is_empty() || self.rows.iter().any(|key| key == row.key);
         ROWS.iter().enumerate().filter(move |(_, row)| row.setup == setup && is_named(row))
     }
 }
 
 /// Measures the chosen rows on both pairs, and watches each pair without faults.
-pub fn run(plan: Comparison<'_>, mut tell: impl FnMut(&str)) -> Result<impl Report> {
+pub fn run(plan: Comparison<'_>, mut report: impl FnMut(&str)) -> Result<impl Report> {
     let hardware = |options: &mut Options| {
         options.memory_mb = MEMORY_MB;
         options.probe.every = ASKS;
@@ -93,10 +94,10 @@ pub fn run(plan: Comparison<'_>, mut tell: impl FnMut(&str)) -> Result<impl Repo
         if setup == Setup::Routed
             && let Some(why) = kodo_tests_lab::router::obstacle()
         {
-            tell(&format!("routed VIP: skipped, {why}"));
+            report(&format!("routed VIP: skipped, {why}"));
             continue;
         }
-        tell("kodo: image");
+        report("kodo: image");
         let cluster = setup.cluster();
         let file = boot_json(cluster).with_file_name("cluster.toml");
         for (n, row) in plan.chosen(setup) {
@@ -105,19 +106,19 @@ pub fn run(plan: Comparison<'_>, mut tell: impl FnMut(&str)) -> Result<impl Repo
         // A story raises this thread's priority. It comes first, so that both pairs run with that.
         let story =
             Story::dark_from(cluster, setup.wired(Boot::read(&boot_json(cluster))?), hardware);
-        measure(&mut ours, &story, setup, plan, &mut tell);
+        measure(&mut ours, &story, setup, plan, &mut report);
         story.measured();
         if let Some(command) = plan.beside {
             let story =
                 Story::dark_from(cluster, setup.wired(other_image(command, &file)?), hardware);
-            measure(&mut theirs, &story, setup, plan, &mut tell);
+            measure(&mut theirs, &story, setup, plan, &mut report);
             story.measured();
         } else if !plan.alone {
-            tell("keepalived: image");
+            report("keepalived: image");
             let mut options = Options::default();
             hardware(&mut options);
             let peer = Peer { lab: Lab::with(setup.wired(image::boot(setup)?), options)? };
-            measure(&mut theirs, &peer, setup, plan, &mut tell);
+            measure(&mut theirs, &peer, setup, plan, &mut report);
         }
     }
     Ok(PeersReport {
@@ -163,10 +164,10 @@ fn measure(
     pair: &dyn Pair,
     setup: Setup,
     plan: Comparison<'_>,
-    tell: &mut impl FnMut(&str),
+    report: &mut impl FnMut(&str),
 ) {
     let (lab, name, times) = (pair.lab(), side.name, plan.times);
-    tell(&format!("{name}: boot"));
+    report(&format!("{name}: boot"));
     let (_router, start) = (setup.router(lab), lab.mark());
     lab.power_on_all().expect("power");
     answered_by(lab, |_| true);
@@ -174,9 +175,9 @@ fn measure(
     pair.ready(start);
     steady(lab);
     let mut false_alarms = || {
-        tell(&format!("{name}: {} s on an idle host", plan.quiet.as_secs()));
+        report(&format!("{name}: {} s on an idle host", plan.quiet.as_secs()));
         let idle = watch(pair, plan.quiet);
-        tell(&format!("{name}: {} s on a loaded host", plan.loaded.as_secs()));
+        report(&format!("{name}: {} s on a loaded host", plan.loaded.as_secs()));
         Some([idle, under_load(1, || watch(pair, plan.loaded))])
     };
     match setup {
@@ -189,11 +190,11 @@ fn measure(
         .as_ref()
         .map(|host| Requests::start(host, (lab.boot().vips[0].addr, 80).into(), plan.load));
     for (at, row) in plan.chosen(setup).filter(|_| times > 0) {
-        tell(&format!("{name}: {}, a rehearsal", row.what));
+        report(&format!("{name}: {}, a rehearsal", row.what));
         // The emulator translates code when it first runs, which takes longer than a takeover.
         there_and_back(pair, row, Duration::ZERO);
         let repetition = |n: usize| {
-            tell(&format!("{name}: {}, {} of {times}", row.what, n + 1));
+            report(&format!("{name}: {}, {} of {times}", row.what, n + 1));
             // An outage depends on the age of the last heartbeat. Chance would spread few badly.
             there_and_back(pair, row, setup.beat().mul_f64((n as f64 + 0.5) / times as f64))
         };

@@ -169,8 +169,8 @@ impl World {
     }
 }
 
-/// Runs the bench. `tell` gets each step.
-pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
+/// Runs the bench. `report` gets each step.
+pub fn run(times: usize, mut report: impl FnMut(&str)) -> impl Report {
     let times = times.max(1);
     let quiet = World::quiet;
     let scenes = [
@@ -188,7 +188,7 @@ pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
         ("192 colocations, cold, uneven, little room", quiet().company().uneven().spare(2).cold()),
     ];
     let lines = scenes.iter().map(|(name, world)| {
-        tell(name);
+        report(name);
         world.measure(name, times)
     });
     PlacementReport { times, lines: lines.collect() }

@@ -73,17 +73,17 @@ struct QuietReport {
 }
 
 /// Tries one profile after the other, until one raises no alarm in any watch.
-pub fn run(plan: Watch<'_>, mut tell: impl FnMut(&str)) -> impl Report {
+pub fn run(plan: Watch<'_>, mut report: impl FnMut(&str)) -> impl Report {
     let Watch { from, pairs, minutes, loads } = plan;
     let mut lines = Vec::new();
     for &(profile, words) in PROFILES.iter().skip_while(|(name, _)| *name != from) {
-        tell(&format!("{profile}: boot"));
+        report(&format!("{profile}: boot"));
         let stories: Vec<Story> = (0..pairs.max(1)).map(|_| boot(words)).collect();
         let quiet = loads.iter().all(|&load| {
-            tell(&format!("{profile}: {minutes} min beside {load} busy processor(s)"));
+            report(&format!("{profile}: {minutes} min beside {load} busy processor(s)"));
             let alarm = under_load(load, || watch(&stories, 60 * minutes));
             if let Some((seconds, text)) = &alarm {
-                tell(&format!("{profile}, after {seconds} s: {text}"));
+                report(&format!("{profile}, after {seconds} s: {text}"));
             }
             let quiet = alarm.is_none();
             lines.push(Line { profile, load, alarm });

@@ -29,8 +29,8 @@ pub struct Plan {
     pub machine_mb: u32,
 }
 
-/// Runs the bench. `tell` gets each step.
-pub fn run(plan: Plan, mut tell: impl FnMut(&str)) -> impl crate::Report {
+/// Runs the bench. `report` gets each step.
+pub fn run(plan: Plan, mut report: impl FnMut(&str)) -> impl crate::Report {
     let mut initramfs = 0;
     let runs =
         PROFILES
@@ -41,7 +41,7 @@ pub fn run(plan: Plan, mut tell: impl FnMut(&str)) -> impl crate::Report {
                     story.lab.boot().nodes.values().next().map_or(0, |node| {
                         std::fs::metadata(&node.initrd).map_or(0, |file| file.len())
                     });
-                let run = profile(name, *deadtime, &story, plan, &mut tell);
+                let run = profile(name, *deadtime, &story, plan, &mut report);
                 story.measured();
                 run
             })
@@ -54,7 +54,7 @@ fn profile(
     deadtime: u64,
     story: &Story,
     plan: Plan,
-    tell: &mut impl FnMut(&str),
+    report: &mut impl FnMut(&str),
 ) -> Run {
     let mut run = Run {
         profile: name,
@@ -68,14 +68,14 @@ fn profile(
         idle: plan.idle.as_secs(),
         pid1_kb: Vec::new(),
     };
-    tell(&format!("{name}: cold boot"));
+    report(&format!("{name}: cold boot"));
     let start = story.now();
     story.lab.power_on_all().expect("power");
     story.serving(SOON * 3);
     run.cold_boot = millis(story.now().at.saturating_sub(start.at));
     story.settled();
 
-    tell(&format!("{name}: {} s of peace", plan.idle.as_secs()));
+    report(&format!("{name}: {} s of peace", plan.idle.as_secs()));
     let peace = story.now();
     story.watch(plan.idle);
     run.false_alarms = alarms(story, peace, Level::Warn);
@@ -83,7 +83,7 @@ fn profile(
     run.pid1_kb = nodes.filter_map(|node| resident(story, &node, start)).collect();
 
     for n in 1..=plan.times {
-        tell(&format!("{name}: graceful-move {n} of {}", plan.times));
+        report(&format!("{name}: graceful-move {n} of {}", plan.times));
         let (active, target) = story.roles(SOON);
         let before = story.now();
         let asked = story.admin(&active).move_group(GROUP, &target);
@@ -93,7 +93,7 @@ fn profile(
         story.settled();
         run.failed_in_moves += story.lab.client().failures(before.at).len();
 
-        tell(&format!("{name}: service-crash {n} of {}", plan.times));
+        report(&format!("{name}: service-crash {n} of {}", plan.times));
         let before = story.now();
         story.drill(&target, "service-kill");
         story.says(&target, "restarted in place", before, SOON);
@@ -102,7 +102,7 @@ fn profile(
         run.service_crash.push(story.outage(before));
         story.settled();
 
-        tell(&format!("{name}: power-loss {n} of {}", plan.times));
+        report(&format!("{name}: power-loss {n} of {}", plan.times));
         let before = story.now();
         story.lab.power_off(&target).expect("power off");
         story.served_by(&active, SOON);

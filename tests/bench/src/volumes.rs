@@ -47,24 +47,24 @@ struct VolumesReport {
 }
 
 /// Takes each figure so many times.
-pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
+pub fn run(times: usize, mut progress: impl FnMut(&str)) -> impl Report {
     let mut report = VolumesReport::default();
     let rate = |text: String| -> u64 {
         let last = text.split(' ').next_back().and_then(|word| word.parse().ok());
         last.unwrap_or_else(|| panic!("no rate: {text}"))
     };
-    tell("the bare disk");
+    progress("the bare disk");
     let modules = "virtio_pci virtio_blk crc32c_generic ext4";
     let bare = Scripted::start(cluster(&[]), modules, BARE, Vec::new());
     report.bare = (0..times * RATES).map(|_| rate(bare.run(RATE))).collect();
     drop(bare);
 
-    tell("without a volume");
+    progress("without a volume");
     let story = Story::sized(cluster(IN_MEMORY), MEMORY_MB).up();
     (0..times).for_each(|_| report.takeover_without.push(takeover(&story)));
     story.measured();
 
-    tell("plain DRBD");
+    progress("plain DRBD");
     let modules = format!("{modules} virtio_net drbd");
     let plain = Scripted::all(cluster(&[]), &modules, include_str!("../peer/drbd"));
     report.plain = (0..times * RATES).map(|_| rate(plain.run(RATE))).collect();
@@ -79,7 +79,7 @@ pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
 
     let story = Story::sized(cluster(&[TIMING]), MEMORY_MB).up();
     for n in 1..=times {
-        tell(&format!("with a volume: takeover, {n} of {times}"));
+        progress(&format!("with a volume: takeover, {n} of {times}"));
         report.takeover_with.push(takeover(&story));
     }
     let (active, other) = story.roles(SOON);
@@ -87,7 +87,7 @@ pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
     story.lab.hold_questions(true);
     report.mirrored = (0..times * RATES).map(|_| rate(asks("/rate"))).collect();
     for n in 1..=times {
-        tell(&format!("with a volume: stall and resync, {n} of {times}"));
+        progress(&format!("with a volume: stall and resync, {n} of {times}"));
         story.lab.power_off(&other).expect("power");
         let (start, before) = (Instant::now(), story.now());
         asks("/add/0");
@@ -97,7 +97,9 @@ pub fn run(times: usize, mut tell: impl FnMut(&str)) -> impl Report {
         let [began, ended] = ["resync to the other node", "both replicas are in sync"]
             .map(|text| story.lab.wait_line(&active, text, before, 2 * SOON).expect("a resync").0);
         report.resync_per_gib.push((ended - began) * PARTS);
-        story.status(&other, "healthy", SOON, |it| (it["health"] == "healthy").then_some(()));
+        story.status(&other, "healthy", SOON, |status| {
+            (status["health"] == "healthy").then_some(())
+        });
     }
     story.measured();
     for rates in [&mut report.bare, &mut report.plain, &mut report.mirrored] {
@@ -117,7 +119,7 @@ impl fmt::Display for VolumesReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let median = |rates: &[u64]| rates.get(rates.len() / 2).copied().unwrap_or(0);
         let [bare, plain, mirrored] =
-            [&self.bare, &self.plain, &self.mirrored].map(|it| median(it));
+            [&self.bare, &self.plain, &self.mirrored].map(|samples| median(samples));
         let (without, with) = (&self.takeover_without, &self.takeover_with);
         let (resync, plain_resync) = (&self.resync_per_gib, &self.plain_resync_per_gib);
         writeln!(f, "median (worst) of {}, deadtime 500 ms", self.bare.len() / RATES)?;

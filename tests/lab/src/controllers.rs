@@ -17,14 +17,16 @@ use serde_json::json;
 pub fn with_controllers(lab: &Lab, scenario: impl FnOnce()) {
     let home = tempfile::tempdir().expect("a directory");
     let listeners = [(); 2].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port"));
-    let [power, https] = listeners.each_ref().map(|it| it.local_addr().expect("an address"));
+    let [power, https] =
+        listeners.each_ref().map(|listener| listener.local_addr().expect("an address"));
     let (process, udp) = ipmi_sim(home.path(), power.port()).expect("ipmi_sim, of openipmi");
     let tls = &tls();
     thread::scope(|scope| {
         let _running = Running(process, &listeners);
         lab.add_relay("ipmi", ([192, 168, 0, 8], 623).into(), udp).expect("a host");
         lab.add_relay("redfish", ([192, 168, 0, 9], 443).into(), https).expect("a host");
-        let [power, https] = listeners.each_ref().map(|it| it.incoming().map_while(Result::ok));
+        let [power, https] =
+            listeners.each_ref().map(|listener| listener.incoming().map_while(Result::ok));
         // A client may lose its power in the middle of a request.
         scope.spawn(|| power.for_each(|stream| drop(chassis(lab, "node1", &stream))));
         scope.spawn(|| https.for_each(|stream| drop(redfish(lab, "node2", stream, tls))));

@@ -151,7 +151,7 @@ impl Host {
 impl Drop for Host {
     fn drop(&mut self) {
         // Ends both threads. If this fails, the lab has ended them already.
-        self.cables.iter().for_each(|it| drop(it.shutdown(Shutdown::Both)));
+        self.cables.iter().for_each(|cable| drop(cable.shutdown(Shutdown::Both)));
     }
 }
 

@@ -27,7 +27,8 @@ fn dial(to: SocketAddr, window: Option<usize>) -> TcpStream {
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let socket = rustix::net::socket_with(AddressFamily::INET, SocketType::STREAM, flags, None);
     let socket = socket.expect("a socket");
-    window.inspect(|it| sockopt::set_socket_recv_buffer_size(&socket, *it).expect("a buffer"));
+    window
+        .inspect(|bytes| sockopt::set_socket_recv_buffer_size(&socket, *bytes).expect("a buffer"));
     // An error shows when the connection is used.
     let _ = rustix::net::connect(&socket, &to);
     socket.into()
@@ -90,17 +91,19 @@ impl Requests {
                 let (stream, began) = (dial(to, None), Instant::now());
                 open.push_back(Request { stream, began, answer: None });
             }
-            let wanted = |it: &Request| match it.answer {
+            let wanted = |request: &Request| match request.answer {
                 None => PollFlags::OUT,
                 Some(_) => PollFlags::IN,
             };
-            let mut all: Vec<_> =
-                open.iter().map(|it| PollFd::new(&it.stream, wanted(it))).collect();
+            let mut all: Vec<_> = open
+                .iter()
+                .map(|connection| PollFd::new(&connection.stream, wanted(connection)))
+                .collect();
             let _ = poll(&mut all, Some(&Timespec::default()));
-            let ready: Vec<bool> = all.iter().map(|it| !it.revents().is_empty()).collect();
+            let ready: Vec<bool> = all.iter().map(|polled| !polled.revents().is_empty()).collect();
             let (mut ready, mut results) = (ready.into_iter(), shared.lock().expect("no panic"));
             open.retain_mut(|request| {
-                let end = ready.next().filter(|it| *it).and_then(|_| request.advance());
+                let end = ready.next().filter(|is_ready| *is_ready).and_then(|_| request.advance());
                 let end = end.or((request.began.elapsed() >= GIVE_UP).then_some(false));
                 results.extend(end.map(|good| (Instant::now(), good)));
                 end.is_none()

@@ -12,7 +12,7 @@ pub fn has_commit(commit: &str) -> bool {
         .args(["cat-file", "-e", commit])
         .current_dir(workspace())
         .output()
-        .is_ok_and(|it| it.status.success())
+        .is_ok_and(|output| output.status.success())
 }
 
 /// Builds a cluster's file, without its `suite`, with the release at `commit`. Returns its `boot.json`.

@@ -46,8 +46,9 @@ impl Resizing {
     /// Waits until so many nodes are the whole cluster, and it is healthy.
     pub fn healthy(&self, count: usize) {
         for node in &self.story.nodes()[..count] {
-            self.story.status(node, "a healthy cluster", STEP / 4, |it| {
-                (it["health"] == "healthy" && it["view"]["members"].as_array()?.len() == count)
+            self.story.status(node, "a healthy cluster", STEP / 4, |status| {
+                (status["health"] == "healthy"
+                    && status["view"]["members"].as_array()?.len() == count)
                     .then_some(())
             });
         }
@@ -57,7 +58,7 @@ impl Resizing {
     pub fn begin(&self, grows: bool) -> Daemon {
         let files = if grows { [self.small, self.large] } else { [self.large, self.small] };
         let places = Vec::from_iter(
-            self.story.nodes().iter().map(|it| self.story.admin(it).address().to_string()),
+            self.story.nodes().iter().map(|node| self.story.admin(node).address().to_string()),
         );
         let mut kodo = Command::new(command());
         kodo.args(["resize", "--yes", "--out"]).arg(self.out.path()).args(files.map(cluster_file));

@@ -34,7 +34,7 @@ pub fn obstacle() -> Option<&'static str> {
 
 /// Leaves the gateways' addresses to the router, and puts the lab's client on the second LAN.
 pub fn behind(mut boot: Boot) -> Boot {
-    boot.nodes.values_mut().flat_map(|it| &mut it.ports).for_each(|it| it.routers.clear());
+    boot.nodes.values_mut().flat_map(|node| &mut node.ports).for_each(|port| port.routers.clear());
     boot.vip_lans = vec![2; boot.vips.len()];
     boot
 }
@@ -75,9 +75,11 @@ impl Router {
 
     /// Starts FRR with every node's addresses on its first LAN as neighbours, and more lines about them.
     pub fn start(&mut self, lab: &Lab, more: &str) {
-        let nodes = lab.boot().nodes.values().flat_map(|it| it.ports().swap_remove(0).addresses);
-        let neighbours =
-            String::from_iter(nodes.map(|it| format!("neighbor {} peer-group kodo\n", it.addr)));
+        let nodes =
+            lab.boot().nodes.values().flat_map(|node| node.ports().swap_remove(0).addresses);
+        let neighbours = String::from_iter(
+            nodes.map(|node| format!("neighbor {} peer-group kodo\n", node.addr)),
+        );
         let bgp = format!(
             "router bgp 65000\nbgp router-id 192.168.0.254\nno bgp ebgp-requires-policy\nneighbor kodo peer-group\nneighbor kodo remote-as 65001\n\
              neighbor kodo bfd profile fast\n{neighbours}{more}\naddress-family ipv6 unicast\nneighbor kodo activate\n"
@@ -150,7 +152,7 @@ impl Router {
             .as_array()
             .into_iter()
             .flatten()
-            .filter_map(|it| Some(it["peer"]["peerId"].as_str()?.to_owned()))
+            .filter_map(|path| Some(path["peer"]["peerId"].as_str()?.to_owned()))
             .collect()
     }
 }

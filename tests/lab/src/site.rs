@@ -91,8 +91,9 @@ impl Monitor {
     pub fn metrics<const N: usize>(&self, node: &str, series: [&str; N]) -> [f64; N] {
         let text = self.scrape(node);
         series.map(|name| {
-            let value =
-                text.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+            let value = text
+                .lines()
+                .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
             value.unwrap_or_else(|| panic!("no {name} in\n{text}"))
         })
     }

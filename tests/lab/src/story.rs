@@ -381,7 +381,8 @@ impl Story {
         let long = HANDOVER + ON_ITS_WAY;
         let owner = |lab: &Lab| {
             let tenures = lab.wire().tenures(self.vip());
-            let last = tenures.iter().rfind(|it| *it.node == *node && it.from >= since.at)?;
+            let last =
+                tenures.iter().rfind(|tenure| *tenure.node == *node && tenure.from >= since.at)?;
             (last.until.saturating_sub(last.from) >= long).then_some(())
         };
         self.waits("a tenure on the wire", END, owner);

@@ -211,7 +211,7 @@ impl Page {
         let request = format!("GET {path} HTTP/1.1\r\nHost: lab.test\r\n{headers}\r\n");
         stream.get_mut().write_all(request.as_bytes())?;
         let head = head(stream)?;
-        let length = header(&head, "content-length").and_then(|it| it.parse().ok());
+        let length = header(&head, "content-length").and_then(|text| text.parse().ok());
         let mut body = vec![0; length.unwrap_or(0)];
         stream.read_exact(&mut body)?;
         Ok(Page { head, body: String::from_utf8_lossy(&body).into_owned() })

@@ -42,7 +42,7 @@ route = [{ server = [{ address = "10.1.0.21:80" }, { address = "10.1.0.22:80" }]
 [[group]]"#;
 
 fn seed() -> u64 {
-    std::env::var("KODO_SEED").map_or(1, |it| it.parse().expect("a number"))
+    std::env::var("KODO_SEED").map_or(1, |seed| seed.parse().expect("a number"))
 }
 
 /// The cluster file in a version. Each has another header, and every second one another weight.
@@ -63,7 +63,7 @@ fn words(version: usize) -> Variant {
 /// The first figure after a label in the output of `kodo explain timing`.
 fn explained(text: &str, label: &str) -> Duration {
     let line = text.lines().find_map(|line| line.trim_start().strip_prefix(label));
-    let figure = line.and_then(|it| it.split_whitespace().next()).expect("the label");
+    let figure = line.and_then(|line| line.split_whitespace().next()).expect("the label");
     let number = figure.trim_end_matches(['m', 's']).parse::<f64>().expect("a number");
     Duration::from_secs_f64(if figure.ends_with("ms") { number / 1000.0 } else { number })
 }
@@ -91,14 +91,15 @@ struct Soak<'s> {
 impl Soak<'_> {
     fn healthy(&self) {
         for node in self.story.nodes() {
-            self.story
-                .status(&node, "health", SOON, |it| (it["health"] == "healthy").then_some(()));
+            self.story.status(&node, "health", SOON, |status| {
+                (status["health"] == "healthy").then_some(())
+            });
         }
     }
 
     fn active(&self) -> String {
-        let holder = |it: &serde_json::Value| {
-            Some(kodo_tests_lab::named(&it["groups"], GROUP)?["holder"].as_str()?.to_owned())
+        let holder = |value: &serde_json::Value| {
+            Some(kodo_tests_lab::named(&value["groups"], GROUP)?["holder"].as_str()?.to_owned())
         };
         self.story.status("node1", "the active node", SOON, holder)
     }
@@ -204,9 +205,9 @@ fn pair_under_load_has_outages_and_alerts_only_for_its_faults() {
         let (allowed, is_fault) = soak.take(step);
         soak.healthy();
         story.watch(ALERTS);
-        let gaps = load.each_ref().map(|it| it.longest_gap(since));
+        let gaps = load.each_ref().map(|clients| clients.longest_gap(since));
         let (counts, alerts) =
-            (load.each_ref().map(|it| it.counts(since)), &monitor.problems()[alerts..]);
+            (load.each_ref().map(|clients| clients.counts(since)), &monitor.problems()[alerts..]);
         println!(
             "seed {seed}, {previous:.0?}: {step:?}: gaps {gaps:.1?}, good and failed {counts:?}, {alerts:?}"
         );

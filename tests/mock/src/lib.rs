@@ -41,7 +41,9 @@ impl Request {
     /// Its bearer token; empty if it has none.
     #[must_use]
     pub fn token(&self) -> &str {
-        self.header("authorization").and_then(|it| it.strip_prefix("Bearer ")).unwrap_or_default()
+        self.header("authorization")
+            .and_then(|value| value.strip_prefix("Bearer "))
+            .unwrap_or_default()
     }
 }
 
@@ -90,5 +92,6 @@ pub fn serve(mut answer: impl FnMut(Request) -> Option<Response> + Send + 'stati
 /// The same for the API of a node without TLS, which refuses the client's query whether it requires that.
 pub fn node(mut answer: impl FnMut(Request) -> Option<Response> + Send + 'static) -> String {
     let refusal = || Some(Response::new(405, ""));
-    serve(move |it| if it.method == "OPTIONS" { refusal() } else { answer(it) }).to_string()
+    serve(move |request| if request.method == "OPTIONS" { refusal() } else { answer(request) })
+        .to_string()
 }

@@ -157,7 +157,7 @@ impl World<'_> {
                 self.unmount(n);
             }
         }
-        self.tell_copies();
+        self.report_copies();
     }
 
     /// Whether replication passes.
@@ -170,7 +170,7 @@ impl World<'_> {
     }
 
     /// Tells each engine what changed about its copy.
-    fn tell_copies(&mut self) {
+    fn report_copies(&mut self) {
         let Some(mut disks) = self.state.copies else { return };
         for n in 0..2 {
             let status = disks.status(n);
@@ -208,7 +208,7 @@ impl World<'_> {
             self.volume(n, Outcome::Started);
         }
         self.state.copies = Some(disks);
-        self.tell_copies();
+        self.report_copies();
     }
 
     pub(crate) fn unmount(&mut self, n: usize) {
@@ -221,7 +221,7 @@ impl World<'_> {
             self.volume(n, Outcome::Stopped);
         }
         self.state.copies = Some(disks);
-        self.tell_copies();
+        self.report_copies();
     }
 
     pub(crate) fn go_alone(&mut self, n: usize) {

@@ -34,5 +34,5 @@ pub use resize::Resize;
 pub use search::{Outcome, Violation, search, walk};
 pub use setting::{Budget, Cast, Pace, Policy, Setting, Shape, Start, shapes};
 pub use state::State;
-pub use story::{shrink, tell};
+pub use story::{narrate, shrink};
 pub use suite::{deep, quick};

@@ -198,7 +198,7 @@ impl Setting {
     }
 
     /// The text of a move in a story.
-    pub(crate) fn tell(&self, step: Move) -> String {
+    pub(crate) fn narrate(&self, step: Move) -> String {
         match step {
             Move::Mend(shape) => format!("mended: {}", self.shapes[shape].name),
             Move::Cut(shape) => format!("cut: {}", self.shapes[shape].name),

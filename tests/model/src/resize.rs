@@ -71,7 +71,7 @@ impl Resizing {
             true => (File::Large, NODES),
             false => (File::Small, PAIR.len()),
         };
-        if self.stored[..nodes].iter().all(|it| *it == file) { nodes } else { 0 }
+        if self.stored[..nodes].iter().all(|stored| *stored == file) { nodes } else { 0 }
     }
 }
 
@@ -85,7 +85,7 @@ impl World<'_> {
             .state
             .resizing
             .as_mut()
-            .is_some_and(|it| std::mem::replace(&mut it.stored[n], file) != file)
+            .is_some_and(|resizing| std::mem::replace(&mut resizing.stored[n], file) != file)
         {
             self.state.judge.mended_since = None;
         }
@@ -112,9 +112,9 @@ impl World<'_> {
     fn spread(&mut self, old: File, new: File) {
         let cut = self.setting.cut(self.state.environment.cut);
         for n in 0..NODES {
-            let offers = |it: usize| {
-                self.runs_file(it, new)
-                    && cut & (1 << (n * NODES + it) | 1 << (it * NODES + n)) == 0
+            let offers = |other: usize| {
+                self.runs_file(other, new)
+                    && cut & (1 << (n * NODES + other) | 1 << (other * NODES + n)) == 0
             };
             if self.runs_file(n, new) {
                 self.store(n, new);
@@ -140,15 +140,15 @@ impl World<'_> {
         else {
             return;
         };
-        if view != other || !self.state.nodes.iter().any(|it| it.acts) {
+        if view != other || !self.state.nodes.iter().any(|node| node.acts) {
             return;
         }
         let with = |file| PAIR.into_iter().find(|n| stored[*n] == file);
         if let (Resize::Grow, Some(n)) = (direction, with(File::Small)) {
             self.reboot(n, File::Between);
         } else if with(old).is_some() {
-            if view.members.iter().all(|it| self.state.nodes[it.index()].runs()) {
-                view.members.iter().for_each(|it| self.stage(it.index(), new));
+            if view.members.iter().all(|member| self.state.nodes[member.index()].runs()) {
+                view.members.iter().for_each(|member| self.stage(member.index(), new));
                 self.order(view.coordinator.index(), Command::Adopt(new as u64));
             }
         } else if let (Resize::Shrink, Some(n)) = (direction, with(File::Between)) {

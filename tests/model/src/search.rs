@@ -35,14 +35,14 @@ struct Counts {
 
 impl Searched {
     pub(crate) fn new(setting: &Setting) -> Searched {
-        let variants = setting.resize.map_or(vec![None], |it| {
-            [0, 1].map(|favoured| Some(Resizing::new(it, favoured))).into()
+        let variants = setting.resize.map_or(vec![None], |resize| {
+            [0, 1].map(|favoured| Some(Resizing::new(resize, favoured))).into()
         });
         Searched {
             begins: setting
                 .casts
                 .iter()
-                .flat_map(|cast| variants.iter().map(|it| begin(setting, cast, *it)))
+                .flat_map(|cast| variants.iter().map(|variant| begin(setting, cast, *variant)))
                 .collect(),
             setting: Arc::new(setting.clone()),
             counts: Arc::default(),
@@ -215,18 +215,18 @@ pub fn walk(setting: &Setting, mut seeds: std::ops::Range<u64>) -> Option<Violat
             history.push(step);
             state = model.next_state(&state, step)?;
         }
-        let (_, promise) = Broken::ALL.iter().find(|it| Some(it.0) == state.judge.broken)?;
+        let (_, promise) = Broken::ALL.iter().find(|known| Some(known.0) == state.judge.broken)?;
         Some(Violation { promise, begin, history })
     })
 }
 
-/// Searches everything that a setting allows, or stops after `limit`. Calls `tell` now and then
+/// Searches everything that a setting allows, or stops after `limit`. Calls `report` now and then
 /// with the number of distinct states so far.
 pub fn search(
     setting: &Setting,
     threads: usize,
     limit: Option<Duration>,
-    mut tell: impl FnMut(usize),
+    mut narrate: impl FnMut(usize),
 ) -> Outcome {
     let model = Searched::new(setting);
     let counts = Arc::clone(&model.counts);
@@ -241,7 +241,7 @@ pub fn search(
     let mut checker = builder.spawn_dfs();
     for handle in checker.handles() {
         while !handle.is_finished() {
-            tell(checker.unique_state_count());
+            narrate(checker.unique_state_count());
             std::thread::park_timeout(Duration::from_millis(200));
         }
         handle.join().expect("the checker itself does not panic");

@@ -53,7 +53,7 @@ fn without(history: &[Move], at: usize, span: usize) -> Vec<Move> {
 
 /// All events of a history, one line each.
 #[must_use]
-pub fn tell(setting: &Setting, violation: &Violation) -> Vec<String> {
+pub fn narrate(setting: &Setting, violation: &Violation) -> Vec<String> {
     let model = Searched::new(setting);
     let mut lines = Some(Vec::new());
     let end = replay(setting, &model.begins()[violation.begin], &violation.history, &mut lines);
@@ -96,7 +96,7 @@ fn replay(
             next
         } else {
             if let Some(lines) = lines {
-                lines.push(format!("** {}", setting.tell(*step)));
+                lines.push(format!("** {}", setting.narrate(*step)));
             }
             setting.play(&state, *step)
         };

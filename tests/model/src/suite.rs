@@ -91,7 +91,7 @@ pub fn deep() -> Vec<Setting> {
 /// A change of size with one fault: any if `is_deep`, else a node that crashes or is cut off.
 fn resizing(name: &'static str, direction: Resize, is_deep: bool) -> Setting {
     let shapes =
-        shapes(3).into_iter().filter(|it| is_deep || it.name.ends_with("-- all")).collect();
+        shapes(3).into_iter().filter(|shape| is_deep || shape.name.ends_with("-- all")).collect();
     let budget = budget(1, [1, 1, is_deep.into(), is_deep.into(), 0]);
     Setting { nodes: 3, resize: Some(direction), shapes, budget, ..model(name, Policy::Ping) }
 }

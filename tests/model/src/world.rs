@@ -109,7 +109,7 @@ impl World<'_> {
         if self.setting.policy == Policy::Ping && now >= self.state.nodes[n].next_ping {
             self.state.nodes[n].next_ping = now + TICK;
             let is_cut_off = self.state.environment.cut != 0
-                && self.state.resizing.is_some_and(|it| it.favoured != n);
+                && self.state.resizing.is_some_and(|resizing| resizing.favoured != n);
             if self.state.environment.reach & (1 << n) != 0 && !is_cut_off {
                 let node = &self.state.nodes[n];
                 let (asked, life) = (node.local(now), node.lives);
@@ -133,10 +133,10 @@ impl World<'_> {
         (node.booted, node.stood, node.next_ping) = (now, 0, now);
         let life = node.lives;
         self.say(n, || format!("boots, life {life}"));
-        let config = self
-            .state
-            .resizing
-            .map_or_else(|| self.setting.config(n), |it| it.stored[n].config(self.setting, n));
+        let config = self.state.resizing.map_or_else(
+            || self.setting.config(n),
+            |resizing| resizing.stored[n].config(self.setting, n),
+        );
         let boot = boot_id(n, life);
         self.state.judge.life_begins(n);
         let engine = Box::new(Engine::new(config, boot, boot.0, Duration::ZERO));

@@ -1,21 +1,21 @@
 //! Searches most models of the quick suite completely: no promise is broken, and no required event
 //! is missing.
 
-use kodo_tests_model::{quick, search, shrink, tell};
+use kodo_tests_model::{narrate, quick, search, shrink};
 
 /// These take minutes. They are left to the deep suite, whose models include them.
 const LARGEST: [&str; 2] = ["pair-ping", "three-quorum-torn"];
 
 #[test]
 fn the_models_hold() {
-    for mut setting in quick().into_iter().filter(|it| !LARGEST.contains(&it.name)) {
+    for mut setting in quick().into_iter().filter(|setting| !LARGEST.contains(&setting.name)) {
         // The same goes for its second fault.
         if setting.name == "pair-accept" {
             setting.budget.faults = 1;
         }
         let outcome = search(&setting, 2, None, |_| {});
         if let Some(violation) = &outcome.violation {
-            let story = tell(&setting, &shrink(&setting, violation)).join("\n");
+            let story = narrate(&setting, &shrink(&setting, violation)).join("\n");
             panic!("{}: {}\n{story}", setting.name, violation.promise);
         }
         assert!(outcome.finished, "{} was not searched to its end", setting.name);
@@ -26,13 +26,15 @@ fn the_models_hold() {
 
 #[test]
 fn resizing_holds_for_200_seeds_with_three_faults() {
-    for mut setting in kodo_tests_model::deep().into_iter().filter(|it| it.resize.is_some()) {
+    for mut setting in
+        kodo_tests_model::deep().into_iter().filter(|setting| setting.resize.is_some())
+    {
         (setting.budget.faults, setting.budget.cuts, setting.budget.crashes) = (3, 2, 3);
         if let Some(violation) = kodo_tests_model::walk(&setting, 0..200) {
             panic!(
                 "{}:\n{}",
                 setting.name,
-                tell(&setting, &shrink(&setting, &violation)).join("\n")
+                narrate(&setting, &shrink(&setting, &violation)).join("\n")
             );
         }
     }

@@ -118,7 +118,8 @@ impl Site {
     #[must_use]
     pub fn free_port(&self) -> u16 {
         until(|| {
-            let tcp = TcpListener::bind((self.address, 0)).and_then(|it| it.local_addr());
+            let tcp =
+                TcpListener::bind((self.address, 0)).and_then(|listener| listener.local_addr());
             let address = tcp.map_err(|error| error.to_string())?;
             UdpSocket::bind(address).map(|_| address.port()).map_err(|error| error.to_string())
         })

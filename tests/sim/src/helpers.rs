@@ -130,8 +130,13 @@ impl World {
             return;
         }
         let now = self.now();
-        let running = self.machines.iter().filter(|it| it.node.is_some() && !it.ills.still());
-        if running.filter(|it| it.kernel.answers_inside(group, it.clock.local(now))).count() > 1 {
+        let running =
+            self.machines.iter().filter(|machine| machine.node.is_some() && !machine.ills.still());
+        if running
+            .filter(|machine| machine.kernel.answers_inside(group, machine.clock.local(now)))
+            .count()
+            > 1
+        {
             self.checks.broken("1", now, "two machines answer for a VIP on the second LAN");
         }
     }

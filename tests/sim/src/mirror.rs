@@ -196,11 +196,11 @@ impl World {
             }
             Step::Told(_) => unreachable!("PID 1's"),
         }
-        self.tell_copy(id);
+        self.report_copy(id);
     }
 
     /// Reports a changed state to PID 1, in order.
-    fn tell_copy(&mut self, id: usize) {
+    fn report_copy(&mut self, id: usize) {
         let now = self.now();
         let wait = self.machines[id].rng.time(Duration::from_micros(100), ms(8));
         let copy = self.copy(id);
@@ -306,7 +306,7 @@ impl World {
         if !equal {
             self.later(source, wait, Happening::Mirror(Step::Synced(session)));
         }
-        self.tell_copy(1 - id);
+        self.report_copy(1 - id);
     }
 
     /// The resync ends on both sides, if its connection still works.
@@ -323,7 +323,7 @@ impl World {
         self.copy(id).link = Link::Synced;
         let wait = self.machines[id].rng.time(ms(1), ms(500));
         self.later(id, wait, Happening::Mirror(Step::Cleared(session)));
-        self.tell_copy(1 - id);
+        self.report_copy(1 - id);
     }
 
     /// The engine lets the copy go on alone. The flag is on the disk some time later.
@@ -374,7 +374,7 @@ impl World {
                 // The helper hangs until writes go on.
                 DrbdRole::Frozen => self.copy(id).leaving = Some(token),
             }
-            return self.tell_copy(id);
+            return self.report_copy(id);
         }
         let other = *self.copy(1 - id);
         let copy = *self.copy(id);
@@ -385,7 +385,7 @@ impl World {
             // The other node's engine is gone, but its kernel still replicates. This freezes it.
             self.copy(id).disconnect();
             self.copy(1 - id).disconnect();
-            self.tell_copy(1 - id);
+            self.report_copy(1 - id);
         }
         let copy = self.copy(id);
         if copy.link == Link::Down && copy.mark == Mark::Pair {
@@ -394,7 +394,7 @@ impl World {
             copy.role = DrbdRole::Primary;
             self.mounts(id, token);
         }
-        self.tell_copy(id);
+        self.report_copy(id);
     }
 
     /// Every copy that accepts writes gets one. Judges the promises about the data.

@@ -181,7 +181,7 @@ impl World {
         }
         for happening in core::mem::take(&mut self.machines[id].inbox) {
             if self.machines[id].life == life && self.machines[id].decides() {
-                self.tell(id, happening);
+                self.report_happening(id, happening);
             }
         }
         if self.machines[id].life == life && self.machines[id].decides() {

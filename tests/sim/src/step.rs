@@ -75,10 +75,10 @@ impl World {
         if !machine.decides() {
             return machine.keep(happening);
         }
-        self.tell(id, happening);
+        self.report_happening(id, happening);
     }
 
-    pub(crate) fn tell(&mut self, id: usize, happening: Happening) {
+    pub(crate) fn report_happening(&mut self, id: usize, happening: Happening) {
         let machine = &mut self.machines[id];
         match happening {
             Happening::PortReady(port) => {

@@ -156,39 +156,39 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         kodo_tests_lab::command();
     }
     let mut steps = Steps::new();
-    let tell = |what: &str| steps.note(what);
+    let progress = |what: &str| steps.note(what);
     match args.what {
         What::Takeover { times, idle, memory } => {
             let plan = Plan { times, idle: Duration::from_secs(idle), machine_mb: memory };
-            show("takeover", &bench::takeover(plan, tell))
+            show("takeover", &bench::takeover(plan, progress))
         }
-        What::Kernels { times } => show("kernels", &bench::kernels(times, tell)),
-        What::Modes { times } => show("modes", &bench::modes(times, tell)),
+        What::Kernels { times } => show("kernels", &bench::kernels(times, progress)),
+        What::Modes { times } => show("modes", &bench::modes(times, progress)),
         What::Peers { times, quiet, loaded, ref rows, ref beside, load, alone } => {
             let [quiet, loaded] = [quiet, loaded.unwrap_or(quiet)].map(Duration::from_secs);
             let plan =
                 Comparison { times, quiet, loaded, rows, beside: beside.as_deref(), load, alone };
-            show("peers", &bench::peers(plan, tell)?)
+            show("peers", &bench::peers(plan, progress)?)
         }
         What::Quiet { ref from, pairs, minutes, ref load } => {
-            show("quiet", &bench::quiet(Watch { from, pairs, minutes, loads: load }, tell))
+            show("quiet", &bench::quiet(Watch { from, pairs, minutes, loads: load }, progress))
         }
         What::Rates { times, seconds } => show(
             "rates",
-            &bench::rates(times.get(), Duration::from_secs(seconds.get() as u64), tell)?,
+            &bench::rates(times.get(), Duration::from_secs(seconds.get() as u64), progress)?,
         ),
         What::Balancer { times, heartbeat } => {
             let beat = std::time::Duration::from_millis(heartbeat);
-            show("balancer", &bench::balancer(times.get(), beat, tell)?)
+            show("balancer", &bench::balancer(times.get(), beat, progress)?)
         }
         What::Cost { no_proxy, ref pairs, ref sides } => {
             let mut pairs = pairs.clone();
-            pairs.retain(|it| !no_proxy || it != "proxy");
-            show("cost", &bench::cost(&pairs, sides, &target().join("node"), tell)?)
+            pairs.retain(|pair| !no_proxy || pair != "proxy");
+            show("cost", &bench::cost(&pairs, sides, &target().join("node"), progress)?)
         }
-        What::Volumes { times } => show("volumes", &bench::volumes(times, tell)),
-        What::Gate { rounds } => show("gate", &bench::gate(rounds, tell)?),
-        What::Placement { times } => show("placement", &bench::placement(times, tell)),
+        What::Volumes { times } => show("volumes", &bench::volumes(times, progress)),
+        What::Gate { rounds } => show("gate", &bench::gate(rounds, progress)?),
+        What::Placement { times } => show("placement", &bench::placement(times, progress)),
         What::Engine => engine(),
     }
 }

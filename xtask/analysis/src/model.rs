@@ -66,7 +66,7 @@ pub(crate) fn run(args: &Args) -> Result {
         );
         if verdict.is_err() {
             failed.push(setting.name);
-            tell(setting, &outcome);
+            narrate(setting, &outcome);
         }
     }
     std::panic::set_hook(told);
@@ -121,12 +121,12 @@ fn verdict(setting: &Setting, outcome: &Outcome) -> Result<(), String> {
 }
 
 /// Prints the shortest history that violates the promise.
-fn tell(setting: &Setting, outcome: &Outcome) {
+fn narrate(setting: &Setting, outcome: &Outcome) {
     let Some(violation) = &outcome.violation else {
         return;
     };
     let shrunk = kodo_tests_model::shrink(setting, violation);
-    for line in kodo_tests_model::tell(setting, &shrunk) {
+    for line in kodo_tests_model::narrate(setting, &shrunk) {
         println!("    {line}");
     }
 }

@@ -73,7 +73,7 @@ pub(crate) fn run(args: &Args) -> Result {
     }
     let chosen = choose(&args.scenario)?;
     if let (Some(seed), None, [only]) = (args.seed, args.seeds.or(args.minutes), &chosen[..]) {
-        return tell(&only.plan(seed), &format!("seed {seed}"));
+        return print_history(&only.plan(seed), &format!("seed {seed}"));
     }
     // The history shows a node's panic. The panic message would only garble the progress bar.
     let told = std::panic::take_hook();
@@ -190,7 +190,10 @@ fn shrink(failure: &Failure) -> Result {
     std::fs::create_dir_all(&directory)?;
     std::fs::write(&path, serde_json::to_string_pretty(&plan)?)?;
     // The result does not matter here, because the failure is reported with all others.
-    let _ = tell(&plan, &format!("shrunk from seed {}, kept as {}", plan.seed, path.display()));
+    let _ = print_history(
+        &plan,
+        &format!("shrunk from seed {}, kept as {}", plan.seed, path.display()),
+    );
     Ok(())
 }
 
@@ -199,11 +202,11 @@ fn replay(path: &Path) -> Result {
         .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     let plan: Plan = serde_json::from_str(&text)
         .map_err(|error| format!("{} is not a plan: {error}", path.display()))?;
-    tell(&plan, &path.display().to_string())
+    print_history(&plan, &path.display().to_string())
 }
 
 /// Runs a plan and prints its history.
-fn tell(plan: &Plan, what: &str) -> Result {
+fn print_history(plan: &Plan, what: &str) -> Result {
     let outcome: Outcome = in_thread(|| kodo_tests_sim::run(plan, true))?;
     println!("== {}: {what}, commit {}", plan.scenario, commit());
     println!("   {:?}", plan.cluster);

@@ -129,7 +129,8 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
     for (mut element, members) in holders {
         for Word { text, place } in members {
             let id = Some(text.as_str());
-            let Some(at) = resources.iter().position(|it| it.attribute("id") == id) else {
+            let Some(at) = resources.iter().position(|resource| resource.attribute("id") == id)
+            else {
                 let text = shorten(text);
                 let what = format!("`{text}` is not defined in this file, or is in two groups");
                 let next = format!("save the whole configuration: {SHOW}");
@@ -368,7 +369,7 @@ fn with_both(mut element: Element, words: &[Word], names: [[&str; 2]; 2]) -> Ele
     let named: Vec<_> = words.iter().filter(|word| word.pair().is_none()).collect();
     let in_set = |word: &&Word| word.text.starts_with(['(', '[', '{', '/']);
     if named.len() != 2 || named.iter().any(in_set) {
-        let bare = named.iter().map(|it| it.text.trim_matches(['(', ')', '[', ']', '{', '}']));
+        let bare = named.iter().map(|word| word.text.trim_matches(['(', ')', '[', ']', '{', '}']));
         for word in bare.filter(|word| !word.is_empty()) {
             let mut parts = word.splitn(2, ':');
             let member = Element::new("resource_ref", &element.place).with("id", parts.next());

@@ -11,7 +11,7 @@ use super::element::Element;
 impl<'a> Reader<'a> {
     fn parameters(&self, node: &'a Element) -> BTreeMap<&'a str, &'a str> {
         let pairs = self.pairs(node, &["instance_attributes"]).into_iter();
-        pairs.filter_map(|it| Some((it.attribute("name")?, it.attribute("value")?))).collect()
+        pairs.filter_map(|pair| Some((pair.attribute("name")?, pair.attribute("value")?))).collect()
     }
 
     /// A parameter of an OCF agent, or of the Heartbeat script that numbers its parameters.

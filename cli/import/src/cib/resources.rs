@@ -122,7 +122,7 @@ impl<'a> Reader<'a> {
         if !promotable {
             return;
         }
-        let home = self.draft.groups.iter_mut().find(|it| it.name == clone);
+        let home = self.draft.groups.iter_mut().find(|group| group.name == clone);
         if let Some(Member::Service(service)) = home.and_then(|home| home.members.first_mut()) {
             service.words.insert(0, ("promotable", "true".to_owned()));
         }

@@ -55,7 +55,7 @@ impl<'a> Reader<'a> {
         let first = homes.next().flatten();
         // A clone and its promoted instance are different groups.
         let is_other =
-            |(id, _): &(&str, &str)| self.roles.get(*id).is_some_and(|it| Some(it) != first);
+            |(id, _): &(&str, &str)| self.roles.get(*id).is_some_and(|role| Some(role) != first);
         first.is_some() && homes.all(|home| home == first) && !operands.iter().any(is_other)
     }
 

@@ -96,7 +96,7 @@ impl<'a> Reader<'a> {
             if is_tie(rule) {
                 if rule
                     .inside(&["resource_set"])
-                    .any(|it| it.attribute("sequential") != Some("false"))
+                    .any(|set| set.attribute("sequential") != Some("false"))
                 {
                     in_sets.extend(edges.clone());
                 }

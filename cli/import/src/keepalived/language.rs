@@ -64,8 +64,9 @@ impl Source {
             let line = line.trim();
             let is_for_host = |(first, _): &(&str, &str)| first.starts_with('@');
             let bare = line.split_once(char::is_whitespace).filter(is_for_host);
-            let may_continue = joins || definition(bare.map_or(line, |it| it.1.trim())).is_some();
-            let begun = line.strip_suffix('\\').filter(|it| may_continue && !has_comment(it));
+            let may_continue =
+                joins || definition(bare.map_or(line, |parts| parts.1.trim())).is_some();
+            let begun = line.strip_suffix('\\').filter(|rest| may_continue && !has_comment(rest));
             let (line, more) = (begun.map_or(line, str::trim), begun.is_some());
             if joins && let Some(last) = self.lines.last_mut() {
                 // A multi-line definition keeps its line breaks where it is used.
@@ -201,7 +202,7 @@ fn replaced(text: &str, defined: &BTreeMap<String, String>) -> String {
     while let Some(at) = rest.find('$') {
         out.push_str(&rest[..at]);
         rest = &rest[at + 1..];
-        let (name, after) = match rest.strip_prefix('{').and_then(|it| it.split_once('}')) {
+        let (name, after) = match rest.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
             Some((name, after)) => (name, after),
             None => rest.split_at(rest.find(|c| !is_name(c)).unwrap_or(rest.len())),
         };
@@ -240,7 +241,7 @@ pub(super) fn named<'a>(
     statements: &'a [Statement],
     name: &'a str,
 ) -> impl Iterator<Item = &'a Statement> {
-    statements.iter().filter(move |it| it.word(0) == name)
+    statements.iter().filter(move |statement| statement.word(0) == name)
 }
 
 /// Whether both have the same content, wherever they are in the files.
@@ -351,9 +352,9 @@ mod tests {
 
     fn said(files: &[(&str, &str)], host: Option<&str>) -> String {
         fn show(statements: &[Statement]) -> String {
-            let one = |it: &Statement| match &it.block {
-                Some(inside) => format!("{}{{{}}}", it.words.join(" "), show(inside)),
-                None => format!("{};", it.words.join(" ")),
+            let one = |statement: &Statement| match &statement.block {
+                Some(inside) => format!("{}{{{}}}", statement.words.join(" "), show(inside)),
+                None => format!("{};", statement.words.join(" ")),
             };
             statements.iter().map(one).collect()
         }

@@ -51,7 +51,8 @@ fn parse(words: &[String]) -> Option<(Option<Cidr>, IpAddr)> {
 /// The line that shows that the nodes forwarded packets: a route to another network that moves with
 /// the VIPs, or load balancing by NAT.
 pub(super) fn forwarding(blocks: &[Statement]) -> Option<&Statement> {
-    let routes = named(blocks, "vrrp_instance").flat_map(|it| named(it.inside(), "virtual_routes"));
+    let routes = named(blocks, "vrrp_instance")
+        .flat_map(|instance| named(instance.inside(), "virtual_routes"));
     let mut routes = routes.flat_map(Statement::inside);
     let mut settings = named(blocks, "virtual_server").flat_map(Statement::inside);
     let is_nat = |line: &&Statement| {

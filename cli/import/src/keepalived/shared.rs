@@ -32,7 +32,7 @@ pub(super) fn join(draft: &mut Draft, views: &[View]) {
         draft.media.push(medium);
         // Highest priority first. Ties go to the higher address, as in VRRP.
         let named = parts[0].1.vips.clone();
-        parts.sort_by_key(|(_, it)| Reverse((it.priority, it.own)));
+        parts.sort_by_key(|(_, instance)| Reverse((instance.priority, instance.own)));
         let mut group = group(draft, &parts, views);
         for member in &mut group.members {
             // An interface may have another name on each node. The names of one node are used.
@@ -42,7 +42,7 @@ pub(super) fn join(draft: &mut Draft, views: &[View]) {
                 vip.interface.clone_from(&there.interface);
             }
         }
-        let sync = parts.iter().find_map(|(view, it)| sync_group(view, it));
+        let sync = parts.iter().find_map(|(view, instance)| sync_group(view, instance));
         match sync.as_ref().and_then(|name| homes.get(name)) {
             Some(at) => {
                 let home = &mut draft.groups[*at];
@@ -68,11 +68,11 @@ pub(super) fn join(draft: &mut Draft, views: &[View]) {
 
 /// The network that carried the adverts of an instance.
 fn medium(draft: &Draft, parts: &Parts<'_>) -> Medium {
-    let own = |(view, it): &(&View, &Instance)| {
-        Some(NodeAddress { node: Some(view.node.clone()), address: it.own? })
+    let own = |(view, instance): &(&View, &Instance)| {
+        Some(NodeAddress { node: Some(view.node.clone()), address: instance.own? })
     };
     let mut addresses: Vec<NodeAddress> = parts.iter().filter_map(own).collect();
-    let peers: BTreeSet<_> = parts.iter().flat_map(|(_, it)| &it.peers).collect();
+    let peers: BTreeSet<_> = parts.iter().flat_map(|(_, instance)| &instance.peers).collect();
     for peer in &peers {
         if addresses.iter().any(|own| own.address == **peer) {
             continue;
@@ -80,7 +80,9 @@ fn medium(draft: &Draft, parts: &Parts<'_>) -> Medium {
         // A peer is a node that has no other address, and does not list this one itself.
         let is_other = |node: &&String| {
             addresses.iter().all(|own| own.node.as_ref() != Some(node))
-                && !parts.iter().any(|(view, it)| view.node == **node && it.peers.contains(peer))
+                && !parts
+                    .iter()
+                    .any(|(view, instance)| view.node == **node && instance.peers.contains(peer))
         };
         let node = draft.nodes.iter().map(|node| &node.name).find(is_other).cloned();
         addresses.push(NodeAddress { node, address: **peer });
@@ -129,7 +131,7 @@ fn group(draft: &mut Draft, parts: &Parts<'_>, views: &[View]) -> Group {
                 continue;
             }
             let mut new = vip.clone();
-            if let Some((other, _)) = parts.iter().find(|(_, it)| !it.has(vip)) {
+            if let Some((other, _)) = parts.iter().find(|(_, instance)| !instance.has(vip)) {
                 let why = "does not have this address: imported for all nodes";
                 new.remark(Weight::Different, &vip.place, format!("{} {why}", other.file));
             }

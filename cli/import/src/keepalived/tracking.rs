@@ -15,31 +15,32 @@ pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
     let lists = blocks
         .iter()
         .flat_map(Statement::inside)
-        .filter(|it| is_in("track_script track_process", it.word(0)));
-    if !lists.flat_map(Statement::inside).any(|it| it.word(0) == block.word(1)) {
+        .filter(|statement| is_in("track_script track_process", statement.word(0)));
+    if !lists.flat_map(Statement::inside).any(|entry| entry.word(0) == block.word(1)) {
         return draft.note(&block.place, &shown(block), "not needed: no instance tracks it");
     }
     let value = |key| {
         named(block.inside(), key)
             .last()
-            .map(|it| it.words[1..].join(" ").trim_matches('\'').to_owned())
+            .map(|statement| statement.words[1..].join(" ").trim_matches('\'').to_owned())
     };
     let script = value("script").unwrap_or_default();
     let words = Vec::from_iter(
         script
             .split_whitespace()
-            .filter(|it| !it.starts_with('-'))
-            .filter_map(|it| it.rsplit('/').next()),
+            .filter(|word| !word.starts_with('-'))
+            .filter_map(|word| word.rsplit('/').next()),
     );
     let process = match words[..] {
         ["pgrep" | "pidof" | "killall" | "pkill", name]
         | ["systemctl", "is-active" | "status", name] => Some(name.to_owned()),
         _ => value("process"),
     };
-    let time =
-        |key, default| value(key).and_then(|it| Time::read(&it)).unwrap_or(default).max(Time(50));
+    let time = |key, default| {
+        value(key).and_then(|text| Time::read(&text)).unwrap_or(default).max(Time(50))
+    };
     let count =
-        |key| value(key).and_then(|it| it.parse::<u8>().ok()).unwrap_or(1).max(1).to_string();
+        |key| value(key).and_then(|text| text.parse::<u8>().ok()).unwrap_or(1).max(1).to_string();
     let interval = time("interval", INTERVAL);
     draft.watches.push(Watch {
         place: block.place.clone(),
@@ -48,7 +49,7 @@ pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
             .clone()
             .unwrap_or_else(|| format!("{} {script}", block.word(1)))
             .to_lowercase(),
-        process: process.filter(|it| is_word(it)),
+        process: process.filter(|process| is_word(process)),
         // With its `rise`, the first checks could take longer than a start may.
         probe: vec![
             ("interval", quoted(interval)),

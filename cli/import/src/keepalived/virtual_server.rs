@@ -218,7 +218,7 @@ fn check(draft: &mut Draft, block: &Statement, udp: bool, probe: &mut Probe) {
             "status_code" if line.words[1..] == ["200-299"] => {}
             "status_code" => {
                 probe.status =
-                    line.words[1..].join(" ").parse::<u16>().ok().map(|it| it.to_string());
+                    line.words[1..].join(" ").parse::<u16>().ok().map(|port| port.to_string());
                 if probe.status.is_none() {
                     shared_setting(draft, line, probe);
                 }

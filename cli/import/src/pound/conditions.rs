@@ -126,7 +126,7 @@ fn value_regex(after: &str) -> String {
     while let Some(shorter) = spaces.iter().find_map(|space| rest.strip_prefix(space)) {
         rest = shorter.trim_start_matches(['*', '+', '?']);
     }
-    let rest = rest.strip_suffix(".*").filter(|it| !it.ends_with('\\')).unwrap_or(rest);
+    let rest = rest.strip_suffix(".*").filter(|rest| !rest.ends_with('\\')).unwrap_or(rest);
     match rest.strip_prefix(".*") {
         Some("") => "^".to_owned(),
         Some(anywhere) => anywhere.trim_start_matches('?').to_owned(),

@@ -19,9 +19,9 @@ fn lines(text: &str) -> impl Iterator<Item = (usize, &str, &str, Vec<&str>)> {
     let mut section = "";
     (1..).zip(text.lines()).map(move |(number, line)| {
         let words = Vec::from_iter(
-            uncommented(line).split_whitespace().map(|it| it.trim_matches(['"', '\''])),
+            uncommented(line).split_whitespace().map(|word| word.trim_matches(['"', '\''])),
         );
-        section = words.first().copied().filter(|it| is_in(SECTIONS, it)).unwrap_or(section);
+        section = words.first().copied().filter(|word| is_in(SECTIONS, word)).unwrap_or(section);
         (number, line, section, words)
     })
 }
@@ -208,21 +208,21 @@ fn files(
             .split("(/")
             .nth(1)
             .filter(|_| word.contains(",map"))
-            .and_then(|it| it.split([',', ')']).next());
+            .and_then(|rest| rest.split([',', ')']).next());
         match *before {
             "crt" => certificate(site, word),
             "crt-list" => {
                 for list in site.refer(place, word) {
                     lines(&site.tree.read(&list).1)
-                        .filter_map(|it| it.3.first().copied())
-                        .for_each(|it| certificate(site, it));
+                        .filter_map(|line| line.3.first().copied())
+                        .for_each(|path| certificate(site, path));
                 }
             }
             "ca-file" | "ca-verify-file" | "crl-file" => {
                 _ = site.refer(place, &absolute(authorities, word));
             }
             _ if glob::Pattern::new("/etc/haproxy/errors/[45]0[0-8].http")
-                .is_ok_and(|it| it.matches(word)) =>
+                .is_ok_and(|pattern| pattern.matches(word)) =>
             {
                 site.keep
                     .extend(site.tree.add(word).err().map(|_| "/etc/haproxy/errors".to_owned()));

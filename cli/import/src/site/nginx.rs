@@ -45,13 +45,13 @@ fn statements(text: &str) -> Vec<Statement> {
     while let Some((at, c)) = chars.next() {
         line += usize::from(c == '\n');
         match c {
-            '\\' => word.get_or_insert_default().extend(chars.next().map(|it| it.1)),
+            '\\' => word.get_or_insert_default().extend(chars.next().map(|letter| letter.1)),
             _ if quote == Some(c) => quote = None,
             _ if quote.is_some() => word.get_or_insert_default().push(c),
-            '#' if word.is_none() => while chars.next_if(|it| it.1 != '\n').is_some() {},
+            '#' if word.is_none() => while chars.next_if(|letter| letter.1 != '\n').is_some() {},
             '"' | '\'' if word.is_none() => (quote, word) = (Some(c), Some(String::new())),
             // `${name}` is a variable.
-            '{' | '}' if word.as_ref().is_some_and(|it| c == '}' || it.ends_with('$')) => {
+            '{' | '}' if word.as_ref().is_some_and(|begun| c == '}' || begun.ends_with('$')) => {
                 word.get_or_insert_default().push(c);
             }
             ';' | '{' | '}' => {
@@ -164,7 +164,8 @@ struct Seen {
 pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
     let mut seen = Seen::default();
     file(site, &mut seen, path, 0);
-    for (place, server) in seen.servers.iter().filter(|it| !seen.upstreams.contains(&it.1)) {
+    for (place, server) in seen.servers.iter().filter(|server| !seen.upstreams.contains(&server.1))
+    {
         site.server(place, server);
     }
     for (place, name) in &seen.unknown {
@@ -277,7 +278,7 @@ fn file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
                     seen.challenge.get_or_insert_with(|| place.clone());
                 }
                 seen.upstreams.extend(
-                    rest.first().filter(|_| *name == "upstream").map(|it| (*it).to_owned()),
+                    rest.first().filter(|_| *name == "upstream").map(|rest| (*rest).to_owned()),
                 );
                 seen.blocks.push((*name).to_owned());
             }
@@ -397,7 +398,7 @@ fn directive(
 ) -> Option<(String, &'static str)> {
     let [name, value, rest @ ..] = words else { return None };
     let is_remote = value.starts_with("syslog:")
-        && !["=unix:", "=127.", "=localhost"].iter().any(|it| value.contains(it));
+        && !["=unix:", "=127.", "=localhost"].iter().any(|local| value.contains(local));
     seen.has_access_log |= *name == "access_log" && is_remote && seen.blocks == ["http"];
     match *name {
         "user" | "daemon" | "pid" | "working_directory" | "worker_priority" => {
@@ -451,7 +452,7 @@ fn directive(
                 seen.passes.entry(module).or_insert_with(|| place.clone());
             }
             let address = value.rsplit("://").next().unwrap_or(value);
-            let host = address.split(['/', '$']).next().filter(|it| *it != "unix:");
+            let host = address.split(['/', '$']).next().filter(|host| *host != "unix:");
             seen.servers.push((place.clone(), host.unwrap_or(address).to_owned()));
         }
         "root" | "alias" => _ = site.refer(place, &absolute("/usr/share/nginx", value)),
@@ -462,7 +463,7 @@ fn directive(
             }
             site.writable.insert(absolute("/usr/share/nginx", value));
         }
-        _ if FILES.iter().any(|it| name.ends_with(it)) => _ = site.refer(place, value),
+        _ if FILES.iter().any(|file| name.ends_with(file)) => _ = site.refer(place, value),
         _ => {}
     }
     None

@@ -24,8 +24,9 @@ pub(crate) struct Watch {
 pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool) {
     let Site { draft, tree, port, addresses, ports, .. } = site;
     let recipe = program.name();
-    let is_own = |it: &Watch| it.text.contains(recipe) || (is_alone && it.process.is_none());
-    let watches = Vec::from_iter(draft.watches.extract_if(.., |it| is_own(it)));
+    let is_own =
+        |watch: &Watch| watch.text.contains(recipe) || (is_alone && watch.process.is_none());
+    let watches = Vec::from_iter(draft.watches.extract_if(.., |watch| is_own(watch)));
     for Watch { place, was, process, .. } in &watches {
         let why = format!(
             "the health check of {recipe} has its times, and tests whether {recipe} answers. A failure moves the VIP, whatever the `weight`, and restarts {recipe}"
@@ -56,12 +57,12 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool
     words.extend(
         lists
             .iter()
-            .filter(|it| !it.1.is_empty())
+            .filter(|list| !list.1.is_empty())
             .map(|(key, all)| (*key, format!("[{}]", listed(all)))),
     );
 
     // Heartbeat and Pacemaker name the service themselves.
-    for member in draft.groups.iter_mut().flat_map(|it| &mut it.members) {
+    for member in draft.groups.iter_mut().flat_map(|group| &mut group.members) {
         if let Member::Service(known) = member
             && known.recipe == recipe
         {
@@ -69,13 +70,14 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool
             return known.words.extend(words);
         }
     }
-    let public =
-        Vec::from_iter(addresses.into_iter().filter(|it| !it.is_some_and(|it| it.is_loopback())));
+    let public = Vec::from_iter(
+        addresses.into_iter().filter(|address| !address.is_some_and(|ip| ip.is_loopback())),
+    );
     if draft.vips().next().is_none() {
         let mut vips = Vec::from_iter(
             BTreeSet::from_iter(public.iter().flatten())
                 .into_iter()
-                .map(|it| Vip::new((*it, None), None, &place)),
+                .map(|address| Vip::new((*address, None), None, &place)),
         );
         vips.extend(vips.is_empty().then(|| Vip::placeholder(&place)));
         let name = draft.fresh("front");
@@ -86,14 +88,16 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool
             ..Group::default()
         });
     }
-    let is_bound = |vip: &Vip| public.iter().any(|it| it.is_none_or(|it| it == vip.address));
+    let is_bound = |vip: &Vip| {
+        public.iter().any(|listened| listened.is_none_or(|address| address == vip.address))
+    };
     let names_one = draft.vips().any(is_bound);
     let serves = |at: &usize| {
         draft.groups[*at]
             .members
             .iter()
             .filter_map(Member::vip)
-            .any(|it| !names_one || is_bound(it))
+            .any(|vip| !names_one || is_bound(vip))
     };
     let homes = Vec::from_iter((0..draft.groups.len()).filter(serves));
     if !names_one && !public.is_empty() {
@@ -103,7 +107,7 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool
             "it listens on none of them: correct its addresses",
         );
     }
-    let probe = watches.into_iter().next().map(|it| it.probe).unwrap_or_default();
+    let probe = watches.into_iter().next().map(|watch| watch.probe).unwrap_or_default();
     let service = Service {
         name: draft.fresh(recipe),
         was: program.file().to_owned(),
@@ -151,21 +155,23 @@ fn join(draft: &mut Draft, mut service: Service, homes: &[usize]) {
 
 /// Reports the checks whose program was not imported.
 pub(super) fn report_unwatched(draft: &mut Draft) {
-    let bare =
-        draft.groups.iter().filter(|group| group.members.iter().all(|it| it.vip().is_some()));
+    let bare = draft
+        .groups
+        .iter()
+        .filter(|group| group.members.iter().all(|member| member.vip().is_some()));
     let bare = bare
         .filter_map(|group| group.members.first()?.vip())
         .filter(|_| draft.balancers.is_empty() && draft.proxies.is_empty());
-    let bare = Vec::from_iter(bare.map(|it| it.address.to_string())).join(", ");
+    let bare = Vec::from_iter(bare.map(|vip| vip.address.to_string())).join(", ");
     for Watch { place, was, text, process, .. } in std::mem::take(&mut draft.watches) {
-        let known = Program::ALL.into_iter().find(|it| text.contains(it.name()));
+        let known = Program::ALL.into_iter().find(|program| text.contains(program.name()));
         let name = process
             .as_deref()
             .or(known.map(Program::name))
             .unwrap_or("the program that it watched");
         let remedy = known
-            .map_or("add it as a `[[service]]` with a health check".to_owned(), |it| {
-                format!("pass {} too", it.file())
+            .map_or("add it as a `[[service]]` with a health check".to_owned(), |program| {
+                format!("pass {} too", program.file())
             });
         let effect =
             if bare.is_empty() { String::new() } else { format!(", so nothing answers at {bare}") };

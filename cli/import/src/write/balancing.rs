@@ -15,8 +15,8 @@ const NO_VIP: &str = "no VIP that is imported has its address: add that to the c
 /// service at another address never got clients, and is left out.
 pub(super) fn add_vips(draft: &mut Draft) {
     if draft.vips().next().is_none() {
-        let balancers = draft.balancers.iter().map(|it| (it.address, &it.place));
-        let proxies = draft.proxies.iter().map(|it| (it.address, &it.section.place));
+        let balancers = draft.balancers.iter().map(|balancer| (balancer.address, &balancer.place));
+        let proxies = draft.proxies.iter().map(|proxy| (proxy.address, &proxy.section.place));
         let (mut seen, mut vips) = (BTreeSet::new(), Vec::new());
         for (address, place) in balancers.chain(proxies) {
             if !address.is_unspecified() && seen.insert(address) {
@@ -50,7 +50,9 @@ fn group_of(draft: &Draft, address: IpAddr) -> Option<usize> {
 /// are in a network that the files do not show.
 fn add_gateways(draft: &mut Draft) {
     let taken: BTreeSet<IpAddr> = draft.servers().collect();
-    for balancer in draft.balancers.clone().iter().filter(|it| it.forward() == Forward::Nat) {
+    for balancer in
+        draft.balancers.clone().iter().filter(|balancer| balancer.forward() == Forward::Nat)
+    {
         let Some(home) = group_of(draft, balancer.address) else { continue };
         for server in &balancer.servers {
             let address = server.at.address;
@@ -58,7 +60,7 @@ fn add_gateways(draft: &mut Draft) {
                 draft.vips().filter(|vip| Net::usual(vip.address, vip.prefix).holds(address));
             let near: Vec<IpAddr> = near.map(|vip| vip.address).collect();
             let is_routed =
-                draft.routes.iter().filter_map(|it| it.to).any(|to| to.contains(address));
+                draft.routes.iter().filter_map(|route| route.to).any(|to| to.contains(address));
             let why = if near == [balancer.address] {
                 "its servers are in the VIP's own network: with NAT their gateway must be a VIP, \
                  and clients in that network get no answers"
@@ -87,15 +89,15 @@ fn gateway_vip(address: IpAddr, net: Net, place: &Place) -> Member {
 /// The tables of all balancers and proxies, each with its name and its VIP.
 pub(super) fn sections(draft: &mut Draft) -> Vec<Section> {
     let vips: Vec<Vip> = draft.vips().cloned().collect();
-    let balancers = draft.balancers.iter().map(|it| {
-        let protocol = if it.udp { "udp" } else { "tcp" };
-        let name = it.name.clone().unwrap_or_else(|| format!("{protocol}-{}", it.port));
-        (it.address, name, it.section())
+    let balancers = draft.balancers.iter().map(|balancer| {
+        let protocol = if balancer.udp { "udp" } else { "tcp" };
+        let name = balancer.name.clone().unwrap_or_else(|| format!("{protocol}-{}", balancer.port));
+        (balancer.address, name, balancer.section())
     });
     let proxies = draft
         .proxies
         .iter()
-        .map(|it| (it.address, format!("proxy-{}", it.port), it.section.clone()));
+        .map(|proxy| (proxy.address, format!("proxy-{}", proxy.port), proxy.section.clone()));
     let mut sections = Vec::new();
     for (address, name, section) in balancers.chain(proxies).collect::<Vec<_>>() {
         let is_any = address.is_unspecified();

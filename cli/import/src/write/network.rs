@@ -144,7 +144,8 @@ impl Network {
 
     /// The first port on the same NIC or bond as this one.
     fn wire(&self, at: usize) -> usize {
-        let device = |at: usize| self.ports[at].interface.as_ref().map(|it| &it.device);
+        let device =
+            |at: usize| self.ports[at].interface.as_ref().map(|interface| &interface.device);
         (0..at).find(|other| device(at).is_some() && device(*other) == device(at)).unwrap_or(at)
     }
 

@@ -124,7 +124,7 @@ pub(super) fn settings(draft: &mut Draft, network: &Network) {
     let (timing, serial) = (draft.timing.take(), std::mem::take(&mut draft.serial));
     if validate(draft, network).is_err() {
         let groups = draft.groups.iter_mut();
-        let words: Vec<Words> = groups.map(|it| std::mem::take(&mut it.words)).collect();
+        let words: Vec<Words> = groups.map(|group| std::mem::take(&mut group.words)).collect();
         for (at, words) in words.into_iter().enumerate() {
             for word in words {
                 draft.groups[at].words.push(word);

@@ -110,7 +110,9 @@ pub(super) fn render(draft: &Draft, network: &Network) -> String {
         fences(&mut out, draft, node, &mut taken);
     }
     let mut ports: Vec<u16> = draft.proxies.iter().map(|proxy| proxy.port).collect();
-    for parts in draft.groups.iter().flat_map(|it| it.members.chunk_by(Member::is_listed_with)) {
+    for parts in
+        draft.groups.iter().flat_map(|group| group.members.chunk_by(Member::is_listed_with))
+    {
         match &parts[0] {
             Member::Vip(_) => {
                 lists::table(&mut out, &parts.iter().filter_map(Member::vip).collect::<Vec<_>>());
@@ -151,8 +153,8 @@ fn split_brain(draft: &Draft) -> (&'static str, &'static str) {
 
 /// A database keeps its port. Other services get 80, 8080 and the following ports.
 fn free_port(service: &Service, taken: &[u16]) -> u16 {
-    let own =
-        database(service.recipe).map(|it| service.port.filter(|port| *port > 0).unwrap_or(it.port));
+    let own = database(service.recipe)
+        .map(|usual| service.port.filter(|port| *port > 0).unwrap_or(usual.port));
     let mut ports = [own.or(service.port.filter(|_| service.is_carried)).unwrap_or(80)]
         .into_iter()
         .chain(8080..=u16::MAX);

@@ -34,13 +34,13 @@ pub(super) fn arrange(draft: &mut Draft) {
         let Some(mut volume) = first_volume(draft, group) else { continue };
         let is_own = |mirror: &mut Mirror| mirror.group.as_ref() == Some(&group.name);
         let own: Vec<Mirror> = mirrors.extract_if(.., is_own).collect();
-        let is_promoted = |it: &&Resource| match own.first().map(|first| &first.resource) {
-            Some(Some(name)) => *name == it.name,
+        let is_promoted = |resource: &&Resource| match own.first().map(|first| &first.resource) {
+            Some(Some(name)) => *name == resource.name,
             // Without a name, `drbddisk` promotes all resources.
             Some(None) => resources.len() == 1,
             None => false,
         };
-        let resource = resources.iter().find(|it| it.has(&volume.device));
+        let resource = resources.iter().find(|resource| resource.has(&volume.device));
         let resource = resource.or_else(|| resources.iter().find(is_promoted));
         volume.shared = own.is_empty() && !volume.device.starts_with("/dev/drbd");
         if let Some(resource) = resource {
@@ -97,12 +97,13 @@ fn replication_addresses(draft: &mut Draft, resource: &Resource) {
         let mut node = draft.find(host).map(|node| node.name.clone());
         // Pacemaker often knows a machine by the name of its cluster interface, such as `HOST-ring`.
         let stem = tidy(&host.split('.').next().unwrap_or(host).to_lowercase());
-        let similar = draft.nodes.iter().filter(|it| {
-            it.name
+        let similar = draft.nodes.iter().filter(|node| {
+            node.name
                 .strip_prefix(&stem)
                 .is_some_and(|rest| !rest.starts_with(|c: char| c.is_ascii_digit()))
         });
-        if let (None, [only]) = (&node, &Vec::from_iter(similar.map(|it| it.name.clone()))[..]) {
+        if let (None, [only]) = (&node, &Vec::from_iter(similar.map(|node| node.name.clone()))[..])
+        {
             draft.guessed(
                 &resource.place,
                 &what,
@@ -132,13 +133,14 @@ fn two_replicas(draft: &Draft, group: &mut Group, resource: Option<&Resource>) {
     if draft.nodes.len() == 2 && (!group.only || group.prefer.len() == 2) {
         return;
     }
-    let hosts = resource.iter().flat_map(|it| &it.hosts);
+    let hosts = resource.iter().flat_map(|resource| &resource.hosts);
     let hosts: Vec<&String> = hosts.filter_map(|(host, _)| Some(&draft.find(host)?.name)).collect();
     let is_banned = |node: &str| {
         let mut tables = draft.tables.iter().filter(|table| table.groups == [group.name.as_str()]);
         tables.any(|table| table.has("node", node) && table.has("score", "never"))
     };
-    let others = draft.nodes.iter().map(|node| &node.name).filter(|it| !group.prefer.contains(it));
+    let others =
+        draft.nodes.iter().map(|node| &node.name).filter(|name| !group.prefer.contains(name));
     let mut nodes: Vec<String> = group.prefer.iter().chain(others).cloned().collect();
     nodes.sort_by_key(|node| (!hosts.contains(&node), is_banned(node)));
     nodes.truncate(2);

@@ -8,8 +8,12 @@ const LINE: (&str, &str) = ("haresources", "ash 10.1.0.50/24 nginx\n");
 /// Each node with its BMCs, as the checker reads them.
 fn devices(files: Files<'_>) -> Vec<String> {
     let cluster = cluster_of(files);
-    let all = cluster.nodes.iter().flat_map(|node| node.fences.iter().map(move |it| (node, it)));
-    all.map(|(node, it)| format!("{} {}@{}:{}", node.name, it.user, it.address, it.port)).collect()
+    let all =
+        cluster.nodes.iter().flat_map(|node| node.fences.iter().map(move |fence| (node, fence)));
+    all.map(|(node, fence)| {
+        format!("{} {}@{}:{}", node.name, fence.user, fence.address, fence.port)
+    })
+    .collect()
 }
 
 /// The cluster file and all notes.

@@ -19,7 +19,7 @@ fn v4(count: u32) -> Vec<IpAddr> {
 #[track_caller]
 fn kept(files: Files<'_>, addresses: &[IpAddr]) -> usize {
     let (made, cluster) = super::made(&super::sources(files), &Default::default()).expect("a file");
-    let kept = cluster.vips.iter().flat_map(|vip| &vip.addresses).map(|it| it.address);
+    let kept = cluster.vips.iter().flat_map(|vip| &vip.addresses).map(|address| address.address);
     let kept: BTreeSet<IpAddr> = kept.collect();
     let named = |title: &str| -> BTreeSet<IpAddr> {
         let part = made.text.split("\n\n").find(|part| part.starts_with(title)).unwrap_or("");
@@ -110,7 +110,7 @@ fn lists_beyond_the_limit_are_named() {
 #[test]
 fn a_duplicate_is_reported_as_imported_only_if_it_is() {
     let files = [("haresources", "ash 10.6.0.9/24 10.6.0.9/24 10.6.0.255/24 10.6.0.255/24\n")];
-    let addresses = ["10.6.0.9", "10.6.0.255"].map(|it| it.parse().expect("an address"));
+    let addresses = ["10.6.0.9", "10.6.0.255"].map(|text| text.parse().expect("an address"));
     assert_eq!(kept(&files, &addresses), 1);
     has(&notes_of(&files).join("\n"), &["10.6.0.9: duplicate of haresources:1: imported once"]);
 }

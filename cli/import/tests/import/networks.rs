@@ -59,7 +59,7 @@ fn a_host_address_says_nothing_of_its_network() {
     );
     let known = Known {
         nodes: ["node1=10.2.0.11/16", "node2=10.2.0.12/16"]
-            .map(|it| it.parse().expect("sound"))
+            .map(|text| text.parse().expect("sound"))
             .to_vec(),
         gateway: None,
     };
@@ -198,7 +198,7 @@ fn a_scarce_address_is_outside_of_the_nodes_network() {
     assert_eq!(vips(&cluster), ["1: 203.0.113.2/30"]);
 
     let nodes =
-        ["node1=10.2.0.11/24", "node2=10.2.0.12/24"].map(|it| it.parse().expect("a machine"));
+        ["node1=10.2.0.11/24", "node2=10.2.0.12/24"].map(|text| text.parse().expect("a machine"));
     let known = Known { nodes: nodes.to_vec(), gateway: None };
     let (_, cluster) = made(&sources(&[("a.conf", &conf)]), &known).expect("a cluster file");
     assert_eq!(ports(&cluster, 0), ["Lan 10.2.0.11/24 via 203.0.113.1 Ethernet"]);
@@ -258,7 +258,7 @@ fn the_crossover_stays_whichever_mac_addresses_are_given() {
     ] {
         let cf = format!("node ash fir\nbcast {media}\n");
         let files = sources(&[("ha.cf", &cf), ("haresources", "ash 10.2.0.80/24/eth0\n")]);
-        let nodes = machines.iter().map(|it| it.parse().expect("a machine")).collect();
+        let nodes = machines.iter().map(|machine| machine.parse().expect("a machine")).collect();
         let text = import(&files, &Known { nodes, gateway: None }).expect("a cluster file").text;
         assert_eq!(text.matches("role = \"crossover\"").count(), 2, "{text}");
         assert_eq!(text.matches("# REPLACE: the NIC's MAC").count(), placeholders, "{text}");

@@ -247,7 +247,7 @@ proptest! {
         if let Ok((made, cluster)) = made(&super::sources(&files), &Known::default()) {
             for node in cluster.nodes {
                 let line = format!("name = \"{}\"   # ", node.name);
-                let place = made.text.lines().find(|it| it.starts_with(&line)).unwrap_or("");
+                let place = made.text.lines().find(|candidate| candidate.starts_with(&line)).unwrap_or("");
                 let marked = place.contains("REPLACE") || place.contains("the machine of");
                 let mut lines = files.iter().flat_map(|(_, text)| text.lines());
                 let named = lines.any(|line| names(line, &node.name));

@@ -111,7 +111,7 @@ fn the_files_in_etc_of_this_host_are_refused() {
 fn the_name_of_another_format_does_not_change_how_a_file_is_read() {
     for case in ours() {
         let files = sources(&case);
-        let hash = |files: &[Source]| made(files, &Known::default()).map(|it| it.1.file_hash());
+        let hash = |files: &[Source]| made(files, &Known::default()).map(|made| made.1.file_hash());
         let expected = hash(&files);
         for name in NAMES.split(' ') {
             let mut renamed = files.clone();

@@ -116,7 +116,8 @@ fn without_the_old_times_an_import_has_those_of_its_profile() {
         if !text.contains("\n[timing]") {
             continue;
         }
-        let tables: Vec<_> = text.split("\n\n").filter(|it| !it.starts_with("[timing]")).collect();
+        let tables: Vec<_> =
+            text.split("\n\n").filter(|table| !table.starts_with("[timing]")).collect();
         let cluster = kodo_config::Cluster::parse("", &tables.join("\n\n"), &super::passwords);
         assert_eq!(cluster.expect("a sound file").timing.deadtime.as_millis(), 215, "{text}");
     }

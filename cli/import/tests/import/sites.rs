@@ -39,7 +39,8 @@ const NGINX: &str = "user web;\nevents {}\nhttp {\n server {\n  listen 8080;\n  
 /// The text of a file that is carried over.
 fn carried(files: Files<'_>, path: &str) -> String {
     let all = made(&sources(files), &Known::default()).expect("a cluster file").0.files;
-    String::from_utf8(all.into_iter().find(|it| it.path == path).expect(path).bytes).expect("text")
+    String::from_utf8(all.into_iter().find(|file| file.path == path).expect(path).bytes)
+        .expect("text")
 }
 
 #[test]
@@ -48,13 +49,16 @@ fn haproxy_keeps_every_line_that_works_on_a_node() {
     let text = carried(&files, "haproxy-files/etc/haproxy/haproxy.cfg");
     let changed = Vec::from_iter(HAPROXY.lines().zip(text.lines()).filter(|(old, new)| old != new));
     assert_eq!(
-        Vec::from_iter(changed.iter().map(|it| it.0.trim())),
+        Vec::from_iter(changed.iter().map(|change| change.0.trim())),
         ["chroot /var/empty", "user lb", "daemon"]
     );
     assert!(
         changed.iter().all(|(old, new)| new.starts_with("  # kodo: ") && new.ends_with(old.trim()))
     );
-    assert_eq!([HAPROXY, &text].map(|it| kodo_import::unfit_haproxy_lines(it).len()), [3, 0]);
+    assert_eq!(
+        [HAPROXY, &text].map(|source| kodo_import::unfit_haproxy_lines(source).len()),
+        [3, 0]
+    );
     has(
         &tables(&text_of(&files), "service").concat(),
         &["recipe=haproxy", "other_ports=[80, 3306]", "mode=everywhere", "interval=3s", "fall=4"],

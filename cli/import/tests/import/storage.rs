@@ -54,8 +54,15 @@ fn a_res_file_gives_disks_and_crossover_addresses() {
     for res in [RES, version_9] {
         let files = [HA_CF, ("haresources", LINE), ("shop.res", res), common, main];
         let cluster = cluster_of(&files);
-        let link = cluster.replications(0, 0).next().and_then(|it| it.crossover).expect("a link");
-        assert_eq!([link.own, link.peer].map(|it| it.to_string()), ["172.20.0.1", "172.20.0.2"]);
+        let link = cluster
+            .replications(0, 0)
+            .next()
+            .and_then(|replication| replication.crossover)
+            .expect("a link");
+        assert_eq!(
+            [link.own, link.peer].map(|address| address.to_string()),
+            ["172.20.0.1", "172.20.0.2"]
+        );
         let text = text_of(&files);
         has(&text, &["the data was on /dev/sdb1 and /dev/sdd1", "ext3 becomes ext4"]);
         has(&text, &["recipe = \"postgresql-volume\"", "port = 5432", "mount = \"/data\""]);

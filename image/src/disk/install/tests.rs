@@ -67,7 +67,10 @@ impl Bench {
 
     fn partition(&self, name: &str) -> Option<GPTPartitionEntry> {
         let table = GPT::read_from(&mut self.open(), 512).unwrap();
-        table.iter().map(|(_, it)| it.clone()).find(|it| it.partition_name.as_str() == name)
+        table
+            .iter()
+            .map(|(_, entry)| entry.clone())
+            .find(|entry| entry.partition_name.as_str() == name)
     }
 
     fn start(&self, name: &str) -> u64 {

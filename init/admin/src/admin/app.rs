@@ -9,7 +9,7 @@ use kodo_settings::admin::TlsMode;
 use kodo_tls::{Identity, Validity};
 use tokio_rustls::TlsAcceptor;
 
-use super::events::{Events, tell};
+use super::events::{Events, log_to_console};
 use super::journal::Journal;
 use super::load::Histories;
 use super::node::Node;
@@ -85,7 +85,9 @@ impl App {
         };
         let pem = config.certificate.as_ref().filter(|_| config.tls != TlsMode::Off);
         let tls = pem.and_then(|pem| {
-            tls(&pem.0).inspect_err(|why| tell(&format!("its certificate is unusable: {why}"))).ok()
+            tls(&pem.0)
+                .inspect_err(|why| log_to_console(&format!("its certificate is unusable: {why}")))
+                .ok()
         });
         *lock(&self.settings) = (Arc::new(config), tls);
     }
@@ -127,8 +129,9 @@ impl App {
         for proxy in &config.proxies {
             let (routes, info) = tokio::join!(proxies::routes(proxy), proxies::info(proxy));
             // One that runs and is late has not shown its files.
-            let loaded = info.map(|it| it.description).or(routes.first().map(|_| String::new()));
-            status.loaded.extend(loaded.map(|it| (proxy.service.clone(), it)));
+            let loaded =
+                info.map(|info| info.description).or(routes.first().map(|_| String::new()));
+            status.loaded.extend(loaded.map(|description| (proxy.service.clone(), description)));
             status.balancers.extend(routes);
         }
         lock(&self.reports).complete(&mut status);

@@ -14,19 +14,40 @@ use super::limits;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Drops(pub(super) VecDeque<(u32, FilterDrop)>);
 
-/// The protocol, source and destination of a packet (RFC 791, 3.1; RFC 8200, 3).
+/// Offsets in the IP headers (RFC 791, 3.1; RFC 8200, 3).
+const IPV4_FRAGMENT: usize = 6;
+const IPV4_PROTOCOL: usize = 9;
+const IPV4_SOURCE: usize = 12;
+const IPV4_DESTINATION: usize = 16;
+const IPV6_NEXT_HEADER: usize = 6;
+const IPV6_SOURCE: usize = 8;
+const IPV6_DESTINATION: usize = 24;
+const IPV6_PAYLOAD: usize = 40;
+
+/// The protocol, source and destination of a packet.
 fn parse(packet: &[u8]) -> Option<(u8, SocketAddr, SocketAddr)> {
     let (protocol, source, destination, payload) = match packet.first()? >> 4 {
         4 => {
             let address = |at: usize| Some(IpAddr::from(*packet.get(at..)?.first_chunk::<4>()?));
-            let fragment_offset = u16::from_be_bytes(*packet.get(6..)?.first_chunk()?) & 0x1fff;
+            let fragment_offset =
+                u16::from_be_bytes(*packet.get(IPV4_FRAGMENT..)?.first_chunk()?) & 0x1fff;
             let payload =
                 packet.get(usize::from(packet[0] & 0xf) * 4..).filter(|_| fragment_offset == 0);
-            (*packet.get(9)?, address(12)?, address(16)?, payload)
+            (
+                *packet.get(IPV4_PROTOCOL)?,
+                address(IPV4_SOURCE)?,
+                address(IPV4_DESTINATION)?,
+                payload,
+            )
         }
         6 => {
             let address = |at: usize| Some(IpAddr::from(*packet.get(at..)?.first_chunk::<16>()?));
-            (*packet.get(6)?, address(8)?, address(24)?, packet.get(40..))
+            (
+                *packet.get(IPV6_NEXT_HEADER)?,
+                address(IPV6_SOURCE)?,
+                address(IPV6_DESTINATION)?,
+                packet.get(IPV6_PAYLOAD..),
+            )
         }
         _ => return None,
     };

@@ -39,7 +39,7 @@ impl Nuisance {
 
 /// Writes a line to the log. Standard error goes to the kernel log, whose errors appear on the
 /// console.
-pub(super) fn tell(text: &str) {
+pub(super) fn log_to_console(text: &str) {
     // The kernel log takes each write for a line, and `eprintln!` writes in parts.
     let line = format!("<3>kodo: admin: {text}\n");
     eprint!("{line}");

@@ -52,14 +52,15 @@ impl Run {
 
     /// The same run with only some of its events.
     pub(super) fn part(&self, keep: impl Fn(&Event) -> bool) -> Run {
-        let events = self.events.iter().filter(|it| keep(it)).cloned().collect();
+        let events = self.events.iter().filter(|event| keep(event)).cloned().collect();
         Run { events, ..Run::new(&self.node, &self.boot, self.booted_ms) }
     }
 
     pub(super) fn dated(&self) -> impl Iterator<Item = Event> {
-        self.events
-            .iter()
-            .map(|it| Event { time_ms: self.booted_ms.saturating_add(it.time_ms), ..it.clone() })
+        self.events.iter().map(|event| Event {
+            time_ms: self.booted_ms.saturating_add(event.time_ms),
+            ..event.clone()
+        })
     }
 }
 
@@ -118,7 +119,9 @@ impl Journal {
                 kind: fact.kind,
                 subject: fact.subject.to_string(),
                 peer: fact.peer.to_string(),
-                duration_ms: fact.duration.and_then(|it| it.as_millis().try_into().ok()),
+                duration_ms: fact
+                    .duration
+                    .and_then(|duration| duration.as_millis().try_into().ok()),
                 text: plain.text,
             });
         }
@@ -170,7 +173,9 @@ impl Journal {
         let mut all: Vec<(u64, &Run, &Event)> = Vec::new();
         for run in &self.runs {
             all.extend(
-                run.events.iter().map(|it| (run.booted_ms.saturating_add(it.time_ms), run, it)),
+                run.events
+                    .iter()
+                    .map(|event| (run.booted_ms.saturating_add(event.time_ms), run, event)),
             );
         }
         all.sort_by_key(|(time, ..)| *time);
@@ -181,14 +186,14 @@ impl Journal {
     /// The newest events for the state partition, as many as fit.
     fn encode(&self, cluster: &str) -> Vec<u8> {
         let sizes = std::iter::successors(Some(limits::STORED_EVENTS), |count| {
-            Some(count / 2).filter(|it| *it > 0)
+            Some(count / 2).filter(|half| *half > 0)
         });
         let encoded = |count| {
             let from = self.newest(count).first().map_or(0, |event| event.time_ms);
             let runs = self
                 .runs
                 .iter()
-                .map(|run| run.part(|it| run.booted_ms.saturating_add(it.time_ms) >= from));
+                .map(|run| run.part(|entry| run.booted_ms.saturating_add(entry.time_ms) >= from));
             let runs: Vec<Run> = runs.filter(|run| !run.events.is_empty()).collect();
             postcard::to_allocvec(&(FORMAT, cluster, runs)).ok()
         };
@@ -287,7 +292,7 @@ mod tests {
     fn the_oldest_events_make_room() {
         let mut journal = journal(1, 1_000);
         log(&mut journal, 0..3_000);
-        assert_eq!(journal.newest(usize::MAX).first().map(|it| it.seq), Some(3_000 - 1_024));
+        assert_eq!(journal.newest(usize::MAX).first().map(|entry| entry.seq), Some(3_000 - 1_024));
         let mut next = self::journal(2, 9_000_000);
         next.restore("web", &journal.encode("web"));
         assert_eq!(next.newest(usize::MAX).len(), limits::STORED_EVENTS);

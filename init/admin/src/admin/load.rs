@@ -99,20 +99,21 @@ pub(super) fn machine() -> io::Result<Machine> {
 fn sample(old: &Machine, new: &Machine) -> Sample {
     let grown = |count: fn(&Machine) -> u64| count(new).saturating_sub(count(old));
     let percent = |part: u64, whole: u64| u8::try_from(part * 100 / whole.max(1)).unwrap_or(100);
-    let rate = |count| grown(count) * 1000 / grown(|it| it.uptime_ms).max(1);
-    let busy = grown(|it| it.cpus.iter().map(|cpu| cpu.user + cpu.system).sum());
+    let rate = |count| grown(count) * 1000 / grown(|sample| sample.uptime_ms).max(1);
+    let busy = grown(|sample| sample.cpus.iter().map(|cpu| cpu.user + cpu.system).sum());
     Sample {
         time_ms: now_ms(),
-        cpu: percent(busy, busy + grown(|it| it.cpus.iter().map(|cpu| cpu.idle).sum())),
+        cpu: percent(busy, busy + grown(|sample| sample.cpus.iter().map(|cpu| cpu.idle).sum())),
         memory: percent(new.memory_total.saturating_sub(new.memory_available), new.memory_total),
-        network: rate(|it| {
-            it.interfaces
+        network: rate(|sample| {
+            sample
+                .interfaces
                 .iter()
                 .filter(|nic| nic.physical)
                 .map(|nic| nic.received.bytes + nic.sent.bytes)
                 .sum()
         }),
-        disk: rate(|it| it.disk_bytes),
+        disk: rate(|sample| sample.disk_bytes),
     }
 }
 
@@ -126,8 +127,9 @@ pub(super) async fn record(app: Arc<App>) {
         let mut history = lock(&app.history);
         history.add(&app.config().node, sample(&old, &new), 0);
         let mut known = std::mem::take(&mut history.all.servers);
-        let servers =
-            balancers.iter().flat_map(|it| it.servers.iter().map(move |server| (it, server)));
+        let servers = balancers
+            .iter()
+            .flat_map(|balancer| balancer.servers.iter().map(move |server| (balancer, server)));
         for (balancer, server) in servers.take(limits::SAMPLED_SERVERS) {
             let key = format!("{} {}", balancer.name, server.address);
             let mut samples = known.remove(&key).unwrap_or_default();

@@ -74,13 +74,13 @@ fn own(text: &mut Text, status: &Status) {
         .value(&[], decimal(status.uptime_ms, 3));
     text.family("alerts_total", "Log lines of the level alert.").value(&[], status.alerts);
     text.family("heartbeats_rejected_total", "Frames that this node rejected.");
-    let it = status.counters;
+    let counters = status.counters;
     for (reason, count) in [
-        ("forged", it.forged),
-        ("malformed", it.malformed),
-        ("replayed", it.replayed),
-        ("stale", it.stale),
-        ("duplicate", it.twin),
+        ("forged", counters.forged),
+        ("malformed", counters.malformed),
+        ("replayed", counters.replayed),
+        ("stale", counters.stale),
+        ("duplicate", counters.twin),
     ] {
         text.value(&[("reason", reason)], count);
     }
@@ -100,11 +100,11 @@ fn own(text: &mut Text, status: &Status) {
     }
     if !status.bgp.is_empty() {
         text.family("peering_up", "Whether BGP or BFD with a router is up.");
-        for it in &status.bgp {
-            let bfd = (!it.bfd_off).then_some(("bfd", it.bfd));
-            for (protocol, is_up) in [("bgp", it.established)].into_iter().chain(bfd) {
+        for session in &status.bgp {
+            let bfd = (!session.bfd_off).then_some(("bfd", session.bfd));
+            for (protocol, is_up) in [("bgp", session.established)].into_iter().chain(bfd) {
                 text.value(
-                    &[("peer", &it.peer.to_string()), ("protocol", protocol)],
+                    &[("peer", &session.peer.to_string()), ("protocol", protocol)],
                     u8::from(is_up),
                 );
             }
@@ -120,12 +120,12 @@ fn own(text: &mut Text, status: &Status) {
             "acme_certificate_expiry_timestamp_seconds",
             "When a proxy's certificate expires; 0 without one.",
         );
-        for it in &status.acme {
-            text.value(&[("proxy", &it.proxy)], it.expires.unwrap_or(0));
+        for acme in &status.acme {
+            text.value(&[("proxy", &acme.proxy)], acme.expires.unwrap_or(0));
         }
         text.family("acme_failed_orders", "Orders that have failed since the last success.");
-        for it in &status.acme {
-            text.value(&[("proxy", &it.proxy)], it.failed_orders);
+        for acme in &status.acme {
+            text.value(&[("proxy", &acme.proxy)], acme.failed_orders);
         }
     }
 }
@@ -142,11 +142,11 @@ fn nodes(text: &mut Text, status: &Status) {
     status
         .nodes
         .iter()
-        .for_each(|it| text.flag(&[("node", &it.name)], it.standby || it.quarantined));
+        .for_each(|node| text.flag(&[("node", &node.name)], node.standby || node.quarantined));
     text.family("path_up", "Whether heartbeats pass a path to a node in both directions.");
     for node in &status.nodes {
-        node.paths.iter().for_each(|it| {
-            text.flag(&[("node", &node.name), ("path", &it.name)], it.state == PathState::Up);
+        node.paths.iter().for_each(|path| {
+            text.flag(&[("node", &node.name), ("path", &path.name)], path.state == PathState::Up);
         });
     }
 }
@@ -159,46 +159,52 @@ fn groups(
 ) {
     text.family("group_running", "Whether all of a group runs on a node.");
     for group in &status.groups {
-        status.nodes.iter().for_each(|it| {
+        status.nodes.iter().for_each(|node| {
             text.flag(
-                &[("group", &group.name), ("node", &it.name)],
-                group.nodes.contains(&it.name),
+                &[("group", &group.name), ("node", &node.name)],
+                group.nodes.contains(&node.name),
             );
         });
     }
     text.family("group_failures", "The failures of a group that count on this node.");
-    status.groups.iter().for_each(|it| text.value(&[("group", &it.name)], it.failures));
+    status.groups.iter().for_each(|group| text.value(&[("group", &group.name)], group.failures));
     text.family("failovers_total", "Failovers of a group to this node.");
-    status
-        .groups
-        .iter()
-        .for_each(|it| text.value(&[("group", &it.name)], counts.get(&it.name).unwrap_or(&0)));
+    status.groups.iter().for_each(|group| {
+        text.value(&[("group", &group.name)], counts.get(&group.name).unwrap_or(&0))
+    });
     text.family(
         "failover_duration_seconds",
         "The duration of a group's latest failover; 0 before the first.",
     );
     for group in &status.groups {
-        let latest =
-            failovers.iter().filter(|it| it.group == group.name).find_map(|it| it.duration_ms);
+        let latest = failovers
+            .iter()
+            .filter(|failover| failover.group == group.name)
+            .find_map(|failover| failover.duration_ms);
         text.value(&[("group", &group.name)], decimal(latest.unwrap_or(0), 3));
     }
 }
 
 fn volumes(text: &mut Text, status: &Status) {
     text.family("volume_synced", "Whether the replica on this node is in sync with the other one.");
-    let mirrored = status.volumes.iter().filter(|it| it.kind == kodo_api::VolumeKind::Mirrored);
-    mirrored.for_each(|it| text.flag(&[("volume", &it.name)], it.copy == CopyState::InSync));
+    let mirrored =
+        status.volumes.iter().filter(|volume| volume.kind == kodo_api::VolumeKind::Mirrored);
+    mirrored.for_each(|volume| {
+        text.flag(&[("volume", &volume.name)], volume.copy == CopyState::InSync)
+    });
     text.family("volume_used_ratio", "The used part of a volume that is mounted on this node.");
-    for (volume, used) in status.volumes.iter().filter_map(|it| Some((it, it.used_percent?))) {
+    for (volume, used) in
+        status.volumes.iter().filter_map(|volume| Some((volume, volume.used_percent?)))
+    {
         text.value(&[("volume", &volume.name)], decimal(used.into(), 2));
     }
 }
 
 fn balancers(text: &mut Text, status: &Status) {
     let servers = || {
-        status.balancers.iter().flat_map(|it| {
-            it.servers.iter().map(move |server| {
-                ([("balancer", &*it.name), ("server", &*server.address)], server)
+        status.balancers.iter().flat_map(|balancer| {
+            balancer.servers.iter().map(move |server| {
+                ([("balancer", &*balancer.name), ("server", &*server.address)], server)
             })
         })
     };
@@ -226,19 +232,22 @@ fn balancers(text: &mut Text, status: &Status) {
     );
     servers().for_each(|(labels, server)| text.value(&labels, server.connections));
     text.family("connection_table_complete", "Whether a node has the balancers' connection table.");
-    for (node, table) in status.nodes.iter().filter_map(|it| Some((it, it.table?))) {
+    for (node, table) in status.nodes.iter().filter_map(|node| Some((node, node.table?))) {
         text.flag(&[("node", &node.name)], table.complete);
     }
 }
 
 fn limits(text: &mut Text, status: &Status) {
     let all = || {
-        status.limits.iter().map(|it| ([("limit", it.kind.word()), ("service", &*it.service)], it))
+        status
+            .limits
+            .iter()
+            .map(|limit| ([("limit", limit.kind.word()), ("service", &*limit.service)], limit))
     };
     text.family("limit", "A limit that load can reach on this node.");
-    all().for_each(|(labels, it)| text.value(&labels, it.limit));
+    all().for_each(|(labels, limit)| text.value(&labels, limit.limit));
     text.family("limit_used", "How much of it is in use.");
-    all().for_each(|(labels, it)| text.value(&labels, it.used));
+    all().for_each(|(labels, limit)| text.value(&labels, limit.used));
     text.family(
         "member_busy",
         "Whether a member of a group is a service that is busy on this node.",
@@ -253,9 +262,11 @@ fn limits(text: &mut Text, status: &Status) {
 fn machine(text: &mut Text, machine: &Machine) {
     let sum = |time: fn(&kodo_api::Cpu) -> u64| decimal(machine.cpus.iter().map(time).sum(), 2);
     text.family("cpu_seconds_total", "The time of all processors.");
-    for (mode, time) in
-        [("user", sum(|it| it.user)), ("system", sum(|it| it.system)), ("idle", sum(|it| it.idle))]
-    {
+    for (mode, time) in [
+        ("user", sum(|cpu| cpu.user)),
+        ("system", sum(|cpu| cpu.system)),
+        ("idle", sum(|cpu| cpu.idle)),
+    ] {
         text.value(&[("mode", mode)], time);
     }
     text.family("memory_bytes", "This node's memory.").value(&[], machine.memory_total);
@@ -264,13 +275,13 @@ fn machine(text: &mut Text, machine: &Machine) {
     text.family("disk_bytes_total", "Bytes read from and written to disks.")
         .value(&[], machine.disk_bytes);
     let sides = || {
-        machine.interfaces.iter().flat_map(|it| {
-            [("received", &it.received), ("sent", &it.sent)]
-                .map(|(way, counters)| ([("interface", &*it.name), ("direction", way)], counters))
+        machine.interfaces.iter().flat_map(|nic| {
+            [("received", &nic.received), ("sent", &nic.sent)]
+                .map(|(way, counters)| ([("interface", &*nic.name), ("direction", way)], counters))
         })
     };
     text.family("network_bytes_total", "Bytes that passed an interface.");
-    sides().for_each(|(labels, it)| text.value(&labels, it.bytes));
+    sides().for_each(|(labels, side)| text.value(&labels, side.bytes));
     text.family("network_errors_total", "Errors of an interface.");
-    sides().for_each(|(labels, it)| text.value(&labels, it.errors));
+    sides().for_each(|(labels, side)| text.value(&labels, side.errors));
 }

@@ -52,7 +52,8 @@ pub(super) async fn blocking<T: Send + 'static>(read: fn() -> io::Result<T>) -> 
         let permit = READER.acquire().await.map_err(io::Error::other)?;
         tokio::task::spawn_blocking(move || (read(), permit).0).await?
     };
-    let result = timeout(limits::FILE_TIMEOUT, read).await.unwrap_or_else(|it| Err(it.into()));
+    let result =
+        timeout(limits::FILE_TIMEOUT, read).await.unwrap_or_else(|error| Err(error.into()));
     result.map_err(|error| {
         let why = format!("the kernel's links cannot be read: {error}");
         Failure::new(StatusCode::SERVICE_UNAVAILABLE, why, "a NIC may be resetting: try again")
@@ -64,7 +65,7 @@ fn read() -> io::Result<(Net, Vec<u32>)> {
     let route = &mut Route::open(limits::FILE_TIMEOUT)?;
     let mut links = inventory::links(route)?;
     links.retain(|link| link.name != "lo");
-    let name = |index: u32| Some(links.iter().find(|it| it.state.index == index)?.name.clone());
+    let name = |index: u32| Some(links.iter().find(|link| link.state.index == index)?.name.clone());
     let prefixed = |(address, prefix)| format!("{address}/{prefix}");
     let counters = |[packets, bytes, errors, dropped]: [u64; 4]| LinkCounters {
         packets,
@@ -89,23 +90,28 @@ fn read() -> io::Result<(Net, Vec<u32>)> {
             Kind::Vlan(id, on) => name(on).map(|on| Vlan { id, on }),
             _ => None,
         },
-        addresses: (addresses.iter().filter(|it| it.link == link.state.index))
-            .map(|it| prefixed(it.address))
+        addresses: (addresses.iter().filter(|address| address.link == link.state.index))
+            .map(|own| prefixed(own.address))
             .collect(),
         received: counters(link.received),
         sent: counters(link.sent),
         queues: None,
     };
-    let routes = inventory::routes(route)?.into_iter().filter_map(|it| {
-        Some(NetRoute { to: prefixed(it.to), via: it.via, link: name(it.link)?, metric: it.metric })
+    let routes = inventory::routes(route)?.into_iter().filter_map(|route| {
+        Some(NetRoute {
+            to: prefixed(route.to),
+            via: route.via,
+            link: name(route.link)?,
+            metric: route.metric,
+        })
     });
-    let neighbours = inventory::neighbours(route)?.into_iter().filter_map(|it| {
-        let mac = it.mac.map(|mac| Mac(mac).to_string());
+    let neighbours = inventory::neighbours(route)?.into_iter().filter_map(|neighbour| {
+        let mac = neighbour.mac.map(|mac| Mac(mac).to_string());
         Some(NetNeighbour {
-            address: it.address,
+            address: neighbour.address,
             mac,
-            link: name(it.link)?,
-            state: it.state.into(),
+            link: name(neighbour.link)?,
+            state: neighbour.state.into(),
         })
     });
     let net = Net {

@@ -291,8 +291,9 @@ impl Node {
                     continue;
                 }
                 FromNode::Filter => {
-                    let report =
-                        memory.and_then(|it| kodo_channel::memory::decode::<api::Filter>(it).ok());
+                    let report = memory.and_then(|memory| {
+                        kodo_channel::memory::decode::<api::Filter>(memory).ok()
+                    });
                     self.told().filter = report.unwrap_or_default().into();
                     continue;
                 }
@@ -311,14 +312,15 @@ impl Node {
                     continue;
                 }
                 FromNode::Balancing => {
-                    let report = memory.and_then(|it| kodo_channel::memory::decode(it).ok());
+                    let report =
+                        memory.and_then(|memory| kodo_channel::memory::decode(memory).ok());
                     self.told().balancing = report.unwrap_or_default();
                     continue;
                 }
                 FromNode::Setup => {
-                    match memory
-                        .and_then(|it| kodo_channel::memory::decode::<relay::Setup>(it).ok())
-                    {
+                    match memory.and_then(|memory| {
+                        kodo_channel::memory::decode::<relay::Setup>(memory).ok()
+                    }) {
                         Some((config, engine)) => {
                             *lock(&self.engine) = Some(engine);
                             if config != *current {
@@ -335,7 +337,7 @@ impl Node {
                 }
                 FromNode::Journal => {
                     *lock(&self.stored) =
-                        Some(memory.and_then(|it| content(it).ok()).unwrap_or_default());
+                        Some(memory.and_then(|memory| content(memory).ok()).unwrap_or_default());
                     continue;
                 }
                 FromNode::Clock { synchronized_at, problem } => {

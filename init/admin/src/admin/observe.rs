@@ -67,11 +67,11 @@ struct Selection {
 async fn events(
     State(app): Shared,
     _: Operator,
-    Parameters(it): Parameters<Selection>,
+    Parameters(selection): Parameters<Selection>,
 ) -> Json<api::Events> {
     app.catch_up().await;
-    let (journal, limit) = (lock(&app.journal), it.limit.unwrap_or(usize::MAX));
-    let events = match it.after {
+    let (journal, limit) = (lock(&app.journal), selection.limit.unwrap_or(usize::MAX));
+    let events = match selection.after {
         Some(after) => journal.own().part(|event| event.seq >= after).dated().take(limit).collect(),
         None => journal.newest(limit),
     };
@@ -81,27 +81,29 @@ async fn events(
 async fn output(
     State(app): Shared,
     _: Operator,
-    Parameters(it): Parameters<Selection>,
+    Parameters(selection): Parameters<Selection>,
 ) -> Answer<api::Output> {
     let config = app.config();
     let services = config.members.iter().filter(|(_, member)| member.kind == "service");
     let services: Vec<&str> = services.map(|(name, _)| name.as_str()).collect();
-    if let Some(name) = it.service.as_deref().filter(|name| !services.contains(name)) {
+    if let Some(name) = selection.service.as_deref().filter(|name| !services.contains(name)) {
         let (why, hint) = (
             format!("the cluster file has no service {name:?}"),
             format!("it has {}", services.join(", ")),
         );
         return Err(Failure::new(StatusCode::NOT_FOUND, why, hint));
     }
-    Ok(Json(lock(&app.node.output).page(it.service.as_deref(), it.after.unwrap_or(0))))
+    Ok(Json(
+        lock(&app.node.output).page(selection.service.as_deref(), selection.after.unwrap_or(0)),
+    ))
 }
 
 async fn kernel(
     State(app): Shared,
     _: Operator,
-    Parameters(it): Parameters<Selection>,
+    Parameters(selection): Parameters<Selection>,
 ) -> Answer<api::Output> {
-    let output = lock(&app.node.output).kernel(it.after.unwrap_or(0));
+    let output = lock(&app.node.output).kernel(selection.after.unwrap_or(0));
     let unread = || {
         Failure::new(
             StatusCode::NOT_FOUND,
@@ -160,9 +162,9 @@ struct Command {
 async fn simulate(
     State(app): Shared,
     _: Operator,
-    Parameters(it): Parameters<Command>,
+    Parameters(command): Parameters<Command>,
 ) -> Answer<api::Prediction> {
-    let event = match it.event.as_str() {
+    let event = match command.event.as_str() {
         "move" => Event::Move,
         "standby" => Event::Standby,
         "online" => Event::Online,
@@ -175,7 +177,7 @@ async fn simulate(
     let future = engine.and_then(|engine| Future::running(*engine, &status));
     let mut future = future
         .map_err(|why| Failure::new(StatusCode::CONFLICT, why, "try again in a few seconds"))?;
-    let refused = future.happen(event, &it.value).map_err(bad)?;
+    let refused = future.happen(event, &command.value).map_err(bad)?;
     let actions = if refused.is_none() { future.settle() } else { Vec::new() };
     let config = future.config();
     let step = |one: Action| {

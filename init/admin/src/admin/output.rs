@@ -40,7 +40,7 @@ impl Outputs {
         let booted = now_ms().saturating_sub(uptime_ms());
         let mut all = Vec::new();
         for (name, lines) in
-            self.services.iter().filter(|(name, _)| service.is_none_or(|it| it == *name))
+            self.services.iter().filter(|(name, _)| service.is_none_or(|service| service == *name))
         {
             all.extend(lines.iter().filter(|(seq, ..)| *seq >= after).map(|(seq, at, text)| {
                 OutputLine {

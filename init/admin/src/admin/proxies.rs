@@ -23,7 +23,7 @@ pub(super) type Used = BTreeMap<String, BTreeMap<String, (u64, bool)>>;
 pub(super) fn add_use(route: &mut Balancer, used: &Used) {
     for server in &mut route.servers {
         let Some(&(connections, takes)) =
-            used.get(&route.name).and_then(|it| it.get(&server.address))
+            used.get(&route.name).and_then(|servers| servers.get(&server.address))
         else {
             continue;
         };
@@ -40,14 +40,18 @@ pub(super) async fn watch(app: Arc<App>, proxy: Proxies) {
         sleep(limits::PROXY_LOOK).await;
         for route in routes(&proxy).await {
             let (outage, Balancer { name, servers, .. }) = (route.outage(), route);
-            let used = |it: &Server| {
+            let used = |server: &Server| {
                 (
-                    it.address.clone(),
-                    (it.connections, !matches!(it.state, ServerState::Drained | ServerState::Down)),
+                    server.address.clone(),
+                    (
+                        server.connections,
+                        !matches!(server.state, ServerState::Drained | ServerState::Down),
+                    ),
                 )
             };
             lock(&app.used).insert(name.clone(), servers.iter().map(used).collect());
-            let is_served = servers.iter().any(|it| !it.emergency && it.state == ServerState::Up);
+            let is_served =
+                servers.iter().any(|server| !server.emergency && server.state == ServerState::Up);
             for Server { address, state, reason, .. } in servers {
                 let key = (name.clone(), address.clone());
                 let (level, kind, what) = match state {

@@ -95,10 +95,12 @@ impl Reports {
             node.clock_ahead_ms = Some(*ahead);
             if uptime_ms() < at + limits::FRESH_MS {
                 let is_there = |group: &str| {
-                    status.groups.iter().any(|it| it.name == group && it.is_on(&node.name))
+                    status.groups.iter().any(|known| known.name == group && known.is_on(&node.name))
                 };
-                for route in
-                    status.balancers.iter_mut().filter(|it| it.proxy && is_there(&it.group))
+                for route in status
+                    .balancers
+                    .iter_mut()
+                    .filter(|balancer| balancer.proxy && is_there(&balancer.group))
                 {
                     proxies::add_use(route, &self.1[&node.name].0);
                 }
@@ -120,8 +122,8 @@ pub(super) fn own(app: &App, status: &api::Status) -> NodeReport {
         age_ms: 0,
         uptime_ms: status.uptime_ms,
         members: members
-            .filter(|it| it.state != GroupState::Stopped)
-            .map(|it| (it.name.clone(), it.state))
+            .filter(|member| member.state != GroupState::Stopped)
+            .map(|member| (member.name.clone(), member.state))
             .collect(),
         failures: failed.map(|group| (group.name.clone(), group.failures)).collect(),
         volumes: status.volumes.clone(),
@@ -142,13 +144,13 @@ pub(super) async fn answer(
     let journal = lock(&app.journal);
     let after = if question.boot == journal.own().boot { question.after } else { 0 };
     let is_wanted = |run: &&Run| {
-        question.past.as_ref().is_some_and(|it| [it, &config.node].contains(&&run.node))
+        question.past.as_ref().is_some_and(|past| [past, &config.node].contains(&&run.node))
     };
     let past = journal.runs()[1..].iter().filter(is_wanted).cloned().collect();
     let report = Report {
         state,
         uptime_ms: uptime_ms(),
-        own: journal.own().part(|it| it.seq >= after),
+        own: journal.own().part(|entry| entry.seq >= after),
         past,
         used: lock(&app.used).clone(),
         problems: app.node.told().problems(&config.node),
@@ -186,9 +188,9 @@ pub(super) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
             let json = answer
                 .ok()
                 .flatten()
-                .and_then(|it| open_report(&config.others.keys, request, it.into()));
+                .and_then(|answer| open_report(&config.others.keys, request, answer.into()));
             let report = json.and_then(|json| serde_json::from_str::<Report>(&json).ok());
-            let Some(mut report) = report.filter(|it| it.own.node == *name) else { break };
+            let Some(mut report) = report.filter(|report| report.own.node == *name) else { break };
             // The answer was made just before it arrived: the time before that is the peer's work.
             let booted_ms = time_ms.saturating_sub(report.uptime_ms);
             let mut journal = lock(&app.journal);

@@ -140,14 +140,17 @@ impl App {
             .balancing
             .balancers
             .iter()
-            .chain(config.proxies.iter().flat_map(|it| &it.routes))
-            .flat_map(|it| &it.servers);
-        let mut known =
-            servers.filter(|it| !it.emergency).filter_map(|it| Endpoint::read(&it.address));
-        let exists = |it: &Endpoint| {
+            .chain(config.proxies.iter().flat_map(|proxy| &proxy.routes))
+            .flat_map(|balancer| &balancer.servers);
+        let mut known = servers
+            .filter(|server| !server.emergency)
+            .filter_map(|server| Endpoint::read(&server.address));
+        let exists = |endpoint: &Endpoint| {
             !must_exist
-                || known
-                    .any(|known| known == *it || (it.port.is_none() && known.address == it.address))
+                || known.any(|known| {
+                    known == *endpoint
+                        || (endpoint.port.is_none() && known.address == endpoint.address)
+                })
         };
         Endpoint::read(text).filter(exists).ok_or_else(|| {
             Failure::new(
@@ -247,7 +250,7 @@ async fn frame(State(app): Shared, request: Request, next: Next) -> Response {
     };
     // Only a route that has checked the token reads a large body.
     let length = request.headers().get(header::CONTENT_LENGTH);
-    let length = length.and_then(|it| it.to_str().ok()?.parse().ok()).unwrap_or(0);
+    let length = length.and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0);
     let limit = limits::REQUEST_TIMEOUT + api::extra_time(request.uri().path(), length);
     let answer = timeout(limit, next.run(request)).await;
     let headers = [

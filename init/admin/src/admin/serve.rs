@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
 
 use super::app::{Tls, lock};
-use super::events::{Nuisance, tell};
+use super::events::{Nuisance, log_to_console};
 use super::gate::{Connections, Peer};
 use super::limits;
 use super::routes::{self, App};
@@ -40,7 +40,7 @@ pub(super) fn start(app: &Arc<App>) {
     let connections = Arc::new(Mutex::new(Connections::default()));
     let local = config.local_token.as_ref().map(|_| (Ipv4Addr::LOCALHOST.into(), Transport::Local));
     for (address, transport) in
-        config.addresses.iter().map(|it| (*it, Transport::Plain)).chain(local)
+        config.addresses.iter().map(|address| (*address, Transport::Plain)).chain(local)
     {
         let address = SocketAddr::new(address, config.port);
         tokio::spawn(listen(
@@ -96,12 +96,12 @@ async fn bind(address: SocketAddr) -> TcpListener {
         match bound {
             Ok(listener) => {
                 if tries > limits::BIND_TRIES {
-                    tell(&format!("serves {address} now"));
+                    log_to_console(&format!("serves {address} now"));
                 }
                 return listener;
             }
             Err(error) if tries == limits::BIND_TRIES => {
-                tell(&format!("cannot serve {address}: {error}; retrying"));
+                log_to_console(&format!("cannot serve {address}: {error}; retrying"));
             }
             Err(_) => {}
         }

@@ -52,19 +52,20 @@ pub(super) async fn watch(app: Arc<App>) {
             told.limits.iter().chain(&told.balancing.entries).cloned().chain(tables()).collect()
         };
         for proxy in &config.proxies {
-            let is_its =
-                |it: &&Limit| it.kind == LimitKind::Connections && it.service == proxy.service;
+            let is_its = |limit: &&Limit| {
+                limit.kind == LimitKind::Connections && limit.service == proxy.service
+            };
             match proxies::info(proxy).await {
-                Some(it) => {
+                Some(info) => {
                     all.push(Limit::new(
                         LimitKind::Connections,
                         &proxy.service,
-                        it.connections,
-                        it.limit,
+                        info.connections,
+                        info.limit,
                     ));
                 }
                 // A busy proxy may be late. Only one that runs has other limits.
-                None if all.iter().any(|it| it.service == proxy.service) => {
+                None if all.iter().any(|limit| limit.service == proxy.service) => {
                     all.extend(lock(&app.limits).iter().find(is_its).cloned());
                 }
                 None => {}
@@ -84,7 +85,8 @@ pub(super) async fn watch(app: Arc<App>) {
             }
         }
         let is_high = |name: &String| {
-            all.iter().any(|it| it.reaches(EASED) && subject(it.kind, &it.service) == *name)
+            all.iter()
+                .any(|limit| limit.reaches(EASED) && subject(limit.kind, &limit.service) == *name)
         };
         for name in near.extract_if(.., |name| !is_high(name)).collect::<Vec<_>>() {
             let text = format!("the limit {name} is no longer near");

@@ -218,7 +218,7 @@ impl Dhcp {
             let slots = Slots::read(&self.config.directory);
             // DHCP carries no serial number. While a node without a known MAC address is being
             // updated, an unknown machine is taken for that node.
-            let is_anonymous = |node: &&str| self.config.anonymous.iter().any(|it| it == node);
+            let is_anonymous = |node: &&str| self.config.anonymous.iter().any(|name| name == node);
             let named = self.config.names.get(&request.mac).map(String::as_str);
             let node = named.or(slots.updating().filter(is_anonymous));
             Attempt {

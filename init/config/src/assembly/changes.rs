@@ -85,7 +85,8 @@ impl Cluster {
             return Err(change.to_string());
         }
         self.hears(old)?;
-        let first = |file: &Cluster| file.nodes.first().map_or(String::new(), |it| it.name.clone());
+        let first =
+            |file: &Cluster| file.nodes.first().map_or(String::new(), |node| node.name.clone());
         let running = old.node(&first(old)).map_err(|error| error.to_string())?;
         let (next, _) = self.node_after(&first(self), &running)?;
         // The engine's own checks are the last guard: the reason was already given above.

@@ -36,7 +36,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
     let readable = !sink.failed();
     let implied = (Lines::of(sink, &file), Clients::take(sink, &mut file));
     let head = file.general.as_ref().map_or(0..0, |table| table.span.clone());
-    let resizing = file.general.as_ref().and_then(|it| it.value.resizing.clone());
+    let resizing = file.general.as_ref().and_then(|general| general.value.resizing.clone());
     let general = file.general.map(|table| general::general(sink, table, load));
     let keys = general.as_ref().map_or(&[][..], |general| &general.keys);
     let witness = file.witness.map(|table| witness::read(sink, table, keys, load));
@@ -77,7 +77,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
     disks::validate(sink, &nodes);
     image::validate(sink, &general.image, &nodes);
     fencing::validate(sink, &general, &nodes);
-    remarks::tell(sink, &general, &nodes, &groups, clocks);
+    remarks::add(sink, &general, &nodes, &groups, clocks);
     if sink.failed() {
         return None;
     }
@@ -130,7 +130,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
     };
     cluster.resizing = resizing.and_then(|word| resize::read(sink, &word, &cluster));
     cluster.balancers = balancer::read(sink, file.balancers, &cluster);
-    let ordering = Vec::from_iter(file.proxies.iter().filter_map(|(it, _)| it.place("acme")));
+    let ordering = Vec::from_iter(file.proxies.iter().filter_map(|(table, _)| table.place("acme")));
     cluster.proxies = proxy::read(sink, file.proxies, &cluster);
     if let Some((authority, account)) = acme::read(sink, file.acme, &ordering, &cluster, load) {
         (cluster.acme, cluster.acme_account) = (Some(authority), account);

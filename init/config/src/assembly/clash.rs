@@ -30,7 +30,7 @@ pub(crate) fn validate(
     let mut clean = true;
     while let Some((clash, homeless)) = clash(cluster, &whole, &left) {
         clean = false;
-        tell(sink, cluster, &clash, &homeless);
+        report(sink, cluster, &clash, &homeless);
         // Another conflict may have nothing to do with this one.
         left.retain(|rule| clash.iter().all(|told| told.what != rule.what));
     }
@@ -91,7 +91,7 @@ fn homeless(config: &Config, members: NodeSet, whole: bool) -> Vec<usize> {
         .collect()
 }
 
-fn tell(sink: &mut Sink<'_>, cluster: &Cluster, clash: &[Rule], homeless: &[usize]) {
+fn report(sink: &mut Sink<'_>, cluster: &Cluster, clash: &[Rule], homeless: &[usize]) {
     let name = |group: &usize| format!("`{}`", cluster.groups[*group].name);
     let groups = words::and(&homeless.iter().map(name).collect::<Vec<_>>());
     let has = if homeless.len() == 1 { "has" } else { "have" };

@@ -12,7 +12,8 @@ use crate::shared::value::{Name, Text};
 impl Lines {
     pub(crate) fn of(sink: &Sink<'_>, file: &File) -> Lines {
         let filter = file.filter.as_ref().map(|tables| &tables.own);
-        let Some(own) = filter.map(|it| &it.span).or(file.nat.first().map(|it| &it.span)) else {
+        let Some(own) = filter.map(|filter| &filter.span).or(file.nat.first().map(|nat| &nat.span))
+        else {
             return Lines::default();
         };
         let or_own = |span: Option<Range<usize>>| line(sink, span.as_ref().unwrap_or(own));
@@ -21,15 +22,19 @@ impl Lines {
             nodes: or_own(file.nodes.first().map(|(node, _)| node.span.clone())),
             admin: or_own(
                 filter
-                    .and_then(|it| it.place("admin_from"))
-                    .or(file.admin.as_ref().map(|it| it.0.span.clone())),
+                    .and_then(|filter| filter.place("admin_from"))
+                    .or(file.admin.as_ref().map(|admin| admin.0.span.clone())),
             ),
-            snmp: or_own(filter.and_then(|it| it.place("snmp_from"))),
-            boot: or_own(file.general.as_ref().and_then(|it| it.place("boot_range"))),
-            bgp: or_own(file.bgp.as_ref().map(|it| it.span.clone())),
-            services: file.services.iter().map(|it| line(sink, &it.0.span)).collect(),
-            balancers: file.balancers.iter().map(|it| line(sink, &it.own.span)).collect(),
-            proxies: file.proxies.iter().map(|it| line(sink, &it.0.span)).collect(),
+            snmp: or_own(filter.and_then(|filter| filter.place("snmp_from"))),
+            boot: or_own(file.general.as_ref().and_then(|general| general.place("boot_range"))),
+            bgp: or_own(file.bgp.as_ref().map(|table| table.span.clone())),
+            services: file.services.iter().map(|service| line(sink, &service.0.span)).collect(),
+            balancers: file
+                .balancers
+                .iter()
+                .map(|balancer| line(sink, &balancer.own.span))
+                .collect(),
+            proxies: file.proxies.iter().map(|proxy| line(sink, &proxy.0.span)).collect(),
         }
     }
 }

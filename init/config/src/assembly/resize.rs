@@ -14,7 +14,7 @@ const RULES: [(&str, Rule); 4] = [
 ];
 
 pub(crate) fn read(sink: &mut Sink<'_>, word: &Spanned<String>, cluster: &Cluster) -> Option<Rule> {
-    let rule = RULES.iter().find(|it| it.0 == word.get_ref()).map(|it| it.1);
+    let rule = RULES.iter().find(|rule| rule.0 == word.get_ref()).map(|rule| rule.1);
     if let Some(why) = obstacle(cluster).or(rule.is_none().then_some("this is no policy")) {
         sink.error(word, why)
             .help("remove the line: `kodo resize` writes it into a file of its own");
@@ -28,7 +28,7 @@ fn obstacle(large: &Cluster) -> Option<&'static str> {
         Some("a cluster with volumes or synced directories cannot be resized while it runs")
     } else if large.split_brain != SplitBrain::Quorum || large.nodes.len() < 3 {
         Some("the larger cluster must have three nodes or more, and `split_brain = \"quorum\"`")
-    } else if large.nodes.iter().any(|it| it.votes != 1) {
+    } else if large.nodes.iter().any(|node| node.votes != 1) {
         Some("every node must have one vote")
     } else {
         None
@@ -41,14 +41,14 @@ impl Cluster {
     /// # Errors
     /// Why that is impossible while it runs.
     pub fn resizing_with(&self, small: &Cluster) -> Result<&'static str, &'static str> {
-        let [large, less] = [self, small].map(|it| it.engine(0));
+        let [large, less] = [self, small].map(|cluster| cluster.engine(0));
         let stay = large.nodes.len() - 1;
         // Not by name: that of a serial link depends on the number of nodes.
-        let path = |it: &Path| {
+        let path = |path: &Path| {
             (
-                it.kind,
-                it.index,
-                Vec::from_iter(it.ends.iter().map(|it| it.node).filter(|it| *it < stay)),
+                path.kind,
+                path.index,
+                Vec::from_iter(path.ends.iter().map(|end| end.node).filter(|node| *node < stay)),
             )
         };
         let rules = [
@@ -57,7 +57,7 @@ impl Cluster {
                 "the files must have the same nodes in the same order, and one of them one more at the end",
             ),
             (self.resizing.or(small.resizing).is_none(), "neither file may have `resizing`"),
-            (less.votes.iter().all(|it| *it == 1), "every node must have one vote"),
+            (less.votes.iter().all(|votes| *votes == 1), "every node must have one vote"),
             (
                 (&self.name, &self.keys, &self.ping, self.udp_port)
                     == (&small.name, &small.keys, &small.ping, small.udp_port),
@@ -71,20 +71,20 @@ impl Cluster {
                 large
                     .resources
                     .iter()
-                    .map(|it| &it.name)
-                    .eq(less.resources.iter().map(|it| &it.name))
+                    .map(|resource| &resource.name)
+                    .eq(less.resources.iter().map(|resource| &resource.name))
                     && self
                         .groups
                         .iter()
-                        .map(|it| &it.name)
-                        .eq(small.groups.iter().map(|it| &it.name)),
+                        .map(|group| &group.name)
+                        .eq(small.groups.iter().map(|group| &group.name)),
                 "the files must have the same resources and groups",
             ),
         ];
-        if let Some(why) = rules.iter().find(|it| !it.0).map(|it| it.1).or(obstacle(self)) {
+        if let Some(why) = rules.iter().find(|rule| !rule.0).map(|rule| rule.1).or(obstacle(self)) {
             return Err(why);
         }
-        RULES.iter().find(|it| it.1 == less.split_brain).map(|it| it.0).ok_or(
+        RULES.iter().find(|rule| rule.1 == less.split_brain).map(|rule| rule.0).ok_or(
             "a cluster that decides by a witness or by fencing cannot be resized while it runs",
         )
     }

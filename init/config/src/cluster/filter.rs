@@ -111,11 +111,11 @@ impl Network {
     /// The network in which an address lies.
     pub(crate) fn of(Cidr { address, prefix }: Cidr) -> Network {
         let address = match address {
-            IpAddr::V4(it) => {
-                Ipv4Addr::from(it.to_bits() & !u32::MAX.unbounded_shr(prefix.into())).into()
+            IpAddr::V4(ipv4) => {
+                Ipv4Addr::from(ipv4.to_bits() & !u32::MAX.unbounded_shr(prefix.into())).into()
             }
-            IpAddr::V6(it) => {
-                Ipv6Addr::from(it.to_bits() & !u128::MAX.unbounded_shr(prefix.into())).into()
+            IpAddr::V6(ipv6) => {
+                Ipv6Addr::from(ipv6.to_bits() & !u128::MAX.unbounded_shr(prefix.into())).into()
             }
         };
         Network(Cidr { address, prefix })
@@ -147,11 +147,11 @@ impl Ports {
     pub(crate) const ALL: Ports = Ports(1, u16::MAX);
 
     pub(crate) fn each(all: impl IntoIterator<Item = u16>) -> Vec<Ports> {
-        all.into_iter().map(|it| Ports(it, it)).collect()
+        all.into_iter().map(|port| Ports(port, port)).collect()
     }
 
     pub(crate) fn meet(self, others: &[Ports]) -> bool {
-        others.iter().any(|it| it.0 <= self.1 && self.0 <= it.1)
+        others.iter().any(|other| other.0 <= self.1 && self.0 <= other.1)
     }
 }
 

@@ -83,7 +83,10 @@ impl Cluster {
         // 64 bits of a digest over them tell nothing about either.
         let mut digest =
             Sha256::new().chain_update(b"kodo cluster file 2\0").chain_update(encoded(self));
-        let witness = self.witness.iter().flat_map(|it| core::iter::once(&it.key).chain(&it.id));
+        let witness = self
+            .witness
+            .iter()
+            .flat_map(|witness| core::iter::once(&witness.key).chain(&witness.id));
         for key in self.keys.iter().chain(witness) {
             digest.update(b"key");
             digest.update(key.0);
@@ -124,7 +127,7 @@ impl Cluster {
         }
         for node in self.nodes.iter().filter(|node| !node.fences.is_empty()) {
             // A password can be guessed, but not by this hash: the random keys are in it too.
-            let passwords: Vec<&str> = node.fences.iter().map(|it| &*it.password.0).collect();
+            let passwords: Vec<&str> = node.fences.iter().map(|fence| &*fence.password.0).collect();
             digest.update(b"fences");
             digest.update(encoded(&(&node.name, &node.fences, passwords)));
         }
@@ -148,11 +151,13 @@ impl Cluster {
             digest.update(b"volumes");
             digest.update(encoded(&self.volumes));
         }
-        for service in self.services.iter().filter(|it| it.probe.busy_timeout != BUSY_TIMEOUT) {
+        for service in
+            self.services.iter().filter(|service| service.probe.busy_timeout != BUSY_TIMEOUT)
+        {
             digest.update(b"busy timeout");
             digest.update(encoded(&(&service.name, service.probe.busy_timeout)));
         }
-        for proxy in self.proxies.iter().filter(|it| it.max_connections.is_some()) {
+        for proxy in self.proxies.iter().filter(|proxy| proxy.max_connections.is_some()) {
             digest.update(b"max connections");
             digest.update(encoded(&(&proxy.name, proxy.max_connections)));
         }
@@ -162,7 +167,7 @@ impl Cluster {
         }
         let tls = self.admin.iter().map(|admin| &admin.tls).find(|tls| tls.mode != TlsMode::Off);
         let tls = tls.map(|tls| {
-            let certificates = tls.certificates.iter().flatten().map(|it| &it.0);
+            let certificates = tls.certificates.iter().flatten().map(|certificate| &certificate.0);
             encoded(&(tls.mode, certificates.collect::<Vec<_>>()))
         });
         for (label, settings) in [

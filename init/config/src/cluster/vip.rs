@@ -31,6 +31,8 @@ fn first<S: Serializer>(addresses: &[Cidr], serializer: S) -> Result<S::Ok, S::E
 impl Vip {
     /// Whether two VIPs, of different files, have an address in common.
     pub(crate) fn overlaps(&self, other: &Vip) -> bool {
-        self.addresses.iter().any(|own| other.addresses.iter().any(|it| it.address == own.address))
+        self.addresses
+            .iter()
+            .any(|own| other.addresses.iter().any(|address| address.address == own.address))
     }
 }

@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn witness_id_is_not_an_accepted_key() {
-        let [key, id] = [NEW, &NEW.replace("00", "ff")].map(|it| parse_keys(it).unwrap());
+        let [key, id] = [NEW, &NEW.replace("00", "ff")].map(|text| parse_keys(text).unwrap());
         let text = key_file(&key, id.first());
         assert_eq!((parse_keys(&text).unwrap(), witness_id(&text).as_ref()), (key, id.first()));
         assert!(parse_keys(&format!("{NEW}\nid 12")).unwrap_err().starts_with("line 2"));

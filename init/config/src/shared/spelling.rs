@@ -93,8 +93,8 @@ impl AddressRange {
 
 fn next(cidr: Cidr) -> Cidr {
     let address = match cidr.address {
-        IpAddr::V4(it) => Ipv4Addr::from_bits(it.to_bits().wrapping_add(1)).into(),
-        IpAddr::V6(it) => Ipv6Addr::from_bits(it.to_bits().wrapping_add(1)).into(),
+        IpAddr::V4(ipv4) => Ipv4Addr::from_bits(ipv4.to_bits().wrapping_add(1)).into(),
+        IpAddr::V6(ipv6) => Ipv6Addr::from_bits(ipv6.to_bits().wrapping_add(1)).into(),
     };
     Cidr { address, ..cidr }
 }

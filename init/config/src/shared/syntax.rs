@@ -27,7 +27,7 @@ const LOOKALIKES: [(&[char], &str, &str); 4] = [
 const PARTS: usize = 80;
 
 /// Reports all syntax errors. `document` is the part of the text that the parser could read.
-pub(crate) fn tell(sink: &mut Sink<'_>, document: &Spanned<DeTable<'_>>, errors: &[Error]) {
+pub(crate) fn report(sink: &mut Sink<'_>, document: &Spanned<DeTable<'_>>, errors: &[Error]) {
     let mut keys = Vec::new();
     collect(document.get_ref(), &mut keys);
     let mut errors: Vec<_> = errors.iter().collect();

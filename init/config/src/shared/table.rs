@@ -21,7 +21,7 @@ const VALUES: usize = 20_000;
 fn parse<'a>(sink: &mut Sink<'a>) -> Option<DeTable<'a>> {
     let (document, errors) = DeTable::parse_recoverable(sink.whole());
     if !errors.is_empty() {
-        syntax::tell(sink, &document, &errors);
+        syntax::report(sink, &document, &errors);
         return None;
     }
     let document = document.into_inner();

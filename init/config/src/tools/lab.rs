@@ -79,8 +79,9 @@ mod tests {
         let times = |more: &str| {
             let text = include_str!("../../../../image/examples/web.toml").to_owned() + more;
             let cluster = Cluster::parse("", &slowed(&text).unwrap(), &|_, _| Err(String::new()));
-            let it = cluster.unwrap().timing;
-            [it.keepalive, it.warntime, it.deadtime, it.lease, it.release].map(|it| it.as_millis())
+            let timing = cluster.unwrap().timing;
+            [timing.keepalive, timing.warntime, timing.deadtime, timing.lease, timing.release]
+                .map(|time| time.as_millis())
         };
         let own = "[timing]\nkeepalive = '50ms'\nwarntime = '80ms'\ndeadtime = '120ms'\n\
                    lease = '105ms'\nrelease = '5ms'";

@@ -67,7 +67,8 @@ pub fn check(cluster: &Cluster, service: &Service, files: &[File]) -> Result<(),
         } else {
             continue;
         };
-        let directory = service.files.as_ref().map_or("", |it| it.get_ref().trim_end_matches('/'));
+        let directory =
+            service.files.as_ref().map_or("", |file| file.get_ref().trim_end_matches('/'));
         let path = format!("{directory}/{}", file.path);
         return Err(Exposed { service: service.name.clone(), path, secret });
     }

@@ -152,7 +152,7 @@ impl Engine {
         if heard.restarted {
             self.outbox.log(Event::WitnessRestarted);
         }
-        self.tell_word(now);
+        self.log_witness_answer(now);
         if let Some(sent) = heard.granted {
             self.lease.word = Some((sent, heard.side));
         }
@@ -160,7 +160,7 @@ impl Engine {
     }
 
     /// Logs the witness's answer if it matters and is new.
-    fn tell_word(&mut self, now: Now) {
+    fn log_witness_answer(&mut self, now: Now) {
         let Some(witness) = &mut self.witness else {
             return;
         };

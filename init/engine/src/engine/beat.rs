@@ -228,8 +228,9 @@ impl Engine {
     /// for [`limits::LASTING_LOSS`] where it keeps happening. A lease that needs answers is chosen
     /// for quick takeovers, which extra heartbeats delay, so there it never counts longer.
     pub(super) fn lost_beats(&mut self, now: Now) {
-        let earlier = self.beats.lossy.take().filter(|it| now < it.end + limits::LASTING_LOSS);
-        let since = earlier.map_or(now, |it| it.start);
+        let earlier =
+            self.beats.lossy.take().filter(|period| now < period.end + limits::LASTING_LOSS);
+        let since = earlier.map_or(now, |period| period.start);
         let mut counts = limits::DAMPING * self.config.timing.deadtime;
         if now >= since + limits::LASTING_LOSS && !self.wants_answers() {
             counts = counts.max(limits::LASTING_LOSS);
@@ -251,7 +252,7 @@ impl Engine {
             return;
         }
         if self.wants_answers() {
-            self.beats.sends.tell_apart(answer);
+            self.beats.sends.skip_to_parity(answer);
         }
         if answer {
             let wide = self
@@ -372,7 +373,7 @@ impl Engine {
 
     /// Paths with carrier, one bit each. Nothing is heard any more on the others.
     fn usable(&self) -> u8 {
-        let up = self.detection.carriers.iter().enumerate().filter(|(_, it)| it.up);
+        let up = self.detection.carriers.iter().enumerate().filter(|(_, carrier)| carrier.up);
         up.fold(0, |all, (n, _)| all | 1 << n)
     }
 

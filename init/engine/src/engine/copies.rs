@@ -209,7 +209,7 @@ impl Engine {
             if lends {
                 // The right counts from the partner's heartbeat that this one echoes.
                 let partner = self.partner(id).and_then(|partner| self.incarnation(partner));
-                let heard = partner.and_then(|it| it.heard_at.into_iter().flatten().max());
+                let heard = partner.and_then(|peer| peer.heard_at.into_iter().flatten().max());
                 let copies = &mut self.groups[id.index()].copies;
                 (copies.lent, copies.lent_by) = (copies.lent.max(heard), self.beats.sequence());
             }
@@ -345,7 +345,7 @@ impl Engine {
         let leased = self.holds_lease(now) && !self.groups[id.index()].yielding;
         // An incarnation that leaves in order starts nothing any more, so its right does not matter.
         let partner = self.partner(id).and_then(|partner| self.incarnation(partner));
-        let left = partner.is_some_and(|it| it.reported.standing == Standing::Leaving);
+        let left = partner.is_some_and(|peer| peer.reported.standing == Standing::Leaving);
         let group = &mut self.groups[id.index()];
         let copies = &mut group.copies;
         if !copies.own.asks {

@@ -241,7 +241,7 @@ impl Engine {
         let echo = beat.echo(self.config.me, self.boot);
         let heard = echo.map_or(0, |echo| echo.paths);
         let mask =
-            |paths: &mut dyn Iterator<Item = PathId>| paths.fold(0, |all, it| all | 1 << it.0);
+            |paths: &mut dyn Iterator<Item = PathId>| paths.fold(0, |all, path| all | 1 << path.0);
         let wide = mask(&mut self.own_paths().filter(|own| !self.is_narrow(*own)));
         let spares = (wide & heard).count_ones() >= 2;
         self.beats.answer(if spares { wide } else { u8::MAX });

@@ -45,7 +45,7 @@ impl Engine {
     pub(super) fn hands_over(&self, node: NodeId) -> bool {
         match node == self.config.me {
             true => self.handing_over,
-            false => self.alive(node).is_some_and(|it| it.reported.outstanding.contains(node)),
+            false => self.alive(node).is_some_and(|peer| peer.reported.outstanding.contains(node)),
         }
     }
 
@@ -59,7 +59,9 @@ impl Engine {
     pub(super) fn while_handing_over(&self, id: GroupId) -> Desired {
         let follows = |node: NodeId| {
             let reported = self.reported(node).filter(|_| node != self.config.me);
-            reported.is_some_and(|it| it.view == self.view() && it.plan == self.plan.version)
+            reported.is_some_and(|report| {
+                report.view == self.view() && report.plan == self.plan.version
+            })
         };
         let moves = self.plan.nodes(id).lowest().is_some_and(follows);
         match moves && !self.is_clone(id) {
@@ -83,14 +85,16 @@ impl Engine {
     /// Whether a heartbeat of every other member has arrived in time.
     pub fn hears_all_members(&self, now: Now) -> bool {
         let warntime = self.config.timing.warntime;
-        self.fellows().iter().all(|node| self.silent(now, node).is_some_and(|it| it < warntime))
+        self.fellows()
+            .iter()
+            .all(|node| self.silent(now, node).is_some_and(|silence| silence < warntime))
     }
 
     /// Whether a peer is heard whose file has other nodes, votes or another split-brain policy.
     /// This node cannot be in one view with it.
     pub fn hears_other_terms(&self) -> bool {
         let mut heard = self.others().filter_map(|node| self.alive(node));
-        heard.any(|it| !self.size.accepts(it.reported.terms))
+        heard.any(|peer| !self.size.accepts(peer.reported.terms))
     }
 
     /// What keeps this node from leaving unnoticed, the worst first. `served` selects the groups
@@ -136,7 +140,7 @@ impl Engine {
 
     /// Whether these members could decide without all other nodes.
     fn could_decide(&self, now: Now, rest: NodeSet) -> bool {
-        let reachable = |node: NodeId| self.reported(node).is_some_and(|it| it.reachable);
+        let reachable = |node: NodeId| self.reported(node).is_some_and(|report| report.reachable);
         match self.electorate().authority(rest) {
             Authority::Own => true,
             Authority::Asks => match self.witness() {

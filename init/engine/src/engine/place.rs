@@ -97,7 +97,7 @@ impl Engine {
         }
         for (n, news) in news.iter().enumerate() {
             if let Some((placed, line, reasons)) = news {
-                self.tell(now, GroupId::from_index(n), *placed, *line, *reasons);
+                self.log_placement(now, GroupId::from_index(n), *placed, *line, *reasons);
             }
         }
         if lines != self.plan.lines {
@@ -124,7 +124,14 @@ impl Engine {
     }
 
     /// Logs where a group goes, and why not elsewhere, if that is new.
-    fn tell(&mut self, now: Now, group: GroupId, placed: Placed, line: Assigned, reasons: Reasons) {
+    fn log_placement(
+        &mut self,
+        now: Now,
+        group: GroupId,
+        placed: Placed,
+        line: Assigned,
+        reasons: Reasons,
+    ) {
         let before = self.plan.lines[group.index()];
         let moved = before.is_none_or(|before| before.nodes != line.nodes);
         if moved && matches!(placed.step, Step::Go(..)) {

@@ -78,8 +78,10 @@ impl Engine {
     /// Whether this is that node, and it is in nobody's view. It is then silent, and is not listened to.
     pub(super) fn is_kept_out(&self, node: NodeId) -> bool {
         self.in_transit() == Some(node) && {
-            let theirs =
-                self.others().filter(|it| *it != node).filter_map(|it| self.reported(it)?.view);
+            let theirs = self
+                .others()
+                .filter(|other| *other != node)
+                .filter_map(|other| self.reported(other)?.view);
             self.size.count == Count::Small
                 || !theirs.chain(self.view()).any(|view| view.members.contains(node))
         }
@@ -115,8 +117,8 @@ impl Engine {
         let last = self.in_transit().ok_or(Refusal::NotNow)?;
         let is_clear = |node| {
             self.same_file(node)
-                && self.reported(node).is_some_and(|it| {
-                    it.view == self.view() && !it.outstanding_guarded.contains(last)
+                && self.reported(node).is_some_and(|report| {
+                    report.view == self.view() && !report.outstanding_guarded.contains(last)
                 })
         };
         let is_gone = self.members() == NodeSet::first(last.index())

@@ -111,7 +111,7 @@ impl Engine {
 
     fn examine(&mut self, next: &Config) -> Result<(), Unfit> {
         let voted = self.views.ballot().map(|ballot| ballot.file);
-        if self.update.staged.as_ref().is_some_and(|it| voted == Some(it.mark()))
+        if self.update.staged.as_ref().is_some_and(|staged| voted == Some(staged.mark()))
             && !self.runs(voted)
         {
             return Err(Unfit::Busy);
@@ -331,8 +331,9 @@ impl Engine {
 
     /// How long an order may take: the stops that it needs, and the votes.
     fn switch_bound(&self) -> Now {
-        let parts =
-            |id: GroupId| self.update.staged.as_ref().is_none_or(|it| it.parts.contains(id));
+        let parts = |id: GroupId| {
+            self.update.staged.as_ref().is_none_or(|staged| staged.parts.contains(id))
+        };
         let groups = self.config.groups.iter().zip((0..).map(GroupId));
         let members = groups.filter(|(_, id)| parts(*id)).flat_map(|(group, _)| &group.members);
         let stops = members.map(|member| self.config.resources[member.index()].stop_timeout);
@@ -420,7 +421,8 @@ impl Engine {
             group.awaits = None;
             // The members may have other positions now.
             let later = |at: usize| file.groups[from.index()].members.iter().skip(at);
-            let position = |at| is.members.iter().position(|it| later(at).any(|old| old == it));
+            let position =
+                |at| is.members.iter().position(|member| later(at).any(|old| old == member));
             group.redo = group.redo.and_then(position);
             if parts.contains(*from) {
                 (group.failures, group.banned_until) = (0, None);

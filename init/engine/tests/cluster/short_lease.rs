@@ -24,7 +24,7 @@ fn a_serial_line_carries_answers_only_beside_a_single_other_path() {
         assert!(world.serves(A));
         let by = |path: PathId| {
             let sent = world.tape[before..].iter();
-            sent.filter(|it| it.from == B && it.path == path).count()
+            sent.filter(|frame| frame.from == B && frame.path == path).count()
         };
         ALL.map(by)
     };

@@ -75,7 +75,7 @@ impl Link {
     }
 
     /// Sends a packet once, without an answer.
-    pub(super) fn tell(&self, packet: &[u8]) {
+    pub(super) fn send_once(&self, packet: &[u8]) {
         let _ = self.socket.send(packet);
     }
 }

@@ -116,7 +116,7 @@ impl Drop for Session {
             packet::sealed(&self.keys, self.managed, self.sent.wrapping_add(1), &bytes)
         {
             // If this is lost, the controller closes the session after a minute without requests.
-            self.link.tell(&packet);
+            self.link.send_once(&packet);
         }
     }
 }

@@ -36,12 +36,16 @@ pub(super) fn of(account: &Value, role: &Value) -> Permission {
     let known = |granted| if granted { Permission::Granted } else { Permission::Denied };
     // iLO has privileges for each account, and reports only a similar standard role.
     let ilo = ["Hpe", "Hp"].map(|vendor| &account["Oem"][vendor]["Privileges"]);
-    if let Some(granted) = ilo.iter().find_map(|it| it["VirtualPowerAndResetPriv"].as_bool()) {
+    if let Some(granted) =
+        ilo.iter().find_map(|privileges| privileges["VirtualPowerAndResetPriv"].as_bool())
+    {
         return known(granted);
     }
     let assigned = role["AssignedPrivileges"].as_array();
-    let resets = assigned.map(|all| all.iter().any(|it| RESETS.iter().any(|name| it == name)));
-    let has_vendor_privileges = role["OemPrivileges"].as_array().is_some_and(|it| !it.is_empty());
+    let resets =
+        assigned.map(|all| all.iter().any(|privilege| RESETS.iter().any(|name| privilege == name)));
+    let has_vendor_privileges =
+        role["OemPrivileges"].as_array().is_some_and(|privileges| !privileges.is_empty());
     match (resets, account["RoleId"].as_str()) {
         (Some(true), _) | (None, Some("Administrator" | "Operator")) => Permission::Granted,
         (_, Some("ReadOnly" | "NoAccess")) => Permission::Denied,

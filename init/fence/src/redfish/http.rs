@@ -62,7 +62,8 @@ impl<'d> Client<'d> {
             let response =
                 runtime.block_on(async { timeout(time, self.send(method, path, json)).await });
             let Response { head, body, .. } = response.map_err(|_| Error::Silent)??;
-            let location = head.headers.get(header::LOCATION).and_then(|it| it.to_str().ok());
+            let location =
+                head.headers.get(header::LOCATION).and_then(|header| header.to_str().ok());
             match (head.status.as_u16(), location) {
                 (200..=299, _) => return Ok(body),
                 // The action was accepted, and its result is elsewhere.

@@ -43,7 +43,16 @@ pub(super) fn tables(objects: &mut Objects, overview: &Overview) {
             (5, truth(status.maintenance)),
             (6, gauge(down)),
             (7, counter(status.alerts.into())),
-            (8, gauge(overview.failovers.first().and_then(|it| it.duration_ms).unwrap_or(0))),
+            (
+                8,
+                gauge(
+                    overview
+                        .failovers
+                        .first()
+                        .and_then(|failover| failover.duration_ms)
+                        .unwrap_or(0),
+                ),
+            ),
         ],
     );
     nodes(objects, status);

@@ -83,14 +83,14 @@ fn resources(
     const CLONE: i32 = 3;
     const MASTER_SLAVE: i32 = 4;
     let mut groups = overview.status.groups.iter();
-    let (kind, running) = match groups.find(|it| it.promotes.as_ref() == Some(&group.name)) {
+    let (kind, running) = match groups.find(|other| other.promotes.as_ref() == Some(&group.name)) {
         Some(promoter) if promoter.nodes.contains(node) => (MASTER_SLAVE, MASTER),
         Some(_) => (MASTER_SLAVE, SLAVE),
         None if group.clones.is_some() => (CLONE, STARTED),
         None => (GROUP, STARTED),
     };
     let report = overview.reports.get(node);
-    let failures = report.and_then(|it| it.failures.get(&group.name)).copied().unwrap_or(0);
+    let failures = report.and_then(|report| report.failures.get(&group.name)).copied().unwrap_or(0);
     let mut row = |name: &str, kind: i32, runs: bool, parent: &str| {
         *index += 1;
         objects.row(

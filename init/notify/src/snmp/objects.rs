@@ -99,7 +99,7 @@ impl Cache {
             let fetch = move || Some((api.get(kodo_api::OVERVIEW)?, api.get(kodo_api::MACHINE)?));
             let answers = tokio::task::spawn_blocking(fetch).await.ok().flatten();
             let objects =
-                answers.map(|(it, machine)| Arc::new(self.make(&mut state, &it, &machine)));
+                answers.map(|(answer, machine)| Arc::new(self.make(&mut state, &answer, &machine)));
             state.fetched = Some((Instant::now(), objects));
         }
         let objects = state.fetched.as_ref().and_then(|(_, objects)| objects.clone());

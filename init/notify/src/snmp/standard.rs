@@ -47,43 +47,43 @@ pub(super) fn interfaces(objects: &mut Objects, machine: &Machine) {
     const ETHERNET: i32 = 6;
     const LOOPBACK: i32 = 24;
     objects.scalars(INTERFACES, [(1, integer(machine.interfaces.len()))]);
-    for it in &machine.interfaces {
-        let is_loopback = it.name == "lo";
-        let mac = if is_loopback { Vec::new() } else { it.mac.to_vec() };
+    for interface in &machine.interfaces {
+        let is_loopback = interface.name == "lo";
+        let mac = if is_loopback { Vec::new() } else { interface.mac.to_vec() };
         objects.row(
             IF_ENTRY,
-            &[it.index],
+            &[interface.index],
             [
-                (1, integer(it.index)),
-                (2, string(&it.name)),
+                (1, integer(interface.index)),
+                (2, string(&interface.name)),
                 (3, integer(if is_loopback { LOOPBACK } else { ETHERNET })),
-                (4, integer(it.mtu)),
-                (5, gauge(u64::from(it.speed_mbps) * 1_000_000)),
+                (4, integer(interface.mtu)),
+                (5, gauge(u64::from(interface.speed_mbps) * 1_000_000)),
                 (6, Value::OctetString(mac.into())),
-                (7, truth(!it.disabled)),
-                (8, truth(it.carrier)),
-                (10, counter(it.received.bytes)),
-                (11, counter(it.received.packets)),
-                (13, counter(it.received.dropped)),
-                (14, counter(it.received.errors)),
-                (16, counter(it.sent.bytes)),
-                (17, counter(it.sent.packets)),
-                (19, counter(it.sent.dropped)),
-                (20, counter(it.sent.errors)),
+                (7, truth(!interface.disabled)),
+                (8, truth(interface.carrier)),
+                (10, counter(interface.received.bytes)),
+                (11, counter(interface.received.packets)),
+                (13, counter(interface.received.dropped)),
+                (14, counter(interface.received.errors)),
+                (16, counter(interface.sent.bytes)),
+                (17, counter(interface.sent.packets)),
+                (19, counter(interface.sent.dropped)),
+                (20, counter(interface.sent.errors)),
             ],
         );
         objects.row(
             IF_X_ENTRY,
-            &[it.index],
+            &[interface.index],
             [
-                (1, string(&it.name)),
-                (6, Value::Counter64(it.received.bytes)),
-                (7, Value::Counter64(it.received.packets)),
-                (10, Value::Counter64(it.sent.bytes)),
-                (11, Value::Counter64(it.sent.packets)),
-                (15, gauge(it.speed_mbps)),
-                (17, truth(it.physical)),
-                (18, string(&it.port)),
+                (1, string(&interface.name)),
+                (6, Value::Counter64(interface.received.bytes)),
+                (7, Value::Counter64(interface.received.packets)),
+                (10, Value::Counter64(interface.sent.bytes)),
+                (11, Value::Counter64(interface.sent.packets)),
+                (15, gauge(interface.speed_mbps)),
+                (17, truth(interface.physical)),
+                (18, string(&interface.port)),
             ],
         );
     }

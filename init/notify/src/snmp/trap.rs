@@ -30,8 +30,8 @@ pub(super) struct Sender {
 impl Sender {
     pub(super) fn send(&self, notification: &Notification) -> Result<Sent, Failure> {
         let server = &self.target.server;
-        let address =
-            net::resolve(server).map_err(|it| Failure::temporary(net::describe(server, &it)))?;
+        let address = net::resolve(server)
+            .map_err(|error| Failure::temporary(net::describe(server, &error)))?;
         let uptime = self.api.status().map_or(0, |status| ticks(status.uptime_ms));
         let sent = self.runtime.block_on(self.exchange(address[0], uptime, notification.clone()));
         sent.map_err(|error| Failure::temporary(format!("{server}: {error}")))

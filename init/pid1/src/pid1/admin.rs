@@ -48,7 +48,7 @@ impl Pid1 {
             }
             ToNode::Stream(process) => self.pass_stream(process, memory.as_ref()),
             ToNode::BalancerList if self.processes.is_idle(Process::Balancer) => {
-                self.processes.tell_with(
+                self.processes.try_send_with(
                     Process::Balancer,
                     &ToBalancer::List,
                     memory.as_ref().map(AsFd::as_fd),
@@ -66,7 +66,7 @@ impl Pid1 {
         if matches!(self.processes.state(process).phase, Phase::Down) {
             let _ = seqpacket::pair().and_then(|pair| self.launch(process, pair));
         }
-        self.processes.tell_with(process, &true, channel.map(AsFd::as_fd));
+        self.processes.try_send_with(process, &true, channel.map(AsFd::as_fd));
     }
 
     /// Whether a reply belongs to a request of this process.

@@ -42,8 +42,8 @@ impl Balancers {
 }
 
 impl Pid1 {
-    fn tell_balancer(&self, request: &ToBalancer) -> bool {
-        self.processes.tell(Process::Balancer, request)
+    fn send_to_balancer(&self, request: &ToBalancer) -> bool {
+        self.processes.try_send(Process::Balancer, request)
     }
 
     /// Gives helper and checker the balancers of the active file. `old` are those before.
@@ -53,7 +53,8 @@ impl Pid1 {
             return;
         }
         let same_checks = targets(&setup.balancers) == targets(&old.balancers);
-        if !self.tell_balancer(&ToBalancer::Setup(setup)) && self.processes.runs(Process::Balancer)
+        if !self.send_to_balancer(&ToBalancer::Setup(setup))
+            && self.processes.runs(Process::Balancer)
         {
             self.note(
                 Level::Alert,
@@ -69,7 +70,7 @@ impl Pid1 {
     pub(super) fn balancer_port(&mut self, port: Port, index: u32) {
         if self.plan.crossover == Some(port) && !self.plan.duties.balancers.peers.is_empty() {
             self.balancers.iter_mut().for_each(|balancers| balancers.crossover = Some(index));
-            self.tell_balancer(&ToBalancer::Crossover(index));
+            self.send_to_balancer(&ToBalancer::Crossover(index));
         }
     }
 
@@ -82,15 +83,15 @@ impl Pid1 {
         });
         let all = &self.plan.duties.balancers.balancers;
         let balanced =
-            status.groups.iter().filter(|it| all.iter().any(|one| *one.group == *it.name));
+            status.groups.iter().filter(|group| all.iter().any(|one| *one.group == *group.name));
         let situation = Situation {
-            active: balanced.filter_map(|it| Some(it.holder.as_ref()?.to_string())).collect(),
+            active: balanced.filter_map(|group| Some(group.holder.as_ref()?.to_string())).collect(),
             groups: held.map(|group| group.name.to_string()).collect(),
             marks: status.marks.to_vec(),
             conflicts: status
                 .strangers
                 .iter()
-                .map(|it| (it.address.to_string(), it.mac.to_string()))
+                .map(|stranger| (stranger.address.to_string(), stranger.mac.to_string()))
                 .collect(),
         };
         if situation != balancers.told
@@ -106,31 +107,36 @@ impl Pid1 {
     fn is_balanced(&self, vip: VipIndex) -> bool {
         let all = &self.plan.duties.balancers.balancers;
         let mut addresses = self.plan.duties.vips.get(usize::from(vip.0)).into_iter().flatten();
-        addresses.any(|(address, _)| all.iter().any(|it| it.address == *address))
+        addresses.any(|(address, _)| all.iter().any(|known| known.address == *address))
     }
 
     /// A VIP is about to be bound.
     pub(super) fn balancer_binds(&self, vip: VipIndex) {
         if self.is_balanced(vip) {
-            self.tell_balancer(&ToBalancer::Takeover);
+            self.send_to_balancer(&ToBalancer::Takeover);
         }
     }
 
     /// Has the newest connections of a VIP sent to the other nodes, if it has any.
     pub(super) fn flush_table(&mut self, token: Token, vip: VipIndex) {
-        if !self.is_balanced(vip) || !self.tell_balancer(&ToBalancer::Flush(token)) {
+        if !self.is_balanced(vip) || !self.send_to_balancer(&ToBalancer::Flush(token)) {
             self.node.handle(clock::boottime(), Input::Done(token, Ok(())));
         }
     }
 
     /// Ends the wait of a node that boots, if its time is over.
     pub(super) fn end_balancer_waits(&mut self, now: Duration) {
-        if self.balancers.as_mut().and_then(|it| it.joins_at.take_if(|at| now >= *at)).is_some() {
+        if self
+            .balancers
+            .as_mut()
+            .and_then(|balancer| balancer.joins_at.take_if(|at| now >= *at))
+            .is_some()
+        {
             self.note(
                 Level::Warn,
                 "balancers: joining without the connection table, or with unchecked servers",
             );
-            self.tell_loading();
+            self.update_loading();
         }
     }
 
@@ -138,10 +144,10 @@ impl Pid1 {
     pub(super) fn resume_balancer(&mut self) {
         let Some(Balancers { told, crossover, .. }) = &self.balancers else { return };
         // First, so that no drained server gets clients for a moment.
-        self.tell_balancer(&ToBalancer::Cluster(told.clone()));
-        self.tell_balancer(&ToBalancer::Setup(self.plan.duties.balancers.clone()));
+        self.send_to_balancer(&ToBalancer::Cluster(told.clone()));
+        self.send_to_balancer(&ToBalancer::Setup(self.plan.duties.balancers.clone()));
         if let Some(index) = crossover {
-            self.tell_balancer(&ToBalancer::Crossover(*index));
+            self.send_to_balancer(&ToBalancer::Crossover(*index));
         }
         self.show_to(Process::Admin, Process::Balancer);
         self.restart(Process::Checker);
@@ -160,7 +166,7 @@ impl Pid1 {
                     Level::Info,
                     "balancers: all servers are checked, and the connection table is here",
                 );
-                self.tell_loading();
+                self.update_loading();
             }
             FromBalancer::Loading => {
                 balancers.joins_at = balancers.joins_at.map(|_| clock::boottime() + JOIN);

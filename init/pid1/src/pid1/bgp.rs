@@ -17,7 +17,7 @@ impl Pid1 {
             self.addresses(vip).map(move |address| (address, preference))
         });
         // A helper that takes no requests does not answer, and is restarted.
-        self.processes.tell(
+        self.processes.try_send(
             Process::Bgp,
             &ToBgp::Announce { speaker: speaker.clone(), routes: routes.collect() },
         );
@@ -33,9 +33,9 @@ impl Pid1 {
             .map(|(address, _)| *address)
     }
 
-    pub(super) fn tell_peerings(&self) {
+    pub(super) fn publish_peerings(&self) {
         if !self.bgp.peerings.is_empty() {
-            self.processes.tell(
+            self.processes.try_send(
                 Process::Admin,
                 &FromNode::Peerings(self.bgp.peerings.clone(), self.bgp.trial.clone()),
             );
@@ -44,8 +44,11 @@ impl Pid1 {
 
     fn log_peerings(&mut self, peerings: &[Peering]) {
         for new in peerings {
-            let was_up =
-                self.bgp.peerings.iter().any(|it| it.peer == new.peer && it.problem().is_none());
+            let was_up = self
+                .bgp
+                .peerings
+                .iter()
+                .any(|peering| peering.peer == new.peer && peering.problem().is_none());
             let (level, kind, text) = match (was_up, new.problem()) {
                 (true, Some(text)) => (Level::Warn, EventKind::PeeringDown, text),
                 (false, None) => (
@@ -69,7 +72,7 @@ impl Pid1 {
                 self.log_peerings(&sessions.peerings);
                 self.give(Input::Speaker(Speaker::Heard(sessions.is_heard)));
                 self.bgp = sessions;
-                self.tell_peerings();
+                self.publish_peerings();
             }
             None => {}
         }

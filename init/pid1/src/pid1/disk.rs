@@ -39,7 +39,7 @@ impl Pid1 {
     pub(super) fn find_state(&mut self) {
         if let Some(name) = &self.plan.state_partition {
             // If this fails, no partition is found, and the node logs that in time.
-            self.processes.tell(Process::Disk, &ToDisk::Find(name.clone()));
+            self.processes.try_send(Process::Disk, &ToDisk::Find(name.clone()));
         }
     }
 
@@ -58,11 +58,11 @@ impl Pid1 {
 
     /// Tells the files helper where to store updates. The update that is stored there is read
     /// first, so that an older one cannot overwrite it.
-    pub(super) fn tell_partition(&mut self) {
+    pub(super) fn send_partition(&mut self) {
         if self.processes.runs(Process::Files) && !self.reload.reads_disk() {
             // If this fails, the status does not show the update as stored.
             let _ =
-                self.tell_files(&ToFiles::Partition(self.reload.partition.device.clone()), None);
+                self.send_to_files(&ToFiles::Partition(self.reload.partition.device.clone()), None);
         }
     }
 
@@ -103,7 +103,7 @@ impl Pid1 {
                     Some(kept) => self.read_stored_update(slots, kept),
                     None => self.give(Input::StateFound([&slots[0], &slots[1]])),
                 }
-                self.tell_partition();
+                self.send_partition();
             }
             FromDisk::Written { serial, result } => {
                 self.give(Input::StateWritten(serial, result));
@@ -118,7 +118,7 @@ impl Pid1 {
         // The engine reports by itself that a required partition was never found.
         if self.reload.partition.device.take().is_some() {
             self.give(Input::StateGone);
-            self.tell_partition();
+            self.send_partition();
         }
     }
 }

@@ -89,21 +89,21 @@ impl Pid1 {
                     self.show_to(Process::Admin, helper);
                 }
                 if self.processes.runs(Process::Filter) {
-                    self.tell_forwarded();
+                    self.publish_forwarded();
                 }
-                self.tell_active();
-                self.tell_slots();
-                self.tell_devices();
-                self.tell_bonds();
+                self.publish_active();
+                self.publish_slots();
+                self.publish_devices();
+                self.publish_bonds();
                 self.ports.nics.indices().for_each(|nic| self.steer(nic));
-                self.tell_peerings();
+                self.publish_peerings();
                 if !self.missing.is_empty() {
-                    self.tell_missing();
+                    self.publish_missing();
                 }
-                self.tell_setup();
-                self.tell_journal();
-                self.tell_clock();
-                self.tell_failed_channels();
+                self.send_admin_settings();
+                self.send_journal();
+                self.publish_clock();
+                self.publish_failed_channels();
             }
             _ => {}
         }
@@ -114,10 +114,10 @@ impl Pid1 {
         let Some(end) = self.processes.channel(observer).map(AsFd::as_fd) else { return };
         let (processes, end) = (&self.processes, Some(end));
         match helper {
-            Process::Balancer => processes.tell_with(helper, &ToBalancer::Observer, end),
-            Process::Proxy => processes.tell_with(helper, &ToProxy::Observer, end),
-            Process::Filter => processes.tell_with(helper, &ToFilter::Observer, end),
-            _ => processes.tell_with(helper, &ToSvc::Observer(observer), end),
+            Process::Balancer => processes.try_send_with(helper, &ToBalancer::Observer, end),
+            Process::Proxy => processes.try_send_with(helper, &ToProxy::Observer, end),
+            Process::Filter => processes.try_send_with(helper, &ToFilter::Observer, end),
+            _ => processes.try_send_with(helper, &ToSvc::Observer(observer), end),
         };
     }
 

@@ -63,9 +63,10 @@ impl Pid1 {
                 self.note(Level::Alert, &format!("{why}: it cannot be used"));
             }
             FromNet::Queues(nic, queues) => {
-                _ = self
-                    .processes
-                    .tell(Process::Admin, &kodo_processes::admin::FromNode::Queues(nic, queues));
+                _ = self.processes.try_send(
+                    Process::Admin,
+                    &kodo_processes::admin::FromNode::Queues(nic, queues),
+                );
             }
             FromNet::Carrier(index, carrier, backup) => {
                 self.link_change(LinkChange { index, carrier, backup });
@@ -124,14 +125,14 @@ impl Pid1 {
             self.note(Level::Warn, &text);
         }
         self.devices = devices;
-        self.tell_devices();
+        self.publish_devices();
     }
 
     /// Sends the list of devices to the admin child.
-    pub(super) fn tell_devices(&self) {
+    pub(super) fn publish_devices(&self) {
         if !self.devices.is_empty() {
             let devices = FromNode::Devices(self.devices.clone());
-            self.processes.tell(Process::Admin, &devices);
+            self.processes.try_send(Process::Admin, &devices);
         }
     }
 

@@ -13,7 +13,7 @@ use super::Pid1;
 impl Pid1 {
     /// Requests to switch a node off. Without an answer, the node asks again.
     pub(super) fn fence(&mut self, node: NodeId) {
-        if !self.processes.tell(Process::Fence, &ToFence::Off(node)) {
+        if !self.processes.try_send(Process::Fence, &ToFence::Off(node)) {
             self.node.handle(clock::boottime(), Input::Fenced(node, false));
         }
     }
@@ -69,7 +69,7 @@ impl Pid1 {
     /// Gives the child the controllers of a new cluster file. Starts it for the first ones.
     pub(super) fn renew_fences(&mut self) {
         let setup = ToFence::Setup(self.plan.duties.fences.clone());
-        if !self.processes.tell(Process::Fence, &setup) {
+        if !self.processes.try_send(Process::Fence, &setup) {
             self.restart(Process::Fence);
         }
     }

@@ -93,7 +93,7 @@ impl Files {
 
 impl Pid1 {
     /// Sends a request to the helper, which is started if necessary.
-    pub(super) fn tell_files(
+    pub(super) fn send_to_files(
         &mut self,
         request: &ToFiles,
         memory: Option<&OwnedFd>,
@@ -117,7 +117,7 @@ impl Pid1 {
         self.reload.files.serial += 1;
         let request =
             ToFiles::Activate { serial: self.reload.files.serial, stored_on: stored_on.clone() };
-        let sent = plan.as_ref().map(|plan| self.tell_files(&request, Some(plan)));
+        let sent = plan.as_ref().map(|plan| self.send_to_files(&request, Some(plan)));
         self.reload.files.plan = plan.map(|plan| (plan, stored_on));
         let (install, install_error) = match sent {
             None => (Install::Done, String::new()),
@@ -125,14 +125,14 @@ impl Pid1 {
             Some(Err(why)) => (Install::Failed, why),
         };
         self.set_applied(Applied { install, install_error, ..Applied::default() }, true);
-        self.tell_partition();
+        self.send_partition();
     }
 
     /// Relays a sealed message about files from the admin process.
     pub(super) fn transfer(&mut self, token: Token, memory: Option<&OwnedFd>) {
         let sent = match self.processes.state(Process::Files).phase {
             super::processes::Phase::Down => Err("this node does not know the update".to_owned()),
-            _ => self.tell_files(&ToFiles::Transfer(token), memory),
+            _ => self.send_to_files(&ToFiles::Transfer(token), memory),
         };
         if sent.is_err() {
             self.answer_done(token, sent);
@@ -167,8 +167,8 @@ impl Pid1 {
         let device = self.reload.partition.device.clone();
         let stored_on = device.filter(|_| is_stored || read_from.is_some());
         let request = ToFiles::Activate { serial: self.reload.files.serial, stored_on };
-        self.processes.tell_with(Process::Files, &request, Some(plan.as_fd()));
-        self.tell_partition();
+        self.processes.try_send_with(Process::Files, &request, Some(plan.as_fd()));
+        self.send_partition();
     }
 
     fn files_reported(&mut self, report: Report) {
@@ -200,7 +200,7 @@ impl Pid1 {
         if advanced {
             self.wait_for_files(timeout.map(|timeout| clock::boottime() + timeout));
         }
-        self.tell_active();
+        self.publish_active();
     }
 
     /// Begins, extends or ends the wait for files.
@@ -210,7 +210,7 @@ impl Pid1 {
             self.send_held(|_| true);
         }
         if before.is_some() != until.is_some() {
-            self.tell_loading();
+            self.update_loading();
         }
     }
 
@@ -235,8 +235,8 @@ impl Pid1 {
             Action::Spawn(id, _) => {
                 self.reload.files.service(id).starting = true;
                 let setup = self.plan.duties.service(id);
-                let has_files =
-                    setup.is_some_and(|it| self.reload.files.wanted.contains_key(&it.name));
+                let has_files = setup
+                    .is_some_and(|service| self.reload.files.wanted.contains_key(&service.name));
                 let waits = has_files && self.loads_files();
                 if waits {
                     self.reload.files.held.push((id, ToSvc::Act(token, action.clone())));
@@ -268,7 +268,8 @@ impl Pid1 {
             }
             Input::Probed(token, result) => {
                 let mut services = files.services.iter();
-                let Some((id, _)) = services.find(|(_, it)| it.probe == Some(*token)) else {
+                let Some((id, _)) = services.find(|(_, service)| service.probe == Some(*token))
+                else {
                     return;
                 };
                 let health =
@@ -292,7 +293,7 @@ impl Pid1 {
         }
         if self.reload.files.watching {
             // Without results, the trial fails by its deadline.
-            let _ = self.tell_files(&ToFiles::Health(id, health.map(|()| routes)), None);
+            let _ = self.send_to_files(&ToFiles::Health(id, health.map(|()| routes)), None);
         }
     }
 
@@ -311,6 +312,6 @@ impl Pid1 {
             let text = format!("service {name}: its certificate {}", kodo_api::expiry(days));
             self.note(Level::Warn, &text);
         }
-        self.tell_active();
+        self.publish_active();
     }
 }

@@ -45,7 +45,7 @@ impl Pid1 {
         {
             self.filter.is_behind = !self
                 .processes
-                .tell(Process::Filter, &ToFilter::Load { rules: rules.clone(), is_open: true });
+                .try_send(Process::Filter, &ToFilter::Load { rules: rules.clone(), is_open: true });
         }
     }
 
@@ -61,12 +61,12 @@ impl Pid1 {
         self.renew_filter();
         if self.filter.joins_at.take_if(|at| now >= *at).is_some() {
             self.note(Level::Warn, "joining without the forwarded connections of another node");
-            self.tell_loading();
+            self.update_loading();
         }
         if !self.plan.duties.settings.contains_key(&Process::Conntrack)
             && self.filter.table.take().is_some()
         {
-            self.tell_forwarded();
+            self.publish_forwarded();
         }
     }
 
@@ -85,7 +85,7 @@ impl Pid1 {
         let was = self.is_gateway();
         self.filter.bound = self.filter.bound & !(1 << vip.0) | u128::from(is_bound) << vip.0;
         if was != self.is_gateway()
-            && !self.processes.tell(Process::Conntrack, &ToConntrack::Active(!was))
+            && !self.processes.try_send(Process::Conntrack, &ToConntrack::Active(!was))
         {
             self.restart(Process::Conntrack);
         }
@@ -94,24 +94,24 @@ impl Pid1 {
     /// Has the newest connections of a VIP sent to the other nodes: the forwarded ones, then the balancers'.
     pub(super) fn flush(&mut self, token: Token, vip: VipIndex) {
         if !self.is_gateway()
-            || !self.processes.tell(Process::Conntrack, &ToConntrack::Flush(token, vip))
+            || !self.processes.try_send(Process::Conntrack, &ToConntrack::Flush(token, vip))
         {
             self.flush_table(token, vip);
         }
     }
 
-    pub(super) fn tell_forwarded(&self) {
-        self.processes.tell(Process::Admin, &FromNode::Forwarded(self.filter.table.clone()));
+    pub(super) fn publish_forwarded(&self) {
+        self.processes.try_send(Process::Admin, &FromNode::Forwarded(self.filter.table.clone()));
     }
 
     pub(super) fn conntrack_event(&mut self) {
-        match self.hear(Process::Conntrack).map(|it| it.0) {
+        match self.hear(Process::Conntrack).map(|received| received.0) {
             Some(FromConntrack::Loading) => {
                 self.filter.joins_at = self.filter.joins_at.map(|_| clock::boottime() + JOIN);
             }
             Some(FromConntrack::Ready) => {
                 self.filter.joins_at = None;
-                self.tell_loading();
+                self.update_loading();
             }
             Some(FromConntrack::Flushed(token, vip)) => {
                 self.flush_table(token, vip);
@@ -119,7 +119,7 @@ impl Pid1 {
             }
             Some(FromConntrack::Table(table)) => {
                 self.filter.table = Some(table);
-                self.tell_forwarded();
+                self.publish_forwarded();
             }
             None => {}
         }

@@ -30,14 +30,14 @@ impl Gate {
     pub(super) fn set(&mut self, vip: VipIndex, passage: Passage) {
         self.vips[usize::from(vip.0)] = passage;
         if let Some(slots) = &self.slots {
-            tell(slots, vip.0.into(), passage);
+            write_passage(slots, vip.0.into(), passage);
         }
     }
 
     /// Lets BGP and BFD pass until then.
     pub(super) fn pass_peerings(&self, until: std::time::Duration) {
         const _: () = assert!(VIPS <= PEERINGS as usize, "the slot is no VIP's");
-        self.slots.iter().for_each(|it| it.set(PEERINGS.into(), until));
+        self.slots.iter().for_each(|slot| slot.set(PEERINGS.into(), until));
     }
 
     /// Closes all VIPs, because this machine is about to stop.
@@ -49,14 +49,14 @@ impl Gate {
 
     fn open(&mut self, slots: Slots) {
         for (slot, passage) in self.vips.iter().enumerate() {
-            tell(&slots, slot, *passage);
+            write_passage(&slots, slot, *passage);
         }
         self.slots = Some(slots);
     }
 }
 
 /// Writes a value. Sharing has to begin before the gate closes.
-fn tell(slots: &Slots, slot: usize, passage: Passage) {
+fn write_passage(slots: &Slots, slot: usize, passage: Passage) {
     slots.set_balanced(slot, passage.balanced);
     slots.share(slot, passage.neighbour, passage.shared);
     slots.set(slot, passage.until);

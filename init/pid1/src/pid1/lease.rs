@@ -24,10 +24,10 @@ impl Pid1 {
         let port = self.plan.ports().find(|port| port.sockets.contains(&Socket::Dhcp));
         let Some((port, name)) = port.map(|port| (port.port, port.name.clone())) else { return };
         let own = self.plan.ports().flat_map(|port| &port.addresses);
-        let refusal =
-            offered.and_then(|it| refusal(it, own.chain(self.plan.duties.vips.iter().flatten())));
+        let refusal = offered
+            .and_then(|lease| refusal(lease, own.chain(self.plan.duties.vips.iter().flatten())));
         let lease = offered.filter(|_| refusal.is_none());
-        let (level, text) = match (offered.map(|it| it.address), refusal) {
+        let (level, text) = match (offered.map(|lease| lease.address), refusal) {
             (Some((address, prefix)), Some(why)) => {
                 (Level::Alert, format!("the DHCP lease {address}/{prefix} is refused: {why}"))
             }
@@ -52,7 +52,7 @@ impl Pid1 {
 fn refusal<'a>(lease: Lease, mut own: impl Iterator<Item = &'a Prefixed>) -> Option<&'static str> {
     let cidr = |&(address, prefix): &Prefixed| Cidr { address, prefix };
     let leased = cidr(&lease.address);
-    let is_host = matches!(leased.address, IpAddr::V4(it) if !it.is_loopback() && (1..224).contains(&it.octets()[0]));
+    let is_host = matches!(leased.address, IpAddr::V4(ipv4) if !ipv4.is_loopback() && (1..224).contains(&ipv4.octets()[0]));
     if !is_host || !(8..=32).contains(&leased.prefix) || leased.is_network_or_broadcast() {
         Some("it is not the address of a host")
     } else if own.any(|own| cidr(own).overlaps(&leased)) {

@@ -24,7 +24,7 @@ impl Pid1 {
         }
         self.missing.push(process);
         self.give(Input::Event(level, &Fact::of(EventKind::ProcessDown, process.name()), text));
-        self.tell_missing();
+        self.publish_missing();
     }
 
     /// Finds the processes that are back, or no longer needed. Called regularly.
@@ -40,11 +40,11 @@ impl Pid1 {
             let text = format!("the {} process {news}", process.name());
             let fact = Fact::of(EventKind::ProcessUp, process.name());
             self.give(Input::Event(Level::Info, &fact, &text));
-            self.tell_missing();
+            self.publish_missing();
         }
     }
 
-    pub(super) fn tell_missing(&self) {
-        self.processes.tell(Process::Admin, &FromNode::Missing(self.missing.clone()));
+    pub(super) fn publish_missing(&self) {
+        self.processes.try_send(Process::Admin, &FromNode::Missing(self.missing.clone()));
     }
 }

@@ -187,7 +187,7 @@ impl Pid1 {
         pid1.set_up_proxies();
         pid1.start_processes();
         if pid1.balancers.is_some() || pid1.filter.joins_at.is_some() {
-            pid1.tell_loading();
+            pid1.update_loading();
         }
         for (level, text) in &parts.notes {
             pid1.give(Input::Note(*level, text));
@@ -279,7 +279,7 @@ impl Pid1 {
     }
 
     /// Tells the node whether it must wait for files or for the connection table before it joins.
-    fn tell_loading(&mut self) {
+    fn update_loading(&mut self) {
         let table = self.balancers.as_ref().is_some_and(balancer::Balancers::delays_join)
             || self.filter.joins_at.is_some();
         self.node.files_loading(clock::boottime(), table || self.loads_files());

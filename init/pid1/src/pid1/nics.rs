@@ -75,7 +75,8 @@ impl Pid1 {
     pub(super) fn nic(&mut self, nic: Nic) {
         let nics = &mut self.ports.nics;
         nics.seen += 1;
-        let Some(wanted) = nics.wanted.iter_mut().find(|it| plan::is(&it.id, &nic, nics.seen))
+        let Some(wanted) =
+            nics.wanted.iter_mut().find(|wanted| plan::is(&wanted.id, &nic, nics.seen))
         else {
             let (name, mac) = (&nic.name, Mac(nic.mac));
             let text = format!("NIC {name} with MAC address {mac} is not in the cluster file");
@@ -92,7 +93,7 @@ impl Pid1 {
 
     /// Has a NIC's packets steered again. The answer goes on to the admin child.
     pub(super) fn steer(&self, nic: u32) {
-        self.processes.tell(Process::Net, &ToNet::Steer(nic));
+        self.processes.try_send(Process::Net, &ToNet::Steer(nic));
     }
 
     /// Logs the NICs that have not appeared.
@@ -133,13 +134,13 @@ impl Pid1 {
                 *lost = fault.is_none().then_some(false);
             } else if lost.replace(fault.is_some()) != Some(fault.is_some()) {
                 self.note(if fault.is_some() { Level::Alert } else { Level::Info }, &text);
-                self.tell_bonds();
+                self.publish_bonds();
             }
         }
     }
 
     /// Sends the bonds that have lost members to the admin child.
-    pub(super) fn tell_bonds(&self) {
+    pub(super) fn publish_bonds(&self) {
         if self.plan.wires.iter().all(|wire| wire.setup.bond.is_none()) {
             return;
         }
@@ -150,6 +151,6 @@ impl Pid1 {
             let (port, members) = (wire.name().to_owned(), wire.nics.len());
             (!lost.is_empty()).then_some(DegradedBond { port, members, lost })
         });
-        self.processes.tell(Process::Admin, &FromNode::Bonds(bonds.collect()));
+        self.processes.try_send(Process::Admin, &FromNode::Bonds(bonds.collect()));
     }
 }

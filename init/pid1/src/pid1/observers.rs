@@ -51,25 +51,26 @@ impl Pid1 {
     }
 
     /// Sends the admin child its present settings. False if it does not take them.
-    pub(super) fn tell_setup(&self) -> bool {
+    pub(super) fn send_admin_settings(&self) -> bool {
         let mut engine = Box::new(self.node.engine_config().clone());
         (engine.keys, engine.witness_key, engine.witness_id) = Default::default();
-        let memory =
-            self.admin_config().and_then(|it| kodo_channel::memory::encode(&(it, engine)).ok());
-        memory.is_some_and(|it| {
-            self.processes.tell_with(Process::Admin, &FromNode::Setup, Some(it.as_fd()))
+        let memory = self
+            .admin_config()
+            .and_then(|config| kodo_channel::memory::encode(&(config, engine)).ok());
+        memory.is_some_and(|memory| {
+            self.processes.try_send_with(Process::Admin, &FromNode::Setup, Some(memory.as_fd()))
         })
     }
 
     /// The disk helper has read the events on the state partition.
     pub(super) fn journal_found(&mut self, events: Option<OwnedFd>) {
         self.observers.journal = Some(events);
-        self.tell_journal();
+        self.send_journal();
     }
 
-    pub(super) fn tell_journal(&self) {
+    pub(super) fn send_journal(&self) {
         if let Some(events) = &self.observers.journal {
-            self.processes.tell_with(
+            self.processes.try_send_with(
                 Process::Admin,
                 &FromNode::Journal,
                 events.as_ref().map(OwnedFd::as_fd),
@@ -110,7 +111,7 @@ impl Pid1 {
         if let Some(correction) = correction {
             self.observers.synchronized_at = self.correct_clock(correction).then(clock::boottime);
         }
-        self.tell_clock();
+        self.publish_clock();
     }
 
     fn correct_clock(&mut self, correction: Correction) -> bool {
@@ -127,11 +128,11 @@ impl Pid1 {
         is_sent
     }
 
-    pub(super) fn tell_clock(&self) {
+    pub(super) fn publish_clock(&self) {
         let (synchronized_at, problem) =
             (self.observers.synchronized_at, self.observers.clock_problem.clone());
         if self.plan.duties.settings.contains_key(&Process::Time) {
-            self.processes.tell(Process::Admin, &FromNode::Clock { synchronized_at, problem });
+            self.processes.try_send(Process::Admin, &FromNode::Clock { synchronized_at, problem });
         }
     }
 
@@ -166,21 +167,21 @@ impl Pid1 {
             ));
         }
         if before + failed.len() > 0 {
-            self.processes.tell(Process::Admin, &FromNode::FailedChannels(failed.clone()));
+            self.processes.try_send(Process::Admin, &FromNode::FailedChannels(failed.clone()));
         }
     }
 
-    pub(super) fn tell_failed_channels(&self) {
+    pub(super) fn publish_failed_channels(&self) {
         let failed = &self.observers.failed_channels;
         if !failed.is_empty() {
-            self.processes.tell(Process::Admin, &FromNode::FailedChannels(failed.clone()));
+            self.processes.try_send(Process::Admin, &FromNode::FailedChannels(failed.clone()));
         }
     }
 
     /// Starts the notify process with other channels. Their failures are not known yet.
     pub(super) fn renew_channels(&mut self) {
         if !core::mem::take(&mut self.observers.failed_channels).is_empty() {
-            self.processes.tell(Process::Admin, &FromNode::FailedChannels(Vec::new()));
+            self.processes.try_send(Process::Admin, &FromNode::FailedChannels(Vec::new()));
         }
         self.restart(Process::Notify);
     }

@@ -94,7 +94,7 @@ impl Pid1 {
                         service,
                         routes: self.reload.files.is_watching(),
                     });
-                self.processes.tell(Process::Probe, &ask);
+                self.processes.try_send(Process::Probe, &ask);
             }
             Output::Examine(service, _) if self.may_have_lost_check(service) => {}
             Output::Examine(service, symptom) => {
@@ -148,7 +148,7 @@ impl Pid1 {
     /// nothing about that service.
     fn may_have_lost_check(&self, service: ServiceId) -> bool {
         let target = self.plan.duties.probe.services.get(usize::from(service.0));
-        let timeout = target.and_then(Option::as_ref).map_or(Duration::ZERO, |it| it.timeout);
+        let timeout = target.and_then(Option::as_ref).map_or(Duration::ZERO, |probe| probe.timeout);
         !self.svc_asks(service) && !self.processes.has_run_for(Process::Probe, 2 * timeout)
     }
 
@@ -194,7 +194,7 @@ impl Pid1 {
                 self.watch_proxies(&status);
                 self.watch_journal(&status);
                 if self.panel.takes(status.uptime, (status.sees, status.maintenance)) {
-                    self.processes.tell(
+                    self.processes.try_send(
                         Process::Console,
                         &ToConsole::Status(status.into(), self.machine().into()),
                     );
@@ -202,7 +202,7 @@ impl Pid1 {
             }
             _ if Pid1::is_own(token) => {}
             reply => {
-                self.processes.tell(
+                self.processes.try_send(
                     Process::Admin,
                     &relay::FromNode::Reply { token, reply: Box::new(reply) },
                 );

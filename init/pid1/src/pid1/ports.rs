@@ -180,7 +180,7 @@ impl Pid1 {
                     .addresses
                     .iter()
                     .copied()
-                    .chain(lease.map(|it| it.address))
+                    .chain(lease.map(|lease| lease.address))
                     .collect(),
             }
         });
@@ -228,8 +228,9 @@ impl Pid1 {
     pub(super) fn hurry_links(&mut self, now: Duration) {
         let Some((_, until)) = self.ports.hurry.filter(|(due, _)| now >= *due) else { return };
         self.ports.hurry = (now < until).then_some((now + HURRY, until));
-        let is_up =
-            |index: &u32| self.ports.remembered(*index).is_some_and(|it| it.carrier == Some(true));
+        let is_up = |index: &u32| {
+            self.ports.remembered(*index).is_some_and(|link| link.carrier == Some(true))
+        };
         let links: Vec<u32> = self.ports.nics.unbonded(&self.plan).filter(is_up).collect();
         if !links.is_empty() && self.processes.is_idle(Process::Net) {
             // If this fails, the helper is stuck, and its overdue answers show that.

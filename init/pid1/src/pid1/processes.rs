@@ -131,11 +131,11 @@ impl Processes {
     }
 
     /// Sends a message that may be lost. Returns whether it was sent.
-    pub(super) fn tell(&self, process: Process, message: &impl Serialize) -> bool {
-        self.tell_with(process, message, None)
+    pub(super) fn try_send(&self, process: Process, message: &impl Serialize) -> bool {
+        self.try_send_with(process, message, None)
     }
 
-    pub(super) fn tell_with(
+    pub(super) fn try_send_with(
         &self,
         process: Process,
         message: &impl Serialize,
@@ -157,11 +157,11 @@ impl Processes {
             );
             let level = Level::Warn;
             let lost = LogLine { text, level, ..line.clone() };
-            if self.tell(Process::Console, &ToConsole::Log(lost)) {
+            if self.try_send(Process::Console, &ToConsole::Log(lost)) {
                 self.lost_lines = 0;
             }
         }
-        if !self.tell(Process::Console, &ToConsole::Log(line)) {
+        if !self.try_send(Process::Console, &ToConsole::Log(line)) {
             self.lost_lines = self.lost_lines.saturating_add(1);
         }
     }

@@ -12,7 +12,7 @@ impl Pid1 {
     /// Gives the helper the proxies of the active file.
     pub(super) fn set_up_proxies(&self) {
         let settings = self.plan.duties.settings.get(&Process::Proxy).cloned();
-        self.processes.tell(Process::Proxy, &ToProxy::Setup(settings.unwrap_or_default()));
+        self.processes.try_send(Process::Proxy, &ToProxy::Setup(settings.unwrap_or_default()));
     }
 
     /// Sets up a restarted helper. The acme process has ended with its predecessor.
@@ -26,7 +26,7 @@ impl Pid1 {
     /// Passes on an operator's command to replace a certificate.
     pub(super) fn renew_certificate(&self, token: Token, proxy: String) {
         let is_sent = self.processes.runs(Process::Acme)
-            && self.processes.tell(Process::Proxy, &ToProxy::Renew(proxy));
+            && self.processes.try_send(Process::Proxy, &ToProxy::Renew(proxy));
         let refusal = || "the acme process does not run on this node".to_owned();
         self.answer_done(token, is_sent.then_some(()).ok_or_else(refusal));
     }
@@ -38,7 +38,7 @@ impl Pid1 {
         }
         let (mut situation, mut is_own) =
             (Situation { marks: status.marks.clone(), ..Situation::default() }, false);
-        for group in status.groups.iter().filter(|it| it.state == GroupState::Started) {
+        for group in status.groups.iter().filter(|group| group.state == GroupState::Started) {
             situation.groups.push(group.name.as_str().to_owned());
         }
         for node in &status.nodes {
@@ -48,9 +48,9 @@ impl Pid1 {
                 situation.peers.push(node.name.as_str().to_owned());
             }
         }
-        situation.partition = self.reload.partition.device.clone().map(|it| (it, is_own));
+        situation.partition = self.reload.partition.device.clone().map(|device| (device, is_own));
         if self.told_proxies.as_ref() != Some(&situation)
-            && self.processes.tell(Process::Proxy, &ToProxy::Cluster(situation.clone()))
+            && self.processes.try_send(Process::Proxy, &ToProxy::Cluster(situation.clone()))
         {
             self.told_proxies = Some(situation);
         }
@@ -60,11 +60,11 @@ impl Pid1 {
         match self.hear(Process::Proxy) {
             Some((FromProxy::Reload(name), _)) => {
                 let mut services = (0..).map(ServiceId).zip(&self.plan.duties.services);
-                if let Some((id, _)) =
-                    services.find(|(_, it)| it.as_ref().is_some_and(|it| it.name == name))
-                {
+                if let Some((id, _)) = services.find(|(_, service)| {
+                    service.as_ref().is_some_and(|running| running.name == name)
+                }) {
                     // The helper asks again if the service has not reloaded.
-                    self.processes.tell(Process::Svc, &ToSvc::Reload(id));
+                    self.processes.try_send(Process::Svc, &ToSvc::Reload(id));
                 }
             }
             Some((FromProxy::Servers(report), _)) => self.take_servers(Process::Proxy, report),

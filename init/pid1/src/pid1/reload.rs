@@ -26,7 +26,7 @@ use super::processes::send;
 use super::{OWN_TOKEN, Pid1};
 
 const _: () = assert!(
-    matches!(Process::Reader.spec().deadline(), Some(it) if it.as_secs() < kodo_api::MOST_EXTRA_TIME.as_secs()),
+    matches!(Process::Reader.spec().deadline(), Some(deadline) if deadline.as_secs() < kodo_api::MOST_EXTRA_TIME.as_secs()),
     "clients wait for the reader"
 );
 
@@ -280,7 +280,7 @@ impl Pid1 {
         if question.step != Step::Stage {
             let plan = core::mem::take(&mut self.reload.parts).files;
             let plan = plan.filter(|_| question.step == Step::Announce);
-            return match plan.map(|plan| self.tell_files(&ToFiles::Offer, Some(&plan))) {
+            return match plan.map(|plan| self.send_to_files(&ToFiles::Offer, Some(&plan))) {
                 Some(Err(why)) => self.refuse(Asked::Question(question), FileRefused::Wrong(why)),
                 _ => self.answer_file(&question, hash, false),
             };
@@ -312,11 +312,11 @@ impl Pid1 {
                 .cloned()
         };
         if let Some(rules) = new(Process::Filter) {
-            self.processes.tell(Process::Filter, &kodo_processes::filter::ToFilter::Try(rules));
+            self.processes.try_send(Process::Filter, &kodo_processes::filter::ToFilter::Try(rules));
         }
         if let Some(speaker) = new(Process::Bgp) {
             self.processes
-                .tell(Process::Bgp, &kodo_processes::bgp::ToBgp::Try { speaker, file: hash });
+                .try_send(Process::Bgp, &kodo_processes::bgp::ToBgp::Try { speaker, file: hash });
         }
         self.reload.offered = Some((question, Some(staged)));
         // `file_staged` answers within this call.
@@ -376,7 +376,7 @@ impl Pid1 {
         if let Some((slots, sealed)) = self.reload.stored.take() {
             self.read_stored_update(slots, sealed);
         }
-        self.tell_partition();
+        self.send_partition();
     }
 
     /// The node has staged the update, or refused it.
@@ -431,10 +431,12 @@ impl Pid1 {
         } = &self.plan.duties;
         // If the helper takes no requests it is stuck, and its overdue answers show that.
         let _ = self.processes.send(Process::Svc, &ToSvc::Setup(services.clone()));
-        self.processes.tell(Process::Probe, &ToProbe::Setup(probe.clone()));
-        self.processes.tell(Process::Net, &kodo_processes::net::ToNet::Sysctls(sysctls.clone()));
+        self.processes.try_send(Process::Probe, &ToProbe::Setup(probe.clone()));
+        self.processes
+            .try_send(Process::Net, &kodo_processes::net::ToNet::Sysctls(sysctls.clone()));
         let has_new_fences = *fences != staged.duties.fences;
-        let changed = |it: &Process| settings.get(it) != staged.duties.settings.get(it);
+        let changed =
+            |process: &Process| settings.get(process) != staged.duties.settings.get(process);
         for process in Vec::from_iter(Process::ALL.into_iter().filter(changed)) {
             match process {
                 Process::Proxy => self.set_up_proxies(),
@@ -446,7 +448,7 @@ impl Pid1 {
         }
         self.renew_filter();
         // A token that was removed must not go on working.
-        if !self.tell_setup() {
+        if !self.send_admin_settings() {
             self.restart(Process::Admin);
         }
         if has_new_fences {
@@ -473,10 +475,10 @@ impl Pid1 {
     }
 
     /// Tells the admin child what is active, because other nodes ask for it over the API.
-    pub(super) fn tell_active(&self) {
+    pub(super) fn publish_active(&self) {
         let active = FromNode::Active(self.reload.active.clone());
         let update = self.reload.for_nodes.as_ref().map(AsFd::as_fd);
-        self.processes.tell_with(Process::Admin, &active, update);
+        self.processes.try_send_with(Process::Admin, &active, update);
     }
 
     fn answer_file(&mut self, question: &Question, hash: u64, staged: bool) {
@@ -505,7 +507,7 @@ impl Pid1 {
 
     fn reply_file(&self, token: Token, verdict: Result<FileRead, FileRefused>) {
         if !Pid1::is_own(token) {
-            self.processes.tell(Process::Admin, &FromNode::File { token, verdict });
+            self.processes.try_send(Process::Admin, &FromNode::File { token, verdict });
         }
     }
 }

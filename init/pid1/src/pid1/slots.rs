@@ -46,7 +46,7 @@ impl Pid1 {
             // answer.
             let _ = self.processes.send(Process::Slots, &ToSlots::Find(disk.image.clone()));
             if let Some(verdict) = &disk.verdict {
-                self.processes.tell(Process::Slots, verdict);
+                self.processes.try_send(Process::Slots, verdict);
             }
         }
     }
@@ -93,7 +93,7 @@ impl Pid1 {
             }
             _ => None,
         };
-        self.tell_slots();
+        self.publish_slots();
         if let Some((level, text)) = line {
             self.note(level, &text);
         }
@@ -131,10 +131,11 @@ impl Pid1 {
     }
 
     /// Sends the state of the image to the admin child.
-    pub(super) fn tell_slots(&mut self) {
+    pub(super) fn publish_slots(&mut self) {
         let slots = self.image_status();
-        let send =
-            |slots: &Slots| self.processes.tell(Process::Admin, &FromNode::Slots(slots.clone()));
+        let send = |slots: &Slots| {
+            self.processes.try_send(Process::Admin, &FromNode::Slots(slots.clone()))
+        };
         self.told_slots = slots.filter(send);
     }
 
@@ -169,21 +170,21 @@ impl Pid1 {
             true => self.node.hindrance().map_or(Ok(()), Err),
             false => self.node.reboot_guarded(clock::boottime(), operator),
         };
-        self.tell_slots();
+        self.publish_slots();
         self.answer_done(token, begun.map_err(|why| self.node.explain(why).to_string()));
         self.drain();
     }
 
     /// Answers an operator's order that a helper carried out.
     pub(super) fn answer_done(&self, token: Token, result: Result<(), String>) {
-        self.processes.tell(Process::Admin, &FromNode::Done { token, result });
+        self.processes.try_send(Process::Admin, &FromNode::Done { token, result });
     }
 
     /// Reports the progress of an update, and judges an image on trial. Called every second.
     pub(super) fn judge_image(&mut self, status: &Status) {
         let (image, loads_files) = (self.image_status(), self.loads_files());
         if image != self.told_slots {
-            self.tell_slots();
+            self.publish_slots();
         }
         let Some(disk) = &mut self.slots else {
             return;

@@ -34,7 +34,8 @@ const EXIT: Duration = Duration::from_secs(1);
 
 impl Pid1 {
     pub(super) fn start_processes(&mut self) {
-        for process in Process::ALL.into_iter().filter(|it| it.spec().start == Start::WithSettings)
+        for process in
+            Process::ALL.into_iter().filter(|process| process.spec().start == Start::WithSettings)
         {
             self.start(process);
         }
@@ -72,7 +73,7 @@ impl Pid1 {
             self.start(process);
         } else if let Some(channel) = self.disconnect(process) {
             // If the request is lost, the closed channel ends the process.
-            let is_killed = self.processes.tell(Process::Svc, &ToSvc::Kill(process));
+            let is_killed = self.processes.try_send(Process::Svc, &ToSvc::Kill(process));
             self.processes.state(process).phase =
                 Phase::Renewed { _channel: is_killed.then_some(channel) };
         }
@@ -139,11 +140,11 @@ impl Pid1 {
             Phase::Backoff(_) => self.start(process),
             Phase::Ending(_) => {
                 *phase = Phase::Ending(None);
-                self.processes.tell(Process::Svc, &ToSvc::Kill(process));
+                self.processes.try_send(Process::Svc, &ToSvc::Kill(process));
             }
             before if !spec.is_helper() => {
                 let first = matches!(before, Phase::Pinged { .. });
-                self.processes.tell(Process::Svc, &ToSvc::Overdue { child: process, first });
+                self.processes.try_send(Process::Svc, &ToSvc::Overdue { child: process, first });
             }
             // A request that is made meanwhile fails by its own deadline.
             _ => {
@@ -164,7 +165,7 @@ impl Pid1 {
         if starved {
             *phase = Phase::Late(Some(clock::boottime() + patience));
         } else {
-            self.processes.tell(Process::Svc, &ToSvc::Kill(process));
+            self.processes.try_send(Process::Svc, &ToSvc::Kill(process));
             self.note(Level::Warn, &format!("{} process: it hangs, and is killed", process.name()));
         }
     }

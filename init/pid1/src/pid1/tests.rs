@@ -104,7 +104,7 @@ impl Bench {
                 processes.began(process, ours);
                 theirs
             });
-        disk.into_iter().for_each(|it| processes.began(Process::Disk, it));
+        disk.into_iter().for_each(|disk| processes.began(Process::Disk, disk));
         let parts = Parts {
             start: clock::boottime(),
             plan,
@@ -133,7 +133,7 @@ impl Bench {
     /// Reports that all drivers are loaded, as the dev helper does.
     fn settle(&mut self) {
         let took = Duration::from_millis(5);
-        tell(&self.dev, &FromDev::Settled { modules: 3, took }).unwrap();
+        send_message(&self.dev, &FromDev::Settled { modules: 3, took }).unwrap();
         self.turn();
     }
 
@@ -200,7 +200,7 @@ impl Bench {
     fn nic(&mut self, last: u8, index: u32) {
         let nic =
             Nic { name: format!("eth{index}"), index, mac: [0x52, 0x54, 0, 0, 1, last], pci: None };
-        tell(&self.dev, &FromDev::Nic(nic)).unwrap();
+        send_message(&self.dev, &FromDev::Nic(nic)).unwrap();
         self.turn();
     }
 }
@@ -210,7 +210,7 @@ fn found() -> FromDisk {
     FromDisk::Found { device: "vda1".into(), slots: [vec![0; SLOT], vec![0; SLOT]] }
 }
 
-fn tell(channel: &Channel, message: &impl serde::Serialize) -> kodo_sys::Result<()> {
+fn send_message(channel: &Channel, message: &impl serde::Serialize) -> kodo_sys::Result<()> {
     send(channel, message, None)
 }
 
@@ -285,7 +285,7 @@ fn a_nic_of_the_file_becomes_a_port_that_beats_and_follows_its_carrier() {
         let ready = FromNet::Ready { port: Port(0), index: 1, mac, carrier: true, detail: None };
         let opened = FromNet::Socket(Port(0), Socket::Heartbeats);
         send(&bench.net, &opened, Some(socket.as_fd())).unwrap();
-        tell(&bench.net, &ready).unwrap();
+        send_message(&bench.net, &ready).unwrap();
         let mut frame = [0; 2048];
         let len = bench.turn_until("a heartbeat", |_| wire.receive(&mut frame).ok());
         assert_eq!((&frame[..6], &frame[6..12], len > 60), (&GROUP_MAC.0[..], &mac[..], true));
@@ -329,7 +329,7 @@ fn a_bond_reports_each_member_that_it_loses_and_gets_back() {
     bench.turn();
     let lines = bench.lines();
     let told: Vec<_> =
-        lines.iter().filter_map(|it| it.strip_prefix("bond of lan: member ")).collect();
+        lines.iter().filter_map(|line| line.strip_prefix("bond of lan: member ")).collect();
     let expected = [
         "52:54:00:00:01:09 lost its link",
         "52:54:00:00:01:09 is back",
@@ -358,14 +358,14 @@ fn disk_helper_that_dies_is_restarted_and_finds_its_partition_again() {
         Some((ToDisk::Find(name), None)) => assert_eq!(name, "kept"),
         other => panic!("{other:?}"),
     }
-    tell(&disk, &found()).unwrap();
+    send_message(&disk, &found()).unwrap();
     bench.turn();
     let Some((ToDisk::Write { serial: 1, table }, None)) = next::<ToDisk>(&disk) else {
         panic!("the first table is written at once");
     };
     assert!(table.starts_with(b"kodostat"));
     let written = FromDisk::Written { serial: 1, result: Ok(()) };
-    tell(&disk, &written).unwrap();
+    send_message(&disk, &written).unwrap();
     bench.turn();
     drop(disk);
     bench.turn();
@@ -467,7 +467,7 @@ fn operators_are_answered_one_at_a_time() {
     let admin = bench.admin();
     let ask = |token| {
         let request = relay::ToNode::Ask { token: Token(token), request: Request::Log { from: 0 } };
-        tell(&admin, &request).unwrap();
+        send_message(&admin, &request).unwrap();
     };
     // A request with PID 1's own token is refused, and so are bytes that do not decode.
     ask(OWN_TOKEN.0);
@@ -494,7 +494,7 @@ fn a_child_that_ends_starts_again_after_a_pause() {
     bench.started();
     let began = clock::boottime();
     let ended = FromSvc::ChildEnded(Process::Probe, "exit status 1".into());
-    tell(&bench.svc, &ended).unwrap();
+    send_message(&bench.svc, &ended).unwrap();
     assert!(matches!(bench.asked(), ToSvc::Start(Process::Probe)));
     assert!(bench.started().is_empty(), "it alone");
     let pause = clock::boottime() - began;
@@ -559,11 +559,11 @@ fn a_controller_that_fails_is_told_once_and_when_it_is_back() {
     assert_eq!(devices, [0, 1], "no node switches itself off");
     let silent = || Err("ipmi 192.168.0.119:623: it does not answer".to_owned());
     for result in [Ok(()), silent(), silent(), Ok(()), Ok(())] {
-        tell(&fence, &FromFence::Checked(NodeId(1), result)).unwrap();
+        send_message(&fence, &FromFence::Checked(NodeId(1), result)).unwrap();
         bench.turn();
     }
     // Nobody has this number.
-    tell(&fence, &FromFence::Checked(NodeId(200), silent())).unwrap();
+    send_message(&fence, &FromFence::Checked(NodeId(200), silent())).unwrap();
     bench.turn();
     let said = bench.lines();
     let said: Vec<_> = said.iter().filter(|line| line.contains("be fenced")).collect();
@@ -584,7 +584,7 @@ fn a_request_to_switch_a_node_off_reaches_the_child() {
     bench.pid1.fence(NodeId(1));
     assert!(matches!(next(&fence), Some((ToFence::Off(NodeId(1)), None))));
     let silent = Err("ipmi 192.168.0.119:623: it does not answer".to_owned());
-    tell(&fence, &FromFence::Off(NodeId(1), silent)).unwrap();
+    send_message(&fence, &FromFence::Off(NodeId(1), silent)).unwrap();
     bench.turn();
     let said = bench.lines();
     let why = "node2 is not known to be off: ipmi 192.168.0.119:623: it does not answer";
@@ -680,7 +680,7 @@ fn the_gate_follows_the_node_and_closes_with_it() {
 #[test]
 fn a_kernel_without_a_gate_is_said_loudly_and_the_node_goes_on() {
     let mut bench = Bench::new();
-    tell(&bench.net, &FromNet::NoGate("ENOSYS".into())).unwrap();
+    send_message(&bench.net, &FromNet::NoGate("ENOSYS".into())).unwrap();
     bench.turn();
     assert!(matches!(next::<ToNet>(&bench.net), Some((ToNet::Ungate, None))));
     let lines = bench.lines();

@@ -42,14 +42,14 @@ impl Pid1 {
     }
 
     /// Sends a request to the helper. False if it takes none at present.
-    fn tell_volumes(&self, request: &ToVolume) -> bool {
-        self.volumes.as_ref().is_some_and(|it| it.begun)
-            && self.processes.tell(Process::Volume, request)
+    fn send_to_volumes(&self, request: &ToVolume) -> bool {
+        self.volumes.as_ref().is_some_and(|volume| volume.begun)
+            && self.processes.try_send(Process::Volume, request)
     }
 
     /// Passes on the keys of a new cluster file.
     pub(super) fn renew_secrets(&self) {
-        self.tell_volumes(&ToVolume::Secrets(self.plan.duties.secrets.clone()));
+        self.send_to_volumes(&ToVolume::Secrets(self.plan.duties.secrets.clone()));
     }
 
     /// Routes each replication over the LAN while heartbeats do not pass its crossover both ways.
@@ -82,14 +82,15 @@ impl Pid1 {
     /// Passes on an operator's order.
     pub(super) fn volume_order(&mut self, token: Token, operator: &str, order: &VolumeOrder) {
         let (name, action) = (order.volume.as_str(), order.action);
-        let silent =
-            |id: VolumeId| self.volumes.as_ref().is_some_and(|it| it.silent[usize::from(id.0)]);
+        let silent = |id: VolumeId| {
+            self.volumes.as_ref().is_some_and(|volume| volume.silent[usize::from(id.0)])
+        };
         let why = match self.volume_named(name) {
             None => UNKNOWN,
             Some(id) if action == VolumeAction::Vouch && !silent(id) => {
                 "vouch is for a mirrored volume whose other node is powered off"
             }
-            Some(id) if self.tell_volumes(&ToVolume::Obey(token, id, action)) => {
+            Some(id) if self.send_to_volumes(&ToVolume::Obey(token, id, action)) => {
                 let action = format!("{action:?}").to_lowercase();
                 return self
                     .note(Level::Info, &format!("operator {operator}: volume {name} {action}"));
@@ -109,7 +110,7 @@ impl Pid1 {
     ) {
         let sent = self.volume_named(&step.volume).ok_or(UNKNOWN).and_then(|id| {
             let relayed = Relayed { token, operator, step, held: self.node.is_held(id) };
-            self.volumes.as_ref().filter(|it| it.begun).ok_or(NOT_READY)?;
+            self.volumes.as_ref().filter(|volume| volume.begun).ok_or(NOT_READY)?;
             let request = ToVolume::Archive(id, relayed);
             self.processes
                 .send_with(Process::Volume, &request, memory.map(OwnedFd::as_fd))
@@ -152,7 +153,9 @@ impl Pid1 {
             FromVolume::Hold(id, wanted) => self.give(Input::Hold(id, wanted)),
             FromVolume::Done(token, result) => self.give(Input::Done(token, result)),
             FromVolume::Obeyed(token, result) => self.answer_done(token, result),
-            FromVolume::Line(line) => attached.into_iter().for_each(|it| self.line_ready(line, it)),
+            FromVolume::Line(line) => {
+                attached.into_iter().for_each(|descriptor| self.line_ready(line, descriptor))
+            }
             FromVolume::Log(level, text) => self.note(level, &text),
         }
     }

@@ -255,7 +255,7 @@ impl Balancing {
             conflict.server = found.map(|(_, server)| server.clone());
         }
         status.balancers = self.balancers;
-        for server in status.balancers.iter_mut().flat_map(|it| &mut it.servers) {
+        for server in status.balancers.iter_mut().flat_map(|balancer| &mut balancer.servers) {
             if let Some(why) = &self.failure {
                 (server.state, server.reason) = (kodo_api::ServerState::Unknown, why.clone());
             }

@@ -60,5 +60,8 @@ pub fn target(balancer: &Balancer, server: &RealServer) -> Target {
 /// All different checks. Verdicts are sent in this order.
 #[must_use]
 pub fn targets(balancers: &[Balancer]) -> BTreeSet<Target> {
-    balancers.iter().flat_map(|it| it.servers.iter().map(|server| target(it, server))).collect()
+    balancers
+        .iter()
+        .flat_map(|balancer| balancer.servers.iter().map(|server| target(balancer, server)))
+        .collect()
 }

@@ -120,7 +120,8 @@ impl Prober {
         if self.slow_start && self.good > 0 {
             return Verdict::Open;
         }
-        let has_clients = |it| matches!(it, Finding::Serving { .. } | Finding::Full { .. });
+        let has_clients =
+            |finding| matches!(finding, Finding::Serving { .. } | Finding::Full { .. });
         let had_clients = self.busy().is_some_and(has_clients);
         (self.bad, self.busy) = (0, Some((finding, now)));
         if finding.is_certain() {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use kodo_web_server::role::{InstanceRole, tell};
+use kodo_web_server::role::{InstanceRole, send_role};
 use kodo_web_server::{self as web, WebConfig};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
 use rustix::process::{Pid, Signal, kill_process};
@@ -375,11 +375,11 @@ fn a_promotable_one_shows_its_role_and_takes_another() {
     shown("unpromoted");
     // The server has adopted the role when the hook succeeds, so the test need not wait.
     for role in [InstanceRole::Promoted, InstanceRole::Promoted, InstanceRole::Unpromoted] {
-        tell(hooks.try_clone().unwrap(), role).unwrap();
+        send_role(hooks.try_clone().unwrap(), role).unwrap();
         shown(role.word());
     }
     drop(service);
-    assert!(tell(hooks, InstanceRole::Promoted).is_err(), "nobody is there");
+    assert!(send_role(hooks, InstanceRole::Promoted).is_err(), "nobody is there");
 }
 
 #[test]

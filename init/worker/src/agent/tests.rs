@@ -90,7 +90,7 @@ impl Bench {
         }
     }
 
-    fn tell(&mut self, request: fn(Token) -> ToAgent, token: u32) -> Result<(), Exit> {
+    fn send_request(&mut self, request: fn(Token) -> ToAgent, token: u32) -> Result<(), Exit> {
         self.ask(request(Token(token)));
         match self.hear() {
             Some(FromAgent::Told(Token(answered), result)) if answered == token => result,
@@ -284,13 +284,13 @@ fn a_role_is_taken_and_monitors_must_agree_with_it() {
         monitor) [ -e $STATE/promoted ] && exit 8; exit 0;;";
     let well = bench(agent, times(), |bench| {
         assert_eq!(bench.probe(1), Ok(-1));
-        assert_eq!(bench.tell(ToAgent::Promote, 2), Ok(()));
+        assert_eq!(bench.send_request(ToAgent::Promote, 2), Ok(()));
         assert_eq!(bench.probe(3), Ok(7), "promoted, and says how fit it is");
         std::fs::remove_file(bench.state.join("promoted")).unwrap();
         let lost = Err(ProbeError::Agent(AgentCode::SUCCESS));
         assert_eq!(bench.probe(4), lost, "it runs, but is not promoted");
         std::fs::write(bench.state.join("promoted"), "").unwrap();
-        assert_eq!(bench.tell(ToAgent::Demote, 5), Ok(()));
+        assert_eq!(bench.send_request(ToAgent::Demote, 5), Ok(()));
         assert_eq!(bench.probe(6), Ok(7));
         std::fs::write(bench.state.join("promoted"), "").unwrap();
         let alone = Err(ProbeError::Agent(AgentCode::PROMOTED));
@@ -303,7 +303,7 @@ fn a_role_is_taken_and_monitors_must_agree_with_it() {
 #[test]
 fn nothing_promoted_is_stopped() {
     bench("*) exit 0;;", times(), |bench| {
-        assert_eq!(bench.tell(ToAgent::Promote, 1), Ok(()));
+        assert_eq!(bench.send_request(ToAgent::Promote, 1), Ok(()));
         bench.stop();
         assert_eq!(bench.actions(), ["start", "promote", "demote", "stop"]);
     });
@@ -312,8 +312,8 @@ fn nothing_promoted_is_stopped() {
 #[test]
 fn a_role_that_is_not_taken_is_told() {
     bench("promote) exit 1;;\ndemote) kill -9 $$;;", times(), |bench| {
-        assert_eq!(bench.tell(ToAgent::Promote, 1), Err(Exit::Code(1)));
-        assert_eq!(bench.tell(ToAgent::Demote, 2), Err(Exit::Signal(9)));
+        assert_eq!(bench.send_request(ToAgent::Promote, 1), Err(Exit::Code(1)));
+        assert_eq!(bench.send_request(ToAgent::Demote, 2), Err(Exit::Signal(9)));
         bench.stop();
     });
 }

@@ -51,9 +51,9 @@ pub(super) fn run(shared: &Shared, peer: &String, addresses: &[IpAddr]) {
     for address in addresses.iter().cycle() {
         // The status shows the lack of the table.
         let _ = follow(shared, peer, *address);
-        shared.change(|it| {
-            it.copied.remove(peer);
-            it.idle.remove(peer);
+        shared.change(|state| {
+            state.copied.remove(peer);
+            state.idle.remove(peer);
         });
         std::thread::sleep(RETRY);
     }
@@ -87,14 +87,14 @@ fn follow(shared: &Shared, peer: &String, address: IpAddr) -> Result<()> {
                 is_sound &= table.apply(&adapted(batch, copy, shared.timers)).is_ok();
                 if is_sound && !is_complete && told_at.elapsed() > QUIET {
                     told_at = Instant::now();
-                    shared.tell(&FromConntrack::Loading);
+                    shared.send(&FromConntrack::Loading);
                 }
             }
             Message::End => is_complete = table.flush(FORWARDED, FORWARDED | copy).is_ok(),
         }
         is_complete &= is_sound;
-        shared.change(|it| {
-            for (all, holds) in [(&mut it.copied, is_complete), (&mut it.idle, is_idle)] {
+        shared.change(|state| {
+            for (all, holds) in [(&mut state.copied, is_complete), (&mut state.idle, is_idle)] {
                 if holds {
                     all.insert(peer.clone());
                 } else {

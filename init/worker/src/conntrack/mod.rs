@@ -56,8 +56,11 @@ const TIMERS: Timers = Timers {
 
 pub(crate) fn settings(cluster: &Cluster, node: &Node) -> Option<Replication> {
     let group = &cluster.groups[cluster.gateway()?];
-    let (own, others): (Vec<_>, Vec<_>) =
-        group.prefer.iter().map(|at| &cluster.nodes[*at]).partition(|it| it.name == node.name);
+    let (own, others): (Vec<_>, Vec<_>) = group
+        .prefer
+        .iter()
+        .map(|at| &cluster.nodes[*at])
+        .partition(|member| member.name == node.name);
     let addresses = |node| {
         [NicRole::Crossover, NicRole::Lan]
             .map(|role| crate::setup::admin::addresses(node, &[role]))
@@ -66,12 +69,12 @@ pub(crate) fn settings(cluster: &Cluster, node: &Node) -> Option<Replication> {
     (!own.is_empty() && !others.is_empty()).then(|| Replication {
         node: node.name.clone(),
         group: group.name.clone(),
-        peers: others.into_iter().map(|it| (it.name.clone(), addresses(it))).collect(),
+        peers: others.into_iter().map(|peer| (peer.name.clone(), addresses(peer))).collect(),
         secrets: cluster
             .keys
             .iter()
-            .map(|it| {
-                kodo_config::secrets::hex(&kodo_sealed::cipher::derive(it, b"kodo conntrack 1"))
+            .map(|key| {
+                kodo_config::secrets::hex(&kodo_sealed::cipher::derive(key, b"kodo conntrack 1"))
             })
             .collect(),
     })
@@ -117,7 +120,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn tell(&self, message: &FromConntrack) {
+    fn send(&self, message: &FromConntrack) {
         // The main thread notices a closed channel.
         let _ = self.pid1.lock().unwrap_or_else(PoisonError::into_inner).send(message);
     }
@@ -126,26 +129,29 @@ impl Shared {
     fn change(&self, change: impl FnOnce(&mut State)) {
         let (state, Replication { node, group, peers, .. }) = (&mut *self.state(), &self.setup);
         change(state);
-        if state.followers.values().all(|it| it.flushed == state.flushes) {
+        if state.followers.values().all(|follower| follower.flushed == state.flushes) {
             state
                 .waiting
                 .drain(..)
-                .for_each(|(token, vip)| self.tell(&FromConntrack::Flushed(token, vip)));
+                .for_each(|(token, vip)| self.send(&FromConntrack::Flushed(token, vip)));
         }
         if !state.is_ready && (!state.copied.is_empty() || state.idle.len() == peers.len()) {
             state.is_ready = true;
-            self.tell(&FromConntrack::Ready);
+            self.send(&FromConntrack::Ready);
         }
         let lacks = |peer: &&String| {
-            !state.followers.values().any(|it| it.name == **peer && it.is_complete)
+            !state
+                .followers
+                .values()
+                .any(|follower| follower.name == **peer && follower.is_complete)
         };
         let lacking = match state.is_active {
-            true => peers.iter().map(|it| &it.0).filter(lacks).cloned().collect(),
+            true => peers.iter().map(|peer| &peer.0).filter(lacks).cloned().collect(),
             false => Vec::from_iter(state.copied.is_empty().then(|| node.clone())),
         };
         if state.reported.as_ref() != Some(&lacking) {
             state.reported = Some(lacking.clone());
-            self.tell(&FromConntrack::Table(ForwardedTable { group: group.clone(), lacking }));
+            self.send(&FromConntrack::Table(ForwardedTable { group: group.clone(), lacking }));
         }
     }
 

@@ -26,9 +26,9 @@ pub(super) fn start(shared: &'static Shared) -> Result<()> {
     let any: [SocketAddr; 2] =
         [(Ipv6Addr::UNSPECIFIED, PORT).into(), (Ipv4Addr::UNSPECIFIED, PORT).into()];
     let listener = TcpListener::bind(&any[..])?;
-    let is_peer = |it: &TcpStream| {
-        it.peer_addr().is_ok_and(|from| {
-            shared.setup.peers.iter().any(|it| it.1.contains(&from.ip().to_canonical()))
+    let is_peer = |stream: &TcpStream| {
+        stream.peer_addr().is_ok_and(|from| {
+            shared.setup.peers.iter().any(|peer| peer.1.contains(&from.ip().to_canonical()))
         })
     };
     std::thread::spawn(move || {
@@ -36,7 +36,7 @@ pub(super) fn start(shared: &'static Shared) -> Result<()> {
             // After any failure, the other node connects again.
             let _ = std::thread::Builder::new().spawn(move || {
                 let _ = serve(shared, number, &stream);
-                shared.change(|it| _ = it.followers.remove(&number));
+                shared.change(|state| _ = state.followers.remove(&number));
             });
         }
     });
@@ -62,7 +62,7 @@ fn serve(shared: &'static Shared, number: u64, stream: &TcpStream) -> Result<()>
     let mut channel = shared.secure(stream, Side::Server)?;
     let Hello { node: name, is_current: Appended(is_current) } = channel.receive()?;
     shared.change(|state| {
-        state.followers.retain(|_, it| it.name != name);
+        state.followers.retain(|_, follower| follower.name != name);
         state.followers.insert(number, Follower { name, ..Follower::default() });
     });
     let mut sender = Sender {
@@ -83,7 +83,7 @@ fn serve(shared: &'static Shared, number: u64, stream: &TcpStream) -> Result<()>
         }
         sender.flushed = shared.state().flushes;
         sender.send(&Message::Idle)?;
-        drop(shared.woken.wait_timeout_while(shared.state(), QUIET, |it| !it.is_active));
+        drop(shared.woken.wait_timeout_while(shared.state(), QUIET, |state| !state.is_active));
     }
 }
 
@@ -96,8 +96,8 @@ impl Sender {
         (self.is_complete, self.sent_at) =
             (self.channel.receive::<bool>()? && !self.has_lost, Instant::now());
         self.shared.change(|state| {
-            if let Some(it) = state.followers.get_mut(&self.number) {
-                (it.is_complete, it.flushed) = (self.is_complete, self.flushed);
+            if let Some(follower) = state.followers.get_mut(&self.number) {
+                (follower.is_complete, follower.flushed) = (self.is_complete, self.flushed);
             }
         });
         Ok(())
@@ -207,8 +207,8 @@ impl Sender {
                 self.check(FORWARDED | DATAGRAMS, &changes)?;
                 refresh_at = Instant::now() + timers.refresh;
             } else if self.send_changes(&changes)? {
-                drop(self.shared.woken.wait_timeout_while(self.shared.state(), GATHER, |it| {
-                    it.flushes == self.flushed
+                drop(self.shared.woken.wait_timeout_while(self.shared.state(), GATHER, |state| {
+                    state.flushes == self.flushed
                 }));
             }
         }

@@ -94,7 +94,8 @@ fn summary(status: &Status, machine: &Machine) -> Vec<String> {
         role(status.role),
         age(status.uptime)
     ));
-    let image = machine.image.as_ref().map(|it| format!("  image {}  slot {}", it.image, it.slot));
+    let image =
+        machine.image.as_ref().map(|image| format!("  image {}  slot {}", image.image, image.slot));
     lines.push(format!("release {}{}", crate::RELEASE, image.unwrap_or_default()));
     lines.extend(network(machine));
     let watchdog = match &status.watchdog {
@@ -142,7 +143,7 @@ fn summary(status: &Status, machine: &Machine) -> Vec<String> {
             place(status, group)
         );
         let strangers = status.strangers.iter();
-        for stranger in strangers.filter(|it| it.group == group.name) {
+        for stranger in strangers.filter(|stranger| stranger.group == group.name) {
             let (address, mac) = (&stranger.address, &stranger.mac);
             let _ = write!(line, "  {RED}{mac} answers for {address}{RESET}");
         }

@@ -129,6 +129,6 @@ fn everything_fits_into_a_message() {
 
     let (ours, theirs) = kodo_sys::seqpacket::pair().unwrap();
     let why = joined(&vec!["é".repeat(200); 4]);
-    tell(&theirs, &FromFence::Off(NodeId(1), Err(why)));
+    send_answer(&theirs, &FromFence::Off(NodeId(1), Err(why)));
     assert!(matches!(next(&mut Link::new(ours)), FromFence::Off(NodeId(1), Err(_))));
 }

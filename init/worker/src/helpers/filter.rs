@@ -26,15 +26,15 @@ const SCRIPT: &str = "/run/filter.nft";
 /// The script whose rules are in force. A restarted helper leaves them and their counters alone.
 const IN_FORCE: &str = "/run/filter.in-force.nft";
 
-/// Runs a script with these options. Returns why that failed.
-fn nft(options: &str, script: &str) -> Option<String> {
+/// Runs a script with these options.
+fn nft(options: &str, script: &str) -> std::result::Result<(), String> {
     let written = std::fs::write(SCRIPT, script).map_err(|error| error.to_string());
     match written
         .and_then(|()| tools::end("usr/sbin/nft", &[options, SCRIPT], "", Duration::from_secs(30)))
     {
-        Ok(ended) if ended.status == Some(0) => None,
-        Ok(ended) => Some(format!("nft fails: {:.300}", ended.lines.join(" "))),
-        Err(why) => Some(why),
+        Ok(ended) if ended.status == Some(0) => Ok(()),
+        Ok(ended) => Err(format!("nft fails: {:.300}", ended.lines.join(" "))),
+        Err(why) => Err(why),
     }
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
                     helper.try_out(&kodo_channel::decode(&rules)?);
                 }
                 Incoming::Message(ToFilter::Observer, end) => {
-                    helper.admin = end.map(|it| (it.into(), Filter::default()));
+                    helper.admin = end.map(|descriptor| (descriptor.into(), Filter::default()));
                 }
                 Incoming::Ping => {}
                 Incoming::Closed => return Ok(()),
@@ -110,19 +110,19 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
 
 impl Helper {
     fn load(&mut self, Ruleset { file, mut rules, translations, .. }: Ruleset, is_open: bool) {
-        rules.retain(|it| is_open || !it.is_public);
+        rules.retain(|rule| is_open || !rule.is_public);
         let script = script(&rules);
         let is_adopted = self.rules.is_empty()
             && std::fs::read_to_string(IN_FORCE).is_ok_and(|in_force| in_force == script);
         // Without that file, the next helper loads the rules again.
         let _ = std::fs::remove_file(IN_FORCE);
         let load = || nft("-f", &script_with_counts(&rules, &counts().unwrap_or_default()));
-        match (!is_adopted).then(load).flatten() {
-            Some(why) => {
+        match if is_adopted { Ok(()) } else { load() } {
+            Err(why) => {
                 self.summary.problem =
                     Some(format!("the packet filter lacks the rules of the cluster file: {why}"));
             }
-            None => {
+            Ok(()) => {
                 let _ = std::fs::write(IN_FORCE, script);
                 if let Some(old) = self
                     .translations
@@ -148,7 +148,10 @@ impl Helper {
 
     fn try_out(&mut self, Ruleset { file, admin_port, rules, .. }: &Ruleset) {
         self.summary.refusal = nft("-cf", &script(rules))
-            .or_else(|| nft("-f", &trial(rules, (*admin_port)?, FILTER_TRIAL)));
+            .and_then(|()| {
+                admin_port.map_or(Ok(()), |port| nft("-f", &trial(rules, port, FILTER_TRIAL)))
+            })
+            .err();
         (self.summary.trial, self.tries_until) =
             (Some(kodo_api::hash(*file)), clock::boottime() + FILTER_TRIAL / 2);
     }

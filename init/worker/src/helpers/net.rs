@@ -132,7 +132,7 @@ impl Helper {
             ToNet::Carrier(index) => {
                 let state = wire::link(route, &link::of(index)).ok().map(|link| link.state);
                 let backup = state.is_some_and(|state| state.backup);
-                pid1.send(&FromNet::Carrier(index, state.and_then(|it| it.carrier), backup))?;
+                pid1.send(&FromNet::Carrier(index, state.and_then(|state| state.carrier), backup))?;
             }
             ToNet::Hurry(links) => {
                 for index in links {
@@ -167,7 +167,8 @@ impl Helper {
             }
         };
         // The untagged port sets the link up, and the VLANs need that.
-        let (untagged, tagged): (Vec<_>, _) = wire.ports.iter().partition(|it| it.vlan.is_none());
+        let (untagged, tagged): (Vec<_>, _) =
+            wire.ports.iter().partition(|port| port.vlan.is_none());
         for setup in untagged.into_iter().chain(tagged) {
             if let Err(error) = self.port(lower, setup) {
                 self.pid1.send(&FromNet::Unusable(format!("port {}: {error}", setup.name)))?;

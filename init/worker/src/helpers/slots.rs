@@ -79,10 +79,10 @@ impl Helper {
         }
         self.disk = found.pop().map(|(_, disk)| disk);
         self.change(BootDisk::note_rollback)?;
-        self.tell()
+        self.send_state()
     }
 
-    fn tell(&mut self) -> Result<()> {
+    fn send_state(&mut self) -> Result<()> {
         match &self.disk {
             Some(disk) => self.pid1.send(&FromSlots::State(disk.state())),
             None => Ok(()),
@@ -101,12 +101,12 @@ impl Helper {
             ToSlots::Clear(token) => (token, self.found().and_then(|disk| Ok(disk.clear()?))),
             ToSlots::Confirm => {
                 self.change(BootDisk::confirm)?;
-                return self.tell();
+                return self.send_state();
             }
             ToSlots::RollBack(reason) => return self.roll_back(reason),
         };
         // The state comes first, so that a status after the answer shows the change.
-        self.tell()?;
+        self.send_state()?;
         self.pid1.send(&FromSlots::Done(token, done.map_err(|error| error.to_string())))
     }
 
@@ -127,7 +127,7 @@ impl Helper {
 
     fn roll_back(&mut self, reason: String) -> Result<()> {
         match self.change(|disk| disk.roll_back(reason))? {
-            Some(true) => self.tell().and_then(|()| self.pid1.send(&FromSlots::RolledBack)),
+            Some(true) => self.send_state().and_then(|()| self.pid1.send(&FromSlots::RolledBack)),
             Some(false) => self.trouble("cannot roll back: the other slot is empty".to_owned()),
             None => Ok(()),
         }

@@ -176,7 +176,9 @@ fn usable(
         !slots.is_empty() && !slots.iter().any(|slot| image_in(slot).as_deref() == running)
     };
     let mut found = find_in(class, name);
-    found.retain(|it| !(running.is_some() && it.is_on_usb() && has_other_image(&it.disk)));
+    found.retain(|partition| {
+        !(running.is_some() && partition.is_on_usb() && has_other_image(&partition.disk))
+    });
     found.sort_by_key(Partition::is_on_usb);
     found
 }

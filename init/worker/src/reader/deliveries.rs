@@ -23,9 +23,11 @@ pub(super) fn of(
     let mut all = Vec::new();
     for (id, setup) in (0..).zip(&duties.services) {
         let Some(setup) = setup else { continue };
-        let mut services =
-            cluster.services.iter().filter(|it| it.files.is_some() || it.has_check());
-        let Some(service) = services.find(|it| it.name == setup.name) else { continue };
+        let mut services = cluster
+            .services
+            .iter()
+            .filter(|service| service.files.is_some() || service.has_check());
+        let Some(service) = services.find(|service| service.name == setup.name) else { continue };
         let redefines = |change: &Change| {
             let key = change.place.strip_prefix(&format!("service {}", service.name));
             key.is_some_and(|key| {
@@ -68,9 +70,11 @@ pub(super) fn digests(
     known: &Digests,
 ) -> Result<(Digests, Vec<String>), String> {
     let (mut digests, mut lines) = (Digests::new(), Vec::new());
-    for Service { name, .. } in cluster.services.iter().filter(|it| it.files.is_some()) {
-        let new =
-            deliveries.iter().find(|it| it.service == *name).and_then(|it| it.listing.as_ref());
+    for Service { name, .. } in cluster.services.iter().filter(|service| service.files.is_some()) {
+        let new = deliveries
+            .iter()
+            .find(|delivery| delivery.service == *name)
+            .and_then(|delivery| delivery.listing.as_ref());
         let old = known.get(name).copied();
         if let Some(new) = new.filter(|new| Some(new.digest) != old) {
             lines.push(format!("service {name}: files differ ({} in all)", new.entries.len()));

@@ -23,7 +23,7 @@ fn name(text: &str) -> Name {
 pub(super) fn admin(cluster: &Cluster, position: usize) -> Option<AdminConfig> {
     let (admin, node) = (cluster.admin.as_ref()?, &cluster.nodes[position]);
     let others = cluster.nodes.iter().filter(|other| other.name != node.name);
-    let local = notify(cluster, node).map(|it| secrets::sha256(&it.token));
+    let local = notify(cluster, node).map(|setup| secrets::sha256(&setup.token));
     Some(AdminConfig {
         release: crate::RELEASE.to_owned(),
         cluster: cluster.name.clone(),
@@ -35,7 +35,7 @@ pub(super) fn admin(cluster: &Cluster, position: usize) -> Option<AdminConfig> {
         tokens: admin
             .tokens
             .iter()
-            .map(|it| Token { name: name(&it.name), sha256: it.sha256, role: it.role })
+            .map(|token| Token { name: name(&token.name), sha256: token.sha256, role: token.role })
             .collect(),
         local_token: local.map(|sha256| Token {
             name: name("notify"),
@@ -52,8 +52,8 @@ pub(super) fn admin(cluster: &Cluster, position: usize) -> Option<AdminConfig> {
         proxies: cluster
             .services
             .iter()
-            .filter(|it| it.proxies_of.is_some())
-            .map(|it| proxies(cluster, it))
+            .filter(|service| service.proxies_of.is_some())
+            .map(|service| proxies(cluster, service))
             .collect(),
         others: Others {
             nodes: others
@@ -114,11 +114,11 @@ fn proxies(cluster: &Cluster, service: &Service) -> Proxies {
             method: format!("{}, proxy", proxy.scheme()),
             group: proxy.group.clone(),
             servers: (route.servers.iter())
-                .map(|it| Server {
-                    address: it.address.to_string(),
+                .map(|server| Server {
+                    address: server.address.to_string(),
                     state: ServerState::Unknown,
-                    emergency: it.emergency,
-                    weight: it.weight.into(),
+                    emergency: server.emergency,
+                    weight: server.weight.into(),
                     connections: 0,
                     reason: String::new(),
                 })

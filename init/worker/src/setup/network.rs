@@ -25,7 +25,7 @@ pub(super) fn wires(cluster: &Cluster, node: &Node) -> Vec<WirePlan> {
             continue;
         }
         let bond = nic.bond.as_ref().map(|bond| BondSetup {
-            name: format!("bond{}", wires.iter().filter(|it| it.setup.bond.is_some()).count()),
+            name: format!("bond{}", wires.iter().filter(|wire| wire.setup.bond.is_some()).count()),
             mac: match nic.id {
                 NicId::Mac(mac) => Some(mac.0),
                 NicId::Pci(_) | NicId::Order(_) => None,
@@ -43,7 +43,8 @@ fn port(cluster: &Cluster, node: &Node, at: usize) -> PortSetup {
     let nic = &node.nics[at];
     let prefixed = |cidr: &Cidr| (cidr.address, cidr.prefix);
     let (public, udp) = (nic.role == NicRole::Lan, nic.heartbeat == Transport::Udp);
-    let mut asked = cluster.ping.iter().chain(cluster.witness.as_ref().map(|it| &it.address));
+    let mut asked =
+        cluster.ping.iter().chain(cluster.witness.as_ref().map(|witness| &witness.address));
     let routed = !nic.gateways.is_empty() || !nic.routes.is_empty();
     let asks = asked.any(|address| routed || nic.is_on_link(*address));
     let needs = |socket: &Socket| match socket {
@@ -72,7 +73,7 @@ fn port(cluster: &Cluster, node: &Node, at: usize) -> PortSetup {
 pub(super) fn gateway(cluster: &Cluster, config: &kodo_node::Config) -> u128 {
     let members = cluster.gateway().into_iter().flat_map(|at| &config.engine.groups[at].members);
     members
-        .map(|it| match config.resources[it.index()] {
+        .map(|member| match config.resources[member.index()] {
             kodo_node::config::Target::Vip(vip) => 1 << vip.0,
             _ => 0,
         })

@@ -53,29 +53,33 @@ fn instance(cluster: &Cluster, service: &Service) -> Instance {
 
 pub(crate) fn helper(cluster: &Cluster, node: &Node) -> Option<Vec<Instance>> {
     let instance = |service: &Service| instance(cluster, service);
-    let all =
-        Vec::from_iter(cluster.services.iter().filter(|it| it.proxies_of.is_some()).map(instance));
+    let all = Vec::from_iter(
+        cluster.services.iter().filter(|service| service.proxies_of.is_some()).map(instance),
+    );
     (!node.voter && !all.is_empty()).then_some(all)
 }
 
 pub(crate) fn acme(cluster: &Cluster, node: &Node) -> Option<Setup> {
-    let proxies = cluster.proxies.iter().filter(|it| !it.acme.is_empty());
-    let peers = cluster.runners().filter(|it| it.name != node.name);
+    let proxies = cluster.proxies.iter().filter(|proxy| !proxy.acme.is_empty());
+    let peers = cluster.runners().filter(|other| other.name != node.name);
     Some(Setup {
         authority: cluster.acme.clone().filter(|_| !node.voter)?,
         account: cluster.acme_account.clone(),
         wanted: proxies
-            .map(|it| Wanted {
-                proxy: it.name.clone(),
-                group: it.group.clone(),
-                names: it.acme.clone(),
+            .map(|proxy| Wanted {
+                proxy: proxy.name.clone(),
+                group: proxy.group.clone(),
+                names: proxy.acme.clone(),
             })
             .collect(),
         peers: peers
-            .map(|it| {
-                (it.name.clone(), super::admin::addresses(it, &[NicRole::Lan, NicRole::Crossover]))
+            .map(|peer| {
+                (
+                    peer.name.clone(),
+                    super::admin::addresses(peer, &[NicRole::Lan, NicRole::Crossover]),
+                )
             })
             .collect(),
-        keys: cluster.keys.iter().map(|it| Key(derive(it, b"kodo acme"))).collect(),
+        keys: cluster.keys.iter().map(|key| Key(derive(key, b"kodo acme"))).collect(),
     })
 }

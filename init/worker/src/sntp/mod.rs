@@ -40,7 +40,7 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
             retry = (retry + RETRY).min(select::POLL);
             continue;
         }
-        let answers = answers.into_iter().map(|it| it.unwrap_or(Answer::None));
+        let answers = answers.into_iter().map(|answer| answer.unwrap_or(Answer::None));
         let round: Vec<_> = servers.iter().map(String::as_str).zip(answers).collect();
         pid1.send(&selector.judge(clock::boottime(), &round))?;
         clock::sleep(selector.pause());
@@ -53,7 +53,8 @@ fn ask(
     addresses: impl Iterator<Item = SocketAddr>,
     denied: &mut Vec<SocketAddr>,
 ) -> Option<Answer> {
-    let (barred, allowed): (Vec<_>, Vec<_>) = addresses.partition(|it| denied.contains(it));
+    let (barred, allowed): (Vec<_>, Vec<_>) =
+        addresses.partition(|address| denied.contains(address));
     let mut last = barred.first().map(|_| Answer::Denied);
     for address in allowed.into_iter().take(2) {
         let Ok(answer) = query(address) else { continue };

@@ -7,6 +7,13 @@ pub(super) const SECOND: i64 = 1_000_000;
 const EPOCH: u32 = 2_208_988_800;
 /// The largest root distance of a usable server (`MAXDISP` of RFC 5905). Windows reports 10 s.
 const DISTANCE: i64 = 16 * SECOND;
+/// Offsets in a packet (RFC 5905, section 7.3).
+const ROOT_DELAY: usize = 4;
+const ROOT_DISPERSION: usize = 8;
+const REFERENCE_ID: usize = 12;
+const ORIGIN_TIME: usize = 24;
+const RECEIVE_TIME: usize = 32;
+const TRANSMIT_TIME: usize = 40;
 
 /// What a server answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +32,7 @@ pub(super) enum Answer {
 pub(super) fn request(nonce: [u8; 8]) -> [u8; LENGTH] {
     let mut packet = [0; LENGTH];
     packet[0] = 4 << 3 | 3;
-    packet[40..].copy_from_slice(&nonce);
+    packet[TRANSMIT_TIME..].copy_from_slice(&nonce);
     packet
 }
 
@@ -37,14 +44,15 @@ pub(super) fn read(packet: &[u8; LENGTH], nonce: [u8; 8], sent: i64, arrived: i6
         i64::from(word(at).wrapping_sub(EPOCH)) * SECOND
             + ((i64::from(word(at + 4)) * SECOND) >> 32)
     };
-    let distance = ((i64::from(word(4)) / 2 + i64::from(word(8))) * SECOND) >> 16;
-    let has_times = packet[32..].chunks(8).all(|time| time != [0; 8]);
-    match (stratum, &packet[12..16]) {
-        _ if mode != 4 || packet[24..32] != nonce => Answer::None,
+    let distance =
+        ((i64::from(word(ROOT_DELAY)) / 2 + i64::from(word(ROOT_DISPERSION))) * SECOND) >> 16;
+    let has_times = packet[RECEIVE_TIME..].chunks(8).all(|time| time != [0; 8]);
+    match (stratum, &packet[REFERENCE_ID..][..4]) {
+        _ if mode != 4 || packet[ORIGIN_TIME..RECEIVE_TIME] != nonce => Answer::None,
         (0, b"RATE") => Answer::SlowDown,
         (0, b"DENY" | b"RSTR") => Answer::Denied,
         (1..16, _) if leap != 3 && has_times && distance < DISTANCE => {
-            Answer::Offset((time(32) - sent + time(40) - arrived) / 2)
+            Answer::Offset((time(RECEIVE_TIME) - sent + time(TRANSMIT_TIME) - arrived) / 2)
         }
         _ => Answer::None,
     }

@@ -73,10 +73,12 @@ impl Selector {
         let pending = self.pending.take();
         let correction = (!offsets.is_empty()).then(|| {
             let found = majority(&offsets, servers, &mut problems);
-            found.and_then(|it| self.correct(uptime, it, servers, pending)).unwrap_or_else(|why| {
-                problems.insert(0, why);
-                Correction::Unknown
-            })
+            found
+                .and_then(|answers| self.correct(uptime, answers, servers, pending))
+                .unwrap_or_else(|why| {
+                    problems.insert(0, why);
+                    Correction::Unknown
+                })
         });
         let corrects = matches!(correction, Some(Correction::Slew(_) | Correction::Step(_)));
         let corrected = std::mem::replace(&mut self.corrected, corrects);
@@ -116,8 +118,9 @@ impl Selector {
         pending: Option<(i64, u8)>,
     ) -> Result<Correction, String> {
         let seconds = offset / SECOND;
-        let rounds =
-            1 + pending.filter(|(earlier, _)| agree(*earlier, offset)).map_or(0, |it| it.1);
+        let rounds = 1 + pending
+            .filter(|(earlier, _)| agree(*earlier, offset))
+            .map_or(0, |earlier| earlier.1);
         match self.was_synchronized {
             false if uptime < BOOTING => Ok(Correction::Step(offset)),
             false if agree(offset, 0) => Ok(Correction::Slew(offset)),
@@ -144,7 +147,7 @@ fn majority(
     problems: &mut Vec<String>,
 ) -> Result<i64, String> {
     let group = |first: usize| {
-        first..first + offsets[first..].partition_point(|it| agree(it.0, offsets[first].0))
+        first..first + offsets[first..].partition_point(|sample| agree(sample.0, offsets[first].0))
     };
     let largest =
         (0..offsets.len()).map(group).max_by_key(ExactSizeIterator::len).unwrap_or_default();

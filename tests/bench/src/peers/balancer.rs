@@ -64,12 +64,12 @@ struct Bench<'a> {
 }
 
 /// Measures both pairs in turn. Both send a heartbeat every `beat`.
-pub fn run(times: usize, beat: Duration, mut tell: impl FnMut(&str)) -> Result<impl Report> {
+pub fn run(times: usize, beat: Duration, mut report: impl FnMut(&str)) -> Result<impl Report> {
     hosts::obstacle().map_or(Ok(()), Err)?;
     let hardware = |options: &mut Options| {
         (options.memory_mb, options.probe.every, options.probe.balanced) = (MEMORY_MB, ASKS, true);
     };
-    tell("images");
+    report("images");
     // The proportions of the profile `prompt`.
     let ms = beat.as_millis();
     let timing = format!(
@@ -82,7 +82,7 @@ pub fn run(times: usize, beat: Duration, mut tell: impl FnMut(&str)) -> Result<i
     let story = Story::dark_on(cluster, hardware);
     let options = story.lab.options().clone();
     let kodo = Bench::new(&story.lab, beat, &|_, _| story.settled())
-        .measure(times, |what| tell(&format!("kodo: {what}")));
+        .measure(times, |what| report(&format!("kodo: {what}")));
     story.measured();
     let kodo = kodo?;
     let lab = Lab::with(peer, Options { qemu_args: Vec::new(), ..options })?;
@@ -90,8 +90,8 @@ pub fn run(times: usize, beat: Duration, mut tell: impl FnMut(&str)) -> Result<i
         let line = lab.wait_line(node, "Entering BACKUP STATE", since, SOON);
         line.unwrap_or_else(|error| panic!("{error}"));
     };
-    let tell = |what: &str| tell(&format!("keepalived: {what}"));
-    let keepalived = Bench::new(&lab, beat, &ready).measure(times, tell)?;
+    let report = |what: &str| report(&format!("keepalived: {what}"));
+    let keepalived = Bench::new(&lab, beat, &ready).measure(times, report)?;
     Ok(BalancerReport { keepalived, kodo })
 }
 
@@ -108,17 +108,17 @@ impl<'a> Bench<'a> {
         Self { lab, beat, client, ready, _servers: servers }
     }
 
-    fn measure(&self, times: usize, mut tell: impl FnMut(&str)) -> Result<Side> {
+    fn measure(&self, times: usize, mut report: impl FnMut(&str)) -> Result<Side> {
         let (lab, mut side) = (self.lab, Side::default());
-        tell("boot");
+        report("boot");
         lab.power_on_all()?;
         lab.nodes().for_each(|node| (self.ready)(node, Mark::default()));
         // The emulator translates code when it first runs, which takes longer than a takeover.
-        tell("a rehearsal");
+        report("a rehearsal");
         self.cut_and_heal()?;
         self.cut_and_heal()?;
         for n in 0..times {
-            tell(&format!("power loss, {} of {times}", n + 1));
+            report(&format!("power loss, {} of {times}", n + 1));
             // An outage depends on the age of the last heartbeat. Chance would spread few badly.
             self.power_loss(&mut side, self.beat.mul_f64((n as f64 + 0.5) / times as f64))?;
         }
@@ -185,7 +185,7 @@ impl fmt::Display for BalancerReport {
                 [&self.keepalived.older_survivors, &self.kodo.older_survivors],
             ),
         ] {
-            let [theirs, ours] = [theirs, ours].map(|it| it.iter().min().unwrap_or(&0));
+            let [theirs, ours] = [theirs, ours].map(|times| times.iter().min().unwrap_or(&0));
             write!(f, "\n  {what:<46}{theirs:>12}{ours:>8}")?;
         }
         Ok(())

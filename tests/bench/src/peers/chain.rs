@@ -43,7 +43,8 @@ impl Takeover {
         });
         let vip = lab.boot().vips[0].addr;
         let tenures = lab.wire().tenures(vip);
-        let tenure = tenures.iter().find(|it| it.from >= fault.at && *it.node == *taker);
+        let tenure =
+            tenures.iter().find(|tenure| tenure.from >= fault.at && *tenure.node == *taker);
         let answer = entries().find_map(|entry| match &entry.event {
             Event::ClientAnswered { node: Some(node), silent, .. } if **node == *taker => {
                 Some((entry.at, *silent))

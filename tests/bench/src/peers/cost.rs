@@ -37,7 +37,7 @@ pub fn run(
     pairs: &[String],
     sides: &[String],
     target: &Path,
-    mut tell: impl FnMut(&str),
+    mut report: impl FnMut(&str),
 ) -> Result<impl Report> {
     hosts::obstacle().map_or(Ok(()), Err)?;
     let (counter, mut all) = (Counter::new()?, Vec::new());
@@ -59,7 +59,7 @@ pub fn run(
         };
         let mut rows = Vec::from_iter(pair.rows.iter().map(|(what, _, aim)| Row::new(what, *aim)));
         for side in SIDES.into_iter().filter(|side| sides.iter().any(|name| name == side)) {
-            tell(&format!("{}: {side}", pair.name));
+            report(&format!("{}: {side}", pair.name));
             let measured = if side == "kodo" {
                 let boot = profile::with_layout(Boot::read(&boot_json(pair.cluster))?, "init");
                 let story = Story::dark_from(pair.cluster, boot, hardware);

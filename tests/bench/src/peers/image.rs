@@ -30,7 +30,7 @@ pub(super) fn boot(setup: Setup) -> Result<Boot> {
     let boot = Boot::read(&boot_json(setup.bare()))?;
     // An advertisement has room for 255 addresses, so a long list is configured as excluded ones.
     let vips: Vec<String> =
-        boot.vips.iter().map(|it| format!("{}/{}", it.addr, it.prefix)).collect();
+        boot.vips.iter().map(|vip| format!("{}/{}", vip.addr, vip.prefix)).collect();
     let keepalived = include_str!("../../peer/keepalived.conf")
         .replace("@VIP@", &vips[0])
         .replace("@MORE@", &vips[1..].join("\n"));
@@ -89,7 +89,7 @@ fn build(mut boot: Boot, role: &Role<'_>, beat: Duration) -> Result<Boot> {
     let programs = role
         .package
         .split(' ')
-        .map(|it| format!("/usr/sbin/{}", it.trim_end_matches(char::is_numeric)));
+        .map(|package| format!("/usr/sbin/{}", package.trim_end_matches(char::is_numeric)));
     let keep = Patterns::new(&Vec::from_iter(programs.chain(["/usr/bin/busybox".into()])))?;
     let mut own = Tree::default();
     let init = [include_str!("../../peer/init"), role.script].concat();

@@ -31,8 +31,9 @@ pub(super) struct Counter(TempDir);
 impl Counter {
     pub(super) fn new() -> Result<Counter> {
         let version = Command::new(Options::default().qemu).arg("--version").output()?.stdout;
-        let major =
-            str::from_utf8(&version)?.split([' ', '.']).find_map(|it| it.parse::<u32>().ok());
+        let major = str::from_utf8(&version)?
+            .split([' ', '.'])
+            .find_map(|number| number.parse::<u32>().ok());
         let api = if major < Some(9) { "-DAPI=1" } else { "-DAPI=2" };
         let home = tempfile::tempdir()?;
         fs::write(
@@ -87,7 +88,9 @@ pub(super) fn with_layout(boot: Boot, init: &str) -> Boot {
     let mut tree = Tree::default();
     tree.file("layout", 0o755, compile("tests/bench/cost/layout.c", &["-static"]), "the bench");
     let mut boot = extended(boot, &tree);
-    boot.nodes.values_mut().for_each(|it| it.append += &format!(" rdinit=/layout next=/{init}"));
+    boot.nodes
+        .values_mut()
+        .for_each(|node| node.append += &format!(" rdinit=/layout next=/{init}"));
     boot
 }
 
@@ -118,7 +121,10 @@ fn functions(map: PathBuf) -> Symbols {
     let function = |line: &str| {
         let mut words = line.split_whitespace();
         let (address, name) = (hex(words.next()?)?, Vec::from_iter(words.skip(3)).join(" "));
-        let bare = name.rsplit_once("::h").filter(|it| it.1.len() >= 16).map_or(&*name, |it| it.0);
+        let bare = name
+            .rsplit_once("::h")
+            .filter(|parts| parts.1.len() >= 16)
+            .map_or(&*name, |parts| parts.0);
         (!name.contains(":(")).then(|| (address, bare.to_owned()))
     };
     fs::read_to_string(map).unwrap_or_default().lines().filter_map(function).collect()
@@ -132,7 +138,7 @@ impl Layout {
             let words = Vec::from_iter(line.split_whitespace());
             let range = words
                 .first()
-                .and_then(|it| it.split_once('-'))
+                .and_then(|word| word.split_once('-'))
                 .and_then(|(from, to)| hex(from).zip(hex(to)));
             match (range, &words[..]) {
                 (Some((start, end)), [_, access, .., file]) => {
@@ -143,7 +149,7 @@ impl Layout {
                     }
                 }
                 (None, [address, _, name, ..]) => {
-                    layout.kernel.extend(hex(address).map(|it| (it, (*name).to_owned())));
+                    layout.kernel.extend(hex(address).map(|start| (start, (*name).to_owned())));
                 }
                 _ => process = line,
             }
@@ -162,10 +168,12 @@ impl Layout {
             symbols.range(..=address).next_back().map(|(_, name)| name.as_str())
         }
         match self.code.range(..=address).next_back() {
-            Some((_, it)) if address < it.end => {
-                let function =
-                    self.programs.get(&*it.file).and_then(|all| find(all, address - it.base));
-                (&it.process, function.unwrap_or(&it.file))
+            Some((_, symbol)) if address < symbol.end => {
+                let function = self
+                    .programs
+                    .get(&*symbol.file)
+                    .and_then(|all| find(all, address - symbol.base));
+                (&symbol.process, function.unwrap_or(&symbol.file))
             }
             _ if address.cast_signed() < 0 => {
                 ("kernel", find(&self.kernel, address).unwrap_or("?"))

@@ -35,7 +35,7 @@ struct Round {
 struct RatesReport(Vec<Round>);
 
 /// Measures so many rounds. Each run of wrk takes `time`.
-pub fn run(rounds: usize, time: Duration, mut tell: impl FnMut(&str)) -> Result<impl Report> {
+pub fn run(rounds: usize, time: Duration, mut report: impl FnMut(&str)) -> Result<impl Report> {
     hosts::obstacle().map_or(Ok(()), Err)?;
     let hardware = |options: &mut Options| {
         (options.memory_mb, options.probe.every, options.probe.balanced) =
@@ -44,7 +44,7 @@ pub fn run(rounds: usize, time: Duration, mut tell: impl FnMut(&str)) -> Result<
     let cluster = DIRECTORS.with(balancer::CLUSTER);
     let (peer, mut all) = (image::directors(cluster, Duration::from_millis(100))?, Vec::new());
     for round in 1..=rounds {
-        tell(&format!("round {round} of {rounds}"));
+        report(&format!("round {round} of {rounds}"));
         // A story raises this thread's priority. It comes first, so that all pairs run with that.
         let story = Story::dark_on(cluster, hardware);
         let theirs = || {

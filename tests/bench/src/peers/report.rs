@@ -54,7 +54,7 @@ impl Side {
     }
 
     fn outages(&self, fault: usize) -> Outages {
-        self.all(fault, |it| it.outage_ms)
+        self.all(fault, |outage| outage.outage_ms)
     }
 
     fn failed(&self, fault: usize) -> usize {
@@ -122,9 +122,9 @@ impl PeersReport {
             writeln!(
                 f,
                 "{what:<26}{:>11}{:>11}{:>14}{floor:>7}{:>11}{:>6}  {predicted}",
-                part(|it| it.announced_ms.saturating_sub(it.start_ms)),
-                part(|it| it.start_ms),
-                part(|it| it.answered_ms.saturating_sub(it.announced_ms)),
+                part(|outage| outage.announced_ms.saturating_sub(outage.start_ms)),
+                part(|outage| outage.start_ms),
+                part(|outage| outage.answered_ms.saturating_sub(outage.announced_ms)),
                 peer.shown(n, format!("{:.2}", share(floor, peer.outages(n).median()))),
                 kodo.outages(n).median().saturating_sub(floor),
             )?;
@@ -158,8 +158,8 @@ impl fmt::Display for PeersReport {
             }
             let all = || side.takeovers.iter().flatten();
             if all().next().is_some() {
-                let both = all().filter(|it| it.two_owners).count();
-                let lost: usize = all().map(|it| it.lost_addresses).sum();
+                let both = all().filter(|outage| outage.two_owners).count();
+                let lost: usize = all().map(|outage| outage.lost_addresses).sum();
                 writeln!(f, "{name}: takeovers with two owners: {both}; addresses lost: {lost}")?;
             }
         }

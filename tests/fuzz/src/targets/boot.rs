@@ -80,7 +80,9 @@ fn run_dhcp(bytes: &[u8]) {
 
 fn run_tftp(bytes: &[u8]) {
     if let Some(ReadRequest { path: Some(path), .. }) = ReadRequest::decode(bytes) {
-        let stays = Path::new(&path).components().all(|it| matches!(it, Component::Normal(_)));
+        let stays = Path::new(&path)
+            .components()
+            .all(|component| matches!(component, Component::Normal(_)));
         assert!(stays, "{path:?} leaves the directory");
     }
 }

@@ -459,10 +459,11 @@ pub(crate) fn beats() -> Vec<Vec<u8>> {
             world.step(&mut program);
         }
     }
-    let payload = |frame: &Vec<u8>| match kodo_netstack::packet::parse(frame).map(|it| it.packet) {
-        Ok(kodo_netstack::packet::Packet::Heartbeat(payload)) => Some(payload.to_vec()),
-        _ => None,
-    };
+    let payload =
+        |frame: &Vec<u8>| match kodo_netstack::packet::parse(frame).map(|parsed| parsed.packet) {
+            Ok(kodo_netstack::packet::Packet::Heartbeat(payload)) => Some(payload.to_vec()),
+            _ => None,
+        };
     world.beats.iter().filter_map(payload).collect()
 }
 

@@ -84,7 +84,8 @@ fn pool(port: u16) -> io::Result<()> {
     std::thread::scope(|scope| {
         for _ in 0..POOL {
             // A client that disconnects is no error.
-            scope.spawn(|| listener.incoming().flatten().for_each(|it| drop(converse(&it))));
+            scope
+                .spawn(|| listener.incoming().flatten().for_each(|stream| drop(converse(&stream))));
         }
     });
     Ok(())

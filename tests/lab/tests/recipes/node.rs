@@ -105,7 +105,7 @@ impl Node {
                 output
                     .lines()
                     .filter(|line| !line.contains("too many clients"))
-                    .for_each(|it| println!("{it}"));
+                    .for_each(|line| println!("{line}"));
                 return (status.lines().next().unwrap_or_default().to_owned(), output.to_owned());
             }
         }

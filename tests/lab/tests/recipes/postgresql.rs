@@ -23,7 +23,8 @@ fn client(program: &str, host: &str) -> Command {
 
 /// The output of statements, or the error.
 fn run_sql(mut psql: Command, statements: &[&str]) -> Result<String, String> {
-    psql.args(["-XAtq", "-vON_ERROR_STOP=1"]).args(statements.iter().map(|it| format!("-c{it}")));
+    psql.args(["-XAtq", "-vON_ERROR_STOP=1"])
+        .args(statements.iter().map(|statement| format!("-c{statement}")));
     let done = psql.output().expect("psql");
     let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
     if done.status.success() { Ok(text(&done.stdout)) } else { Err(text(&done.stderr)) }
@@ -210,7 +211,7 @@ fn volume_recipe_takes_an_ordinary_database() {
             .unwrap();
     }
     let extensions = sql(host, "select name from pg_available_extensions").unwrap();
-    assert!(["pgcrypto", "pg_trgm", "uuid-ossp"].iter().all(|it| extensions.contains(it)));
+    assert!(["pgcrypto", "pg_trgm", "uuid-ossp"].iter().all(|name| extensions.contains(name)));
     for name in extensions.lines() {
         sql(host, &format!("create extension if not exists \"{name}\" cascade")).unwrap();
     }
@@ -264,7 +265,7 @@ fn volume_recipe_restores_a_real_dump() {
     assert!(
         pg_dump.args(["--create", "-ESJIS", "shop", "-f"]).arg(&dump).status().unwrap().success()
     );
-    assert!(std::fs::read(&dump).unwrap().windows(4).any(|it| it == b"\x95\x5c\x8e\xa6"));
+    assert!(std::fs::read(&dump).unwrap().windows(4).any(|window| window == b"\x95\x5c\x8e\xa6"));
     let mut backup = client("pg_basebackup", HOSTS[0]);
     backup.args(["-cfast", "-N", "-Ft", "-D"]).arg(old.home.path().join("backup"));
     assert!(backup.status().expect("pg_basebackup").success());

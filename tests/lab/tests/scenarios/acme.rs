@@ -73,8 +73,8 @@ fn certificates_are_issued_renewed_and_kept() {
     authority.has_certified(&story, "www.shop.test");
     assert_eq!(authority.orders(), 4, "the interrupted order is repeated once");
 
-    story.status(&standby, "a stored certificate", SOON, |it| {
-        it["acme"][0]["pending"].is_null().then_some(())
+    story.status(&standby, "a stored certificate", SOON, |status| {
+        status["acme"][0]["pending"].is_null().then_some(())
     });
     story.lab.power_off(&standby).expect("power");
     // The first node's disk has the older certificate.
@@ -85,14 +85,14 @@ fn certificates_are_issued_renewed_and_kept() {
 }
 
 fn renews_under_load(story: &Story, authority: &Authority) {
-    let (tell, results) = mpsc::channel();
+    let (report, results) = mpsc::channel();
     let clients = ["--http1.1", "--http2", "-HConnection:close"].map(|manner| {
-        let (tell, mut curl) = (
-            tell.clone(),
+        let (report, mut curl) = (
+            report.clone(),
             curl(&format!("-m20 --fail-early --rate 5/s {manner} https://192.168.0.33/?[1-10]")),
         );
         Running::on(&authority.host, move || {
-            tell.send(curl.output().expect("curl")).expect("a receiver");
+            report.send(curl.output().expect("curl")).expect("a receiver");
         })
     });
     authority.has_certified(story, "shop.test");
@@ -101,7 +101,7 @@ fn renews_under_load(story: &Story, authority: &Authority) {
     let results = Vec::from_iter(results.try_iter());
     println!("{} requests during the renewal", 10 * results.len());
     assert!(results.len() > 10);
-    assert_eq!(results.iter().find(|it| !it.status.success()), None);
+    assert_eq!(results.iter().find(|result| !result.status.success()), None);
 }
 
 /// Passes plain HTTP for another name to a server with an ACME client of its own.

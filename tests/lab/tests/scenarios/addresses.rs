@@ -117,7 +117,9 @@ fn apply_removes_and_adds_an_address_without_a_restart() {
     story.waits("all addresses on the standby", SOON, |lab| {
         let mut owners = lab.boot().vips.iter().map(|vip| lab.wire().tenures(vip.addr).pop());
         let is_new = |node: &str, from| node == standby && from >= cut.at;
-        owners.all(|last| last.is_some_and(|it| is_new(&it.node, it.from))).then_some(())
+        owners
+            .all(|last| last.is_some_and(|tenure| is_new(&tenure.node, tenure.from)))
+            .then_some(())
     });
     story.end();
 }

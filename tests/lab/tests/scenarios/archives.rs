@@ -51,7 +51,7 @@ fn volume_moves_to_a_new_cluster() {
     assert_eq!(story.records(&active), [7].into());
 
     let lan = story.lab.wire().frames(&format!("lan-{active}"), story.began().at);
-    let is_readable = |frame: &[u8]| frame.windows(12).any(|it| it == b"12345\n12346\n");
+    let is_readable = |frame: &[u8]| frame.windows(12).any(|window| window == b"12345\n12346\n");
     assert!(!lan.is_empty() && !lan.iter().any(|frame| is_readable(&frame.data)));
 
     // The import is on both disks when the command ends.

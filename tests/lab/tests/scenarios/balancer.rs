@@ -186,8 +186,8 @@ fn reports(story: &Story, node: &str, balancer: &str, address: &str, state: &str
     story.status(node, &format!("{address} of {balancer} {state}"), SOON, |status| {
         let mut servers = named(&status["balancers"], balancer)?["servers"].as_array()?.iter();
         let has_address =
-            |it: &Value| it["address"].as_str().is_some_and(|it| it.starts_with(address));
-        servers.find(|it| has_address(it) && it["state"] == state).cloned()
+            |value: &Value| value["address"].as_str().is_some_and(|text| text.starts_with(address));
+        servers.find(|server| has_address(server) && server["state"] == state).cloned()
     })
 }
 
@@ -226,7 +226,11 @@ fn connections_survive_failovers_by_nat_direct_routing_and_tunnel() {
     let ((_, longest), ..) = &outer[0];
     assert_eq!(longest.load(Relaxed), 1500);
     let mut all_work = |after: &str| {
-        assert_eq!(old.each_mut().map(|it| Echo::working(it)), [EACH; 3], "after {after}");
+        assert_eq!(
+            old.each_mut().map(|connections| Echo::working(connections)),
+            [EACH; 3],
+            "after {after}"
+        );
         PORTS.into_iter().for_each(|port| drop(Echo::open(&client, vip(port), 2)));
     };
 
@@ -356,7 +360,8 @@ impl Pair<'_> {
     /// The servers of so many new connections, sorted.
     fn servers(&self, port: u16, count: usize) -> String {
         let opened = Echo::open(self.client, vip(port), count);
-        let mut names: Vec<String> = opened.into_iter().map(|it| it.server).collect();
+        let mut names: Vec<String> =
+            opened.into_iter().map(|connection| connection.server).collect();
         names.sort();
         names.concat()
     }
@@ -373,7 +378,7 @@ impl Pair<'_> {
         let first = ask().expect("an answer");
         kill(first);
         reports(self.story, self.active, "datagrams", address_of(first), "down");
-        self.story.waits("the other UDP server", SOON, |_| ask().filter(|it| *it != first));
+        self.story.waits("the other UDP server", SOON, |_| ask().filter(|server| *server != first));
     }
 
     fn emergency_server_answers(&self, kill: impl FnOnce()) {
@@ -388,7 +393,7 @@ impl Pair<'_> {
         let dead = self.servers(7004, 1);
         let (address, cable) = (address_of(&dead), format!("lan2-{dead}"));
         let mut old = Echo::open(self.client, vip(7001), 2);
-        old.sort_by_key(|it| it.server == dead);
+        old.sort_by_key(|connection| connection.server == dead);
         let (other, before) = (old[0].server.clone(), self.story.now());
         self.story.cut(&[&cable]);
         for node in [self.active, self.standby] {
@@ -398,7 +403,10 @@ impl Pair<'_> {
         self.story.says(self.active, &format!("{address}:7000 is down"), before, SOON);
         assert!(self.story.kodo(&["balancer"]).text.contains("DOWN"));
         old[0].exchange(1).expect("the other server's client notices nothing");
-        assert_eq!(old[1].exchange(1).map_err(|it| it.kind()), Err(ErrorKind::ConnectionReset));
+        assert_eq!(
+            old[1].exchange(1).map_err(|error| error.kind()),
+            Err(ErrorKind::ConnectionReset)
+        );
         assert_eq!(self.servers(7001, 4), other.repeat(4));
         assert_eq!(self.servers(7004, 1), other, "the sticky client");
         self.story.heal(&[&cable]);

@@ -83,9 +83,13 @@ impl Day {
         }
         let boot = sabotage::boot(self.cluster, self.service);
         let story = Story::dark_from(self.cluster, boot, |options| options.memory_mb = 448);
-        let addresses = ["192.168.0.50", STOPS, SPINS].map(|it| format!("{it}/24"));
-        let client =
-            Host::join(&story.lab, "lan", "browser", &addresses.each_ref().map(|it| &**it));
+        let addresses = ["192.168.0.50", STOPS, SPINS].map(|address| format!("{address}/24"));
+        let client = Host::join(
+            &story.lab,
+            "lan",
+            "browser",
+            &addresses.each_ref().map(|address| &**address),
+        );
         client.sysctl("ipv4/tcp_rmem", "4096 32768 32768");
         let monitor = Monitor::join(&story);
         let story = story.up();
@@ -120,9 +124,11 @@ impl Day {
         for asked in story.nodes() {
             let concern = story.status(&asked, "the limit among the concerns", SOON, |status| {
                 let mut concerns =
-                    status["concerns"].as_array()?.iter().filter_map(|it| it.as_str());
+                    status["concerns"].as_array()?.iter().filter_map(|concern| concern.as_str());
                 concerns
-                    .find(|it| it.contains(" on node1 ") && it.contains("connections"))
+                    .find(|concern| {
+                        concern.contains(" on node1 ") && concern.contains("connections")
+                    })
                     .map(str::to_owned)
             });
             println!("{asked}: {concern}");
@@ -147,7 +153,7 @@ impl Day {
         healthy(story);
         // An agent's `monitor` action that times out ends with "; killed". The service does not.
         let harm = ["was killed", "is killed", "failed too often", "failover"];
-        for (node, text) in story.nodes().iter().flat_map(|it| harm.map(|text| (it, text))) {
+        for (node, text) in story.nodes().iter().flat_map(|node| harm.map(|text| (node, text))) {
             assert!(!story.said(node, text, before), "{node}: {text}");
         }
         assert_eq!(monitor.problems(), ["overloaded"]);
@@ -181,7 +187,9 @@ impl Day {
 
 fn healthy(story: &Story) {
     for node in story.nodes() {
-        story.status(&node, "health", 2 * SOON, |it| (it["health"] == "healthy").then_some(()));
+        story.status(&node, "health", 2 * SOON, |status| {
+            (status["health"] == "healthy").then_some(())
+        });
     }
 }
 

@@ -154,7 +154,7 @@ fn database_is_overloaded_and_fills_its_volume() {
     assert_eq!(story.kodo(&["volume", "data", "grow"]).code, 0);
     client.has_lost_nothing(&story, "a full volume has grown");
     let active = story.serving(SLOW);
-    story.volume(&active, "free space", |it| it["free"].as_u64() > Some(64 << 20));
+    story.volume(&active, "free space", |volume| volume["free"].as_u64() > Some(64 << 20));
     story.end();
 }
 
@@ -188,7 +188,7 @@ fn cables_are_cut() {
             story.says(active, "mirrored over the LAN", before, SLOW);
             client.has_lost_nothing(story, "crossover cut");
             for node in [active, other] {
-                story.volume(node, "in sync over the LAN", |it| it["copy"] == "in-sync");
+                story.volume(node, "in sync over the LAN", |volume| volume["copy"] == "in-sync");
             }
             story.power_loss(active, other, SLOW);
             client.has_lost_nothing(story, "power loss without a crossover");
@@ -242,7 +242,7 @@ fn disks_fail() {
         },
         |story, client, active, other| {
             story.lab.disk_hangs(other).expect("a disk");
-            story.volume(active, "alone", |it| it["copy"] == "alone");
+            story.volume(active, "alone", |volume| volume["copy"] == "alone");
             moves_on(story, client, [other, active], "the standby's disk hangs");
         },
     ]);

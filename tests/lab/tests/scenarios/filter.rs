@@ -24,8 +24,8 @@ fn scan(host: &Host, address: &str) -> String {
     .expect("text");
     Vec::from_iter(
         text.split_whitespace()
-            .filter(|it| !it.contains("filtered"))
-            .filter_map(|it| Some(it.split_once("//")?.0)),
+            .filter(|word| !word.contains("filtered"))
+            .filter_map(|word| Some(word.split_once("//")?.0)),
     )
     .join(" ")
 }
@@ -63,13 +63,13 @@ fn only_implied_ports_answer_and_no_change_locks_the_operator_out() {
         format!("{}.new", story.cluster_file()),
         std::fs::read_to_string(story.cluster_file()).expect("the file"),
     );
-    let line =
-        format!("line {} ", 1 + text.lines().position(|it| it == "[[proxy]]").expect("a proxy"));
-    assert!(
-        story.kodo(&["filter"]).text.lines().any(|it| it.contains(&line)
-            && it.contains("proxy site")
-            && !it.contains(" 0 packets"))
+    let line = format!(
+        "line {} ",
+        1 + text.lines().position(|line| line == "[[proxy]]").expect("a proxy")
     );
+    assert!(story.kodo(&["filter"]).text.lines().any(|row| row.contains(&line)
+        && row.contains("proxy site")
+        && !row.contains(" 0 packets")));
     let apply = |old: &str, new: &str| {
         std::fs::write(&file, text.replace(old, new)).expect("written");
         let mut kodo = Command::new(command());

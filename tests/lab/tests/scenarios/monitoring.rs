@@ -120,7 +120,8 @@ fn poll(host: &Host, site: &Site, node: &str) {
          head -qn1 {address}_*.log"
     );
     let counters = shell(host, site, &mrtg);
-    let counted = |line: &str| line.split(' ').all(|it| it.parse::<u64>().is_ok_and(|it| it > 0));
+    let counted =
+        |line: &str| line.split(' ').all(|word| word.parse::<u64>().is_ok_and(|count| count > 0));
     assert!(counters.lines().any(counted), "{counters}");
 
     let mut curl = Command::new("curl");
@@ -216,7 +217,8 @@ fn forget_connections(host: &Host, site: &Site) {
     host.ip("rule del pref 0");
     let open = shell(host, site, "ss -Hnt state established sport 601");
     assert_eq!(open.lines().count(), 2, "{open}");
-    for (node, port) in open.lines().filter_map(|it| it.split_whitespace().last()?.split_once(':'))
+    for (node, port) in
+        open.lines().filter_map(|line| line.split_whitespace().last()?.split_once(':'))
     {
         host.ip(&format!("rule add pref 5 from {node} ipproto tcp sport {port} blackhole"));
     }

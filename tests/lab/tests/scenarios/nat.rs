@@ -130,8 +130,8 @@ fn connections_survive_moves_and_power_losses() {
     site.power_loss("node1");
     survive(&all, "a power loss");
     story.lab.power_on("node1").expect("power");
-    story.status("node2", "the standby", SOON, |it| {
-        (it["view"]["members"].as_array()?.len() == 2).then_some(())
+    story.status("node2", "the standby", SOON, |status| {
+        (status["view"]["members"].as_array()?.len() == 2).then_some(())
     });
     site.power_loss("node2");
     survive(&all, "a power loss just after the standby has joined");
@@ -155,8 +155,8 @@ fn nothing_else_is_forwarded_and_a_stuck_node_translates_nothing() {
     // The host goes on sending to the stuck node, and no other one can take over.
     inside.ip("route replace default via 10.1.0.11");
     story.lab.power_off("node2").expect("power");
-    story.status("node1", "itself alone", SOON, |it| {
-        (it["view"]["members"].as_array()?.len() == 1).then_some(())
+    story.status("node1", "itself alone", SOON, |status| {
+        (status["view"]["members"].as_array()?.len() == 1).then_some(())
     });
     let [sender, sink] = [&site.inside, outside]
         .map(|host| host.enter(|| UdpSocket::bind("0.0.0.0:9")).expect("a free port"));
@@ -188,22 +188,23 @@ fn a_full_table_is_announced_and_stops_neither_the_api_nor_replication() {
     let mut segments =
         Flood::new(inside, std::net::SocketAddrV4::new(OUTSIDE.into(), 9), Packet::Ack);
     let flood = Running::on(inside, move || segments.send(200, 2000));
-    story.status("node1", "the warning", 2 * SOON, |it| {
-        it["concerns"].to_string().contains("entries of connection tracking").then_some(())
+    story.status("node1", "the warning", 2 * SOON, |status| {
+        status["concerns"].to_string().contains("entries of connection tracking").then_some(())
     });
-    story.status("node1", "a full table", SOON, |it| {
-        it["limits"]
+    story.status("node1", "a full table", SOON, |status| {
+        status["limits"]
             .as_array()?
             .iter()
-            .any(|it| {
-                it["kind"] == "conntrack-table" && it["used"].as_u64() >= it["limit"].as_u64()
+            .any(|limit| {
+                limit["kind"] == "conntrack-table"
+                    && limit["used"].as_u64() >= limit["limit"].as_u64()
             })
             .then_some(())
     });
     survive(&all, "a full table");
     drop(flood);
-    story.status("node2", "the table", SOON, |it| {
-        it["forwarded"]["lacking"].as_array()?.is_empty().then_some(())
+    story.status("node2", "the table", SOON, |status| {
+        status["forwarded"]["lacking"].as_array()?.is_empty().then_some(())
     });
     site.power_loss("node1");
     survive(&all, "a power loss with a full table");

@@ -70,8 +70,10 @@ fn a_failover_is_seen_on_the_page_in_the_log_and_in_the_metrics() {
     done(&story, &["status", "--ca", AUTHORITY]);
     assert_eq!(story.lab.client().failures(before.at), []);
 
-    let old =
-        events(&story, "node1").into_iter().rfind(|it| it["node"] == "node1").expect("events");
+    let old = events(&story, "node1")
+        .into_iter()
+        .rfind(|event| event["node"] == "node1")
+        .expect("events");
     let url = format!("https://{}/", story.admin("node2").address());
     let mut browser = Command::new("node");
     browser.args(["lab.js", &url, TOKEN]).arg(both.with_file_name(""));
@@ -88,7 +90,7 @@ fn a_failover_is_seen_on_the_page_in_the_log_and_in_the_metrics() {
 
     // node1 has no disk, so this came back from its peer.
     let is_same =
-        |it: &Value| ["node", "boot", "seq", "text"].iter().all(|key| it[key] == old[key]);
+        |value: &Value| ["node", "boot", "seq", "text"].iter().all(|key| value[key] == old[key]);
     let kept =
         story.waits("the old event", SOON, |_| events(&story, "node1").into_iter().find(is_same));
     let time = |event: &Value| event["time_ms"].as_u64().expect("a time") / 1000;
@@ -206,10 +208,10 @@ probe = { kind = "exec", command = ["/bin/bash", "-c", ":"], timeout = "20s", in
 fn a_services_output_displaces_no_event() {
     let story = Story::of(PAIR.with(NOISY));
     let output = || done(&story, &["log", "--service", "noisy"]);
-    let output =
-        story.waits("its output", SOON, |_| Some(output()).filter(|it| it.contains("line 40 ")));
+    let output = story
+        .waits("its output", SOON, |_| Some(output()).filter(|text| text.contains("line 40 ")));
     assert!(!output.contains('\x1b'));
-    let own = events(&story, "node1").into_iter().filter(|it| it["node"] == "node1");
+    let own = events(&story, "node1").into_iter().filter(|event| event["node"] == "node1");
     for (event, seq) in own.zip(0..) {
         assert!(event["seq"] == seq && !event["text"].to_string().contains("line 1"), "{event}");
     }
@@ -277,7 +279,7 @@ fn slow_connections_and_random_requests_delay_no_heartbeat() {
     );
     assert!(memory.saturating_sub(under_load.min(after)) < 16 << 20);
     for node in story.nodes() {
-        assert!(events(&story, &node).iter().all(|it| it["kind"] != "node-late"));
+        assert!(events(&story, &node).iter().all(|event| event["kind"] != "node-late"));
     }
     assert_eq!(story.takeovers(before), [""; 0]);
     story.measured();
@@ -290,7 +292,7 @@ fn pid_1_has_at_most_2_mb_and_the_example_18() {
     }
     let program = Programs::checkout(Path::new(ROOT).canonicalize().expect("the checkout"))
         .node(&[kodo_program::INIT])(&mut Silent)
-    .map(|it| it.concat())
+    .map(|programs| programs.concat())
     .expect("the program");
     assert!(program.len() <= 2_000_000, "{} bytes", program.len());
     let boot = kodo_qemu::Boot::read(&kodo_tests_lab::boot_json(kodo_tests_lab::PAIR))

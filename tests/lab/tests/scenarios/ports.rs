@@ -25,7 +25,8 @@ const IP_ONLY: Variant = &[
 /// The frames of one protocol that a node has sent on a cable since a mark.
 fn sent(story: &Story, node: &str, cable: &str, kind: EtherType, since: Mark) -> Vec<Vec<u8>> {
     let frames = story.lab.wire().frames(cable, since.at).into_iter();
-    let own = frames.filter(|it| *it.from == *node && EtherType::of(&it.data) == Some(kind));
+    let own =
+        frames.filter(|frame| *frame.from == *node && EtherType::of(&frame.data) == Some(kind));
     own.map(|frame| frame.data.to_vec()).collect()
 }
 
@@ -74,7 +75,7 @@ fn bonds_survive_a_lost_member_and_fail_over_on_a_vlan() {
     assert!(shown.lines().any(|line| line.contains(mac) && line.contains("DOWN")), "{shown}");
     // Each member has its own address, not the bond's, so that an operator can find the NIC.
     assert_eq!(
-        shown.lines().filter(|it| it.contains(" member of ") && it.contains(mac)).count(),
+        shown.lines().filter(|line| line.contains(" member of ") && line.contains(mac)).count(),
         1
     );
 
@@ -153,7 +154,8 @@ fn forwarded_by(story: &Story, node: &str) {
         let all = lab.client().forwarders();
         let mut owners = lab.boot().vips.iter().map(|vip| lab.wire().tenures(vip.addr).pop());
         let forwards = all.len() == 2 && all.iter().all(|(_, by)| by.as_deref() == Some(node));
-        (forwards && owners.all(|last| last.is_some_and(|it| *it.node == *node))).then_some(())
+        (forwards && owners.all(|last| last.is_some_and(|tenure| *tenure.node == *node)))
+            .then_some(())
     });
 }
 

@@ -126,7 +126,7 @@ fn noticed_within(process: Process) -> Duration {
 }
 
 fn declared(death: Death) -> impl Iterator<Item = Process> {
-    Process::ALL.into_iter().filter(move |it| it.spec().death == death)
+    Process::ALL.into_iter().filter(move |process| process.spec().death == death)
 }
 
 fn restarts(story: &Story) {
@@ -190,8 +190,9 @@ fn tasks(story: &Story) {
 }
 
 fn alerts(story: &Story) {
-    let is_pinged =
-        |it: &Process| it.spec().is_helper() && matches!(it.spec().hang, Hang::Ping { .. });
+    let is_pinged = |process: &Process| {
+        process.spec().is_helper() && matches!(process.spec().hang, Hang::Ping { .. })
+    };
     let helpers = Vec::from_iter(Process::ALL.into_iter().filter(is_pinged));
     let before = story.now();
     for (number, result) in [(STOP, "helper hangs"), (CONTINUE, "process works again")] {
@@ -212,9 +213,11 @@ fn alerts(story: &Story) {
 }
 
 fn resets(story: &Story) {
-    let kills = declared(Death::Reset).filter(|it| *it != Process::Loader).map(|it| (KILL, it));
-    let feeders = Process::ALL.into_iter().filter(|it| it.spec().hang == Hang::Watchdog);
-    for (number, process) in kills.chain(feeders.map(|it| (STOP, it))) {
+    let kills = declared(Death::Reset)
+        .filter(|process| *process != Process::Loader)
+        .map(|process| (KILL, process));
+    let feeders = Process::ALL.into_iter().filter(|process| process.spec().hang == Hang::Watchdog);
+    for (number, process) in kills.chain(feeders.map(|process| (STOP, process))) {
         let before = signal(story, STANDBY, number, process);
         story.resets(STANDBY, before, SLACK);
         story.says(STANDBY, "hardware watchdog fires after", before, SOON);
@@ -322,14 +325,16 @@ fn each_killed_process_comes_back_and_no_connection_is_lost() {
     let open =
         |(client, to): &(&Host, &str)| Echo::open(client, to.parse().expect("an address"), 10);
     let mut idle = Vec::from_iter(paths[..3].iter().flat_map(open));
-    let (tell, results) = mpsc::channel();
+    let (report, results) = mpsc::channel();
     let clients = paths.map(|path @ (client, to)| {
-        let (tell, mut echoes, to) = (tell.clone(), open(&path), to.parse().expect("an address"));
+        let (report, mut echoes, to) =
+            (report.clone(), open(&path), to.parse().expect("an address"));
         Running::on(client, move || {
             let used = echoes.iter_mut().try_for_each(|echo| echo.exchange(1000));
             let opened = kodo_tests_lab::traffic::connect(to)
                 .and_then(|mut new| kodo_tests_lab::traffic::line(&mut new));
-            tell.send(used.and(opened).map_err(|error| format!("{to}: {error}")))
+            report
+                .send(used.and(opened).map_err(|error| format!("{to}: {error}")))
                 .expect("a receiver");
             std::thread::sleep(Duration::from_millis(200));
         })

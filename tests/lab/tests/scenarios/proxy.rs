@@ -87,16 +87,16 @@ fn clients_keep_their_connections_in_a_reload_and_their_server_in_a_failover() {
 fn reload_loses_nothing(story: &Story, client: &Host) {
     let mut download = client.enter(|| connect(SITE)).expect("a connection");
     Page::get(&mut download, "/shop/clock", "").expect("the beginning");
-    let (tell, results) = mpsc::channel();
+    let (report, results) = mpsc::channel();
     let clients = ["close", "keep-alive"].map(|manner| {
-        let (tell, mut open) = (tell.clone(), None);
+        let (report, mut open) = (report.clone(), None);
         Running::on(client, move || {
             let result = open.take().map_or_else(|| connect(SITE), Ok).and_then(|mut stream| {
                 let page = Page::get(&mut stream, "/shop/", &format!("Connection: {manner}\r\n"))?;
                 open = (page.header("connection") != Some("close")).then_some(stream);
                 Ok(page.body)
             });
-            tell.send(result.map_err(|error| format!("{manner}: {error}"))).expect("a receiver");
+            report.send(result.map_err(|error| format!("{manner}: {error}"))).expect("a receiver");
             // Limits the rate, because the nodes are emulated.
             std::thread::sleep(Duration::from_millis(50));
         })

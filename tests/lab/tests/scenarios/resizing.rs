@@ -24,7 +24,12 @@ nic = [{ role = "lan", mac = "52:54:00:00:03:01", address = ["192.168.0.20/24"] 
 #[test]
 #[ignore = "long"]
 fn pair_grows_and_shrinks_without_a_failed_request() {
-    let site = Resizing::start([PAIR, THREE], "disk", |it| it, |it| it.probe.every *= 2);
+    let site = Resizing::start(
+        [PAIR, THREE],
+        "disk",
+        |cluster| cluster,
+        |options| options.probe.every *= 2,
+    );
     let story = &site.story;
     site.healthy(2);
     story.serving(SOON);

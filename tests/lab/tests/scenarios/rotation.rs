@@ -84,7 +84,8 @@ impl Site {
             let mut status = kodo(&self.directory, &format!("status --json --node {address}"));
             self.story.waits("a healthy node", BOOT, |_| {
                 self.story.watch(Duration::from_secs(1));
-                let done = Some(self.operator.run(&mut status)).filter(|it| it.status.success())?;
+                let done = Some(self.operator.run(&mut status))
+                    .filter(|output| output.status.success())?;
                 serde_json::from_slice(&done.stdout).ok()
             })
         })
@@ -100,7 +101,7 @@ impl Site {
             if line.contains(last) {
                 return;
             }
-            if let Some(key) = line.strip_prefix("Copy ").and_then(|it| it.split(' ').next()) {
+            if let Some(key) = line.strip_prefix("Copy ").and_then(|rest| rest.split(' ').next()) {
                 let list = self.directory.join("list.toml").display().to_string();
                 std::fs::write(&list, format!("[[cluster]]\nname = 'witness'\nkey_file = '{key}'"))
                     .expect("written");
@@ -118,7 +119,7 @@ impl Site {
 
     /// Boots the old disk in node2's place on the LAN. Nothing may change, on it or on the nodes.
     fn with_old_disk(&self, first: &Value, meanwhile: impl FnOnce()) {
-        let state = |it: Value| [it["file"].clone(), it["groups"][0]["epoch"].clone()];
+        let state = |value: Value| [value["file"].clone(), value["groups"][0]["epoch"].clone()];
         let (story, before) = (&self.story, self.healthy(NODES).map(state));
         story.cut(&["lan-node2"]);
         story.lab.power_on(TWIN).expect("power");

@@ -55,8 +55,8 @@ fn vip_fails_over_between_racks() {
     }
     let cluster = PAIR.with([ROUTED, RACKS].concat().leak());
     let story =
-        Story::dark_from(cluster, router::behind(sabotage::with_signaller(cluster)), |it| {
-            (it.memory_mb, it.probe.every) = (160, Duration::from_millis(100));
+        Story::dark_from(cluster, router::behind(sabotage::with_signaller(cluster)), |options| {
+            (options.memory_mb, options.probe.every) = (160, Duration::from_millis(100));
         });
     let (lab, mut router) = (&story.lab, Router::join(&story.lab));
     router.serve_client(lab);
@@ -70,7 +70,7 @@ fn vip_fails_over_between_racks() {
     story.settled();
     let net = story.kodo(&["net"]).text;
     assert_eq!(
-        net.lines().filter(|it| it.contains("BFD up") && it.contains("Established")).count(),
+        net.lines().filter(|line| line.contains("BFD up") && line.contains("Established")).count(),
         4
     );
 
@@ -108,7 +108,7 @@ fn vip_fails_over_between_racks() {
                     !lab.wire()
                         .frames(&format!("lan-{active}"), withdrawn.at)
                         .iter()
-                        .any(|it| *it.from == *active && is_bgp(&it.data)),
+                        .any(|frame| *frame.from == *active && is_bgp(&frame.data)),
                     "BGP goes on"
                 );
             }
@@ -134,8 +134,8 @@ fn vip_fails_over_between_racks() {
                 // The wait before each restart grows, until BIRD is out of control for too long.
                 signal(&"9 kodo-bgp\n".repeat(7));
                 story.served_by(&standby, 2 * SOON);
-                story.status(&standby, "the concern", SOON, |it| {
-                    it["concerns"].to_string().contains("has no BGP session").then_some(())
+                story.status(&standby, "the concern", SOON, |status| {
+                    status["concerns"].to_string().contains("has no BGP session").then_some(())
                 });
                 break;
             }
@@ -246,17 +246,17 @@ fn active_directors_keep_300_connections_when_nodes_come_and_go() {
             lab.wire()
                 .frames(&format!("lan-{node}"), before.at)
                 .iter()
-                .filter(|it| *it.from == **node && is_syn(&it.data))
+                .filter(|frame| *frame.from == **node && is_syn(&frame.data))
                 .count()
         }));
         println!("new connections by node: {spread:?}");
-        assert_eq!(spread.iter().filter(|it| **it >= 5).count(), nodes);
+        assert_eq!(spread.iter().filter(|count| **count >= 5).count(), nodes);
         all
     };
     site.healthy(3);
     let mut all = open(3, 3);
     assert!(story.kodo(&["balancer"]).text.contains("on node1, node2, node3"));
-    assert_eq!(BTreeSet::from_iter(all.iter().map(|it| &it.server)).len(), 2);
+    assert_eq!(BTreeSet::from_iter(all.iter().map(|connection| &connection.server)).len(), 2);
     let mut survive = |nodes| {
         open(1, nodes);
         assert_eq!(Echo::working(&mut all), 300);

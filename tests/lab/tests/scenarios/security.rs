@@ -28,7 +28,8 @@ fn answers(story: &Story, method: &str, token: &str) -> Vec<String> {
         );
         String::from_utf8_lossy(&curl(&words).output().expect("curl").stdout).into_owned()
     };
-    let answers: Vec<_> = routes.filter(|(_, it)| it.get(method).is_some()).map(ask).collect();
+    let answers: Vec<_> =
+        routes.filter(|(_, methods)| methods.get(method).is_some()).map(ask).collect();
     assert!(answers.len() > 10);
     answers
 }

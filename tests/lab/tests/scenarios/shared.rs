@@ -24,7 +24,8 @@ const SHARED: Variant = &[
 
 /// Boots the storage server. Returns it, and the arguments that give a machine its disks.
 fn target(home: &Path) -> (Scripted, Vec<String>) {
-    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr());
+    let free =
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
     let portal = free.expect("a port");
     let mut server = format!(
         "-netdev user,id=san,restrict=on,hostfwd=tcp:{portal}-:3260 -device virtio-net-pci,netdev=san,romfile="

@@ -64,7 +64,8 @@ fn does_its_old_job(program: &str, configuration: &str, ports @ &[port]: &'stati
     let story = story.up();
     let serves = |edition: &str| {
         story.waits(edition, SOON, |_| {
-            Some(answer(&client, port)).filter(|it| it.contains(edition) && it.contains("store"))
+            Some(answer(&client, port))
+                .filter(|text| text.contains(edition) && text.contains("store"))
         });
         Echo::open(&client, (VIP, 143).into(), if port == 53 { 0 } else { 10 })
     };

@@ -11,7 +11,7 @@ fn files_follow_their_group() {
     let story = Story::sized(cluster(&[(VOLUME, "[[sync]]\nname = \"data\"")]), MEMORY_MB).up();
     let (active, other) = story.roles(SOON);
     let mut kept = story.writes(&active, 0..1);
-    story.volume(&other, "a version with the record", |it| it["size"] != 0);
+    story.volume(&other, "a version with the record", |volume| volume["size"] != 0);
     story.says(&other, "replacing its files with the version from", Mark::default(), SOON);
     story.power_loss(&active, &other, SOON);
     assert_eq!(story.records(&other), kept);

@@ -76,7 +76,7 @@ fn with_pair(memory_mb: u32, scenario: impl FnOnce(&Story, &Host, &Monitor, &mut
 fn known(story: &Story, node: &str, least: u64) -> u64 {
     story.status(node, &format!("{least} connections"), LONG, |status| {
         let table = &named(&status["nodes"], node)?["table"];
-        table["connections"].as_u64().filter(|it| *it >= least && table["complete"] == true)
+        table["connections"].as_u64().filter(|count| *count >= least && table["complete"] == true)
     })
 }
 
@@ -152,7 +152,7 @@ fn full_table_refuses_new_clients_and_keeps_the_others() {
     with_pair(224, |story, client, monitor, _| {
         let mut old = Echo::open(client, vip(ECHO).into(), 10);
         let series = ["kodo_limit", "kodo_limit_used"]
-            .map(|it| format!("{it}{{limit=\"ipvs-table\",service=\"\"}}"));
+            .map(|metric| format!("{metric}{{limit=\"ipvs-table\",service=\"\"}}"));
         story.waits("the first sample of the limits", SOON, |_| {
             monitor.scrape("node1").find(&series[0])
         });

@@ -86,7 +86,7 @@ fn drain(story: &Story, client: &Host) {
         Vec::from_iter(
             Echo::open(client, ([192, 168, 0, 33], 143).into(), 10)
                 .into_iter()
-                .filter(|it| it.server == "a"),
+                .filter(|connection| connection.server == "a"),
         )
     };
     let mut open = at_a();

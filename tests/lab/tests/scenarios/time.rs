@@ -14,7 +14,8 @@ const TWO: Variant = &[("drills = true", "ntp = ['192.168.0.5', '192.168.0.6']")
 
 /// Waits for a note in the status. The clock must then be right.
 fn is_right(story: &Story, note: &str, synchronized: bool) {
-    let noted = |it: &Value| it["notes"].to_string().contains(note).then(|| it["clock"].clone());
+    let noted =
+        |value: &Value| value["notes"].to_string().contains(note).then(|| value["clock"].clone());
     story.status("node1", note, SOON, noted);
     // The first status may be from before the step.
     let clock = story.status("node1", note, SOON, noted);

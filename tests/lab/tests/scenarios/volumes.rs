@@ -42,7 +42,7 @@ fn holds_back(story: &Story, node: &str) {
     let since = story.now();
     story.nobody_serves(SOON);
     story.watch(Duration::from_secs(10));
-    story.volume(node, "not mounted", |it| it["mounted"] == false);
+    story.volume(node, "not mounted", |volume| volume["mounted"] == false);
     assert_eq!(story.takeovers(since), [""; 0], "an old copy serves");
 }
 
@@ -80,7 +80,7 @@ fn an_old_copy_serves_only_by_order() {
     story.lab.heal_all();
     holds_back(&story, &other);
     story.lab.reset(&other).expect("a reset");
-    story.volume(&other, "unsure after its boot", |it| it["copy"] == "unsure");
+    story.volume(&other, "unsure after its boot", |volume| volume["copy"] == "unsure");
     holds_back(&story, &other);
 
     story.agree();
@@ -89,8 +89,12 @@ fn an_old_copy_serves_only_by_order() {
     story.served_by(&other, SOON);
     kept.extend(story.writes(&other, 10..15));
     story.lab.power_on(&active).expect("power");
-    story.volume(&active, "barred", |it| it["diverged"] == true && it["copy"] == "unusable");
-    story.volume(&other, "diverged", |it| it["diverged"] == true && it["differing"] != 0);
+    story.volume(&active, "barred", |volume| {
+        volume["diverged"] == true && volume["copy"] == "unusable"
+    });
+    story.volume(&other, "diverged", |volume| {
+        volume["diverged"] == true && volume["differing"] != 0
+    });
     volume(&story, &["discard", &other, "--yes"], 1, "in use");
     volume(&story, &["discard", &active, "--yes"], 0, "DIVERGED");
     story.settled();
@@ -108,7 +112,7 @@ fn the_primary_dies_during_a_resync() {
     let kept = story.writes(&active, 0..5);
     ask(story.port(&active), "/fill", SOON).expect("much to copy");
     story.lab.power_on(&other).expect("power");
-    story.volume(&other, "a resync", |it| it["resync"].is_object());
+    story.volume(&other, "a resync", |volume| volume["resync"].is_object());
     story.lab.power_off(&active).expect("power");
     holds_back(&story, &other);
     volume(&story, &["vouch", &other, "--yes"], 1, "complete");
@@ -127,7 +131,7 @@ fn the_standby_loses_its_disk() {
     let (story, active, other) = pair(&[]);
     story.lab.disk_fails(&other).expect("a disk");
     let kept = story.writes(&active, 0..5);
-    story.volume(&active, "alone", |it| it["copy"] == "alone");
+    story.volume(&active, "alone", |volume| volume["copy"] == "alone");
     story.agree();
     story.lab.reset(&active).expect("a reset");
     story.nobody_serves(SOON);
@@ -176,7 +180,7 @@ fn differences_survive_a_reboot_of_the_standby() {
     story.lab.reset(&other).expect("a reset");
     story.says(&active, "no resync, because the replicas differed", before, SOON);
     story.writes(&active, 0..5);
-    story.volume(&other, "not connected after its boot", |it| it["copy"] == "unsure");
+    story.volume(&other, "not connected after its boot", |volume| volume["copy"] == "unsure");
     story.watch(Duration::from_secs(6));
     assert!(!copied(), "the standby's block was overwritten");
     volume(&story, &["discard", &other, "--yes"], 0, "being overwritten");
@@ -214,7 +218,7 @@ fn is_rebuilt(story: &Story, [damaged, good]: [&str; 2], kept: &BTreeSet<u32>, s
     story.says(damaged, "will be rebuilt from the other node", since, SOON);
     story.served_by(good, SOON);
     assert_eq!(story.records(good), *kept);
-    story.volume(damaged, "rebuilt", |it| it["copy"] == "in-sync");
+    story.volume(damaged, "rebuilt", |volume| volume["copy"] == "in-sync");
     story.settled();
     assert!([damaged, good].iter().all(|node| !story.said(node, "creating an ext4", since)));
 }
@@ -285,7 +289,9 @@ fn replica_with_a_read_error_serves_without_the_resync() {
     kept.extend(story.writes(&active, 40..60));
     assert_eq!(story.records(&active), kept);
     assert!(
-        ["reset", "replace it", "web: failed"].iter().all(|it| !story.said(&active, it, before))
+        ["reset", "replace it", "web: failed"]
+            .iter()
+            .all(|text| !story.said(&active, text, before))
     );
     volume(&story, &[], 0, "has a read error");
 
@@ -294,7 +300,7 @@ fn replica_with_a_read_error_serves_without_the_resync() {
     story.lab.power_off(&active).expect("power");
     std::fs::write(&rules, "").expect("written");
     story.lab.power_on(&active).expect("power");
-    story.volume(&other, "the end of the resync", |it| it["copy"] == "in-sync");
+    story.volume(&other, "the end of the resync", |volume| volume["copy"] == "in-sync");
     story.settled();
     story.power_loss(&active, &other, SOON);
     assert_eq!(story.records(&other), kept);
@@ -307,7 +313,7 @@ fn replica_with_a_read_error_serves_without_the_resync() {
 fn volume_grows_without_its_service() {
     let (story, active, other) = pair(&[]);
     let kept = story.writes(&active, 0..5);
-    story.volume(&active, "its free space", |it| it["free"].as_u64() > Some(400 << 20));
+    story.volume(&active, "its free space", |volume| volume["free"].as_u64() > Some(400 << 20));
     story.agree();
     for node in [&other, &active] {
         assert_eq!(story.kodo(&["drain", node]).code, 0);
@@ -315,8 +321,8 @@ fn volume_grows_without_its_service() {
         story.lab.qmp(node, "block_resize", size).expect("a larger disk");
     }
     volume(&story, &["grow"], 0, "when its group next starts");
-    story.volume(&active, "grown", |it| {
-        it["copy"] == "in-sync" && it["size"].as_u64() > Some(570 << 20)
+    story.volume(&active, "grown", |volume| {
+        volume["copy"] == "in-sync" && volume["size"].as_u64() > Some(570 << 20)
     });
     story.admin(&active).standby(&active, false).expect("agreed");
     story.served_by(&active, SOON);
@@ -345,7 +351,7 @@ fn a_volume_grows() {
         let before = story.now();
         story.admin(&active).halt("reboot").expect("agreed");
         story.resets(&active, before, SOON);
-        story.volume(&active, "in sync", |it| it["copy"] == "in-sync");
+        story.volume(&active, "in sync", |volume| volume["copy"] == "in-sync");
         assert!(!story.said(&other, "resync", before));
         story.admin(&active).standby(&active, false).expect("agreed");
         story.served_by(&active, SOON);

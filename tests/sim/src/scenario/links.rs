@@ -271,7 +271,7 @@ pub(super) const INSTANT: Scenario = Scenario {
         draft.fault(secs(40) + phase, secs(14), Fault::PowerCut(0));
     },
     judge: |_, facts, _| {
-        expect(facts.of(0).filter(|it| it.from < secs(40)).count() == 1, || {
+        expect(facts.of(0).filter(|tenure| tenure.from < secs(40)).count() == 1, || {
             "the active node released its VIP".into()
         })
     },

@@ -85,7 +85,7 @@ pub(super) const MANY_GROUPS: Scenario = Scenario {
             let [home, spare] = plan.cluster.prefer(group)[..] else { unreachable!("two nodes") };
             let moves = plan.episodes[0].fault == Fault::PowerCut(home);
             let begun: Vec<_> =
-                facts.begun(group, from, from + bound).map(|it| it.machine).collect();
+                facts.begun(group, from, from + bound).map(|tenure| tenure.machine).collect();
             let before = facts.holder(group, from - ms(1));
             expect(before == Some(home) && begun == Vec::from_iter(moves.then_some(spare)), || {
                 format!("group {group} ran on {before:?}, and then began on {begun:?}")

@@ -58,9 +58,9 @@ fn adopted(plan: &Plan, facts: &Facts, file: File, within: Duration) -> Judged {
     let hash = cluster::cluster(&plan.cluster, file).file_hash();
     for machine in 0..plan.cluster.nodes {
         let all = facts.adopted.iter();
-        let mut times = all.filter(|it| (it.machine, it.hash) == (machine, hash));
+        let mut times = all.filter(|fact| (fact.machine, fact.hash) == (machine, hash));
         let first = times.next();
-        expect(first.is_some_and(|it| it.at <= asked + within), || {
+        expect(first.is_some_and(|fact| fact.at <= asked + within), || {
             format!("node{} should run {file:?}: {first:?}", machine + 1)
         })?;
         let again = times.next();
@@ -109,7 +109,7 @@ pub(super) const RELOAD_GOOD: Scenario = Scenario {
         untouched(plan, facts, story, &[0])?;
         let from = first_from(plan);
         let before = facts.holder(0, from);
-        let switch = facts.adopted.iter().map(|it| it.at).min();
+        let switch = facts.adopted.iter().map(|fact| fact.at).min();
         let during = facts.holder(0, switch.unwrap_or_default());
         expect(during.is_none(), || {
             format!("group 1 was still on {during:?} when the switch began")
@@ -220,9 +220,9 @@ pub(super) const RELOAD_COORDINATOR_DIES: Scenario = Scenario {
         let within = settled_by(plan) + many_bound(plan) + ms(1500);
         for machine in 0..plan.cluster.nodes {
             let mut all = facts.adopted.iter();
-            let found = all.rfind(|it| (it.machine, it.hash) == (machine, hash));
+            let found = all.rfind(|fact| (fact.machine, fact.hash) == (machine, hash));
             let limit = if machine == who { plan.healed } else { at + within };
-            expect(found.is_some_and(|it| it.at <= limit), || {
+            expect(found.is_some_and(|fact| fact.at <= limit), || {
                 format!("node{} should run the new file: {found:?}", machine + 1)
             })?;
         }

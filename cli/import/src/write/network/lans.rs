@@ -60,7 +60,7 @@ fn guess_devices(draft: &mut Draft) {
     let members = draft.groups.iter_mut().flat_map(|group| &mut group.members);
     let of_vips = members.filter_map(Member::vip_mut).map(|vip| &mut vip.interface);
     let of_media = draft.media.iter_mut().map(|medium| &mut medium.interface);
-    for interface in of_vips.chain(of_media).flatten().filter(|it| it.device.is_empty()) {
+    for interface in of_vips.chain(of_media).flatten().filter(|vip| vip.device.is_empty()) {
         interface.device.clone_from(&first);
     }
 }
@@ -101,11 +101,13 @@ fn networks(
     // A guess must leave out the VIPs of other interfaces.
     let foreign = vips.iter().filter(|vip| vip.interface.is_some() && !is_here(&vip.interface));
     used.extend(foreign.map(|vip| Net::host(vip.address)));
-    let media = draft.media.iter().filter(|it| interface.is_some() && is_here(&it.interface));
-    let own: Vec<IpAddr> = media.flat_map(|it| &it.addresses).map(|own| own.address).collect();
+    let media =
+        draft.media.iter().filter(|medium| interface.is_some() && is_here(&medium.interface));
+    let own: Vec<IpAddr> =
+        media.flat_map(|medium| &medium.addresses).map(|own| own.address).collect();
     // Direct routing reaches only servers on the VIP's LAN.
-    let direct = draft.balancers.iter().filter(|it| it.forward() == Forward::Direct);
-    let direct = direct.filter(|it| new.iter().any(|vip| vip.address == it.address));
+    let direct = draft.balancers.iter().filter(|balancer| balancer.forward() == Forward::Direct);
+    let direct = direct.filter(|server| new.iter().any(|vip| vip.address == server.address));
     let servers: Vec<IpAddr> = direct.flat_map(Balancer::addresses).collect();
     for v4 in [true, false] {
         let is_bare = |address: &IpAddr| address.is_ipv4() == v4 && !is_in(&nets, *address);
@@ -123,19 +125,21 @@ fn networks(
             let is_far = |net: &Net| {
                 net.of.prefix < WIDEST_GUESS
                     && servers.is_empty()
-                    && own.iter().any(|it| net.holds(*it))
+                    && own.iter().any(|address| net.holds(*address))
             };
             let net = choices
                 .iter()
                 .filter_map(|addresses| Net::around(addresses, &used))
-                .find(|it| !is_far(it));
+                .find(|net| !is_far(net));
             nets.extend(net);
             used.extend(net);
         }
     }
-    nets.sort_by_cached_key(|net| (!net.is_v4(), new.iter().position(|it| net.holds(it.address))));
+    nets.sort_by_cached_key(|net| {
+        (!net.is_v4(), new.iter().position(|vip| net.holds(vip.address)))
+    });
     let is_near =
-        |server: &IpAddr| vips.iter().any(|it| Net::usual(it.address, it.prefix).holds(*server));
+        |server: &IpAddr| vips.iter().any(|vip| Net::usual(vip.address, vip.prefix).holds(*server));
     let far = servers.into_iter().filter(|server| !is_near(server) && !is_in(&nets, *server));
     nets.extend(server_networks(far.collect(), used));
     nets

@@ -22,7 +22,9 @@ pub(super) fn add(network: &mut Network, draft: &mut Draft) {
     network.described = find(network, &given).unwrap_or(0);
     attach(network, draft, network.described, &given);
     // Certain matches first, so that a guess does not take their port.
-    media.sort_by_cached_key(|it| (it.traffic == Traffic::Other, find(network, it).is_none()));
+    media.sort_by_cached_key(|medium| {
+        (medium.traffic == Traffic::Other, find(network, medium).is_none())
+    });
     for medium in &media {
         if let Some(interface) = &medium.interface
             && let Some(why) = interface.unsupported()
@@ -66,7 +68,8 @@ pub(super) fn add(network: &mut Network, draft: &mut Draft) {
 /// The port that has a medium's addresses or its interface.
 fn find(network: &Network, medium: &Medium) -> Option<usize> {
     let has_address = |port: &Port| medium.addresses.iter().any(|own| port.holds(own.address));
-    let has_name = |port: &Port| medium.interface.as_ref().is_some_and(|it| port.is(it));
+    let has_name =
+        |port: &Port| medium.interface.as_ref().is_some_and(|interface| port.is(interface));
     let ports = || network.ports.iter();
     ports().position(has_address).or_else(|| ports().position(has_name))
 }
@@ -90,7 +93,7 @@ fn attach(network: &mut Network, draft: &Draft, at: usize, medium: &Medium) {
     let mut routed = false;
     for v4 in [true, false] {
         let addresses = medium.addresses.iter().map(|own| own.address);
-        let addresses: Vec<IpAddr> = addresses.filter(|it| it.is_ipv4() == v4).collect();
+        let addresses: Vec<IpAddr> = addresses.filter(|address| address.is_ipv4() == v4).collect();
         let mut nets: Vec<Net> = Vec::new();
         for address in &addresses {
             if nets.iter().any(|net| net.holds(*address)) {

@@ -38,7 +38,7 @@ impl Net {
             if address.is_ipv4() { (16, 24, 29) } else { (48, 64, 124) };
         let prefixes = (shortest..=usual).rev().chain(usual + 1..=longest);
         let mut nets = prefixes.map(|prefix| Self { of: Cidr { address, prefix }, guessed: true });
-        nets.find(|net| addresses.iter().all(|it| net.takes(*it)) && net.avoids(others))
+        nets.find(|net| addresses.iter().all(|address| net.takes(*address)) && net.avoids(others))
     }
 
     /// A network for placeholders that overlaps none of `others`: one for documentation (RFC 5737)

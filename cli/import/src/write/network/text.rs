@@ -23,14 +23,14 @@ impl Network {
 
 pub(crate) fn ports(out: &mut String, network: &Network, node: usize, name: &str) {
     for (at, port) in network.ports.iter().enumerate() {
-        let was = port.interface.as_ref().map(|it| format!("   # was {}", it.name));
+        let was = port.interface.as_ref().map(|interface| format!("   # was {}", interface.name));
         let role = match port.crossover {
             true => "\"crossover\"   # a cable or switch between the nodes only",
             false => "\"lan\"",
         };
         let _ = writeln!(out, "\n[[node.nic]]{}\nrole = {role}", was.unwrap_or_default());
         hardware(out, network, network.wire(at), (node, name));
-        if let Some(vlan) = port.interface.as_ref().and_then(|it| it.vlan) {
+        if let Some(vlan) = port.interface.as_ref().and_then(|interface| interface.vlan) {
             let _ = writeln!(out, "vlan = {vlan}");
         }
         if let Some(end) = port.ends.get(node) {

@@ -82,18 +82,18 @@ impl Cluster {
             has_peers: self.speaker(&self.nodes[position]).is_some(),
             drills: self.drills,
             balanced: self.groups_with(|_| true) | self.gateway().map_or(0, |at| 1 << at),
-            port_shared: self.groups_with(|it| self.listener_on_port_of(it).is_some())
+            port_shared: self.groups_with(|group| self.listener_on_port_of(group).is_some())
                 | self.translator().map_or(0, |at| 1 << at),
             proxy_notice: self.proxy_notice(position),
         })
     }
 
     fn proxy_notice(&self, position: usize) -> core::time::Duration {
-        let own = || self.nodes[position].nics.iter().flat_map(|it| &it.addresses);
-        let routes = self.proxies.iter().flat_map(|it| &it.routes);
+        let own = || self.nodes[position].nics.iter().flat_map(|nic| &nic.addresses);
+        let routes = self.proxies.iter().flat_map(|proxy| &proxy.routes);
         routes
             .filter(|route| {
-                route.servers.iter().any(|it| own().any(|at| at.address == it.address.ip()))
+                route.servers.iter().any(|server| own().any(|at| at.address == server.address.ip()))
             })
             .map(|route| route.check.interval * (u32::from(route.check.fall) + 1))
             .max()
@@ -102,7 +102,9 @@ impl Cluster {
 
     /// One bit for each group that has such a balancer.
     fn groups_with(&self, selected: impl Fn(&kodo_settings::balancer::Balancer) -> bool) -> u64 {
-        let has = |name: &str| self.balancers.iter().any(|it| it.group == name && selected(it));
+        let has = |name: &str| {
+            self.balancers.iter().any(|balancer| balancer.group == name && selected(balancer))
+        };
         let groups = self.groups.iter().enumerate().filter(|(_, group)| has(&group.name));
         groups.fold(0, |bits, (at, _)| bits | 1 << at)
     }

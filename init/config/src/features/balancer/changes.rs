@@ -40,9 +40,9 @@ impl Named for Balancer {
             checks,
             servers,
         } = self;
-        let servers = servers.iter().map(|it| match checks.len() {
-            1 => format!("{} weight {}", it.endpoint, it.weight),
-            _ => format!("{} weight {} probe {}", it.endpoint, it.weight, it.check + 1),
+        let servers = servers.iter().map(|server| match checks.len() {
+            1 => format!("{} weight {}", server.endpoint, server.weight),
+            _ => format!("{} weight {} probe {}", server.endpoint, server.weight, server.check + 1),
         });
         let rows = [
             ("group", group.clone()),

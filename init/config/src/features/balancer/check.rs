@@ -78,7 +78,7 @@ impl Table {
     /// kind of check do not carry over.
     pub(crate) fn over(own: Option<&Entry<Table>>, common: Option<&Entry<Table>>) -> Table {
         let [own, mut common] =
-            [own, common].map(|it| it.map(|it| it.value.clone()).unwrap_or_default());
+            [own, common].map(|table| table.map(|table| table.value.clone()).unwrap_or_default());
         let word =
             |table: &Table| table.kind.as_ref().and_then(|kind| kind.get_ref().0.clone().ok());
         if own.kind.is_some() && word(&own) != word(&common) {
@@ -138,7 +138,7 @@ impl Table {
             Word::Http | Word::Https => CheckKind::Http {
                 secure: word == Word::Https,
                 path: self.path.map_or_else(|| "/".into(), |path| sound_path(sink, path)),
-                status: self.status.map(|it| status(sink, &it)),
+                status: self.status.map(|written| status(sink, &written)),
                 body,
             },
         };
@@ -151,7 +151,9 @@ impl Table {
         let (rise, fall) = (count(self.rise, 1), count(self.fall, 2));
         Some(Check {
             kind,
-            port: self.port.map(|it| port(sink, Some(it), 80, "omit `port` for the server's own")),
+            port: self
+                .port
+                .map(|written| port(sink, Some(written), 80, "omit `port` for the server's own")),
             host: self.host.map(|host| host_name(sink, host)),
             interval: at_least(sink, self.interval, "interval", 2_000, 50)?,
             timeout: at_least(sink, self.timeout, "timeout", 2_000, 50)?,

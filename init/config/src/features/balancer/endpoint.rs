@@ -15,7 +15,9 @@ impl Parse for Endpoint {
     const WHAT: &'static str = "an address in quotes, such as \"10.1.0.21:8080\"";
 
     fn parse(text: &str) -> Result<Self, ParseError> {
-        let is_host = |it: &Endpoint| !it.address.is_unspecified() && !it.address.is_multicast();
+        let is_host = |endpoint: &Endpoint| {
+            !endpoint.address.is_unspecified() && !endpoint.address.is_multicast()
+        };
         Endpoint::read(text).filter(is_host).ok_or_else(|| {
             ParseError::new(
                 format!("\"{text}\" is not the address of a server"),
@@ -45,7 +47,8 @@ pub(crate) fn listener(
         };
         return None;
     };
-    let Some(group) = cluster.groups.iter().position(|it| it.members.contains(&Member::Vip(at)))
+    let Some(group) =
+        cluster.groups.iter().position(|group| group.members.contains(&Member::Vip(at)))
     else {
         sink.error(&name, format!("the VIP `{wanted}` is not in any group"))
             .help("add it to the `members` of a group");

@@ -137,7 +137,8 @@ impl Cluster {
     #[must_use]
     pub fn listener_on_port_of(&self, balancer: &Balancer) -> Option<&str> {
         let is_tcp = balancer.protocol != Protocol::Udp;
-        let found = self.services.iter().find(|it| is_tcp && balancer.ports.contains(&it.port));
+        let found =
+            self.services.iter().find(|service| is_tcp && balancer.ports.contains(&service.port));
         found.map(|service| service.name.as_str())
     }
 }
@@ -152,7 +153,7 @@ pub fn modules(balancers: &[Balancer]) -> Vec<String> {
     if !ftp_ports(balancers).is_empty() {
         modules.push("ip_vs_ftp".into());
     }
-    if balancers.iter().any(|it| it.mark().is_some()) {
+    if balancers.iter().any(|balancer| balancer.mark().is_some()) {
         modules.push("nf_tables".into());
     }
     modules
@@ -161,15 +162,16 @@ pub fn modules(balancers: &[Balancer]) -> Vec<String> {
 /// The ports on which the kernel must read FTP commands.
 #[must_use]
 pub fn ftp_ports(balancers: &[Balancer]) -> BTreeSet<u16> {
-    let ftp = balancers.iter().filter(|it| it.protocol == Protocol::Ftp);
-    ftp.flat_map(|it| it.ports.iter().copied()).collect()
+    let ftp = balancers.iter().filter(|balancer| balancer.protocol == Protocol::Ftp);
+    ftp.flat_map(|balancer| balancer.ports.iter().copied()).collect()
 }
 
 /// Checks all balancers against the rest of the file.
 pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) -> Vec<Balancer> {
-    let heads: Vec<Range<usize>> = tables.iter().map(|it| it.own.span.clone()).collect();
+    let heads: Vec<Range<usize>> = tables.iter().map(|table| table.own.span.clone()).collect();
     too_many(sink, "balancers", &heads, BALANCERS);
-    let servers = tables.iter().flat_map(|it| &it.servers).map(|(it, _)| it.span.clone());
+    let servers =
+        tables.iter().flat_map(|table| &table.servers).map(|(server, _)| server.span.clone());
     too_many(sink, "servers in all balancers", &servers.collect::<Vec<_>>(), SERVERS);
     let (mut names, mut sockets) = (Unique::new(), Unique::new());
     let mut all = Vec::new();
@@ -183,7 +185,8 @@ pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) 
                 .help("give every balancer a unique name; letter case is ignored");
         }
         let socket = |port: &u16| (balancer.address, *port, balancer.protocol == Protocol::Udp);
-        let mut used = balancer.ports.iter().map(|it| sockets.insert(socket(it), port.clone()));
+        let mut used =
+            balancer.ports.iter().map(|number| sockets.insert(socket(number), port.clone()));
         if let Some(first) = used.find_map(|first| first) {
             sink.error(&port, "another balancer has this address, port and protocol")
                 .see(first, "this one")
@@ -214,8 +217,8 @@ fn balancer(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<Ba
     let ports = ports(sink, &raw.port);
     let protocol = value(sink, raw.protocol).unwrap_or(Protocol::Tcp);
     let forward = value(sink, raw.forward).unwrap_or(Forward::Nat);
-    let schedule = value(sink, raw.schedule).map_or("wlc", |it| it.0).to_owned();
-    let sticky = raw.sticky.and_then(|it| at_least(sink, Some(it), "sticky", 0, 1_000));
+    let schedule = value(sink, raw.schedule).map_or("wlc", |scheduler| scheduler.0).to_owned();
+    let sticky = raw.sticky.and_then(|text| at_least(sink, Some(text), "sticky", 0, 1_000));
     let (name, (group, addresses), ports) = (name?.into_inner().0, listener?, ports?);
     let [address] = addresses[..] else {
         sink.error(vip, "this VIP has several addresses, and a balancer has one")
@@ -270,7 +273,7 @@ fn balancer(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<Ba
         });
         placed.push(written);
     }
-    let weights: u32 = balancer.servers.iter().map(|it| u32::from(it.weight)).sum();
+    let weights: u32 = balancer.servers.iter().map(|server| u32::from(server.weight)).sum();
     if balancer.schedule == "sh" && weights > SH_SLOTS {
         sink.warning(&span, format!("with `sh`, weights that add up to {weights} are not honoured"))
             .because(format!("the kernel fills {SH_SLOTS} slots in the servers' order, so the last ones may get no clients"))
@@ -278,13 +281,14 @@ fn balancer(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<Ba
     }
     if let Some(text) = raw.emergency {
         balancer.emergency = emergency(sink, cluster, (&balancer, group), &text);
-        if let Some(first) = balancer.emergency.and_then(|it| seen.insert(it, text.span())) {
+        if let Some(first) = balancer.emergency.and_then(|server| seen.insert(server, text.span()))
+        {
             sink.error(&text, "the emergency server is a regular server too")
                 .see(first, "here")
                 .help("remove one of the two");
         }
-        let remote = balancer.emergency.filter(|it| it.address != address);
-        placed.extend(remote.map(|it| Spanned::new(text.span(), it)));
+        let remote = balancer.emergency.filter(|server| server.address != address);
+        placed.extend(remote.map(|server| Spanned::new(text.span(), server)));
     }
     topology::routes(sink, cluster, (&balancer, group), &placed);
     Some(balancer)
@@ -311,7 +315,9 @@ fn emergency(
     let Some(at) = cluster.services.iter().position(|service| service.name == *text.get_ref())
     else {
         return match Endpoint::parse(text.get_ref()) {
-            Ok(it) => topology::server(sink, cluster, balancer, &Spanned::new(text.span(), it)),
+            Ok(endpoint) => {
+                topology::server(sink, cluster, balancer, &Spanned::new(text.span(), endpoint))
+            }
             Err(error) => {
                 sink.error(text, error.message)
                     .help("write a server's numeric address, or the name of a `[[service]]`");
@@ -320,7 +326,7 @@ fn emergency(
         };
     };
     let mut groups = cluster.groups.iter().enumerate();
-    let home = groups.find(|(_, it)| it.members.contains(&Member::Service(at)));
+    let home = groups.find(|(_, group)| group.members.contains(&Member::Service(at)));
     if !home.is_some_and(|(at, home)| at == group || home.clones.is_some()) {
         sink.error(text, "this service does not run where the VIP is")
             .help(format!("add it to the `members` of the group `{}`", balancer.group));

@@ -19,12 +19,12 @@ pub(crate) fn compare(list: &mut List, both @ [_, new_file]: [&Cluster; 2]) {
 impl Speaker {
     /// One line for a list of changes.
     fn summary(&self, old: Option<&Speaker>) -> String {
-        let peers = self.peers.iter().map(|it| {
+        let peers = self.peers.iter().map(|peer| {
             let is_other = old
                 .iter()
                 .flat_map(|old| &old.peers)
-                .any(|old| old.address == it.address && old.password != it.password);
-            let Session { bfd, hold_time, ttl_security, multihop } = it.session;
+                .any(|old| old.address == peer.address && old.password != peer.password);
+            let Session { bfd, hold_time, ttl_security, multihop } = peer.session;
             let settings = [
                 is_other.then(|| " with another password".to_owned()),
                 (!bfd).then(|| " without BFD".to_owned()),
@@ -35,8 +35,8 @@ impl Speaker {
             ];
             format!(
                 ", {} in AS {}{}",
-                it.address,
-                it.asn,
+                peer.address,
+                peer.asn,
                 String::from_iter(settings.into_iter().flatten())
             )
         });

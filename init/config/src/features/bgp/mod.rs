@@ -147,8 +147,8 @@ pub(crate) fn read(
     load: Loader<'_>,
 ) {
     let Some(Entry { span, value: table, .. }) = table else {
-        let routed = cluster.vips.iter().zip(vips).find(|it| it.0.routed).map(|it| it.1);
-        if let Some(place) = routed.or(peers.iter().flatten().next().map(|it| &it.span)) {
+        let routed = cluster.vips.iter().zip(vips).find(|vip| vip.0.routed).map(|vip| vip.1);
+        if let Some(place) = routed.or(peers.iter().flatten().next().map(|peer| &peer.span)) {
             sink.error(place, "this needs BGP, and the file has no `[bgp]` table")
                 .help("add one, with the cluster's `asn`");
         }
@@ -164,13 +164,13 @@ pub(crate) fn read(
         let mut peers: Vec<Peer> = Vec::new();
         for table in tables {
             let Some(new) = peer(sink, table.value, cluster, node, load) else { continue };
-            if peers.iter().any(|it| it.address == new.address) {
+            if peers.iter().any(|peer| peer.address == new.address) {
                 sink.error(&table.span, "this peer is given twice").help("remove one");
             }
             peers.push(new);
         }
-        let id = peers.iter().find_map(|it| match it.local {
-            IpAddr::V4(it) => Some(it),
+        let id = peers.iter().find_map(|peer| match peer.local {
+            IpAddr::V4(ipv4) => Some(ipv4),
             IpAddr::V6(_) => None,
         });
         let groups = cluster.groups.iter().filter(|group| group.may_run(number as usize - 1));
@@ -198,7 +198,7 @@ impl Cluster {
     /// A node's BGP settings, if it has peers.
     #[must_use]
     pub fn speaker(&self, node: &Node) -> Option<&Speaker> {
-        self.bgp.get(self.node_by_name(&node.name)?).filter(|it| !it.peers.is_empty())
+        self.bgp.get(self.node_by_name(&node.name)?).filter(|speaker| !speaker.peers.is_empty())
     }
 }
 
@@ -211,7 +211,7 @@ mod tests {
     /// The manual's pair, or its nodes with the active-active group.
     fn parse(is_shared: bool, old: &str, new: &str) -> Result<Cluster, String> {
         let blocks = Vec::from_iter(
-            MANUAL.split("```toml\n").skip(1).filter_map(|it| it.split("```").next()),
+            MANUAL.split("```toml\n").skip(1).filter_map(|block| block.split("```").next()),
         );
         let text = if is_shared {
             blocks[0].split("[[service]]").next().unwrap().to_owned() + blocks[1]

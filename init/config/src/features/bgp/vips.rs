@@ -54,8 +54,8 @@ fn unannounced(cluster: &Cluster, group: &Group, vip: &Vip) -> Option<Fault> {
             "write addresses from the nodes' `bgp`",
         ));
     }
-    let nodes = cluster.nodes.iter().enumerate().filter(|it| group.may_run(it.0));
-    nodes.flat_map(|node| vip.addresses.iter().map(move |it| (node, it))).find_map(
+    let nodes = cluster.nodes.iter().enumerate().filter(|node| group.may_run(node.0));
+    nodes.flat_map(|node| vip.addresses.iter().map(move |address| (node, address))).find_map(
         |((at, node), cidr)| {
             let (name, address) = (&node.name, cidr.address);
             let (version, single) = if address.is_ipv4() { (4, 32) } else { (6, 128) };
@@ -64,7 +64,7 @@ fn unannounced(cluster: &Cluster, group: &Group, vip: &Vip) -> Option<Fault> {
                     format!("a routed VIP has single addresses, not {cidr}"),
                     "write /32 for IPv4, and /128 for IPv6",
                 ))
-            } else if node.nics.iter().any(|it| it.is_on_link(address)) {
+            } else if node.nics.iter().any(|nic| nic.is_on_link(address)) {
                 Some((
                     format!("the routed VIP {address} is in a network of {name}"),
                     "choose an address outside the LANs: their hosts would ask by ARP, and miss a failover",
@@ -83,23 +83,30 @@ fn unannounced(cluster: &Cluster, group: &Group, vip: &Vip) -> Option<Fault> {
 
 fn unshared(cluster: &Cluster, at: usize) -> Option<Fault> {
     let group = &cluster.groups[at].name;
-    let mut balancers = cluster.balancers.iter().filter(|it| it.group == *group);
-    if let Some(it) =
-        balancers.clone().find(|it| it.forward == Forward::Nat || it.protocol == Protocol::Ftp)
+    let mut balancers = cluster.balancers.iter().filter(|balancer| balancer.group == *group);
+    if let Some(balancer) = balancers
+        .clone()
+        .find(|balancer| balancer.forward == Forward::Nat || balancer.protocol == Protocol::Ftp)
     {
         Some((
-            format!("the balancer `{}` needs all packets of a client on one node", it.name),
+            format!("the balancer `{}` needs all packets of a client on one node", balancer.name),
             "write `forward = \"direct\"` or \"tunnel\", without FTP; or remove `clones`",
         ))
-    } else if let Some(it) = balancers.find(|it| it.schedule != "mh" || it.sticky.is_some()) {
+    } else if let Some(balancer) =
+        balancers.find(|balancer| balancer.schedule != "mh" || balancer.sticky.is_some())
+    {
         Some((
-            format!("the nodes would not choose the same server in the balancer `{}`", it.name),
+            format!(
+                "the nodes would not choose the same server in the balancer `{}`",
+                balancer.name
+            ),
             "write `schedule = \"mh\"`, without `sticky`: it keeps each client on one server",
         ))
     } else {
-        let it = cluster.proxies.iter().find(|it| it.group == *group && !it.acme.is_empty())?;
+        let first =
+            cluster.proxies.iter().find(|proxy| proxy.group == *group && !proxy.acme.is_empty())?;
         Some((
-            format!("the ACME challenges of the proxy `{}` would reach any node", it.name),
+            format!("the ACME challenges of the proxy `{}` would reach any node", first.name),
             "use `certificates`, or remove `clones`",
         ))
     }

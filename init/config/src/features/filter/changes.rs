@@ -5,12 +5,13 @@ use crate::shared::changes::{List, Takes};
 
 /// The image has nftables only where it is used, and its helper starts with the node.
 pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
-    let [was, is] = both.map(|it| it.filter.as_ref().map(Filter::summaries).unwrap_or_default());
+    let [was, is] =
+        both.map(|file| file.filter.as_ref().map(Filter::summaries).unwrap_or_default());
     let takes = if was.is_empty() || is.is_empty() { Takes::Images } else { Takes::Nothing };
-    for gone in was.iter().filter(|it| !is.contains(it)) {
+    for gone in was.iter().filter(|rule| !is.contains(rule)) {
         list.push("filter".into(), Some(gone.clone()), None, takes);
     }
-    for new in is.iter().filter(|it| !was.contains(it)) {
+    for new in is.iter().filter(|rule| !was.contains(rule)) {
         list.push("filter".into(), None, Some(new.clone()), takes);
     }
     if !was.iter().filter(|rule| is.contains(rule)).eq(is.iter().filter(|rule| was.contains(rule)))

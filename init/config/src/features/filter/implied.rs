@@ -19,9 +19,9 @@ pub(super) struct Listener {
 pub(super) fn addresses(nodes: &[Node]) -> Vec<Network> {
     nodes
         .iter()
-        .flat_map(|it| &it.nics)
-        .flat_map(|it| &it.addresses)
-        .map(|it| it.address.into())
+        .flat_map(|node| &node.nics)
+        .flat_map(|nic| &nic.addresses)
+        .map(|address| address.address.into())
         .collect()
 }
 
@@ -39,21 +39,25 @@ pub(super) fn listeners(
         traffic.from.extend(clients.of(&name));
         all.push(Listener { line: *line, name, traffic });
     };
-    for (it, line) in cluster.balancers.iter().zip(or_zero(&lines.balancers)) {
-        let mut traffic = Traffic { to: vec![it.address.into()], ..none() };
-        *(if it.protocol == Protocol::Udp { &mut traffic.udp } else { &mut traffic.tcp }) =
-            if has_all_ports(it) { vec![Ports::ALL] } else { Ports::each(it.ports.clone()) };
-        add(line, format!("balancer {}", it.name), traffic);
+    for (balancer, line) in cluster.balancers.iter().zip(or_zero(&lines.balancers)) {
+        let mut traffic = Traffic { to: vec![balancer.address.into()], ..none() };
+        *(if balancer.protocol == Protocol::Udp { &mut traffic.udp } else { &mut traffic.tcp }) =
+            if has_all_ports(balancer) {
+                vec![Ports::ALL]
+            } else {
+                Ports::each(balancer.ports.clone())
+            };
+        add(line, format!("balancer {}", balancer.name), traffic);
     }
-    for (it, line) in cluster.proxies.iter().zip(or_zero(&lines.proxies)) {
+    for (proxy, line) in cluster.proxies.iter().zip(or_zero(&lines.proxies)) {
         let at = |port| Traffic {
-            to: it.addresses.iter().map(|address| (*address).into()).collect(),
+            to: proxy.addresses.iter().map(|address| (*address).into()).collect(),
             tcp: Ports::each([port]),
             ..none()
         };
-        add(line, format!("proxy {}", it.name), at(it.port));
-        if !it.acme.is_empty() {
-            add(line, format!("ACME challenges of {}", it.name), at(acme::CHALLENGES));
+        add(line, format!("proxy {}", proxy.name), at(proxy.port));
+        if !proxy.acme.is_empty() {
+            add(line, format!("ACME challenges of {}", proxy.name), at(acme::CHALLENGES));
         }
     }
     // Clients must not get around a proxy.
@@ -61,20 +65,22 @@ pub(super) fn listeners(
         cluster
             .proxies
             .iter()
-            .flat_map(|it| &it.routes)
-            .flat_map(|it| &it.servers)
-            .map(|it| it.address)
+            .flat_map(|proxy| &proxy.routes)
+            .flat_map(|route| &route.servers)
+            .map(|server| server.address)
     };
     let is_proxied = |port| {
-        servers().any(|it| {
-            it.port() == port && (it.ip().is_loopback() || nodes.contains(&it.ip().into()))
+        servers().any(|server| {
+            server.port() == port
+                && (server.ip().is_loopback() || nodes.contains(&server.ip().into()))
         })
     };
-    for (it, line) in cluster.services.iter().zip(or_zero(&lines.services)) {
-        let tcp = Ports::each(it.ports().filter(|port| !is_proxied(*port)));
-        let udp = if matches!(it.probe.kind, ProbeKind::Dns(_)) { tcp.clone() } else { Vec::new() };
+    for (service, line) in cluster.services.iter().zip(or_zero(&lines.services)) {
+        let tcp = Ports::each(service.ports().filter(|port| !is_proxied(*port)));
+        let udp =
+            if matches!(service.probe.kind, ProbeKind::Dns(_)) { tcp.clone() } else { Vec::new() };
         if !tcp.is_empty() {
-            add(line, format!("service {}", it.name), Traffic { tcp, udp, ..none() });
+            add(line, format!("service {}", service.name), Traffic { tcp, udp, ..none() });
         }
     }
     if let Some(admin) = &cluster.admin {
@@ -84,8 +90,11 @@ pub(super) fn listeners(
             Traffic { from: admin_from.clone(), tcp: Ports::each([admin.port]), ..none() },
         );
     }
-    if let Some(snmp) =
-        cluster.monitoring.snmp.as_ref().filter(|it| it.community.is_some() || !it.users.is_empty())
+    if let Some(snmp) = cluster
+        .monitoring
+        .snmp
+        .as_ref()
+        .filter(|snmp| snmp.community.is_some() || !snmp.users.is_empty())
     {
         add(
             &lines.snmp,
@@ -125,15 +134,18 @@ pub(super) fn peerings(cluster: &Cluster) -> Option<Traffic> {
 }
 
 pub(super) fn has_all_ports(balancer: &Balancer) -> bool {
-    balancer.ports.iter().all(|it| *it == 0)
+    balancer.ports.iter().all(|port| *port == 0)
 }
 
 /// Where a balancer's answers come from, if they pass this node.
 pub(super) fn answerers(balancer: &Balancer) -> Vec<SocketAddr> {
     let servers = match balancer.forward {
-        Forward::Nat => {
-            balancer.servers.iter().map(|it| it.endpoint).chain(balancer.emergency).collect()
-        }
+        Forward::Nat => balancer
+            .servers
+            .iter()
+            .map(|server| server.endpoint)
+            .chain(balancer.emergency)
+            .collect(),
         Forward::Direct | Forward::Tunnel => {
             vec![Endpoint { address: balancer.address, port: None }]
         }
@@ -141,7 +153,9 @@ pub(super) fn answerers(balancer: &Balancer) -> Vec<SocketAddr> {
     let ports = if has_all_ports(balancer) { &[0][..] } else { &balancer.ports };
     servers
         .iter()
-        .flat_map(|it| ports.iter().map(|port| (it.address, it.port.unwrap_or(*port)).into()))
+        .flat_map(|server| {
+            ports.iter().map(|port| (server.address, server.port.unwrap_or(*port)).into())
+        })
         .collect()
 }
 
@@ -150,21 +164,21 @@ pub(super) fn vital_servers(cluster: &Cluster) -> Vec<SocketAddr> {
     let bmcs = cluster
         .nodes
         .iter()
-        .flat_map(|it| &it.fences)
-        .filter(|it| it.kind == FenceKind::Ipmi)
-        .map(|it| (it.address, it.port));
-    let checked = cluster.balancers.iter().flat_map(|it| {
-        it.servers.iter().filter_map(|server| {
-            let check = Some(&it.checks[server.check])
-                .filter(|it| matches!(it.kind, CheckKind::Udp { .. } | CheckKind::Dns))?;
+        .flat_map(|node| &node.fences)
+        .filter(|fence| fence.kind == FenceKind::Ipmi)
+        .map(|fence| (fence.address, fence.port));
+    let checked = cluster.balancers.iter().flat_map(|balancer| {
+        balancer.servers.iter().filter_map(|server| {
+            let check = Some(&balancer.checks[server.check])
+                .filter(|check| matches!(check.kind, CheckKind::Udp { .. } | CheckKind::Dns))?;
             Some((
                 server.endpoint.address,
-                check.port.or(server.endpoint.port).or(it.ports.first().copied())?,
+                check.port.or(server.endpoint.port).or(balancer.ports.first().copied())?,
             ))
         })
     });
     bmcs.chain(checked)
-        .chain(cluster.dns.iter().map(|it| (*it, 53)))
+        .chain(cluster.dns.iter().map(|server| (*server, 53)))
         .map(SocketAddr::from)
         .collect()
 }

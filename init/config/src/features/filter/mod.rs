@@ -69,7 +69,7 @@ pub(crate) fn line(sink: &Sink<'_>, span: &Range<usize>) -> u32 {
 }
 
 fn list<T>(sink: &mut Sink<'_>, written: List<T>) -> Vec<T> {
-    if let Some(empty) = written.as_ref().filter(|it| it.get_ref().is_empty()) {
+    if let Some(empty) = written.as_ref().filter(|list| list.get_ref().is_empty()) {
         sink.error(empty, "this list is empty")
             .help("add a value; without the key, the rule applies to all");
     }
@@ -77,14 +77,14 @@ fn list<T>(sink: &mut Sink<'_>, written: List<T>) -> Vec<T> {
 }
 
 pub(crate) fn networks(sink: &mut Sink<'_>, written: Networks) -> Vec<Network> {
-    list(sink, written.map(|it| Spanned::new(it.span(), items(it))))
+    list(sink, written.map(|list| Spanned::new(list.span(), items(list))))
 }
 
 /// Whether all nodes route what arrives on this LAN.
 fn forwards(cluster: &Cluster, lan: usize) -> bool {
     cluster
         .runners()
-        .all(|node| Cluster::ports(node, NicRole::Lan).nth(lan).is_some_and(|it| it.1.forward))
+        .all(|node| Cluster::ports(node, NicRole::Lan).nth(lan).is_some_and(|port| port.1.forward))
 }
 
 fn rule(
@@ -94,10 +94,10 @@ fn rule(
 ) -> WrittenRule {
     let (forward, count) = (
         raw.forward == Some(true),
-        cluster.runners().map(|it| Cluster::ports(it, NicRole::Lan).count()).min().unwrap_or(0),
+        cluster.runners().map(|node| Cluster::ports(node, NicRole::Lan).count()).min().unwrap_or(0),
     );
     let lans = [raw.from_lan, raw.to_lan].map(|lan| {
-        if let Some(lan) = lan.as_ref().filter(|it| !(1..=count).contains(it.get_ref())) {
+        if let Some(lan) = lan.as_ref().filter(|lan| !(1..=count).contains(lan.get_ref())) {
             sink.error(lan, "there is no such LAN").help(format!(
                 "write 1 to {count}: LANs are numbered by the order of each node's `lan` ports"
             ));
@@ -140,7 +140,7 @@ pub(crate) fn read(
         sink.error(place, "`from` needs the packet filter").help("add a `[filter]` table");
     }
     let Some(head) =
-        tables.as_ref().map(|it| &it.own.span).or(nat.first().map(|it| &it.span)).cloned()
+        tables.as_ref().map(|table| &table.own.span).or(nat.first().map(|nat| &nat.span)).cloned()
     else {
         return;
     };
@@ -286,6 +286,6 @@ impl Cluster {
 
     /// The position of the gateway's group, if it translates.
     pub(crate) fn translator(&self) -> Option<usize> {
-        self.filter.as_ref().filter(|it| !it.nat.is_empty())?.gateway
+        self.filter.as_ref().filter(|filter| !filter.nat.is_empty())?.gateway
     }
 }

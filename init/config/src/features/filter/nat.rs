@@ -67,17 +67,23 @@ pub(super) fn add(
     let (group, addresses) =
         listener(sink, cluster, raw.vip, raw.address).filter(|_| !sink.failed())?;
     let others = Vec::from_iter(
-        traffic.from.iter().chain(&except).map(|it| it.0.address).chain(to.map(|it| it.address)),
+        traffic
+            .from
+            .iter()
+            .chain(&except)
+            .map(|network| network.0.address)
+            .chain(to.map(|target| target.address)),
     );
-    let Some(address) =
-        addresses.into_iter().find(|it| others.iter().all(|other| other.is_ipv4() == it.is_ipv4()))
+    let Some(address) = addresses
+        .into_iter()
+        .find(|address| others.iter().all(|other| other.is_ipv4() == address.is_ipv4()))
     else {
         sink.error(&span, "the VIP and the other addresses differ in their IP version")
             .help("write one `[[nat]]` for each version, with a VIP that has it");
         return None;
     };
     let lan =
-        cluster.vips.iter().find(|vip| vip.addresses.iter().any(|it| it.address == address))?.lan;
+        cluster.vips.iter().find(|vip| vip.addresses.iter().any(|own| own.address == address))?.lan;
     match to {
         Some(_) => traffic.to.push(address.into()),
         None => traffic.lans[1] = Some(lan),
@@ -113,10 +119,11 @@ fn mistake(
 ) -> Option<(String, &'static str)> {
     let (has_ports, has_port) =
         (!traffic.has_all_protocols(), to.is_some_and(|host| host.port.is_some()));
-    let inside = to.map_or(traffic.from.clone(), |it| vec![it.address.into()]);
+    let inside = to.map_or(traffic.from.clone(), |target| vec![target.address.into()]);
     let lans = Cluster::ports(cluster.runners().next()?, NicRole::Lan).enumerate();
-    let mut lans = lans
-        .filter(|(at, (_, nic))| at == lan || inside.iter().any(|it| nic.is_on_link(it.0.address)));
+    let mut lans = lans.filter(|(at, (_, nic))| {
+        at == lan || inside.iter().any(|network| nic.is_on_link(network.0.address))
+    });
     let clashes = |other: &Traffic| {
         to.is_some()
             && other.to.contains(&(*address).into())
@@ -128,12 +135,12 @@ fn mistake(
     let earlier = filter
         .nat
         .iter()
-        .filter(|it| shares_whole(it) || (it.traffic.from.is_empty() && clashes(&it.traffic)))
-        .map(|it| it.line);
+        .filter(|nat| shares_whole(nat) || (nat.traffic.from.is_empty() && clashes(&nat.traffic)))
+        .map(|nat| nat.line);
     let user = implied::listeners(cluster, filter)
         .into_iter()
-        .filter(|it| clashes(&it.traffic))
-        .map(|it| it.line)
+        .filter(|listener| clashes(&listener.traffic))
+        .map(|listener| listener.line)
         .chain(earlier)
         .next();
     Some(match to {
@@ -155,7 +162,7 @@ fn mistake(
         ),
         Some(to)
             if to.address.is_loopback()
-                || cluster.vip_addresses().any(|it| it.address == to.address)
+                || cluster.vip_addresses().any(|address| address.address == to.address)
                 || implied::addresses(&cluster.nodes).contains(&inside[0]) =>
         {
             (
@@ -170,7 +177,7 @@ fn mistake(
         _ => (
             format!(
                 "the nodes do not forward from LAN {}",
-                lans.find(|it| !forwards(cluster, it.0))?.0 + 1
+                lans.find(|port| !forwards(cluster, port.0))?.0 + 1
             ),
             "write `forward = true` in that port of each node",
         ),

@@ -55,7 +55,7 @@ impl Cluster {
         let filter = self.filter.as_ref()?;
         Some(Ruleset {
             file: self.file_hash(),
-            admin_port: self.admin.as_ref().map(|it| it.port),
+            admin_port: self.admin.as_ref().map(|admin| admin.port),
             rules: Rules::of(self, filter, node).iter().map(TypedRule::printed).collect(),
             translations: filter.translations(),
         })
@@ -130,12 +130,12 @@ impl<'a> Rules<'a> {
 
     /// Only IPVS knows the ports of data connections. It is offered all, and what it leaves is dropped.
     fn passive_ftp(&mut self) {
-        for (it, line) in self
+        for (balancer, line) in self
             .cluster
             .balancers
             .iter()
             .zip(&self.filter.lines.balancers)
-            .filter(|it| it.0.protocol == Protocol::Ftp)
+            .filter(|balancer| balancer.0.protocol == Protocol::Ftp)
         {
             self.chain = Chain::AfterBalancers;
             self.add(*line, "not passive FTP", any_of([Condition::Offered]), Action::Drop);
@@ -144,8 +144,8 @@ impl<'a> Rules<'a> {
                 *line,
                 "passive FTP",
                 Traffic {
-                    from: self.filter.clients.of(&format!("balancer {}", it.name)),
-                    to: vec![it.address.into()],
+                    from: self.filter.clients.of(&format!("balancer {}", balancer.name)),
+                    to: vec![balancer.address.into()],
                     tcp: vec![Ports(1024, u16::MAX)],
                     ..Traffic::default()
                 }
@@ -160,10 +160,13 @@ impl<'a> Rules<'a> {
             (self.cluster, self.filter, self.node, self.filter.lines.own);
         // The kernel would reset a connection whose entry is late. FTP's are picked up after a failover.
         let has_ftp = |at| {
-            cluster.balancers.iter().any(|it| it.address == at && it.protocol == Protocol::Ftp)
+            cluster
+                .balancers
+                .iter()
+                .any(|balancer| balancer.address == at && balancer.protocol == Protocol::Ftp)
         };
         let to = Vec::from_iter(
-            filter.nat.iter().filter(|it| !has_ftp(it.address)).map(|it| it.address.into()),
+            filter.nat.iter().filter(|nat| !has_ftp(nat.address)).map(|nat| nat.address.into()),
         );
         if !to.is_empty() {
             self.add(
@@ -211,7 +214,9 @@ impl<'a> Rules<'a> {
             Action::Accept,
         );
         // These would only be counted as drops.
-        let witness = Vec::from_iter(cluster.witness.iter().map(|it| (it.address, it.port).into()));
+        let witness = Vec::from_iter(
+            cluster.witness.iter().map(|witness| (witness.address, witness.port).into()),
+        );
         self.add(
             own,
             "the witness",

@@ -95,8 +95,8 @@ pub fn trial(rules: &[Rule], port: u16, time: Duration) -> String {
     let lines = String::from_iter(
         rules
             .iter()
-            .filter(|it| it.chain == Chain::Input)
-            .map(|it| format!("{} {}\n", it.matches, it.action)),
+            .filter(|rule| rule.chain == Chain::Input)
+            .map(|rule| format!("{} {}\n", rule.matches, rule.action)),
     );
     let set = format!(
         "set tried {{ type inet_service; flags timeout; elements = {{ {port} timeout {}s }}; }}",

@@ -23,18 +23,18 @@ impl Rules<'_> {
         [0, 1].map(|protocol| {
             let is_tracked = |own: &Ports| {
                 own.meet(&ftp)
-                    || self.filter.nat.iter().any(|it| {
-                        it.address == address
-                            && it.to.is_some()
-                            && own.meet(it.traffic.ports()[protocol])
+                    || self.filter.nat.iter().any(|nat| {
+                        nat.address == address
+                            && nat.to.is_some()
+                            && own.meet(nat.traffic.ports()[protocol])
                     })
             };
             self.listeners
                 .iter()
-                .filter(|it| it.traffic.reaches(address))
-                .flat_map(|it| it.traffic.ports()[protocol])
+                .filter(|listener| listener.traffic.reaches(address))
+                .flat_map(|listener| listener.traffic.ports()[protocol])
                 .copied()
-                .filter(|it| !is_tracked(it))
+                .filter(|range| !is_tracked(range))
                 .collect()
         })
     }
@@ -48,28 +48,33 @@ impl Rules<'_> {
         let gaps = taken
             .windows(2)
             .map(|pair| Ports(pair[0].1.saturating_add(1).max(1024), pair[1].0 - 1));
-        gaps.filter(|it| it.0 < it.1).max_by_key(|it| it.1 - it.0)
+        gaps.filter(|gap| gap.0 < gap.1).max_by_key(|gap| gap.1 - gap.0)
     }
 
     pub(super) fn exempt_from_tracking(&mut self) {
         let (cluster, filter, line) = (self.cluster, self.filter, self.filter.lines.own);
-        let ftp =
-            cluster.balancers.iter().filter(|it| it.protocol == Protocol::Ftp).map(|it| it.address);
-        let tracked = BTreeSet::from_iter(filter.nat.iter().map(|it| it.address).chain(ftp));
-        let open = filter.allowed().filter(|it| {
-            !it.forward
-                && it.traffic.from.is_empty()
-                && it.traffic.to.is_empty()
-                && it.traffic.lans[0].is_none()
+        let ftp = cluster
+            .balancers
+            .iter()
+            .filter(|balancer| balancer.protocol == Protocol::Ftp)
+            .map(|balancer| balancer.address);
+        let tracked = BTreeSet::from_iter(filter.nat.iter().map(|nat| nat.address).chain(ftp));
+        let open = filter.allowed().filter(|rule| {
+            !rule.forward
+                && rule.traffic.from.is_empty()
+                && rule.traffic.to.is_empty()
+                && rule.traffic.lans[0].is_none()
         });
         let udp = self
             .listeners
             .iter()
-            .map(|it| &it.traffic)
-            .chain(open.map(|it| &it.traffic))
-            .flat_map(|it| it.udp.clone());
+            .map(|listener| &listener.traffic)
+            .chain(open.map(|rule| &rule.traffic))
+            .flat_map(|traffic| traffic.udp.clone());
         let udp = Vec::from_iter(
-            udp.filter(|it| *it != Ports::ALL).chain([IPVS]).chain(Ports::each([cluster.udp_port])),
+            udp.filter(|ports| *ports != Ports::ALL)
+                .chain([IPVS])
+                .chain(Ports::each([cluster.udp_port])),
         );
         for (chain, own, is_local) in [
             (Chain::RawInput, Side::Destination, &[Condition::NotRouted][..]),
@@ -110,12 +115,13 @@ impl Rules<'_> {
                 cluster
                     .balancers
                     .iter()
-                    .filter(|it| it.protocol == protocol)
+                    .filter(|balancer| balancer.protocol == protocol)
                     .flat_map(implied::answerers),
             );
             all.retain(|server| {
-                !filter.nat.iter().filter_map(|it| it.to).any(|it| {
-                    it.address == server.ip() && it.port.is_none_or(|port| port == server.port())
+                !filter.nat.iter().filter_map(|nat| nat.to).any(|target| {
+                    target.address == server.ip()
+                        && target.port.is_none_or(|port| port == server.port())
                 })
             });
             // A server may send its own requests from the port on which it serves, as NTP and SIP do.

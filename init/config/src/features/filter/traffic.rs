@@ -17,7 +17,7 @@ pub(super) fn covers(own: &[Network], others: &[Network]) -> bool {
 
 /// The groups of a node's links with this role. The net helper numbers each port's link, from 1.
 pub(super) fn links(node: &Node, role: NicRole) -> impl Iterator<Item = usize> {
-    Cluster::ports(node, role).map(|it| it.0 + 1)
+    Cluster::ports(node, role).map(|port| port.0 + 1)
 }
 
 impl Traffic {
@@ -87,13 +87,13 @@ impl Traffic {
     }
 
     pub(super) fn reaches(&self, address: IpAddr) -> bool {
-        self.to.is_empty() || self.to.iter().any(|it| it.0.contains(address))
+        self.to.is_empty() || self.to.iter().any(|network| network.0.contains(address))
     }
 }
 
 impl Display for Traffic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [from_lan, to_lan] = self.lans.map(|lan| each(lan.map(|it| it + 1)));
+        let [from_lan, to_lan] = self.lans.map(|lan| each(lan.map(|index| index + 1)));
         let all = [
             ("from", each(&self.from)),
             ("from LAN", from_lan),
@@ -104,7 +104,7 @@ impl Display for Traffic {
             ("protocol", each(&self.protocols)),
         ];
         all.iter()
-            .filter(|it| it.1 != each([0; 0]))
+            .filter(|part| part.1 != each([0; 0]))
             .try_for_each(|(key, value)| write!(f, " {key} {value}"))
     }
 }

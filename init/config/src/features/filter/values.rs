@@ -80,11 +80,18 @@ pub fn protocol_number(text: &str) -> Result<u8, String> {
 impl Parse for IpProtocol {
     const WHAT: &'static str = "an IP protocol, such as \"esp\" or 50";
     fn parse(text: &str) -> Result<Self, ParseError> {
-        let number = PROTOCOLS.iter().find(|it| it.0 == text).map(|it| it.1).or(text.parse().ok());
+        let number = PROTOCOLS
+            .iter()
+            .find(|protocol| protocol.0 == text)
+            .map(|protocol| protocol.1)
+            .or(text.parse().ok());
         number.map(IpProtocol).ok_or_else(|| {
             ParseError::new(
                 format!("\"{text}\" is not an IP protocol"),
-                format!("write its number, or {}", value::one_of(PROTOCOLS.map(|it| it.0))),
+                format!(
+                    "write its number, or {}",
+                    value::one_of(PROTOCOLS.map(|protocol| protocol.0))
+                ),
             )
         })
     }

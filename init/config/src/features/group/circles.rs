@@ -19,12 +19,12 @@ pub(crate) struct Edge {
 /// Reports cycles of orders, and of groups that must run with each other.
 pub(crate) fn validate(sink: &mut Sink<'_>, groups: &Groups, [orders, follows]: &[Vec<Edge>; 2]) {
     for circle in closed(orders) {
-        tell(sink, groups, &circle, "have a cyclic start order", "starts before")
+        report(sink, groups, &circle, "have a cyclic start order", "starts before")
             .because("each group starts after another one in the cycle, so none can start first")
             .help("remove one of these order constraints");
     }
     for circle in closed(follows) {
-        tell(sink, groups, &circle, "have cyclic colocations", "follows")
+        report(sink, groups, &circle, "have cyclic colocations", "follows")
             .because(
                 "a group is placed after the group that it must run with, so none can be \
                  placed first. One direction is enough: the dependent group follows the other",
@@ -69,7 +69,7 @@ fn way<'a>(edges: &[&'a Edge], from: usize, to: usize) -> Option<Vec<&'a Edge>> 
     None
 }
 
-fn tell<'s>(
+fn report<'s>(
     sink: &'s mut Sink<'_>,
     groups: &Groups,
     circle: &[&Edge],

@@ -29,13 +29,13 @@ pub(crate) fn compare_all_well(list: &mut List, both: [&Cluster; 2]) {
 
 /// All settings, one row for each kind of table. `old` are those of the running file.
 fn rows(new: &Monitoring, old: Option<&Monitoring>) -> Vec<Row> {
-    fn users(it: &Monitoring) -> &[SnmpUser] {
-        it.snmp.as_ref().map_or(&[], |snmp| &snmp.users)
+    fn users(monitoring: &Monitoring) -> &[SnmpUser] {
+        monitoring.snmp.as_ref().map_or(&[], |snmp| &snmp.users)
     }
     let Monitoring { snmp, syslog: _, webhooks: _, mail: _ } = new;
     let old = old.unwrap_or(new);
-    let own = |it: &Snmp| Snmp { users: Vec::new(), traps: Vec::new(), ..it.clone() };
-    let [was, is] = [&old.snmp, snmp].map(|it| it.as_ref().map(own));
+    let own = |snmp: &Snmp| Snmp { users: Vec::new(), traps: Vec::new(), ..snmp.clone() };
+    let [was, is] = [&old.snmp, snmp].map(|settings| settings.as_ref().map(own));
     vec![
         row("snmp", is.as_slice(), was.as_slice(), agent),
         row("snmp users", users(new), users(old), user),
@@ -66,7 +66,11 @@ fn agent(snmp: &Snmp) -> String {
 
 fn user(user: &SnmpUser) -> String {
     let SnmpUser { name, authentication, password: _, privacy } = user;
-    format!("{name} ({}, {})", word(*authentication), word(privacy.as_ref().map(|it| it.0)))
+    format!(
+        "{name} ({}, {})",
+        word(*authentication),
+        word(privacy.as_ref().map(|privacy| privacy.0))
+    )
 }
 
 fn trap(trap: &Trap) -> String {

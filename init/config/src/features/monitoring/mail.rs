@@ -41,7 +41,8 @@ impl Parse for Address {
 
     fn parse(text: &str) -> Result<Self, ParseError> {
         let is_atom = |atom: &str| {
-            let allowed = |it: char| it.is_ascii_alphanumeric() || "#$&'*+-/=?^_{}~".contains(it);
+            let allowed =
+                |letter: char| letter.is_ascii_alphanumeric() || "#$&'*+-/=?^_{}~".contains(letter);
             !atom.is_empty() && atom.chars().all(allowed)
         };
         let (user, domain) = text.split_once('@').unwrap_or_default();

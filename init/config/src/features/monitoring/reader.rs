@@ -84,7 +84,7 @@ impl<'r, 's> Reader<'r, 's> {
             || Spanned::new(table.clone(), self.default_name.clone()),
             |name| Spanned::new(name.span(), name.into_inner().0),
         );
-        if let Some(first) = self.names.iter().find(|it| it.get_ref() == name.get_ref()) {
+        if let Some(first) = self.names.iter().find(|known| known.get_ref() == name.get_ref()) {
             self.sink
                 .error(&name, format!("two channels have the name `{}`", name.get_ref()))
                 .see(first, "the first one")

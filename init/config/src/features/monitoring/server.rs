@@ -42,5 +42,5 @@ pub(super) fn is_domain(text: &str) -> bool {
     let last = text.rsplit('.').next().unwrap_or_default();
     text.len() <= 253
         && text.split('.').all(is_label)
-        && !last.bytes().all(|it| it.is_ascii_digit())
+        && !last.bytes().all(|byte| byte.is_ascii_digit())
 }

@@ -153,7 +153,7 @@ fn trap(reader: &mut Reader<'_, '_>, entry: &Entry<TrapTable>, users: &[SnmpUser
     let server = reader.server(&table.host, &table.port, 162);
     let implied = if table.user.is_some() { Version::V3 } else { Version::V2c };
     let version = value(reader.sink, table.version.clone()).unwrap_or(implied);
-    let inform = table.inform.as_ref().map_or(version != Version::V1, |it| *it.get_ref());
+    let inform = table.inform.as_ref().map_or(version != Version::V1, |inform| *inform.get_ref());
     if let (Version::V1, true, Some(place)) = (version, inform, &table.inform) {
         let help = "write `version = \"2c\"`, or remove `inform`";
         reader.sink.error(place, "SNMPv1 has no informs").help(help);

@@ -83,7 +83,7 @@ fn mistakes_are_explained_without_the_secret() {
 #[test]
 fn changed_secret_is_listed_and_not_shown() {
     let [old, new] =
-        ["s3cret", "n3w"].map(|it| parse(HOOK, &format!("http://192.0.2.1/{it}")).unwrap());
+        ["s3cret", "n3w"].map(|secret| parse(HOOK, &format!("http://192.0.2.1/{secret}")).unwrap());
     let changes: Vec<String> = new.changes(&old).iter().map(ToString::to_string).collect();
     let hook = "webhook-1 (http://192.0.2.1:80, json)";
     let expected =

@@ -109,9 +109,9 @@ pub(crate) fn https_server(
 ) -> Option<kodo_settings::monitoring::Trust> {
     let mut reader = Reader::new(sink, cluster, load);
     let secure =
-        parse(url.get_ref()).and_then(|it| it.has_tls.then_some(it).ok_or("it has no TLS"));
-    match secure.and_then(|it| it.login.is_none().then_some(it).ok_or("it has a user name")) {
-        Ok(it) => reader.resolvable(url.span(), &it.host),
+        parse(url.get_ref()).and_then(|url| url.has_tls.then_some(url).ok_or("it has no TLS"));
+    match secure.and_then(|url| url.login.is_none().then_some(url).ok_or("it has a user name")) {
+        Ok(endpoint) => reader.resolvable(url.span(), &endpoint.host),
         Err(why) => {
             reader
                 .sink

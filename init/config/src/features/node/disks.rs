@@ -43,7 +43,9 @@ pub(crate) fn path(sink: &mut Sink<'_>, nodes: &[Node], keepalive: Duration) -> 
                 .because("all nodes write to the same partition, on a shared disk")
                 .help(format!("write \"{name}\" here too"));
         }
-        if let Some(state) = table.state_partition.as_ref().filter(|it| it.get_ref().0 == *name) {
+        if let Some(state) =
+            table.state_partition.as_ref().filter(|partition| partition.get_ref().0 == *name)
+        {
             sink.error(own, format!("the partition {name} is already in use"))
                 .see(state, "it is named here")
                 .help("create a partition of 1 MB for heartbeats, on a shared disk");

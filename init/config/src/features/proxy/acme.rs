@@ -54,12 +54,12 @@ pub(crate) struct Table {
 /// The names of one certificate. Their order and spelling cause no new order.
 pub(super) fn names(sink: &mut Sink<'_>, written: Vec<Spanned<String>>) -> Vec<String> {
     too_many(sink, "names in this certificate", &written, LIST);
-    if let Some(address) = written.iter().find(|it| it.get_ref().parse::<IpAddr>().is_ok()) {
+    if let Some(address) = written.iter().find(|name| name.get_ref().parse::<IpAddr>().is_ok()) {
         sink.error(address, "certificates are ordered for host names only")
             .help("write a name that DNS resolves to the VIP");
     }
     let mut names = Vec::from_iter(
-        written.into_iter().map(|it| host_name(sink, it).trim_end_matches('.').to_lowercase()),
+        written.into_iter().map(|name| host_name(sink, name).trim_end_matches('.').to_lowercase()),
     );
     names.sort();
     names.dedup();
@@ -74,17 +74,17 @@ pub(crate) fn read(
     cluster: &Cluster,
     load: Loader<'_>,
 ) -> Option<(Authority, Account)> {
-    let proxies = || cluster.proxies.iter().filter(|it| !it.acme.is_empty());
+    let proxies = || cluster.proxies.iter().filter(|proxy| !proxy.acme.is_empty());
     let (_, first) = proxies().zip(places).next()?;
     too_many(sink, "proxies with `acme`", places, CERTIFICATES);
     for (proxy, place) in proxies().zip(places) {
-        let other = cluster.proxies.iter().find(|it| {
-            it.port == CHALLENGES
-                && it.scheme() != "http"
-                && it.addresses.iter().any(|at| proxy.addresses.contains(at))
+        let other = cluster.proxies.iter().find(|other| {
+            other.port == CHALLENGES
+                && other.scheme() != "http"
+                && other.addresses.iter().any(|at| proxy.addresses.contains(at))
         });
         if let Some(user) = user_of_port(cluster, &proxy.addresses, CHALLENGES)
-            .or(other.map(|it| format!("the proxy `{}`", it.name)))
+            .or(other.map(|other| format!("the proxy `{}`", other.name)))
         {
             sink.error(place, format!("ACME needs port {CHALLENGES}, which {user} has"))
                 .because("the authority verifies each name by plain HTTP")
@@ -108,7 +108,7 @@ pub(crate) fn read(
         .help("write `state_partition = \"kodo-state\"` in each `[[node]]`");
     }
     let Table { directory, ca_file, contact, eab_key_id, eab_key_file } =
-        table.map(|it| it.value).unwrap_or_default();
+        table.map(|table| table.value).unwrap_or_default();
     let contact = take_all(sink, contact);
     too_many(sink, "contact addresses", &contact, CONTACTS);
     let account = Account {

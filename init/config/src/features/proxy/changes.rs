@@ -88,8 +88,10 @@ impl Named for Proxy {
 /// A route's conditions and servers, and a hash for all its other settings.
 fn route(route: &ProxyRoute) -> String {
     let conditions = route.hosts.iter().chain(&route.path).chain(route.regexes());
-    let conditions: String = conditions.map(|it| format!("{} ", it.escape_debug())).collect();
-    let servers = route.servers.iter().map(|it| format!("{} weight {}", it.address, it.weight));
+    let conditions: String =
+        conditions.map(|condition| format!("{} ", condition.escape_debug())).collect();
+    let servers =
+        route.servers.iter().map(|server| format!("{} weight {}", server.address, server.weight));
     let to = route.redirect.as_ref().map_or_else(|| each(servers), |(url, _)| url.clone());
     format!("[{conditions}to {to} ({:08x})]", spec_hash(route))
 }

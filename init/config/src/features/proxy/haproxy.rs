@@ -114,7 +114,7 @@ pub fn configuration(cluster: &Cluster, service: &Service) -> String {
     if proxies.iter().flat_map(|proxy| &proxy.routes).any(remembers) {
         peers(&mut out, cluster, port + 1);
     }
-    challenges(&mut out, &proxies);
+    add_challenge_listeners(&mut out, &proxies);
     for proxy in &proxies {
         listener(&mut out, proxy);
         if proxy.port == CHALLENGES {
@@ -125,10 +125,10 @@ pub fn configuration(cluster: &Cluster, service: &Service) -> String {
         } else {
             http_rules(&mut out, proxy);
         }
-        let secure = proxies.iter().filter(|it| it.scheme() == "https");
+        let secure = proxies.iter().filter(|proxy| proxy.scheme() == "https");
         let mut secure =
-            secure.filter(|it| it.addresses.iter().any(|at| proxy.addresses.contains(at)));
-        let https = secure.next().map_or(443, |it| it.port);
+            secure.filter(|other| other.addresses.iter().any(|at| proxy.addresses.contains(at)));
+        let https = secure.next().map_or(443, |other| other.port);
         for (n, route) in (1..).zip(&proxy.routes) {
             line!(out, "backend {}.{n}", proxy.name);
             line!(out, "  timeout server {}ms", route.timeout.as_millis());
@@ -173,7 +173,9 @@ pub fn description(configuration: &str) -> Option<&str> {
 /// The nodes that share affinity: over the crossover if all have an address there.
 fn peers(out: &mut String, cluster: &Cluster, port: u16) {
     let address = |node: &Node, role| {
-        Cluster::ports(node, role).find_map(|(_, nic)| nic.addresses.first()).map(|it| it.address)
+        Cluster::ports(node, role)
+            .find_map(|(_, nic)| nic.addresses.first())
+            .map(|address| address.address)
     };
     let private = cluster.runners().all(|node| address(node, NicRole::Crossover).is_some());
     let role = if private { NicRole::Crossover } else { NicRole::Lan };
@@ -194,12 +196,14 @@ fn socket(address: IpAddr, port: u16) -> String {
 }
 
 /// Adds a listener to the addresses that must answer ACME's challenges, and have no proxy on that port.
-fn challenges(out: &mut String, proxies: &[&Proxy]) {
+fn add_challenge_listeners(out: &mut String, proxies: &[&Proxy]) {
     let mut all = Vec::new();
-    for proxy in proxies.iter().filter(|it| !it.acme.is_empty()) {
+    for proxy in proxies.iter().filter(|proxy| !proxy.acme.is_empty()) {
         let is_taken = |at: &IpAddr| {
             all.contains(at)
-                || proxies.iter().any(|it| it.port == CHALLENGES && it.addresses.contains(at))
+                || proxies
+                    .iter()
+                    .any(|proxy| proxy.port == CHALLENGES && proxy.addresses.contains(at))
         };
         let free = proxy.addresses.iter().filter(|at| !is_taken(at));
         let binds: String =
@@ -295,7 +299,7 @@ fn tcp_rules(out: &mut String, proxy: &Proxy) {
     line!(out, "  mode tcp");
     let sni = if proxy.has_tls() { "ssl_fc_sni" } else { "req.ssl_sni" };
     // The wait would stall a protocol in which the server speaks first.
-    if !proxy.has_tls() && proxy.routes.iter().any(|it| !it.hosts.is_empty()) {
+    if !proxy.has_tls() && proxy.routes.iter().any(|route| !route.hosts.is_empty()) {
         line!(
             out,
             "  tcp-request inspect-delay 5s\n  tcp-request content accept if {{ req.ssl_hello_type 1 }}"
@@ -347,8 +351,8 @@ fn http_rules(out: &mut String, proxy: &Proxy) {
         let path = route.path.iter().map(|path| format!("path -m beg -- {}", word(path)));
         let regex = route.path_regex.iter().map(|regex| format!("path -m reg -- {}", word(regex)));
         let headers = route.header_regex.iter();
-        let headers =
-            headers.map(|(name, it)| format!("req.fhdr({name}) -m reg -i -- {}", word(it)));
+        let headers = headers
+            .map(|(name, pattern)| format!("req.fhdr({name}) -m reg -i -- {}", word(pattern)));
         let mut names = String::new();
         for (k, condition) in hosts.into_iter().chain(path).chain(regex).chain(headers).enumerate()
         {

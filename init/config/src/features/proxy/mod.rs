@@ -104,8 +104,10 @@ pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) 
                 .see(first, "this one")
                 .help("give every proxy a unique name; letter case is ignored");
         }
-        let mut used =
-            proxy.addresses.iter().map(|it| sockets.insert((*it, proxy.port), port.clone()));
+        let mut used = proxy
+            .addresses
+            .iter()
+            .map(|address| sockets.insert((*address, proxy.port), port.clone()));
         if let Some(first) = used.find_map(|first| first) {
             sink.error(&port, format!("another proxy has port {} on this address", proxy.port))
                 .see(first, "this one")
@@ -121,13 +123,15 @@ pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) 
 }
 
 pub(crate) fn user_of_port(cluster: &Cluster, addresses: &[IpAddr], port: u16) -> Option<String> {
-    let service = cluster.services.iter().find(|service| service.ports().any(|it| it == port));
-    let balancer = cluster.balancers.iter().find(|it| {
-        addresses.contains(&it.address) && it.ports.contains(&port) && it.protocol != Protocol::Udp
+    let service = cluster.services.iter().find(|service| service.ports().any(|own| own == port));
+    let balancer = cluster.balancers.iter().find(|balancer| {
+        addresses.contains(&balancer.address)
+            && balancer.ports.contains(&port)
+            && balancer.protocol != Protocol::Udp
     });
     let admin = cluster.admin.as_ref().filter(|admin| admin.port == port);
-    (service.map(|it| format!("the service `{}`", it.name)))
-        .or(balancer.map(|it| format!("the balancer `{}`", it.name)))
+    (service.map(|service| format!("the service `{}`", service.name)))
+        .or(balancer.map(|balancer| format!("the balancer `{}`", balancer.name)))
         .or(admin.map(|_| "the admin API".to_owned()))
 }
 
@@ -169,7 +173,8 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
     }
     let heads: Vec<_> = routes.iter().map(|route| route.own.span.clone()).collect();
     too_many(sink, "routes in this proxy", &heads, ROUTES);
-    let routes: Vec<_> = routes.into_iter().map(|it| route::read(sink, it, cluster, tcp)).collect();
+    let routes: Vec<_> =
+        routes.into_iter().map(|route| route::read(sink, route, cluster, tcp)).collect();
     let catches_all =
         |route: &Option<ProxyRoute>| route.as_ref().is_some_and(ProxyRoute::matches_all);
     if let Some(at) = routes.iter().position(catches_all).filter(|at| at + 1 < routes.len()) {
@@ -187,7 +192,9 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
     let (set_headers, set_response_headers) =
         (headers(sink, raw.set_headers, false), headers(sink, raw.set_response_headers, false));
     let allowed = 1..=kodo_settings::haproxy::MAX_CONNECTIONS;
-    if let Some(most) = raw.max_connections.as_ref().filter(|it| !allowed.contains(it.get_ref())) {
+    if let Some(most) =
+        raw.max_connections.as_ref().filter(|connection| !allowed.contains(connection.get_ref()))
+    {
         sink.error(most, format!("`max_connections` cannot be {}", most.get_ref()))
             .help(format!("write 1 to {}, or omit it to follow the node's memory", allowed.end()));
     }

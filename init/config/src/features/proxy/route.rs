@@ -102,7 +102,9 @@ pub(super) fn read(
         let place = hosts.span();
         match hosts.into_inner() {
             Hosts::One(name) => vec![Spanned::new(place, name)],
-            Hosts::List(all) => all.into_iter().map(|it| Spanned::new(place.clone(), it)).collect(),
+            Hosts::List(all) => {
+                all.into_iter().map(|host| Spanned::new(place.clone(), host)).collect()
+            }
         }
     });
     too_many(sink, "host names in this route", &hosts, LIST);
@@ -121,8 +123,8 @@ pub(super) fn read(
             all.push(Spanned::new(place.clone(), server));
         }
     }
-    all.sort_by_key(|it| it.get_ref().backup);
-    if let Some(written) = raw.emergency.and_then(|it| take(sink, it)) {
+    all.sort_by_key(|server| server.get_ref().backup);
+    if let Some(written) = raw.emergency.and_then(|text| take(sink, text)) {
         let spare = |address| Backend {
             address,
             weight: 1,
@@ -131,7 +133,9 @@ pub(super) fn read(
             backup: false,
             verified: None,
         };
-        all.extend(socket(sink, &written).map(|it| Spanned::new(written.span(), spare(it))));
+        all.extend(
+            socket(sink, &written).map(|address| Spanned::new(written.span(), spare(address))),
+        );
     }
     for server in &all {
         if let Some(first) = seen.insert(server.get_ref().address, server.span()) {
@@ -150,7 +154,7 @@ pub(super) fn read(
             .help("add how long a client keeps its server: `sticky = \"20min\"`");
     }
     let by = raw.sticky_by.map_or(Some(Affinity::Address), |by| affinity(sink, &by));
-    let sticky = raw.sticky.and_then(|it| duration(sink, Some(it), "sticky", 0));
+    let sticky = raw.sticky.and_then(|text| duration(sink, Some(text), "sticky", 0));
     if let Some(key) = raw.probe_send_proxy.as_ref().filter(|_| raw.send_proxy.is_none()) {
         sink.error(key, "`probe_send_proxy` has no effect without `send_proxy`")
             .help("add `send_proxy = \"v2\"`");
@@ -172,7 +176,7 @@ pub(super) fn read(
     Some(ProxyRoute {
         failover: failover.map(Spanned::into_inner),
         send_proxy: value(sink, raw.send_proxy)
-            .map(|it| (it, raw.probe_send_proxy.is_some_and(Spanned::into_inner))),
+            .map(|version| (version, raw.probe_send_proxy.is_some_and(Spanned::into_inner))),
         hosts: hosts.into_iter().map(|host| host_name(sink, host)).collect(),
         path: raw.path.map(|path| text(sink, &path, false)),
         path_regex: raw.path_regex.map(|regex| text(sink, &regex, true)),
@@ -294,8 +298,9 @@ fn instances(
 ) -> Option<Vec<SocketAddr>> {
     let wanted = &name.get_ref().0;
     let at = cluster.services.iter().position(|service| service.name == *wanted);
-    let group = at
-        .and_then(|at| cluster.groups.iter().find(|it| it.members.contains(&Member::Service(at))));
+    let group = at.and_then(|at| {
+        cluster.groups.iter().find(|group| group.members.contains(&Member::Service(at)))
+    });
     let (Some(at), Some(group)) = (at, group) else {
         let own = cluster.services.iter().filter(|service| service.proxies_of.is_none());
         let known: Vec<&str> = own.map(|service| service.name.as_str()).collect();
@@ -303,7 +308,7 @@ fn instances(
         return None;
     };
     let port = cluster.services[at].port;
-    if cluster.services.iter().any(|it| it.proxies_of.as_ref() == Some(&group.name)) {
+    if cluster.services.iter().any(|service| service.proxies_of.as_ref() == Some(&group.name)) {
         return Some(vec![SocketAddr::new(IpAddr::from([127, 0, 0, 1]), port)]);
     }
     let nodes = cluster.nodes.iter().enumerate().filter(|(at, _)| group.may_run(*at));

@@ -38,19 +38,23 @@ pub(crate) fn add(
     for Entry { value: group, .. } in groups {
         let members = group.members.get_ref();
         let is_member = |vip: &str| members.iter().any(|member| name(member) == Some(vip));
-        let mut own = proxies.iter().filter(|(it, _)| name(&it.value.vip).is_some_and(is_member));
+        let mut own =
+            proxies.iter().filter(|(table, _)| name(&table.value.vip).is_some_and(is_member));
         let (Some((first, _)), Some(group_name)) = (own.clone().next(), name(&group.name)) else {
             continue;
         };
-        let secure = own.any(|(it, _)| it.value.certificates.iter().flatten().next().is_some());
-        let kinds: Vec<_> = members.iter().map(|it| all.named(name(it)?)).collect();
+        let secure =
+            own.any(|(table, _)| table.value.certificates.iter().flatten().next().is_some());
+        let kinds: Vec<_> = members.iter().map(|member| all.named(name(member)?)).collect();
         let has_volume = kinds.iter().flatten().any(|member| member.volume().is_some());
-        let guarded = group.guarded.as_ref().is_some_and(|it| *it.get_ref());
+        let guarded = group.guarded.as_ref().is_some_and(|guarded| *guarded.get_ref());
         let everywhere =
             !guarded && !has_volume && group.promotes.is_none() && group.clones.is_none();
         let port = ports.next().unwrap_or(FIRST_PORT);
         let place = first.span.clone();
-        if let Some(other) = all.services.iter().find(|it| [port, port + 1].contains(&it.port)) {
+        if let Some(other) =
+            all.services.iter().find(|service| [port, port + 1].contains(&service.port))
+        {
             sink.error(
                 &place,
                 format!("the proxy needs the ports {port} and {} for itself", port + 1),

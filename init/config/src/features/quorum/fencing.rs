@@ -9,7 +9,8 @@ use crate::features::node::{self, Nodes};
 
 /// Checks the controllers of all nodes against each other, and the ways to them.
 pub(crate) fn validate(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
-    let all = || nodes.list.iter().flat_map(|node| node.fences.iter().map(move |it| (node, it)));
+    let all =
+        || nodes.list.iter().flat_map(|node| node.fences.iter().map(move |fence| (node, fence)));
     for (at, (node, fence)) in all().enumerate() {
         let (place, one) = (fence.span(), fence.get_ref());
         let same = |other: &Fence| {

@@ -17,7 +17,7 @@ const SPREAD: &str =
     "spread the nodes over switches and power feeds, so that the loss of one leaves a majority";
 
 /// Reports what the author of the file must know.
-pub(crate) fn tell(
+pub(crate) fn add(
     sink: &mut Sink<'_>,
     general: &General,
     nodes: &Nodes,

@@ -52,8 +52,10 @@ pub(crate) fn read(
         (None, Some(file)) => file.span(),
         (None, None) => span.clone(),
     };
-    let text =
-        raw.key_file.as_ref().map_or(Ok(String::new()), |it| load(Secret::Witness, it.get_ref()));
+    let text = raw
+        .key_file
+        .as_ref()
+        .map_or(Ok(String::new()), |file| load(Secret::Witness, file.get_ref()));
     let id = text.as_deref().ok().and_then(secrets::witness_id);
     let given = (raw.key, raw.key_file);
     let own = keys::read(sink, &Wanted::WITNESS, &span, given, &|_, _| text.clone());

@@ -55,12 +55,12 @@ impl Named for Service {
         let mode = if *everywhere { "everywhere" } else { "with-group" };
         let shared = |most: Option<String>| most.unwrap_or_else(|| "shared".to_owned());
         let mut rows = vec![("kind", images, kind(runs).to_string())];
-        rows.extend(runs.root().into_iter().flat_map(|it| root(it, old_root)));
+        rows.extend(runs.root().into_iter().flat_map(|new_root| root(new_root, old_root)));
         rows.extend([
             ("port", port_takes, port.to_string()),
             (
                 "other_ports",
-                if old.is_some_and(|it| it.has_low_port() != self.has_low_port()) {
+                if old.is_some_and(|old| old.has_low_port() != self.has_low_port()) {
                     restart
                 } else {
                     live
@@ -73,7 +73,7 @@ impl Named for Service {
             ("mode", restart, mode.to_string()),
             ("memory", live, shared(bounds.memory.map(size::show))),
             ("pids", live, bounds.pids.to_string()),
-            ("cpu", live, shared(bounds.cpu.map(|it| it.to_string()))),
+            ("cpu", live, shared(bounds.cpu.map(|cpu| cpu.to_string()))),
             ("stop_signal", live, word(*stop_signal)),
             ("reload_signal", live, or_none(&reload_signal.map(word))),
         ]);

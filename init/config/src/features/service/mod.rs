@@ -156,14 +156,17 @@ fn service(
     // The recipe could not be read, so it is not known what the service runs.
     let unread = named && followed.is_none();
     let (recipe, mut base, advised) = match followed {
-        Some(it) => (Some(it.recipe), it.words, it.probe),
+        Some(followed) => (Some(followed.recipe), followed.words, followed.probe),
         None => (None, Words::default(), None),
     };
     let own_files_at = own.files_at.is_some();
     // Without its master process, HAProxy cannot reload.
     let is_haproxy = matches!(recipe.as_ref().map(Spanned::get_ref), Some(Recipe::Ready(name)) if name == "haproxy");
     if is_haproxy
-        && own.arguments.as_ref().is_some_and(|all| !all.iter().any(|it| it.starts_with("-W")))
+        && own
+            .arguments
+            .as_ref()
+            .is_some_and(|all| !all.iter().any(|argument| argument.starts_with("-W")))
     {
         base.reload_signal = None;
     }
@@ -172,10 +175,10 @@ fn service(
         .other_ports
         .into_iter()
         .flatten()
-        .map(|it| port(sink, Some(it), 443, "remove it"))
+        .map(|number| port(sink, Some(number), 443, "remove it"))
         .collect();
     let allowed = 64..=bounds::OPEN_FILES;
-    if let Some(count) = raw.open_files.as_ref().filter(|it| !allowed.contains(it.get_ref())) {
+    if let Some(count) = raw.open_files.as_ref().filter(|file| !allowed.contains(file.get_ref())) {
         sink.error(count, format!("`open_files` cannot be {}", count.get_ref())).help(format!(
             "write {} to {}",
             allowed.start(),

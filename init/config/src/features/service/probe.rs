@@ -167,7 +167,7 @@ fn kind(
     }
     match (kind, table.command) {
         (ProbeWord::Tcp, _) => ProbeKind::Tcp,
-        (ProbeWord::Dns, _) => ProbeKind::Dns(table.host.map(|it| http::host_name(sink, it))),
+        (ProbeWord::Dns, _) => ProbeKind::Dns(table.host.map(|host| http::host_name(sink, host))),
         (ProbeWord::Exec, Some(command)) => ProbeKind::Exec(words::program(sink, command)),
         (ProbeWord::Exec, None) => {
             sink.error(place, "the health check has no command").help(

@@ -36,22 +36,26 @@ pub(crate) fn bare_vips(
 ) {
     let serves = |group: &Group| {
         group.promotes.or(group.optional_clone).is_some()
-            || group.members.iter().any(|it| it.service().is_some())
-            || cluster.balancers.iter().any(|it| it.group == group.name)
+            || group.members.iter().any(|member| member.service().is_some())
+            || cluster.balancers.iter().any(|balancer| balancer.group == group.name)
     };
-    let forwards = cluster.nodes.iter().flat_map(|it| &it.nics).any(|it| it.forward);
-    for (at, group) in cluster.groups.iter().enumerate().filter(|(_, it)| !forwards && !serves(it))
+    let forwards = cluster.nodes.iter().flat_map(|node| &node.nics).any(|nic| nic.forward);
+    for (at, group) in
+        cluster.groups.iter().enumerate().filter(|(_, group)| !forwards && !serves(group))
     {
-        let tied =
-            cluster.colocations.iter().map(|it| [it.group, it.with]).filter(|it| it.contains(&at));
+        let tied = cluster
+            .colocations
+            .iter()
+            .map(|rule| [rule.group, rule.with])
+            .filter(|pair| pair.contains(&at));
         // A clone's instances listen on all addresses of their nodes.
         let mut near = tied
             .flatten()
-            .map(|it| &cluster.groups[it])
-            .chain(cluster.groups.iter().filter(|it| it.clones.is_some()));
+            .map(|position| &cluster.groups[position])
+            .chain(cluster.groups.iter().filter(|group| group.clones.is_some()));
         if !near.any(serves)
             && let Some(Member::Vip(vip)) =
-                group.members.iter().find(|it| matches!(it, Member::Vip(_)))
+                group.members.iter().find(|member| matches!(member, Member::Vip(_)))
         {
             sink.warning(&places[*vip], "nothing answers clients at this VIP")
 .because(format!("the group `{}` has no service, proxy or balancer, and the nodes do not forward", group.name))
@@ -160,8 +164,10 @@ fn list(
 fn collisions(sink: &mut Sink<'_>, vips: &[Spanned<Cidr>], nodes: &Nodes) {
     let mut seen: BTreeMap<IpAddr, Range<usize>> = BTreeMap::new();
     let nics = || nodes.list.iter().flat_map(|node| &node.nics);
-    let gateways = nics().flat_map(|nic| &nic.gateways).map(|it| (*it.get_ref(), it.span()));
-    let routers = nics().flat_map(|nic| &nic.routes).map(|it| (it.get_ref().via, it.span()));
+    let gateways =
+        nics().flat_map(|nic| &nic.gateways).map(|gateway| (*gateway.get_ref(), gateway.span()));
+    let routers =
+        nics().flat_map(|nic| &nic.routes).map(|route| (route.get_ref().via, route.span()));
     let mut routers: Vec<_> = gateways.chain(routers).collect();
     routers.dedup_by_key(|(address, _)| *address);
     let mut reported = None;
@@ -240,7 +246,7 @@ impl Vip {
         let is_shared = cluster
             .groups
             .iter()
-            .any(|it| it.clones.is_some() && it.members.contains(&Member::Vip(at)));
+            .any(|group| group.clones.is_some() && group.members.contains(&Member::Vip(at)));
         let bind = cluster.bind_timeout();
         // The search may wait for the frames of all other VIPs, and for a conflict to end.
         let conflict = if self.addresses.len() > 1 { GONE_TIME } else { Duration::ZERO };

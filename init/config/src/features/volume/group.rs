@@ -99,7 +99,9 @@ fn in_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize, service: u
         return;
     };
     let mut writable = root.writable.iter();
-    if let Some(memory) = writable.find(|it| below(it, mount) || below(mount, it)) {
+    if let Some(memory) =
+        writable.find(|directory| below(directory, mount) || below(mount, directory))
+    {
         sink.error(place, format!("`{name}` has {memory} in memory"))
             .see(title, format!("{memory} is `writable` in this service or its recipe"))
             .because("a `writable` directory is empty at each start, so its data is lost")
@@ -140,7 +142,7 @@ pub(crate) fn validate(
     resources: &Resources,
     clocks: Clocks<'_>,
 ) {
-    if let Some(at) = resources.volumes.iter().position(|it| it.partition().is_some()) {
+    if let Some(at) = resources.volumes.iter().position(|volume| volume.partition().is_some()) {
         let name = resources.name(Member::Volume(at));
         one_writer(sink, general, name, resources.volumes[at].is_shared());
     }
@@ -150,7 +152,8 @@ pub(crate) fn validate(
         };
         let (volume, kind) =
             (resources.name(Member::Volume(position)), &resources.volumes[position]);
-        if kind.partition().is_some() && group.members.iter().any(|it| matches!(it, Member::Vip(_)))
+        if kind.partition().is_some()
+            && group.members.iter().any(|member| matches!(member, Member::Vip(_)))
         {
             dead_lan(sink, general, nodes, &groups.places[at].name);
         }

@@ -121,7 +121,8 @@ pub(crate) fn read(
     nodes: &Nodes,
     all: &mut Resources,
 ) {
-    let places = tables.iter().map(|table| &table.span).chain(synced.iter().map(|it| &it.span));
+    let places =
+        tables.iter().map(|table| &table.span).chain(synced.iter().map(|table| &table.span));
     let what = if synced.is_empty() { "volumes" } else { "volumes and synced directories" };
     too_many(sink, what, &places.cloned().collect::<Vec<_>>(), VOLUMES);
     let mut partitions = Unique::new();
@@ -278,8 +279,12 @@ impl Named for InFile<'_> {
     fn summary(&self) -> String {
         let mount = &self.volume.mount;
         match self.volume.partition() {
-            Some(it) => {
-                format!("{} on the partition {}, at {mount}", it.file_system.name(), it.name)
+            Some(partition) => {
+                format!(
+                    "{} on the partition {}, at {mount}",
+                    partition.file_system.name(),
+                    partition.name
+                )
             }
             None => format!("a synced directory at {mount}"),
         }
@@ -303,8 +308,12 @@ impl Named for InFile<'_> {
         let nodes = self.file.copies(self.position).map(|node| &self.file.nodes[node].name);
         let port = replication::port(self.position);
         vec![
-            ("partition", images, or_none(&partition.map(|it| &it.name))),
-            ("file_system", images, or_none(&partition.map(|it| it.file_system.name()))),
+            ("partition", images, or_none(&partition.map(|partition| &partition.name))),
+            (
+                "file_system",
+                images,
+                or_none(&partition.map(|partition| partition.file_system.name())),
+            ),
             ("shared", images, self.volume.is_shared().to_string()),
             ("size", images, or_none(&size)),
             ("mount", images, mount.clone()),

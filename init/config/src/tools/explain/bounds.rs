@@ -78,7 +78,7 @@ impl Bounds {
     }
 
     /// Writes the limits to the page.
-    pub(super) fn tell(&self, page: &mut Page, cluster: &Cluster) {
+    pub(super) fn write(&self, page: &mut Page, cluster: &Cluster) {
         let light = cluster.groups.iter().any(|group| !group.guarded);
         page.heading("Derived values");
         self.lease(page, cluster);

@@ -32,7 +32,7 @@ pub fn timing(cluster: &Cluster) -> String {
     ));
     let bounds = Bounds::new(cluster);
     settings(&mut page, cluster);
-    bounds.tell(&mut page, cluster);
+    bounds.write(&mut page, cluster);
     paths(&mut page, cluster);
     waits::failures(&mut page, cluster, &bounds);
     waits::split(&mut page, cluster, &bounds);

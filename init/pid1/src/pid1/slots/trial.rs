@@ -73,8 +73,7 @@ impl Judge {
         if sample.catching_up {
             self.deadline = self.deadline.max(now + PATIENCE);
         }
-        let barred =
-            matches!(&sample.defect, Some(Defect::Failed(it)) if !self.proven.contains(it));
+        let barred = matches!(&sample.defect, Some(Defect::Failed(failure)) if !self.proven.contains(failure));
         let lasts = |since: &mut Option<Duration>, holds: bool, time: Duration| {
             *since = holds.then(|| since.unwrap_or(now));
             since.is_some_and(|since| now >= since + time)

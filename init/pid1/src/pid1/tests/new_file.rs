@@ -18,7 +18,7 @@ impl Bench {
     /// The channel of the files helper, which the loop has just asked the svc helper to start.
     fn files_helper(&self) -> Channel {
         let request = core::iter::from_fn(|| next(&self.svc))
-            .find(|(it, _)| matches!(it, ToSvc::Start(Process::Files)));
+            .find(|(request, _)| matches!(request, ToSvc::Start(Process::Files)));
         Channel::from_fd(request.unwrap().1.unwrap())
     }
 
@@ -141,12 +141,12 @@ fn new_pages_alone_are_served_at_once() {
     let report_progress = |bench: &mut Bench, install, progress| {
         let applied = Applied { install, progress, ..Applied::default() };
         let report = Report { serial: 1, applied, ..Report::default() };
-        tell(&files, &FromFiles::Report(report)).unwrap();
+        send_message(&files, &FromFiles::Report(report)).unwrap();
         bench.turn();
     };
     let sent_start = |bench: &Bench, token| {
         let mut sent = core::iter::from_fn(|| next(&bench.svc));
-        sent.any(|(it, _)| matches!(it, ToSvc::Act(sent, _) if sent == Token(token)))
+        sent.any(|(request, _)| matches!(request, ToSvc::Act(sent, _) if sent == Token(token)))
     };
     let waits = |bench: &mut Bench, seconds| {
         bench.pid1.watch_files(kodo_sys::clock::boottime() + Duration::from_secs(seconds));
@@ -160,13 +160,13 @@ fn new_pages_alone_are_served_at_once() {
     report_progress(&mut bench, Install::Missing, 2);
     assert!(bench.pid1.hold_for_files(Token(70), &spawn));
     let report = Report { serial: 1, digests: [("web".to_owned(), 2)].into(), ..Report::default() };
-    tell(&files, &FromFiles::Report(report)).unwrap();
+    send_message(&files, &FromFiles::Report(report)).unwrap();
     bench.turn();
     assert!(matches!(next(&bench.svc), Some((ToSvc::Act(Token(70), _), None))));
     assert_eq!(bench.pid1.reload.active.files["web"], 2);
 
     // It may miss a reload signal until it is up.
-    tell(&files, &FromFiles::Reload(ServiceId(0))).unwrap();
+    send_message(&files, &FromFiles::Reload(ServiceId(0))).unwrap();
     bench.turn();
     assert!(matches!(next(&bench.svc), Some((ToSvc::Reload(_), None))));
     for (days, reloads) in [(Some(9), true), (None, false)] {
@@ -202,7 +202,7 @@ fn a_reader_that_gives_no_answer_changes_nothing_and_the_next_file_is_read() {
     bench.pid1.supervise(clock::boottime() + Process::Reader.spec().deadline().unwrap());
     assert!(matches!(bench.asked(), ToSvc::Kill(Process::Reader)));
     let ended = FromSvc::ChildEnded(Process::Reader, "signal 9".into());
-    tell(&bench.svc, &ended).unwrap();
+    send_message(&bench.svc, &ended).unwrap();
     bench.turn();
     assert_eq!(verdict(&sent.admin), Some(Err(kodo_api::FileRefused::Unread)));
     assert!(bench.started().is_empty(), "it does not start by itself");
@@ -283,7 +283,7 @@ fn update_from_a_peer_before_the_drivers_are_loaded_is_stored_when_the_disk_is_f
     let files = bench.files_helper();
     bench.settle();
     assert!(matches!(next(&disk), Some((ToDisk::Find(_), None))), "it exits on any other request");
-    tell(&disk, &found()).unwrap();
+    send_message(&disk, &found()).unwrap();
     bench.turn();
     let last = core::iter::from_fn(|| next::<ToFiles>(&files)).last();
     assert!(matches!(last, Some((ToFiles::Partition(Some(_)), None))));
@@ -298,10 +298,12 @@ fn newer_of_the_updates_from_peer_and_disk_wins_when_they_arrive_together() {
         send(&disk, &found(), Some(memory(&kept(on_disk, "eve").0).as_fd())).unwrap();
         bench.turn();
         let _reader = read(reader);
-        tell(&bench.svc, &FromSvc::ChildEnded(Process::Reader, "exit status 0".into())).unwrap();
+        send_message(&bench.svc, &FromSvc::ChildEnded(Process::Reader, "exit status 0".into()))
+            .unwrap();
         bench.turn();
         let mut requests = core::iter::from_fn(|| next(&bench.svc));
-        let started = requests.find(|(it, _)| matches!(it, ToSvc::Start(Process::Reader)));
+        let started =
+            requests.find(|(request, _)| matches!(request, ToSvc::Start(Process::Reader)));
         let _reader = read(Channel::from_fd(started.unwrap().1.unwrap()));
         bench.turn();
         assert_eq!(bench.pid1.reload.active.file, kept(0, winner).1);
@@ -317,7 +319,7 @@ fn missing_optional_partition_is_no_fault_and_a_late_one_is_used() {
     bench.pid1.watch_partition(bench.pid1.start + Duration::from_secs(15));
     assert!(bench.lines().iter().any(|line| line.contains("no state partition so far")));
     assert_eq!(state(&bench), kodo_api::Disk::None);
-    tell(&disk, &found()).unwrap();
+    send_message(&disk, &found()).unwrap();
     bench.turn();
     assert!(matches!(next(&disk), Some((ToDisk::Write { serial: 1, .. }, None))));
 }

@@ -115,7 +115,7 @@ fn the_screen_shows_addresses_nics_peers_and_groups() {
         "last event: www: started",
         "kodo[    1.000000] info www: started",
     ] {
-        assert!(lines.iter().any(|it| it == line), "{line}: {lines:#?}");
+        assert!(lines.iter().any(|shown| shown == line), "{line}: {lines:#?}");
     }
 }
 

@@ -128,7 +128,7 @@ mod tests {
         };
         let open = read("C0A80021", "ESTABLISHED").unwrap();
         assert_eq!(
-            [open.client, open.server].map(|it| it.to_string()),
+            [open.client, open.server].map(|address| address.to_string()),
             ["192.168.0.50:40000", "10.1.0.21:8080"]
         );
         assert_eq!((open.port, open.state, open.timeout), (80, 1, 899));

@@ -251,8 +251,10 @@ impl Helper {
     fn replicate(&mut self, now: Duration) -> Result<()> {
         let Some(relay) = &mut self.relay else { return Ok(()) };
         let news = relay.exchange(now, self.peers.request);
-        news.reports.into_iter().for_each(|it| self.peers.receive(now, &self.setup, it));
-        relay.transfer.take_if(|it| self.peers.waiting(now).all(|wanted| wanted != it.request));
+        news.reports.into_iter().for_each(|report| self.peers.receive(now, &self.setup, report));
+        relay
+            .transfer
+            .take_if(|transfer| self.peers.waiting(now).all(|wanted| wanted != transfer.request));
         if let Some(mut listing) = relay.listing.take() {
             let is_done = listing.advance(seconds(now), &self.setup.balancers, relay.table());
             relay.listing = (!is_done).then_some(listing);
@@ -260,10 +262,12 @@ impl Helper {
         if relay.transfer.is_none() && relay.listing.is_none() {
             relay.transfer = self.peers.waiting(now).next().map(Transfer::new);
         }
-        let held = |it: &&Balancer| self.situation.groups.contains(&it.group);
-        let selected =
-            |service| self.setup.balancers.iter().filter(held).any(|it| owns(it, service));
-        let answered = relay.send_part(now, selected).inspect(|it| self.peers.answered(*it));
+        let held = |balancer: &&Balancer| self.situation.groups.contains(&balancer.group);
+        let selected = |service| {
+            self.setup.balancers.iter().filter(held).any(|balancer| owns(balancer, service))
+        };
+        let answered =
+            relay.send_part(now, selected).inspect(|request| self.peers.answered(*request));
         // Before its servers are known, the kernel would not count their connections.
         let is_checked = self.is_ready || self.health.len() == self.targets.len();
         if (is_checked && self.peers.renew(now)) || answered.is_some() {
@@ -273,7 +277,9 @@ impl Helper {
             self.pid1.send(&FromBalancer::Loading)?;
         }
         if news.flushed && self.flush_at.is_none() {
-            self.flushes.drain(..).try_for_each(|it| self.pid1.send(&FromBalancer::Flushed(it)))?;
+            self.flushes
+                .drain(..)
+                .try_for_each(|token| self.pid1.send(&FromBalancer::Flushed(token)))?;
         }
         self.flush_at.take_if(|at| now >= *at).map_or(Ok(()), |_| Relay::flush())
     }
@@ -317,10 +323,11 @@ impl Helper {
                 // A server whose check has changed keeps its state until the new check has a result.
                 let old: Vec<_> = self
                     .entries()
-                    .filter_map(|(key, it)| Some((key, *self.health.get(&it)?)))
+                    .filter_map(|(key, entry)| Some((key, *self.health.get(&entry)?)))
                     .collect();
                 (self.targets, self.setup) = (targets(&setup.balancers), setup);
-                let kept = |(key, it)| Some((it, old.iter().find(|(known, _)| *known == key)?.1));
+                let kept =
+                    |(key, entry)| Some((entry, old.iter().find(|(known, _)| *known == key)?.1));
                 self.health = self.entries().filter_map(kept).collect();
             }
             ToBalancer::Checker => return self.set_checker(attached),
@@ -335,7 +342,7 @@ impl Helper {
                 return Ok(());
             }
             ToBalancer::Observer => {
-                self.admin = attached.map(|it| (it.into(), Default::default()));
+                self.admin = attached.map(|descriptor| (descriptor.into(), Default::default()));
                 return self.report(now);
             }
             ToBalancer::Cluster(situation) => self.situation = situation,
@@ -373,7 +380,7 @@ impl Helper {
             .setup
             .balancers
             .iter()
-            .flat_map(|it| it.servers.iter().map(move |server| (it, server)));
+            .flat_map(|balancer| balancer.servers.iter().map(move |server| (balancer, server)));
         all.map(|(balancer, server)| {
             ((rules::key(balancer), server.endpoint), target(balancer, server))
         })
@@ -389,9 +396,10 @@ impl Helper {
             if old.is_none_or(|old| old.is_ok()) == verdict.is_ok() {
                 continue;
             }
-            let uses =
-                |it: &&Balancer| it.servers.iter().any(|server| target(it, server) == *checked);
-            let name = self.setup.balancers.iter().find(uses).map_or("", |it| &it.name);
+            let uses = |balancer: &&Balancer| {
+                balancer.servers.iter().any(|server| target(balancer, server) == *checked)
+            };
+            let name = self.setup.balancers.iter().find(uses).map_or("", |balancer| &balancer.name);
             let server = format!("balancer {name}: server {}", checked.0);
             lines.push(match verdict {
                 Ok(()) => (
@@ -436,7 +444,7 @@ impl Helper {
             let selected = |service| owns(&setup.balancers[position], service);
             self.relay
                 .iter_mut()
-                .for_each(|it| it.table().forget(selected, server.ip(), server.port()));
+                .for_each(|relay| relay.table().forget(selected, server.ip(), server.port()));
         }
         Ok(())
     }

@@ -69,8 +69,9 @@ impl Peers {
     /// Compares the connections of this node with those of the active nodes, unless it is one.
     pub(super) fn compare(&mut self, now: Duration, own: (&String, u64), active: &[String]) {
         let (name, ours) = own;
-        let theirs =
-            self.heard(now).filter(|it| active.contains(&it.node) && !active.contains(name));
+        let theirs = self
+            .heard(now)
+            .filter(|report| active.contains(&report.node) && !active.contains(name));
         let theirs = theirs.map(|report| report.table.connections).max().unwrap_or(0);
         // A copy that only lags behind a growing table reaches the earlier number.
         let (since, lowest) =
@@ -97,12 +98,16 @@ impl Peers {
     /// The requests of other nodes that this one has not answered.
     pub(super) fn waiting(&self, now: Duration) -> impl Iterator<Item = u64> {
         let heard = self.known.values().filter(move |(_, at, _)| now < *at + SILENCE);
-        heard.filter(|(it, _, done)| *done != Some(it.request)).map(|(it, ..)| it.request)
+        heard
+            .filter(|(report, _, done)| *done != Some(report.request))
+            .map(|(report, ..)| report.request)
     }
 
     /// The connections were sent for this request.
     pub(super) fn answered(&mut self, request: u64) {
-        for (.., answered) in self.known.values_mut().filter(|(it, ..)| it.request == request) {
+        for (.., answered) in
+            self.known.values_mut().filter(|(report, ..)| report.request == request)
+        {
             *answered = Some(request);
         }
     }
@@ -112,7 +117,7 @@ impl Peers {
     }
 
     fn heard(&self, now: Duration) -> impl Iterator<Item = &Report> {
-        self.known.values().filter(move |(_, at, _)| now < *at + SILENCE).map(|(it, ..)| it)
+        self.known.values().filter(move |(_, at, _)| now < *at + SILENCE).map(|(report, ..)| report)
     }
 
     pub(super) fn hears_all(&self, now: Duration, setup: &BalancerSetup) -> bool {
@@ -154,7 +159,7 @@ impl Peers {
     ) -> BTreeMap<String, ConnectionTable> {
         let silent = setup.peers.iter().map(|name| (name.clone(), ConnectionTable::default()));
         let own = (!setup.peers.is_empty()).then(|| self.report(now, setup, connections));
-        let heard = self.heard(now).chain(&own).map(|it| (it.node.clone(), it.table));
+        let heard = self.heard(now).chain(&own).map(|report| (report.node.clone(), report.table));
         silent.chain(heard).collect()
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Most connections close within a second. Their entries are replaced or removed here, unparsed.
 
-use super::table::{self, FIXED, Table};
+use super::table::{self, FIXED, IS_IPV6, MARK, PORTS, PROTOCOL, Table};
 
 /// More than a second's open connections at a rate at which the table's cost matters little.
 const SLOTS: usize = 2048;
@@ -24,10 +24,10 @@ pub(super) struct Recent {
 
 /// Whether two entries have the same IP version, protocol, ports, mark, client and VIP.
 fn is_same_connection(one: &[u8], other: &[u8]) -> bool {
-    let end = FIXED + if one[0] == 0 { 8 } else { 32 };
-    one[10..14] == other[10..14]
-        && (one[0], one[1]) == (other[0], other[1])
-        && one[16..20] == other[16..20]
+    let end = FIXED + if one[IS_IPV6] == 0 { 8 } else { 32 };
+    one[PORTS..PORTS + 4] == other[PORTS..PORTS + 4]
+        && (one[IS_IPV6], one[PROTOCOL]) == (other[IS_IPV6], other[PROTOCOL])
+        && one[MARK..MARK + 4] == other[MARK..MARK + 4]
         && one.get(FIXED..end) == other.get(FIXED..end)
 }
 
@@ -38,10 +38,10 @@ impl Recent {
 
     /// Takes an entry in place of [`Table::enter`].
     pub(super) fn enter(&mut self, now: u32, entry: &[u8], table: &mut Table) {
-        let length = FIXED + if entry[0] == 0 { 12 } else { 48 };
+        let length = FIXED + if entry[IS_IPV6] == 0 { 12 } else { 48 };
         let Some(entry) = entry.get(..length) else { return };
         // The client's port, and the end of an IPv4 client's address.
-        let number = (usize::from(entry[10]) << 8 | usize::from(entry[11]))
+        let number = (usize::from(entry[PORTS]) << 8 | usize::from(entry[PORTS + 1]))
             + 251 * usize::from(entry[FIXED + 3]);
         let (slot, is_closed) = (&mut self.slots[number % SLOTS], table::is_closed(entry));
         match slot.since {

@@ -134,7 +134,7 @@ impl Relay {
     pub(super) fn connect(&mut self, ipvs: &mut Ipvs, poller: &Poller, link: u32) -> Result<()> {
         self.crossover = None;
         let links = inventory::links(&mut Route::open(PATIENCE)?)?;
-        let found = links.iter().find(|it| it.state.index == link);
+        let found = links.iter().find(|known| known.state.index == link);
         let name = &found.ok_or(std::io::ErrorKind::NotFound)?.name;
         ipvs.start_daemon(Daemon::Receiver, name, SYNC_PORT, self.id)?;
         let open = |port| {
@@ -153,14 +153,14 @@ impl Relay {
     }
 
     pub(super) fn announce(&self, report: &Report) {
-        self.crossover.iter().for_each(|it| send(&it.reports, REPORT_PORT, report));
+        self.crossover.iter().for_each(|crossover| send(&crossover.reports, REPORT_PORT, report));
     }
 
     /// Makes the sending daemon give out all that it holds back.
     pub(super) fn flush() -> Result<()> {
         let clients = (0..FILLERS).map(|_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)));
         let clients = clients.collect::<Result<Vec<_>>>()?;
-        clients.iter().try_for_each(|it| it.send_to(&[], (FILLER, OWN_PORT)).map(drop))
+        clients.iter().try_for_each(|client| client.send_to(&[], (FILLER, OWN_PORT)).map(drop))
     }
 
     /// When [`Relay::exchange`] or [`Relay::send_part`] has work, even without a datagram.
@@ -168,7 +168,7 @@ impl Relay {
         let reads = self.listing.as_ref().map(|_| now);
         self.transfer
             .iter()
-            .map(|it| it.due)
+            .map(|transfer| transfer.due)
             .chain(self.answer.map(|_| now + LOOK))
             .chain(reads)
             .min()
@@ -187,7 +187,8 @@ impl Relay {
             }
             for entry in table::entries(message, self.id) {
                 self.recent.enter(second, entry, &mut self.table);
-                news.flushed |= entry[1] == UDP && table::address(entry, 1) == Some(FILLER.into());
+                news.flushed |= entry[table::PROTOCOL] == UDP
+                    && table::address(entry, 1) == Some(FILLER.into());
             }
         }
         let Some(crossover) = &self.crossover else { return news };
@@ -211,8 +212,10 @@ impl Relay {
                         news.loading |= whole;
                     }
                 }
-                (Control::Got { request, tag, whole }, Some(it)) if it.request == request => {
-                    it.got(tag, whole);
+                (Control::Got { request, tag, whole }, Some(transfer))
+                    if transfer.request == request =>
+                {
+                    transfer.got(tag, whole);
                 }
                 (Control::Got { .. }, _) => {}
             }
@@ -230,10 +233,10 @@ impl Relay {
         now: Duration,
         selected: impl Fn(Service) -> bool,
     ) -> Option<u64> {
-        let transfer = self.transfer.as_mut().filter(|it| now >= it.due)?;
+        let transfer = self.transfer.as_mut().filter(|transfer| now >= transfer.due)?;
         self.recent.flush(&mut self.table);
         let Some((part, sent)) = transfer.next(now, &self.table, selected) else {
-            return self.transfer.take().map(|it| it.request);
+            return self.transfer.take().map(|transfer| transfer.request);
         };
         let crossover = self.crossover.as_ref()?;
         for datagram in part {

@@ -26,13 +26,15 @@ impl Helper {
         let (mut balancers, mut entries) = (Vec::new(), 0);
         for balancer in &self.setup.balancers {
             let loads = self.ipvs.servers(rules::key(balancer)).unwrap_or_default();
-            entries +=
-                loads.iter().map(|it| u64::from(it.active + it.inactive + it.sticky)).sum::<u64>();
+            entries += loads
+                .iter()
+                .map(|load| u64::from(load.active + load.inactive + load.sticky))
+                .sum::<u64>();
             let servers = rules::servers(balancer, &self.health, &self.situation.marks);
             let counted = |(address, server): (_, kodo_api::Server)| {
                 let load = loads.iter().find(|load| load.address == address);
-                let open = load.map_or(0, |it| {
-                    if balancer.protocol == Protocol::Udp { it.inactive } else { it.active }
+                let open = load.map_or(0, |load| {
+                    if balancer.protocol == Protocol::Udp { load.inactive } else { load.active }
                 });
                 kodo_api::Server { connections: open.into(), ..server }
             };
@@ -45,8 +47,11 @@ impl Helper {
                 servers: servers.into_iter().map(counted).collect(),
             });
         }
-        self.connections =
-            balancers.iter().flat_map(|it| &it.servers).map(|it| it.connections).sum();
+        self.connections = balancers
+            .iter()
+            .flat_map(|balancer| &balancer.servers)
+            .map(|server| server.connections)
+            .sum();
         self.peers.compare(now, (&self.setup.node, self.connections), &self.situation.active);
         let most = Sizes::of_this_machine().ipvs_entries();
         let is_full = entries >= if self.is_full { most / 100 * 98 } else { most };
@@ -104,7 +109,9 @@ impl Helper {
 
     fn log_outages(&mut self, balancers: &[kodo_api::Balancer]) -> Result<()> {
         let before = std::mem::take(&mut self.unserved);
-        for (name, text) in balancers.iter().filter_map(|it| Some((&it.name, it.outage()?))) {
+        for (name, text) in
+            balancers.iter().filter_map(|balancer| Some((&balancer.name, balancer.outage()?)))
+        {
             self.unserved.insert(name.clone());
             if !before.contains(name) {
                 let fact = Fact::of(EventKind::NoServer, name);
@@ -120,11 +127,17 @@ impl Helper {
             self.named.clear();
             return Ok(Vec::new());
         }
-        let neighbours = Route::open(PATIENCE).and_then(|mut it| inventory::neighbours(&mut it));
+        let neighbours =
+            Route::open(PATIENCE).and_then(|mut route| inventory::neighbours(&mut route));
         let mut found = Vec::new();
         for neighbour in neighbours.unwrap_or_default() {
-            let (server, mac) = (neighbour.address, neighbour.mac.map(|it| Mac(it).to_string()));
-            let conflict = self.situation.conflicts.iter().find(|(_, it)| Some(it) == mac.as_ref());
+            let (server, mac) =
+                (neighbour.address, neighbour.mac.map(|bytes| Mac(bytes).to_string()));
+            let conflict = self
+                .situation
+                .conflicts
+                .iter()
+                .find(|(_, claimant)| Some(claimant) == mac.as_ref());
             let is_server = self.targets.iter().any(|(checked, _)| checked.ip() == server);
             let Some((vip, mac)) = conflict.filter(|_| is_server).cloned() else { continue };
             if self.named.insert(mac.clone()) {

@@ -176,7 +176,7 @@ impl Rules {
             }
             changes.added |= is_behind_new;
             for address in
-                present.keys().filter(|it| !wanted.contains_key(it)).copied().collect::<Vec<_>>()
+                present.keys().filter(|key| !wanted.contains_key(key)).copied().collect::<Vec<_>>()
             {
                 ipvs.set_server(key, address, None)?;
                 present.remove(&address);
@@ -194,7 +194,9 @@ impl Rules {
 
     fn update_marks(&mut self, balancers: &[Balancer]) -> Result<()> {
         let mut wanted = Vec::new();
-        for (balancer, mark) in balancers.iter().filter_map(|it| Some((it, it.mark()?))) {
+        for (balancer, mark) in
+            balancers.iter().filter_map(|balancer| Some((balancer, balancer.mark()?)))
+        {
             let rule = |port: &u16| nftables::Rule {
                 protocol: protocol(balancer),
                 to: (balancer.address, *port).into(),

@@ -16,6 +16,16 @@ use super::rules::TCP;
 /// Bytes of a message's header, and of an entry before its addresses.
 const HEADER: usize = 8;
 pub(super) const FIXED: usize = 24;
+/// Offsets in an entry (`struct ip_vs_sync_v4`). The ports are those of the client, the VIP and the server.
+pub(super) const IS_IPV6: usize = 0;
+pub(super) const PROTOCOL: usize = 1;
+const SIZE: usize = 2;
+const LOW_FLAGS: usize = 6;
+const STATE: usize = 9;
+pub(super) const PORTS: usize = 10;
+const SERVER_PORT: usize = 14;
+pub(super) const MARK: usize = 16;
+const TIMEOUT: usize = 20;
 /// The place of a message's tag: the upper half of its first entry's flags, which the receiving kernel
 /// ignores. It would drop a message whose header has the spare field set.
 const TAG: usize = HEADER + 4;
@@ -134,7 +144,7 @@ pub(super) fn entries(message: &[u8], id: u8) -> impl Iterator<Item = &[u8]> {
         _ => &[],
     };
     std::iter::from_fn(move || {
-        let size = usize::from(u16::from_be_bytes(*rest.get(2..)?.first_chunk()?));
+        let size = usize::from(u16::from_be_bytes(*rest.get(SIZE..)?.first_chunk()?));
         let entry = rest.get(..size).filter(|_| size >= FIXED)?;
         rest = rest.get(size.next_multiple_of(4)..).unwrap_or_default();
         Some(entry)
@@ -142,14 +152,14 @@ pub(super) fn entries(message: &[u8], id: u8) -> impl Iterator<Item = &[u8]> {
 }
 
 fn is_template(entry: &[u8]) -> bool {
-    u16::from_be_bytes([entry[6], entry[7]]) & TEMPLATE != 0
+    u16::from_be_bytes([entry[LOW_FLAGS], entry[LOW_FLAGS + 1]]) & TEMPLATE != 0
 }
 
 /// Whether an entry reports the end of a TCP connection.
 pub(super) fn is_closed(entry: &[u8]) -> bool {
-    entry[1] == TCP
+    entry[PROTOCOL] == TCP
         && !is_template(entry)
-        && !matches!(entry[9], ESTABLISHED | FIN_WAIT | CLOSE_WAIT)
+        && !matches!(entry[STATE], ESTABLISHED | FIN_WAIT | CLOSE_WAIT)
 }
 
 /// Adds to the timeout of each open connection the time for which the kernel may renew it without a
@@ -162,16 +172,16 @@ pub(super) fn prolong(message: &mut [u8], id: u8) {
     for length in lengths {
         let entry = &mut message[start..start + length];
         let is_open = !is_template(entry) && !is_closed(entry);
-        let timeout = u32::from_be_bytes([entry[20], entry[21], entry[22], entry[23]]);
+        let timeout = u32::from_be_bytes(std::array::from_fn(|byte| entry[TIMEOUT + byte]));
         let more = if is_open { (timeout / 2).clamp(UNREPORTED[1], UNREPORTED[0]) } else { 0 };
-        entry[20..24].copy_from_slice(&timeout.saturating_add(more).to_be_bytes());
+        entry[TIMEOUT..][..4].copy_from_slice(&timeout.saturating_add(more).to_be_bytes());
         start += length.next_multiple_of(4);
     }
 }
 
 /// The n-th address of an entry: client, VIP or server.
 pub(super) fn address(entry: &[u8], n: usize) -> Option<IpAddr> {
-    Some(match entry[0] {
+    Some(match entry[IS_IPV6] {
         0 => IpAddr::from(*entry.get(FIXED + 4 * n..)?.first_chunk::<4>()?),
         _ => IpAddr::from(*entry.get(FIXED + 16 * n..)?.first_chunk::<16>()?),
     })
@@ -186,7 +196,7 @@ fn mapped(address: IpAddr) -> Address {
 
 /// The number that [`Table::write`] gave a message. The kernel's own have one below [`FIRST_TAG`].
 pub(super) fn tag(message: &[u8]) -> u16 {
-    message.get(TAG..).and_then(<[u8]>::first_chunk).map_or(0, |it| u16::from_be_bytes(*it))
+    message.get(TAG..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u16::from_be_bytes(*bytes))
 }
 
 impl Table {
@@ -199,14 +209,15 @@ impl Table {
     pub(super) fn enter(&mut self, now: u32, bytes: &[u8]) -> Option<()> {
         let half = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
         let word = |at: usize| u32::from(half(at)) << 16 | u32::from(half(at + 2));
-        let (protocol, flags, state, timeout) = (bytes[1], half(6) & FLAGS, bytes[9], word(20));
-        let service = Service { address: address(bytes, 1)?, mark: word(16), protocol };
+        let (protocol, flags, state, timeout) =
+            (bytes[PROTOCOL], half(LOW_FLAGS) & FLAGS, bytes[STATE], word(TIMEOUT));
+        let service = Service { address: address(bytes, 1)?, mark: word(MARK), protocol };
         let (client, service) = (mapped(address(bytes, 0)?), self.services.number(service)?);
-        let key = Key { ports: word(10), service, client };
+        let key = Key { ports: word(PORTS), service, client };
         if is_closed(bytes) {
             self.entries.remove(&key);
         } else if self.entries.len() < self.limit || self.entries.contains_key(&key) {
-            let server = [self.servers.number(address(bytes, 2)?)?, half(14)];
+            let server = [self.servers.number(address(bytes, 2)?)?, half(SERVER_PORT)];
             let expires = now.saturating_add(timeout);
             self.entries.insert(key, Entry { expires, timeout, server, flags, state });
         }

@@ -220,7 +220,7 @@ impl Helper {
                 ("input", true) => self.input(&device)?,
                 ("tty", true) => self.open_lines()?,
                 // The disk's controller has a driver now.
-                ("block", true) => self.tell_devices()?,
+                ("block", true) => self.publish_devices()?,
                 ("tty", false) => self.lost_line(event.name)?,
                 _ => {}
             }
@@ -293,7 +293,7 @@ impl Helper {
             modules: self.loaded,
             took: now.saturating_sub(self.started),
         })?;
-        self.tell_devices()?;
+        self.publish_devices()?;
         for words in crash::last_words(Path::new("/sys/fs/pstore")) {
             self.pid1.send(&FromDev::LastWords(words))?;
         }
@@ -301,7 +301,7 @@ impl Helper {
     }
 
     /// Sends the list of devices, after all drivers are loaded and when it changes.
-    fn tell_devices(&mut self) -> Result<()> {
+    fn publish_devices(&mut self) -> Result<()> {
         let devices = devices::of(Path::new("/sys/bus/pci/devices"));
         if self.settled.is_none() || devices == self.devices {
             return Ok(());

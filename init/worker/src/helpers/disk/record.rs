@@ -68,7 +68,8 @@ impl Record {
         let (layout, rest) = page.0.strip_prefix(MAGIC)?.split_first()?;
         let (number, rest) = rest.split_first_chunk()?;
         let field = |n: usize| rest.get(4 * n..)?.first_chunk().copied().map(u32::from_le_bytes);
-        let length = usize::try_from(field(0)?).ok().filter(|it| *it <= kodo_sealed::LARGEST)?;
+        let length =
+            usize::try_from(field(0)?).ok().filter(|length| *length <= kodo_sealed::LARGEST)?;
         let (start, pages) = match layout {
             1 => (HEADERS[header] + 1, u32::try_from(pages(length as u64)).ok()?),
             2 => (field(1)?, field(2)?),
@@ -111,9 +112,12 @@ impl Record {
         pieces: impl Iterator<Item = Result<Vec<u8>>>,
     ) -> Result<()> {
         let newest = Record::newest(disk)?;
-        let (header, number) = newest.map_or((0, 1), |it| (1 - it.header, it.number + 1));
+        let (header, number) =
+            newest.map_or((0, 1), |record| (1 - record.header, record.number + 1));
         let is_free = |start: &u32| {
-            newest.is_none_or(|it| start + most <= it.start || it.start + it.pages <= *start)
+            newest.is_none_or(|record| {
+                start + most <= record.start || record.start + record.pages <= *start
+            })
         };
         let start = match most <= SMALL {
             true => Some(HEADERS[header] + 1),

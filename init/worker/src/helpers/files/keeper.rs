@@ -105,7 +105,7 @@ fn keep(
     read: impl Fn(&[Range]) -> Result<Vec<u8>>,
 ) -> Result<()> {
     let pieces: Vec<Vec<Range>> = transfer::pieces(files).collect();
-    let bytes = |piece: &Vec<Range>| piece.iter().map(|it| it.length + OVERHEAD).sum::<u64>();
+    let bytes = |piece: &Vec<Range>| piece.iter().map(|range| range.length + OVERHEAD).sum::<u64>();
     let content: u64 = pieces.iter().map(|piece| record::pages(bytes(piece) + OVERHEAD)).sum();
     let capacity = record::capacity(disk)?;
     let fits = |pages: u64| u32::try_from(pages).ok().filter(|pages| *pages <= capacity);

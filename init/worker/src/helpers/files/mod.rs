@@ -184,7 +184,7 @@ impl Helper {
             Event::Content(extents) => {
                 self.disk_answered(size(&extents));
                 if let Some(Err(error)) =
-                    self.active.as_ref().map(|it| it.receive(&mut self.store, &extents))
+                    self.active.as_ref().map(|active| active.receive(&mut self.store, &extents))
                 {
                     self.install_failed(error.to_string());
                 }
@@ -220,7 +220,7 @@ impl Helper {
                 let (update, opened) = self.open(memory)?;
                 self.offer = Some(Offer::new(update, None));
                 self.collect_garbage();
-                let room = |it: &Offer| opened.and_then(|()| self.check_memory(&it.update));
+                let room = |offer: &Offer| opened.and_then(|()| self.check_memory(&offer.update));
                 let refusal = self.offer.as_ref().map(room).and_then(Result::err);
                 if let Some(offer) = &mut self.offer {
                     offer.refusal = refusal.map(|error| error.to_string());
@@ -229,7 +229,7 @@ impl Helper {
             ToFiles::Activate { serial, stored_on } => {
                 let (update, opened) = self.open(memory)?;
                 if let Some(offer) =
-                    self.offer.take().filter(|it| it.update.plan.key != update.plan.key)
+                    self.offer.take().filter(|offer| offer.update.plan.key != update.plan.key)
                 {
                     self.roll_back(&offer.update.plan.services);
                 }
@@ -242,7 +242,7 @@ impl Helper {
                 }
                 self.active = Some(update);
                 self.collect_garbage();
-                let room = |it: &Update| opened.and_then(|()| self.check_memory(it));
+                let room = |update: &Update| opened.and_then(|()| self.check_memory(update));
                 if let Some(Err(error)) = self.active.as_ref().map(room) {
                     self.install_failed(error.to_string());
                 }
@@ -273,7 +273,11 @@ impl Helper {
         let put =
             |file: &kodo_config::files::File| self.store.put(&Entry::of(file), 0, &file.content);
         let opened = opened.and_then(|()| inline.iter().try_for_each(put));
-        let entries = plan.services.iter().flat_map(|it| &it.listing).flat_map(|it| &it.entries);
+        let entries = plan
+            .services
+            .iter()
+            .flat_map(|service| &service.listing)
+            .flat_map(|listing| &listing.entries);
         let wanted = entries.map(|entry| (entry.id, entry.clone())).collect();
         Ok((Update { plan: Arc::new(plan), wanted }, opened))
     }
@@ -295,7 +299,9 @@ impl Helper {
         let needed: u64 = missing.map(|range| range.length.next_multiple_of(PAGE as u64)).sum();
         let available = available_memory()?;
         let free = available - RESERVE.min(available / 2);
-        let free = Beneath::open(self.store.directory())?.free()?.map_or(free, |it| it.min(free));
+        let free = Beneath::open(self.store.directory())?
+            .free()?
+            .map_or(free, |available| available.min(free));
         match needed <= free {
             true => Ok(()),
             false => Err(Error::other(format!(
@@ -347,7 +353,7 @@ impl Helper {
                 let ranges = transfer::pieces(ranges).next().unwrap_or_default();
                 if !ranges
                     .iter()
-                    .all(|it| update.wanted.contains_key(&it.id) && self.store.has(&it.id))
+                    .all(|range| update.wanted.contains_key(&range.id) && self.store.has(&range.id))
                 {
                     return Err(Error::other("this node does not have these files either"));
                 }
@@ -378,7 +384,7 @@ impl Helper {
             (self.applied.progress, self.progress_reported_at) = (self.progress, now);
         }
         let services = self.active.iter().flat_map(|active| &active.plan.services);
-        let sites = services.filter_map(|it| self.sites.get_key_value(&it.service));
+        let sites = services.filter_map(|service| self.sites.get_key_value(&service.service));
         let installed = sites.filter(|(_, site)| site.active != Listing::default());
         let report = Report {
             serial: self.serial,
@@ -401,7 +407,7 @@ impl Helper {
             if let Err(error) = self.install(service, Some(listing)) {
                 self.install_failed(format!("{service}: {error}"));
             } else if let Some(site) =
-                self.sites.get_mut(service).filter(|it| it.active != *listing)
+                self.sites.get_mut(service).filter(|site| site.active != *listing)
             {
                 site.active = listing.clone();
                 // Without this, a restarted helper installs the former files for a moment.
@@ -429,7 +435,8 @@ impl Helper {
 
     fn collect_garbage(&mut self) {
         let updates = self.active.iter().chain(self.offer.iter().map(|offer| &offer.update));
-        let installed = self.sites.values().flat_map(|site| &site.active.entries).map(|it| &it.id);
+        let installed =
+            self.sites.values().flat_map(|site| &site.active.entries).map(|entry| &entry.id);
         let used =
             updates.flat_map(|update| update.wanted.keys()).chain(installed).copied().collect();
         if let Err(error) = self.store.retain(&used) {

@@ -47,7 +47,7 @@ impl Offer {
     }
 
     fn delivery(&self, service: &str) -> Option<Delivery> {
-        self.update.plan.services.iter().find(|it| it.service == service).cloned()
+        self.update.plan.services.iter().find(|planned| planned.service == service).cloned()
     }
 }
 
@@ -153,7 +153,8 @@ impl Helper {
             return self.roll_back(&plan.services);
         }
         for delivery in &plan.services {
-            let phase = self.offer.as_mut().and_then(|it| it.trials.get_mut(&delivery.service));
+            let phase =
+                self.offer.as_mut().and_then(|offer| offer.trials.get_mut(&delivery.service));
             if let Some(&mut Phase::Watching(mut watch)) = phase {
                 let verdict = match health.filter(|(id, _)| *id == delivery.id) {
                     Some((_, result)) => watch.handle_health(now, result.clone()),

@@ -18,7 +18,7 @@ impl Helper {
         self.keeper.load(self.host.devices.join(&device), plan);
         (self.partition, self.loading) = (Some(device), true);
         self.disk_answered(0);
-        if plan.services.iter().any(|it| it.listing.is_some()) {
+        if plan.services.iter().any(|service| service.listing.is_some()) {
             let text = "loading the applied files from the state partition before services start";
             self.log(text.to_owned(), false);
         }
@@ -53,11 +53,12 @@ impl Helper {
             return;
         }
         // The image brings its own files at each boot, and an inline update contains its files.
-        let sites = plan.services.iter().filter_map(|it| self.sites.get(&it.service));
+        let sites = plan.services.iter().filter_map(|service| self.sites.get(&service.service));
         let in_image: HashSet<Id> =
-            sites.flat_map(|it| &it.image.entries).map(|it| it.id).collect();
-        let files = active.wanted.values().filter(|it| plan.listed && !in_image.contains(&it.id));
-        let files = files.map(|it| Range { id: it.id, offset: 0, length: it.size });
+            sites.flat_map(|site| &site.image.entries).map(|entry| entry.id).collect();
+        let files =
+            active.wanted.values().filter(|file| plan.listed && !in_image.contains(&file.id));
+        let files = files.map(|file| Range { id: file.id, offset: 0, length: file.size });
         self.keeper.keep(self.host.devices.join(device), plan, files.collect());
         self.written = true;
         self.set_storage(Storage::Writing);
@@ -70,7 +71,7 @@ impl Helper {
             let site = self.sites.get(&delivery.service);
             delivery.listing.is_none() && site.is_some_and(|site| site.active != site.image)
         };
-        match self.active.iter().flat_map(|it| &it.plan.services).find(is_left_out) {
+        match self.active.iter().flat_map(|active| &active.plan.services).find(is_left_out) {
             None => self.set_storage(Storage::Stored),
             Some(Delivery { service, .. }) => self.storage_failed(format!(
                 "the update did not include the files of {service}; apply it with a current `kodo`"

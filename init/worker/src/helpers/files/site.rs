@@ -59,7 +59,7 @@ impl Site {
         for entry in &image.entries {
             store.adopt(entry.id, &beneath, &at.join(&entry.path))?;
         }
-        let installed = image.entries.iter().map(|it| (it.path.clone(), it.id)).collect();
+        let installed = image.entries.iter().map(|entry| (entry.path.clone(), entry.id)).collect();
         Ok(Site {
             id: delivery.id,
             saved,
@@ -103,7 +103,8 @@ impl Site {
 
     fn change(&mut self, listing: &Listing, store: &Store) -> Result<bool> {
         let root = Beneath::open(&self.root)?;
-        let new: BTreeMap<&str, Id> = listing.entries.iter().map(|it| (&*it.path, it.id)).collect();
+        let new: BTreeMap<&str, Id> =
+            listing.entries.iter().map(|entry| (&*entry.path, entry.id)).collect();
         // Old files go last, because old pages may refer to them, unless they are in the way.
         let is_in_the_way = |old: &String| {
             let directory = format!("{old}/");

@@ -51,7 +51,8 @@ fn plan(key: u8, site: &[Content]) -> Plan {
     let text = include_str!("../../../../../image/examples/services.toml");
     let cluster =
         kodo_config::Cluster::parse("services.toml", text, &|_, _| Err(String::new())).unwrap();
-    let starts = cluster.services.iter().map(|it| (it.name.clone(), Default::default())).collect();
+    let starts =
+        cluster.services.iter().map(|service| (service.name.clone(), Default::default())).collect();
     let setup = crate::setup::plan(&cluster, 0, &cluster.node("node1").unwrap(), &starts).unwrap();
     let web = Delivery {
         service: "web".into(),
@@ -78,7 +79,7 @@ fn start(
     open: fn(&Path) -> Result<Disk>,
     disk_timeout: Duration,
 ) -> Link {
-    let [roots, listings, work] = ["roots", "listings", "work"].map(|it| directory.join(it));
+    let [roots, listings, work] = ["roots", "listings", "work"].map(|name| directory.join(name));
     let host =
         Host { roots, listings, work, devices: devices.to_owned(), open, disk_timeout, check };
     let (ours, theirs) = seqpacket::pair().unwrap();
@@ -128,7 +129,7 @@ impl Node {
     fn activate(&mut self, plan: &Plan, stored_on: Option<&str>) {
         let serial = self.report.serial + 1;
         self.send(&ToFiles::Activate { serial, stored_on: stored_on.map(str::to_owned) }, plan);
-        self.until(|it| it.serial == serial && it.applied.install != Install::Working);
+        self.until(|report| report.serial == serial && report.applied.install != Install::Working);
     }
 
     fn next(&mut self) -> Option<std::result::Result<(), String>> {
@@ -169,9 +170,10 @@ impl Node {
         let plan = plan(key, site);
         self.send(&ToFiles::Offer, &plan);
         let contents: BTreeMap<_, _> =
-            site.iter().map(|it| (Entry::of(it).id, &it.content)).collect();
+            site.iter().map(|file| (Entry::of(file).id, &file.content)).collect();
         let extent = |&Range { id, offset, length }: &Range| {
-            let [start, end] = [offset, offset + length].map(|it| usize::try_from(it).unwrap());
+            let [start, end] =
+                [offset, offset + length].map(|number| usize::try_from(number).unwrap());
             Extent { id, offset, bytes: contents[&id][start..end].to_vec() }
         };
         let (mut message, mut sent) = (Message::Ask, 0);
@@ -206,7 +208,7 @@ impl Node {
 
     fn stored(&mut self) -> Storage {
         self.helper.send(&ToFiles::Partition(Some("state".into()))).unwrap();
-        self.until(|it| matches!(it.applied.storage, Storage::Stored | Storage::Failed));
+        self.until(|report| matches!(report.applied.storage, Storage::Stored | Storage::Failed));
         self.report.applied.storage
     }
 }
@@ -315,7 +317,7 @@ fn hanging_disk_is_reported_and_a_peer_supplies_the_files() {
     node.transfer(&peer.transfer(&wanted).unwrap()).unwrap();
     assert_eq!(node.file("certificate").unwrap(), b"renewed");
     assert_eq!(node.report.applied.storage, Storage::Writing);
-    node.until(|it| it.applied.storage == Storage::Failed);
+    node.until(|node| node.applied.storage == Storage::Failed);
 }
 
 #[test]

@@ -46,7 +46,9 @@ fn settings<'a>(setup: &PortSetup, link: &'a str) -> Vec<(&'a str, &'a str, &'a 
     }
     if !setup.gateways.is_empty() {
         // Without carrier, the gateway of another port is used.
-        all.extend(["ipv4", "ipv6"].map(|it| (it, link, "ignore_routes_with_linkdown", "1")));
+        all.extend(
+            ["ipv4", "ipv6"].map(|family| (family, link, "ignore_routes_with_linkdown", "1")),
+        );
     }
     if setup.balanced && setup.forward {
         // With direct routing or a tunnel, servers answer from the VIP, an address of this node.
@@ -59,7 +61,7 @@ fn settings<'a>(setup: &PortSetup, link: &'a str) -> Vec<(&'a str, &'a str, &'a 
     if setup.forward {
         all.push(("ipv4", link, "forwarding", "1"));
         // A redirect names this node's own address, which does not fail over.
-        all.extend([link, "all"].map(|it| ("ipv4", it, "send_redirects", "0")));
+        all.extend([link, "all"].map(|device| ("ipv4", device, "send_redirects", "0")));
         if setup.addresses.iter().any(|(address, _)| address.is_ipv6()) {
             all.push(("ipv6", "all", "forwarding", "1"));
         }

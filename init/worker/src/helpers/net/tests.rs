@@ -91,7 +91,9 @@ impl Bench {
     fn routes(&mut self) -> Vec<String> {
         let routes = inventory::routes(&mut self.helper.route).unwrap().into_iter();
         routes
-            .filter_map(|it| Some(format!("{}/{} {} {}", it.to.0, it.to.1, it.via?, it.metric)))
+            .filter_map(|route| {
+                Some(format!("{}/{} {} {}", route.to.0, route.to.1, route.via?, route.metric))
+            })
             .collect()
     }
 }
@@ -122,7 +124,10 @@ fn a_port_gets_its_settings_addresses_and_routes() {
         assert_eq!((link.mtu, link.alias.as_deref()), (1400, Some("lan")));
         let settings =
             ["port/arp_ignore", "port/arp_announce", "port/forwarding", "plug/forwarding"];
-        assert_eq!(settings.map(|it| setting(&format!("ipv4/conf/{it}"))), ["1", "2", "1", "0"]);
+        assert_eq!(
+            settings.map(|name| setting(&format!("ipv4/conf/{name}"))),
+            ["1", "2", "1", "0"]
+        );
     });
 }
 
@@ -130,8 +135,9 @@ fn a_port_gets_its_settings_addresses_and_routes() {
 fn balancer_accepts_its_servers_answers_from_the_vip_and_opens_no_other_port() {
     in_new_network(|bench| {
         let wire = VethPair::new(&[]).unwrap();
-        let settings =
-            || ["forwarding", "accept_local"].map(|it| setting(&format!("ipv4/conf/port/{it}")));
+        let settings = || {
+            ["forwarding", "accept_local"].map(|name| setting(&format!("ipv4/conf/port/{name}")))
+        };
         for (forward, expected) in [(false, ["0", "0"]), (true, ["1", "1"])] {
             let setup = PortSetup { balanced: true, forward, ..port(&["192.168.0.18/24"], &[]) };
             assert_eq!(bench.set_up(wire.nic(), setup).1, None);
@@ -172,7 +178,11 @@ fn a_vip_has_exactly_the_addresses_that_were_last_asked_for() {
         bench.bind(1, wire.nic(), &[other]).unwrap();
         for wanted in [0..256, 0..256, 100..201, 0..0, 0..0] {
             bench.bind(0, wire.nic(), &all[wanted.clone()]).unwrap();
-            assert!(all.iter().enumerate().all(|(at, it)| bound(it.0) == wanted.contains(&at)));
+            assert!(
+                all.iter()
+                    .enumerate()
+                    .all(|(at, prefixed)| bound(prefixed.0) == wanted.contains(&at))
+            );
         }
         assert!(bound(other.0));
     });

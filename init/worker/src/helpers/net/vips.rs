@@ -33,7 +33,9 @@ pub(super) struct Bound {
 impl Bound {
     /// Takes the VIPs of a cluster file.
     pub(super) fn list(&mut self, vips: &[Vec<Prefixed>]) {
-        let each = (0..).zip(vips).flat_map(|(vip, list)| list.iter().map(move |it| (it.0, vip)));
+        let each = (0..)
+            .zip(vips)
+            .flat_map(|(vip, list)| list.iter().map(move |prefixed| (prefixed.0, vip)));
         self.listed = each.collect();
     }
 
@@ -53,12 +55,14 @@ impl Bound {
         renew: &mut impl FnMut(Addresses) -> Result<()>,
     ) -> Result<()> {
         let place = |prefix: &u8| Place { vip, link, prefix: *prefix };
-        let wanted: BTreeMap<_, _> = addresses.iter().map(|(at, it)| (*at, place(it))).collect();
+        let wanted: BTreeMap<_, _> =
+            addresses.iter().map(|(at, prefixed)| (*at, place(prefixed))).collect();
         let is_stale = |(address, place): &(&IpAddr, &Place)| match wanted.get(address) {
             Some(new) => new != *place,
             None => place.vip == vip,
         };
-        let stale: Vec<_> = self.bound.iter().filter(is_stale).map(|(at, it)| (*at, *it)).collect();
+        let stale: Vec<_> =
+            self.bound.iter().filter(is_stale).map(|(at, placed)| (*at, *placed)).collect();
         self.remove(route, &stale)?;
         self.bound.extend(&wanted);
         let mut changed = stale.iter().copied().chain(wanted);

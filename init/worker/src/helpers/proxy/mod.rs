@@ -45,8 +45,8 @@ struct Acme {
 }
 
 impl Acme {
-    fn tell(&self, message: &ToAcme) -> bool {
-        postcard::to_allocvec(message).is_ok_and(|it| self.channel.send(&it, None).is_ok())
+    fn send(&self, message: &ToAcme) -> bool {
+        postcard::to_allocvec(message).is_ok_and(|bytes| self.channel.send(&bytes, None).is_ok())
     }
 
     /// Each of its datagrams has a wish attached.
@@ -55,7 +55,7 @@ impl Acme {
         self.wishes += 1;
         kodo_channel::decode(&memory::content(attached, 3 * STATE).ok()?)
             .ok()
-            .filter(|it: &Wish| it.state.len() <= STATE)
+            .filter(|wish: &Wish| wish.state.len() <= STATE)
     }
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         helper.report_servers(&mut pid1)?;
         let is_done = helper.advance(&mut pid1)? & helper.report();
         poller.wait(&mut ready, pause.into_iter().chain((!is_done).then_some(LOOK)).min())?;
-        if ready.iter().any(|it| it.key == KEY_ACME) {
+        if ready.iter().any(|event| event.key == KEY_ACME) {
             match helper.acme.as_mut().and_then(Acme::hear) {
                 Some(wish) => helper.take(wish, &mut pid1)?,
                 None => helper.acme = None,
@@ -160,18 +160,20 @@ impl Helper {
             ToProxy::Cluster(situation) => self.situation = Some(situation),
             // The operator's command sees in the status whether this has arrived.
             ToProxy::Renew(proxy) => {
-                self.acme.as_ref().map(|acme| acme.tell(&ToAcme::Renew(proxy)));
+                self.acme.as_ref().map(|acme| acme.send(&ToAcme::Renew(proxy)));
             }
-            ToProxy::Observer => self.admin = attached.map(|it| (it.into(), Vec::new())),
+            ToProxy::Observer => {
+                self.admin = attached.map(|descriptor| (descriptor.into(), Vec::new()))
+            }
             ToProxy::Acme => {
-                self.acme = attached.map(|it| Acme {
-                    channel: Channel::from_fd(it),
+                self.acme = attached.map(|descriptor| Acme {
+                    channel: Channel::from_fd(descriptor),
                     wishes: 0,
                     told: Facts::default(),
                 });
                 if let Some(acme) = &self.acme {
                     poller.add(&acme.channel, KEY_ACME, Interest::Read)?;
-                    acme.tell(&ToAcme::State(self.wish.state.clone()));
+                    acme.send(&ToAcme::State(self.wish.state.clone()));
                     // The process before it may have lacked the key.
                     self.store.content = None;
                 }
@@ -183,7 +185,7 @@ impl Helper {
     /// Takes a wish, and logs what is new in its report.
     fn take(&mut self, wish: Wish, pid1: &mut Link) -> Result<()> {
         for new in wish.report.iter().take(kodo_settings::acme::CERTIFICATES) {
-            let old = self.wish.report.iter().find(|it| it.proxy == new.proxy);
+            let old = self.wish.report.iter().find(|report| report.proxy == new.proxy);
             let now = kodo_sys::time_of_day::now().as_secs().cast_signed();
             if let Some(expires) =
                 new.expires.filter(|_| new.serial != old.and_then(|old| old.serial.clone()))
@@ -219,12 +221,12 @@ impl Helper {
             (Some((device, is_own)), Some(acme)) => {
                 let (was_read, state) = (
                     self.store.content.is_some(),
-                    Some(&self.wish.state).filter(|it| *is_own && !it.is_empty()),
+                    Some(&self.wish.state).filter(|state| *is_own && !state.is_empty()),
                 );
                 is_stored = self.store.advance(now, device, state);
                 self.store
                     .content
-                    .take_if(|it| !was_read && !acme.tell(&ToAcme::State(it.clone())));
+                    .take_if(|content| !was_read && !acme.send(&ToAcme::State(content.clone())));
                 is_read = self.store.content.is_some() || self.store.trouble.is_some();
             }
             (None, _) => self.store = Store::default(),
@@ -265,7 +267,7 @@ impl Helper {
             fulfilled: if waits { acme.told.fulfilled } else { acme.wishes },
             trouble,
         };
-        if facts != acme.told && acme.tell(&ToAcme::Facts(facts.clone())) {
+        if facts != acme.told && acme.send(&ToAcme::Facts(facts.clone())) {
             acme.told = facts.clone();
         }
         Ok(is_loaded && is_read && is_stored && facts == acme.told)
@@ -287,11 +289,17 @@ impl Helper {
                 pending: Some("none yet".into()),
                 ..AcmeCertificate::default()
             };
-            let it =
-                self.wish.report.iter().find(|it| it.proxy == *proxy).map_or(unknown, Clone::clone);
-            AcmeCertificate { pending: it.pending.or(pending.map(str::to_owned)), ..it }
+            let latest = self
+                .wish
+                .report
+                .iter()
+                .find(|report| report.proxy == *proxy)
+                .map_or(unknown, Clone::clone);
+            AcmeCertificate { pending: latest.pending.or(pending.map(str::to_owned)), ..latest }
         };
-        let report = Vec::from_iter(self.instances.iter().flat_map(|it| &it.ordering).map(entry));
+        let report = Vec::from_iter(
+            self.instances.iter().flat_map(|instance| &instance.ordering).map(entry),
+        );
         if report != *known && admin.offer(&FromNode::Certificates(report.clone()), None) {
             known.clone_from(&report);
         }

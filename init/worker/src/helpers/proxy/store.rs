@@ -25,7 +25,7 @@ impl Store {
     /// Reads the partition, and then writes `state` if there is one. Returns whether that is done.
     pub(super) fn advance(&mut self, now: Duration, device: &str, state: Option<&Vec<u8>>) -> bool {
         let was_read = self.content.is_some();
-        match self.job.take_if(|it| it.is_finished()).and_then(|it| it.join().ok()) {
+        match self.job.take_if(|job| job.is_finished()).and_then(|job| job.join().ok()) {
             Some(Ok(content)) => *self = Store { content: Some(content), ..Store::default() },
             Some(Err(error)) => self.trouble = Some(error.to_string()),
             None if self.job.is_some() && now >= self.due_at => {
@@ -34,7 +34,10 @@ impl Store {
             None => {}
         }
         let is_done = self.job.is_none()
-            && self.content.as_ref().is_some_and(|content| state.is_none_or(|it| it == content));
+            && self
+                .content
+                .as_ref()
+                .is_some_and(|content| state.is_none_or(|state| state == content));
         if !is_done
             && self.job.is_none()
             && now >= self.due_at

@@ -59,7 +59,7 @@ impl BootDisk {
             [a, _] => usize::from(!a),
         };
         let old_fallback =
-            Label::read(&slots[1 - running].read(0)?.0).is_some_and(|it| !it.many_groups);
+            Label::read(&slots[1 - running].read(0)?.0).is_some_and(|slot| !slot.many_groups);
         Ok(Some(BootDisk { slots, images, old_fallback, running, block, upload: None }))
     }
 

@@ -44,7 +44,7 @@ fn wait(setup: ServiceSetup, output: &mut Vec<String>) -> Result<Option<Ended>> 
     check.spawn(Token(0), Reason::Start)?;
     let poller = Poller::new()?;
     for source in
-        check.main.iter().map(|main| &main.pidfd).chain(check.output.iter().map(|it| &it.0))
+        check.main.iter().map(|main| &main.pidfd).chain(check.output.iter().map(|output| &output.0))
     {
         poller.add(source, 0, Interest::Read)?;
     }

@@ -63,7 +63,7 @@ impl OwnChild {
 
     pub(super) fn start(&mut self, tree: &Tree, channel: &OwnedFd) -> Result<()> {
         self.cgroup = tree.make_own(self.which).transpose()?;
-        let cgroup = self.cgroup.as_ref().map(|it| it.directory.as_fd());
+        let cgroup = self.cgroup.as_ref().map(|cgroup| cgroup.directory.as_fd());
         let place = spawn::Place { cgroup, ..spawn::Place::default() };
         self.main = Some(spawn::start(self.which, channel, place)?);
         Ok(())

@@ -47,9 +47,9 @@ pub(super) struct Sample {
 fn datagrams(user: u32) -> Option<u64> {
     let read = |name| std::fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default();
     let number = |line: &str, at| line.split_ascii_whitespace().nth(at)?.parse::<u64>().ok();
-    (read("udp") + &read("udp6")).lines().find(|it| number(it, 7) == Some(user.into()))?;
+    (read("udp") + &read("udp6")).lines().find(|line| number(line, 7) == Some(user.into()))?;
     let sent = |name, key, at| {
-        read(name).lines().filter(|it| it.starts_with(key)).find_map(|it| number(it, at))
+        read(name).lines().filter(|line| line.starts_with(key)).find_map(|line| number(line, at))
     };
     Some(sent("snmp", "Udp:", 4)? + sent("snmp6", "Udp6OutDatagrams", 1).unwrap_or(0))
 }
@@ -73,7 +73,8 @@ impl Sample {
     }
 
     fn find(&self, cookie: u64) -> Option<&Socket> {
-        let at = self.connections.binary_search_by_key(&cookie, |it| it.cookie).ok()?;
+        let at =
+            self.connections.binary_search_by_key(&cookie, |connection| connection.cookie).ok()?;
         Some(&self.connections[at])
     }
 }
@@ -84,11 +85,16 @@ fn clients(selected: impl Fn(&Socket) -> bool) -> Result<Vec<Socket>> {
         address.is_ipv4() && address.is_loopback() && address != Ipv4Addr::LOCALHOST
     };
     let (mut ports, mut all) = (Vec::new(), Vec::new());
-    sockets::listeners(PATIENCE, |it| ports.extend(selected(&it).then_some(it.local.port())))?;
-    sockets::connections(PATIENCE, |it| {
-        all.extend((ports.contains(&it.local.port()) && !is_private(it.local.ip())).then_some(it));
+    sockets::listeners(PATIENCE, |socket| {
+        ports.extend(selected(&socket).then_some(socket.local.port()))
     })?;
-    all.sort_unstable_by_key(|it| it.cookie);
+    sockets::connections(PATIENCE, |socket| {
+        all.extend(
+            (ports.contains(&socket.local.port()) && !is_private(socket.local.ip()))
+                .then_some(socket),
+        );
+    })?;
+    all.sort_unstable_by_key(|socket| socket.cookie);
     Ok(all)
 }
 
@@ -119,8 +125,8 @@ fn traffic(before: &Sample, after: &Sample) -> Traffic {
     let mut count = Traffic::default();
     for new in &after.connections {
         let old = before.find(new.cookie);
-        let was_gone = old.is_some_and(|it| it.state == State::PeerClosed);
-        count.written += u32::from(new.written > old.map_or(0, |it| it.written));
+        let was_gone = old.is_some_and(|old| old.state == State::PeerClosed);
+        count.written += u32::from(new.written > old.map_or(0, |old| old.written));
         count.held += u32::from(new.user.is_some());
         *match (new.state, new.user) {
             (State::Closed, _) => match old {
@@ -131,13 +137,13 @@ fn traffic(before: &Sample, after: &Sample) -> Traffic {
             (_, None) => &mut count.queued,
             _ if new.unsent > 0 => &mut count.slow,
             _ if new.unread > 0 && new.written == 0 => &mut count.queued,
-            _ if new.unread > 0 && old.is_some_and(|it| it.unread > 0) => &mut count.ignored,
+            _ if new.unread > 0 && old.is_some_and(|old| old.unread > 0) => &mut count.ignored,
             _ if was_gone && new.written == 0 => &mut count.abandoned,
             _ => &mut count.idle,
         } += 1;
     }
     // After both sides have closed a connection, nothing is left of it.
-    let was_left = |it: &&Socket| it.state == State::PeerClosed;
+    let was_left = |socket: &&Socket| socket.state == State::PeerClosed;
     for old in before.connections.iter().filter(was_left) {
         count.closed += u32::from(after.find(old.cookie).is_none());
     }
@@ -155,12 +161,12 @@ pub(super) fn judge(
     let window = after.at.saturating_sub(before.at);
     let grown = |time: fn(&Sample) -> Duration| time(after).saturating_sub(time(before));
     let any = |doing| after.threads.contains(&doing);
-    let running = after.threads.iter().filter(|it| **it == Doing::Runs).count();
+    let running = after.threads.iter().filter(|doing| **doing == Doing::Runs).count();
     let started = after.threads.len().saturating_sub(before.threads.len());
-    let works = grown(|it| it.used) * 10 >= window * 3 || fruitless >= SPIN;
+    let works = grown(|sample| sample.used) * 10 >= window * 3 || fruitless >= SPIN;
     let sent =
         after.datagrams.zip(before.datagrams).map_or(0, |(new, old)| new.saturating_sub(old));
-    let answers = !grown(|it| it.used).is_zero()
+    let answers = !grown(|sample| sample.used).is_zero()
         && u128::from(sent) * 1000 > u128::from(DATAGRAMS) * window.as_millis();
     let connections = count.held;
     let (serving, full) = (Finding::Serving { connections }, Finding::Full { connections });
@@ -179,13 +185,13 @@ pub(super) fn judge(
         // What it writes to a client that has given up leaves no trace, but the end of the connection does.
         _ if works && count.closed > 0 => full,
         _ if works => Finding::Spinning,
-        _ if grown(|it| it.starved) * 2 >= window => Finding::Starved,
-        _ if grown(|it| it.stalled) * 2 >= window => Finding::Stalled,
-        _ if after.threads.iter().all(|it| *it == Doing::Locked) => Finding::Stuck,
+        _ if grown(|sample| sample.starved) * 2 >= window => Finding::Starved,
+        _ if grown(|sample| sample.stalled) * 2 >= window => Finding::Stalled,
+        _ if after.threads.iter().all(|doing| *doing == Doing::Locked) => Finding::Stuck,
         _ if count.slow > 0 => full,
         _ if count.abandoned > 0 || (count.ignored > 0 && !any(Doing::Polls)) => Finding::Stuck,
         _ if count.idle > 0 && count.queued + count.ignored > 0 => full,
-        _ if grown(|it| it.checks_starved) * 2 >= window => Finding::Starved,
+        _ if grown(|sample| sample.checks_starved) * 2 >= window => Finding::Starved,
         _ => Finding::Stuck,
     }
 }
@@ -218,7 +224,7 @@ mod tests {
 
         fn sample(&self, thread: Doing) -> Sample {
             let own = self.listener.local_addr().unwrap();
-            let connections = clients(|it| it.local == own).unwrap();
+            let connections = clients(|socket| socket.local == own).unwrap();
             Sample { connections, threads: vec![thread], ..Sample::default() }
         }
 
@@ -237,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn server_that_writes_is_busy_and_an_idle_one_may_be() {
+    fn idle_server_counts_as_full_and_a_writing_one_as_serving() {
         let mut server = Server::new();
         assert_eq!(server.finding(Doing::Polls, |_| {}), FULL);
         let serving = Finding::Serving { connections: 10 };

@@ -211,7 +211,7 @@ impl Helper {
 
     fn assign(&self, task: Task) -> Result<()> {
         let examiner = self.examiner.as_ref();
-        examiner.map_or(Ok(()), |it| it.send(task).map_err(std::io::Error::other))
+        examiner.map_or(Ok(()), |examiner| examiner.send(task).map_err(std::io::Error::other))
     }
 
     /// Has a service's certificates read soon.
@@ -296,7 +296,7 @@ impl Helper {
                     Action::Promote(_, reason) => Some(*reason),
                     _ => None,
                 };
-                match service.tell_role(token, promoted) {
+                match service.send_role(token, promoted) {
                     Ok(Some(ended)) => return self.poller.add(ended, KEY_ENDED, Interest::Read),
                     Ok(None) => return Ok(()),
                     Err(error) => Err(error),

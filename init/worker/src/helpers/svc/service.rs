@@ -260,13 +260,13 @@ impl Service {
     /// Tells the main process that it is promoted, for this reason, or demoted. `token` is answered
     /// when it has taken the role. If a hook tells it, returns the descriptor that signals the end
     /// of the hook.
-    pub(super) fn tell_role(
+    pub(super) fn send_role(
         &mut self,
         token: Token,
         promoted: Option<Reason>,
     ) -> std::result::Result<Option<BorrowedFd<'_>>, ActError> {
         if let Some(talk) = &mut self.talk {
-            return talk.tell_role(token, promoted.is_some()).map(|()| None);
+            return talk.send_role(token, promoted.is_some()).map(|()| None);
         }
         let tells = |purpose: Purpose| matches!(purpose, Purpose::Role(..));
         if self.companions.iter().any(|(purpose, _)| tells(*purpose)) {

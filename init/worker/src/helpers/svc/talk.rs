@@ -44,7 +44,7 @@ impl Talk {
         self.send(ToAgent::Probe(token)).map_err(|_| ProbeError::Refused)
     }
 
-    pub(super) fn tell_role(&mut self, token: Token, promoted: bool) -> Result<(), ActError> {
+    pub(super) fn send_role(&mut self, token: Token, promoted: bool) -> Result<(), ActError> {
         if self.turn.is_some() {
             return Err(ActError::Errno(EBUSY));
         }

@@ -83,9 +83,9 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
     edit(&mut setup);
     let observer = ToSvc::Observer(kodo_processes::Process::Admin);
     bench.link.send_with(&observer, Some(kodo_sys::AsFd::as_fd(&output))).unwrap();
-    bench.tell(&ToSvc::Setup(vec![Some(setup)]));
+    bench.send_request(&ToSvc::Setup(vec![Some(setup)]));
     test(&mut bench);
-    bench.tell(&ToSvc::Act(Token(999), Action::Kill(WEB)));
+    bench.send_request(&ToSvc::Act(Token(999), Action::Kill(WEB)));
     bench.until(|heard| matches!(heard, FromSvc::Done(Token(999), Ok(()))));
     let Bench { link, tree, .. } = bench;
     drop(link);
@@ -98,7 +98,7 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
 }
 
 impl Bench {
-    fn tell(&mut self, request: &ToSvc) {
+    fn send_request(&mut self, request: &ToSvc) {
         self.link.send(request).unwrap();
     }
 
@@ -140,15 +140,15 @@ impl Bench {
         // Output and messages arrive independently, so ask until the channel is closed.
         for token in (100..).step_by(2) {
             let (probe, done) = (Token(token), Token(token + 1));
-            self.tell(&ToSvc::Probe(probe, WEB));
-            self.tell(&ToSvc::Act(done, Action::Terminate(WEB)));
+            self.send_request(&ToSvc::Probe(probe, WEB));
+            self.send_request(&ToSvc::Act(done, Action::Terminate(WEB)));
             let heard = self.until(|heard| matches!(heard, FromSvc::Done(t, _) if *t == done));
             let refused = |heard: &FromSvc| matches!(heard, FromSvc::Probed(t, Err(ProbeError::Refused)) if *t == probe);
             if heard.iter().any(refused) {
                 break;
             }
         }
-        self.tell(&ToSvc::Act(Token(99), Action::Demote(WEB)));
+        self.send_request(&ToSvc::Act(Token(99), Action::Demote(WEB)));
         let mut answer = None;
         self.until(|heard| match heard {
             FromSvc::Done(Token(99), result) => {
@@ -161,7 +161,7 @@ impl Bench {
     }
 
     fn spawn(&mut self, token: u32) {
-        self.tell(&ToSvc::Act(Token(token), Action::Spawn(WEB, REASON)));
+        self.send_request(&ToSvc::Act(Token(token), Action::Spawn(WEB, REASON)));
         // The service's first line can overtake the answer, and must stay unread.
         let is_done = |heard| matches!(heard, FromSvc::Done(t, Ok(())) if t == Token(token));
         while !is_done(self.link.expect().unwrap().0) {}
@@ -190,7 +190,7 @@ fn a_service_is_asked_to_end_by_the_signal_that_it_knows() {
     bench("trap 'exit 0' USR1; echo ready; while :; do sleep 0.01; done", |bench| {
         bench.spawn(1);
         bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
-        bench.tell(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
+        bench.send_request(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
         let mut end = None;
         bench.until(|heard| {
             if let FromSvc::Exited(WEB, exit) = heard {
@@ -208,7 +208,7 @@ fn a_service_reads_its_files_again_when_it_is_asked_to() {
     bench(script, |bench| {
         bench.spawn(1);
         bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
-        bench.tell(&ToSvc::Reload(WEB));
+        bench.send_request(&ToSvc::Reload(WEB));
         bench.until(|heard| matches!(heard, FromSvc::LastOutput(line) if line[0] == "again"));
     });
 }
@@ -221,7 +221,7 @@ fn kill_takes_a_whole_family_that_does_not_listen() {
     bench(script, |bench| {
         bench.spawn(1);
         bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
-        bench.tell(&ToSvc::Act(Token(2), Action::Kill(WEB)));
+        bench.send_request(&ToSvc::Act(Token(2), Action::Kill(WEB)));
         let before = bench.until(|heard| matches!(heard, FromSvc::Done(Token(2), Ok(()))));
         let text = std::fs::read_to_string(bench.tree.join("services/web/cgroup.procs")).unwrap();
         assert_eq!(text, "", "{before:?}");
@@ -238,7 +238,7 @@ fn a_service_that_left_something_behind_does_not_start_beside_it() {
     bench("(sleep 1000 >&0 2>&0 &) ; exit 0", |bench| {
         bench.spawn(1);
         bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(0))));
-        bench.tell(&ToSvc::Act(Token(2), Action::Spawn(WEB, REASON)));
+        bench.send_request(&ToSvc::Act(Token(2), Action::Spawn(WEB, REASON)));
         bench.until(|heard| matches!(heard, FromSvc::Done(Token(2), Err(ActError::Errno(16)))));
     });
 }
@@ -257,16 +257,16 @@ fn slow_exit_does_not_delay_the_end_of_a_kill_and_the_next_start_waits_for_it() 
         let mut perl = std::process::Command::new("perl");
         perl.args(["-e", TRACER, pid]).stdin(input).stdout(std::process::Stdio::piped());
         // The helper reaps it.
-        std::io::read_to_string(perl.spawn().map(|it| it.stdout).unwrap().unwrap()).unwrap();
+        std::io::read_to_string(perl.spawn().map(|child| child.stdout).unwrap().unwrap()).unwrap();
 
-        bench.tell(&ToSvc::Act(Token(2), Action::Kill(WEB)));
+        bench.send_request(&ToSvc::Act(Token(2), Action::Kill(WEB)));
         let before = bench.until(|heard| matches!(heard, FromSvc::Done(Token(2), Ok(()))));
         assert!(matches!(before[..], [FromSvc::Exited(WEB, Exit::Signal(9))]), "{before:?}");
         let left = std::fs::read_to_string(bench.tree.join("services/web/cgroup.procs")).unwrap();
         assert_eq!(left.trim(), pid);
 
-        bench.tell(&ToSvc::Act(Token(3), Action::Spawn(WEB, REASON)));
-        bench.tell(&ToSvc::Probe(Token(998), ServiceId(9)));
+        bench.send_request(&ToSvc::Act(Token(3), Action::Spawn(WEB, REASON)));
+        bench.send_request(&ToSvc::Probe(Token(998), ServiceId(9)));
         assert!(matches!(bench.hear(), FromSvc::Probed(..)), "it started beside the old process");
         drop(release);
         bench.until(|heard| matches!(heard, FromSvc::Done(Token(3), Ok(()))));
@@ -279,12 +279,12 @@ fn every_action_may_be_asked_twice() {
         bench.spawn(1);
         bench.spawn(2);
         for token in [3, 4] {
-            bench.tell(&ToSvc::Act(Token(token), Action::Kill(WEB)));
+            bench.send_request(&ToSvc::Act(Token(token), Action::Kill(WEB)));
             bench.until(|heard| matches!(heard, FromSvc::Done(t, Ok(())) if *t == Token(token)));
         }
-        bench.tell(&ToSvc::Act(Token(5), Action::Terminate(WEB)));
+        bench.send_request(&ToSvc::Act(Token(5), Action::Terminate(WEB)));
         bench.until(|heard| matches!(heard, FromSvc::Done(Token(5), Ok(()))));
-        bench.tell(&ToSvc::Act(Token(6), Action::Kill(ServiceId(7))));
+        bench.send_request(&ToSvc::Act(Token(6), Action::Kill(ServiceId(7))));
         bench.until(|heard| matches!(heard, FromSvc::Done(Token(6), Err(ActError::Absent))));
     });
 }
@@ -294,7 +294,7 @@ fn a_drill_kills_the_main_process_only() {
     bench("(sleep 1000 >&0 2>&0 &); echo ready; exec sleep 1000", |bench| {
         bench.spawn(1);
         bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
-        bench.tell(&ToSvc::Drill);
+        bench.send_request(&ToSvc::Drill);
         bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Signal(9))));
         let left = std::fs::read_to_string(bench.tree.join("services/web/cgroup.procs")).unwrap();
         assert_eq!(left.lines().count(), 1);
@@ -305,11 +305,11 @@ fn a_drill_kills_the_main_process_only() {
 fn a_hook_runs_as_the_service_and_its_end_is_the_answer() {
     let promote = |token| ToSvc::Act(Token(token), Action::Promote(WEB, REASON));
     bench("echo ready; exec sleep 1000", |bench| {
-        bench.tell(&promote(1));
+        bench.send_request(&promote(1));
         bench.until(|heard| matches!(heard, FromSvc::Done(Token(1), Err(ActError::Absent))));
         bench.spawn(2);
         bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
-        bench.tell(&promote(3));
+        bench.send_request(&promote(3));
         // its output and its end arrive independently
         let (mut words, mut ended) = (Vec::new(), false);
         while words.is_empty() || !ended {
@@ -328,10 +328,10 @@ fn a_hook_that_hangs_dies_with_its_service_and_has_failed() {
     let demote = |token| ToSvc::Act(Token(token), Action::Demote(WEB));
     bench("exec sleep 1000", |bench| {
         bench.spawn(1);
-        bench.tell(&demote(2));
-        bench.tell(&demote(3));
+        bench.send_request(&demote(2));
+        bench.send_request(&demote(3));
         bench.until(|heard| matches!(heard, FromSvc::Done(Token(3), Err(ActError::Errno(16)))));
-        bench.tell(&ToSvc::Act(Token(4), Action::Kill(WEB)));
+        bench.send_request(&ToSvc::Act(Token(4), Action::Kill(WEB)));
         let before = bench.until(|heard| matches!(heard, FromSvc::Done(Token(4), Ok(()))));
         let killed = Err(ActError::Ended(Exit::Signal(9)));
         let told =
@@ -356,13 +356,13 @@ fn speaker(bytes: &str) -> String {
 fn what_runs_an_agent_is_asked_on_its_channel() {
     // The encoded form of Probed(Token(2), Ok(5)).
     bench_of(&speaker("\\000\\002\\000\\012"), has_agent, |bench| {
-        bench.tell(&ToSvc::Probe(Token(1), WEB));
+        bench.send_request(&ToSvc::Probe(Token(1), WEB));
         let nobody = FromSvc::Probed(Token(1), Err(ProbeError::Refused));
         bench.until(|heard| format!("{heard:?}") == format!("{nobody:?}"));
         bench.spawn(9);
-        bench.tell(&ToSvc::Probe(Token(2), WEB));
+        bench.send_request(&ToSvc::Probe(Token(2), WEB));
         bench.until(|heard| matches!(heard, FromSvc::Probed(Token(2), Ok(5))));
-        bench.tell(&ToSvc::Act(Token(3), Action::Terminate(WEB)));
+        bench.send_request(&ToSvc::Act(Token(3), Action::Terminate(WEB)));
         bench.until(|heard| matches!(heard, FromSvc::Done(Token(3), Ok(()))));
         // The stop request uses this channel too, and gets another answer that nobody asked for.
         bench.is_deaf_to(2);
@@ -375,7 +375,7 @@ fn what_speaks_out_of_turn_is_not_heard_any_more() {
     for bytes in ["\\000\\143\\000\\012", "\\377", "\\001\\002\\000"] {
         bench_of(&speaker(bytes), has_agent, |bench| {
             bench.spawn(1);
-            bench.tell(&ToSvc::Probe(Token(2), WEB));
+            bench.send_request(&ToSvc::Probe(Token(2), WEB));
             bench.is_deaf_to(1);
         });
     }
@@ -385,11 +385,11 @@ fn what_speaks_out_of_turn_is_not_heard_any_more() {
 fn a_role_that_is_not_told_when_it_ends_has_failed() {
     bench_of(&format!("{HEARS}; {HEARS}; exit 0"), has_agent, |bench| {
         bench.spawn(1);
-        bench.tell(&ToSvc::Act(Token(2), Action::Promote(WEB, REASON)));
-        bench.tell(&ToSvc::Act(Token(3), Action::Demote(WEB)));
+        bench.send_request(&ToSvc::Act(Token(2), Action::Promote(WEB, REASON)));
+        bench.send_request(&ToSvc::Act(Token(3), Action::Demote(WEB)));
         let done = |token, error| move |heard: &FromSvc| matches!(heard, FromSvc::Done(t, Err(e)) if *t == Token(token) && *e == error);
         bench.until(done(3, ActError::Errno(16)));
-        bench.tell(&ToSvc::Probe(Token(4), WEB));
+        bench.send_request(&ToSvc::Probe(Token(4), WEB));
         bench.until(done(2, ActError::Absent));
     });
 }
@@ -409,16 +409,16 @@ fn a_start_is_over_when_the_main_process_itself_says_so() {
         ),
         notifies,
         |bench| {
-            bench.tell(&ToSvc::Act(Token(1), Action::Spawn(WEB, REASON)));
+            bench.send_request(&ToSvc::Act(Token(1), Action::Spawn(WEB, REASON)));
             let before = bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
             assert!(!before.iter().any(started), "it has not said so yet");
-            bench.tell(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
+            bench.send_request(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
             bench.until(started);
         },
     );
     // A notification of another process is ignored.
     bench_of(&format!("{READY} & sleep 0.5; exit 7"), notifies, |bench| {
-        bench.tell(&ToSvc::Act(Token(1), Action::Spawn(WEB, REASON)));
+        bench.send_request(&ToSvc::Act(Token(1), Action::Spawn(WEB, REASON)));
         let before = bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(7))));
         assert!(!before.iter().any(started), "{before:?}");
         let failed = Err(ActError::Ended(Exit::Code(7)));
@@ -441,10 +441,10 @@ fn answers(token: u32, wanted: Result<i16, ProbeError>) -> impl Fn(&FromSvc) -> 
 fn a_program_beside_a_service_says_whether_it_is_well() {
     let asks = |setup: &mut ServiceSetup| setup.probe = beside("echo asked as $(id -u); exit 3");
     bench_of("sleep 1000", asks, |bench| {
-        bench.tell(&ToSvc::Probe(Token(1), WEB));
+        bench.send_request(&ToSvc::Probe(Token(1), WEB));
         bench.until(answers(1, Err(ProbeError::Refused)));
         bench.spawn(2);
-        bench.tell(&ToSvc::Probe(Token(3), WEB));
+        bench.send_request(&ToSvc::Probe(Token(3), WEB));
         let before = bench.until(answers(3, Err(ProbeError::Program(Exit::Code(3)))));
         assert_eq!(said(&before), ["asked as 4711"]);
     });
@@ -458,7 +458,7 @@ fn a_program_that_hangs_gives_way_to_the_next_one() {
     bench_of("exec sleep 1000", asks, |bench| {
         bench.spawn(1);
         for token in [2, 3] {
-            bench.tell(&ToSvc::Probe(Token(token), WEB));
+            bench.send_request(&ToSvc::Probe(Token(token), WEB));
             bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
         }
         let processes = bench.tree.join("services/web/cgroup.procs");
@@ -476,7 +476,7 @@ fn what_runs_before_a_service_is_asked_to_end_has_its_time() {
     bench_of(script, asks, |bench| {
         bench.spawn(1);
         bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
-        bench.tell(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
+        bench.send_request(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
         let before = bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(0))));
         assert_eq!(said(&before), ["STOP", "asked"]);
     });

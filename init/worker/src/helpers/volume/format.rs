@@ -80,7 +80,8 @@ pub(super) fn examine(disk: &Disk, size: u64) -> Result<Found> {
         return Ok(found);
     }
     // Within a file system that has grown, the page may belong to a file.
-    let outside = Superblock::parse(&first).is_none_or(|it| it.size <= mark_offset(size));
+    let outside =
+        Superblock::parse(&first).is_none_or(|superblock| superblock.size <= mark_offset(size));
     if outside && has(disk, mark_offset(size), UNFINISHED)? {
         return Ok(Found::Unformatted);
     }

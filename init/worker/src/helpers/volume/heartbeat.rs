@@ -49,7 +49,8 @@ pub(super) fn run(setup: &HeartbeatSetup, node: &Node) {
 }
 
 fn open(name: &str) -> Result<Disk> {
-    let found = partition::named(name).and_then(|it| it.ok_or_else(|| partition::absent(name)));
+    let found =
+        partition::named(name).and_then(|found| found.ok_or_else(|| partition::absent(name)));
     let disk = Disk::open(&found.map_err(Error::other)?.path())?;
     match holds_only_heartbeats(&disk)? {
         true => Ok(disk),

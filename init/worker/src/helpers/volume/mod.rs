@@ -91,7 +91,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         node.say(&FromVolume::Log(Level::Alert, trouble));
     }
     mirror::question::listen(
-        workers.iter().flatten().filter_map(|it| it.mirror.clone()).collect(),
+        workers.iter().flatten().filter_map(|worker| worker.mirror.clone()).collect(),
     )?;
     let worker = |id: VolumeId| workers.get(usize::from(id.0))?.as_ref();
     let order = |id, order| worker(id).is_some_and(|worker| worker.order(order));

@@ -55,14 +55,16 @@ impl Partition {
     }
 
     pub(super) fn is_alone_on_its_disk(&self) -> bool {
-        children(&self.disk).iter().filter(|it| it.join("partition").exists()).count() == 1
+        children(&self.disk).iter().filter(|child| child.join("partition").exists()).count() == 1
     }
 
     /// Its number on the disk. A SCSI disk is asked for its size too, which others announce.
     fn rescan(&self) -> Outcome<String> {
         let _ = fs::write(self.disk.join("device/rescan"), "1");
         let number = fs::read_to_string(self.disk.join(&self.device).join("partition"));
-        number.map(|it| it.trim().to_owned()).map_err(|_| format!("{} is gone", self.device))
+        number
+            .map(|number| number.trim().to_owned())
+            .map_err(|_| format!("{} is gone", self.device))
     }
 
     /// Adds the free space that follows it on the disk, if there is any.

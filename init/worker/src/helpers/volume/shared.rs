@@ -79,7 +79,7 @@ pub(super) fn serve(
             }
             Ok(Order::Unmount(token)) => {
                 let done = file_system::unmount(volume, || {
-                    held.iter().try_for_each(|it| it.release(setup))
+                    held.iter().try_for_each(|reservation| reservation.release(setup))
                 });
                 if done.is_ok() {
                     (held, mounted) = (None, false);

@@ -47,7 +47,10 @@ pub(crate) fn child(mut parent: Link) -> Result<()> {
     // This thread answers pings during a long round.
     let ((ask, asked), mut requests) = (std::sync::mpsc::channel(), parent.try_clone()?);
     std::thread::Builder::new().spawn(move || {
-        while requests.expect::<(Round, Vec<String>)>().is_ok_and(|(it, _)| ask.send(it).is_ok()) {}
+        while requests
+            .expect::<(Round, Vec<String>)>()
+            .is_ok_and(|(round, _)| ask.send(round).is_ok())
+        {}
     })?;
     for (round, secrets) in asked {
         let done = replica.round(round, &secrets).map_err(|error| error.to_string());

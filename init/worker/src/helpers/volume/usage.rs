@@ -22,7 +22,7 @@ impl Monitor {
     pub(super) fn measure(&mut self, volume: &Volume, device: &Path) -> Option<Usage> {
         let (free, used) = kodo_sys::disk::space(&file_system::place(&volume.name)).ok()?;
         let counter = Path::new("/sys/fs/ext4").join(device.file_name()?).join("errors_count");
-        let errors = fs::read_to_string(counter).ok().and_then(|it| it.trim().parse().ok());
+        let errors = fs::read_to_string(counter).ok().and_then(|text| text.trim().parse().ok());
         let usage = Usage { free, used, errors: errors.unwrap_or(0) };
         self.alerts(usage).iter().for_each(|text| volume.alert(text));
         Some(usage)

@@ -72,7 +72,7 @@ impl Nic {
     }
 
     pub(crate) fn transport(&self) -> Transport {
-        self.heartbeat.as_ref().map_or(Transport::Ethernet, |it| *it.get_ref())
+        self.heartbeat.as_ref().map_or(Transport::Ethernet, |written| *written.get_ref())
     }
 
     /// Whether two ports of a node are on the same NIC or bond.
@@ -87,7 +87,7 @@ impl Nic {
 
     /// The port without the places of its values.
     pub(crate) fn plain(&self) -> Option<cluster::Nic> {
-        let value = |it: &Spanned<u16>| *it.get_ref();
+        let value = |number: &Spanned<u16>| *number.get_ref();
         Some(cluster::Nic {
             role: *self.role.get_ref(),
             id: self.ids.first()?.get_ref().clone(),
@@ -108,11 +108,12 @@ impl Nic {
 pub(crate) fn port(sink: &mut Sink<'_>, entry: Entry<Table>, complete: &mut bool) -> Option<Nic> {
     let (span, mut raw) = (entry.span, entry.value);
     let addressed = raw.address.is_some();
-    let (addresses, dhcp) = match raw.address.take().map(|it| (it.span(), it.into_inner())) {
-        Some((_, OneOrList::List(list))) => (Some(list), None),
-        Some((place, OneOrList::One(Dhcp))) => (None, Some(place)),
-        None => (None, None),
-    };
+    let (addresses, dhcp) =
+        match raw.address.take().map(|address| (address.span(), address.into_inner())) {
+            Some((_, OneOrList::List(list))) => (Some(list), None),
+            Some((place, OneOrList::One(Dhcp))) => (None, Some(place)),
+            None => (None, None),
+        };
     let wanted = addresses.as_ref().map_or(0, Vec::len)
         + raw.gateway.as_ref().map_or(0, Vec::len)
         + raw.routes.as_ref().map_or(0, Vec::len);
@@ -148,7 +149,7 @@ pub(crate) fn port(sink: &mut Sink<'_>, entry: Entry<Table>, complete: &mut bool
         gateways,
         routes,
         heartbeat,
-        forward: raw.forward.filter(|it| *it.get_ref()).map(|it| it.span()),
+        forward: raw.forward.filter(|forward| *forward.get_ref()).map(|forward| forward.span()),
     };
     suits_role(sink, &nic, addressed);
     Some(nic)
@@ -273,7 +274,7 @@ fn suits_role(sink: &mut Sink<'_>, nic: &Nic, addressed: bool) {
     if let Some(forward) = nic.forward.as_ref().filter(|_| role != NicRole::Lan) {
         sink.error(forward, "only LAN ports forward packets").help("remove this line");
     }
-    let beats = nic.heartbeat.as_ref().filter(|it| *it.get_ref() != Transport::None);
+    let beats = nic.heartbeat.as_ref().filter(|transport| *transport.get_ref() != Transport::None);
     if let Some(beats) = beats.filter(|_| role == NicRole::Management) {
         sink.error(beats, "a management port carries no heartbeats")
             .help("remove this line, or give the port static addresses and `role = \"lan\"`");

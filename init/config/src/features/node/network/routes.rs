@@ -46,9 +46,9 @@ fn of_port(sink: &mut Sink<'_>, nic: &Nic, vips: &[&Cidr]) {
                 .help("keep one");
         }
     }
-    let gateways = gateways.iter().map(|it| (it.span(), *it.get_ref()));
+    let gateways = gateways.iter().map(|gateway| (gateway.span(), *gateway.get_ref()));
     for (place, address) in
-        gateways.chain(nic.routes.iter().map(|it| (it.span(), it.get_ref().via)))
+        gateways.chain(nic.routes.iter().map(|route| (route.span(), route.get_ref().via)))
     {
         router(sink, nic, vips, place, address);
     }
@@ -76,7 +76,7 @@ fn router(sink: &mut Sink<'_>, nic: &Nic, vips: &[&Cidr], place: Range<usize>, a
 
 /// Whether a router has a link-local address, which every port with IPv6 reaches.
 fn is_link_local(own: &Cidr, router: IpAddr) -> bool {
-    own.address.is_ipv6() && matches!(router, IpAddr::V6(it) if it.is_unicast_link_local())
+    own.address.is_ipv6() && matches!(router, IpAddr::V6(ipv6) if ipv6.is_unicast_link_local())
 }
 
 /// Reports routes of one node that compete.
@@ -84,7 +84,7 @@ fn of_node(sink: &mut Sink<'_>, node: &Node) {
     let (mut families, mut networks) = (Unique::new(), Unique::new());
     for nic in &node.nics {
         for ipv4 in [true, false] {
-            let gateway = nic.gateways.iter().find(|it| it.get_ref().is_ipv4() == ipv4);
+            let gateway = nic.gateways.iter().find(|gateway| gateway.get_ref().is_ipv4() == ipv4);
             if let Some(gateway) = gateway.filter(|_| *nic.role.get_ref() != NicRole::Crossover)
                 && let Some(first) = families.insert(ipv4, gateway.span())
             {

@@ -181,7 +181,9 @@ impl Session {
                 }
                 Ok(match self.news()? {
                     Some(News::Piece(bytes, total)) => Answer::Piece { bytes, total },
-                    Some(News::Ended(result)) => Answer::Done(result.map_err(|it| it.to_string())?),
+                    Some(News::Ended(result)) => {
+                        Answer::Done(result.map_err(|error| error.to_string())?)
+                    }
                     Some(News::Hungry) | None => Answer::Wait,
                 })
             }
@@ -239,7 +241,7 @@ impl Session {
     /// Stops the worker, and then removes what an import has left: its own files, or the old ones.
     fn end(&mut self, result: Outcome) {
         self.wish = Wish::End(result);
-        let (worker, root) = (self.worker.take().map(|it| it.thread), self.root.clone());
+        let (worker, root) = (self.worker.take().map(|worker| worker.thread), self.root.clone());
         if self.setup.direction == Direction::Import && self.cleaner.is_none() {
             self.cleaner = Some(thread::spawn(move || {
                 worker.into_iter().for_each(|thread| drop(thread.join()));
@@ -268,23 +270,24 @@ impl Worker {
     fn start(direction: Direction, root: PathBuf) -> Worker {
         let ((sender, news), (pieces, input)) = (sync_channel(1), channel());
         let thread = thread::spawn(move || {
-            let tell = |news| sender.send(news).map_err(|_| io::Error::from(ErrorKind::BrokenPipe));
+            let report =
+                |news| sender.send(news).map_err(|_| io::Error::from(ErrorKind::BrokenPipe));
             let result = match direction {
-                Direction::Export => export(&root, tell),
+                Direction::Export => export(&root, report),
                 Direction::Import => {
-                    import(&root, || tell(News::Hungry).map(|()| input.recv().ok()))
+                    import(&root, || report(News::Hungry).map(|()| input.recv().ok()))
                 }
             };
             // Nobody waits for the result of a cancelled transfer.
-            let _ = tell(News::Ended(result));
+            let _ = report(News::Ended(result));
         });
         Worker { thread, news, pieces: Some(pieces) }
     }
 }
 
-fn export(root: &Path, tell: impl Fn(News) -> Result<()>) -> Result<Summary> {
+fn export(root: &Path, report: impl Fn(News) -> Result<()>) -> Result<Summary> {
     let before = pack::survey(root)?;
-    let pieces = Outgoing(|piece| tell(News::Piece(piece, before.bytes)));
+    let pieces = Outgoing(|piece| report(News::Piece(piece, before.bytes)));
     pack::pack(root, before, BufWriter::with_capacity(PIECE, pieces))
 }
 

@@ -82,7 +82,8 @@ impl Archives {
 pub(super) fn serve(volume: &Volume, events: &Receiver<Event>) {
     let mut server = Server { volume, mounted: false, process: None, transfer: None, torn: false };
     loop {
-        let left = |it: &Transfer| (it.asked_at + IDLE).saturating_sub(clock::boottime());
+        let left =
+            |transfer: &Transfer| (transfer.asked_at + IDLE).saturating_sub(clock::boottime());
         match events.recv_timeout(server.transfer.as_ref().map_or(IDLE, left)) {
             Ok(Event::Request(relayed, memory)) => server.request(&relayed, &memory),
             Ok(Event::Mounted) => server.mounted(),
@@ -143,7 +144,7 @@ impl Server<'_> {
         self.mounted = true;
         // A child without a link removes what an interrupted import has left.
         if Staging::find(&file_system::place(&self.volume.name))
-            .is_some_and(|it| it.has_leftovers())
+            .is_some_and(|place| place.has_leftovers())
             && let Err(error) = self.start(Direction::Import)
         {
             self.volume.alert(&format!("the leftovers of an import cannot be removed: {error}"));
@@ -164,7 +165,7 @@ impl Server<'_> {
         if relayed.step.number == 0 {
             self.begin(direction)?;
         }
-        let transfer = self.transfer.as_mut().filter(|it| it.direction == direction);
+        let transfer = self.transfer.as_mut().filter(|transfer| transfer.direction == direction);
         let transfer = transfer.ok_or_else(|| format!("the {direction} has ended on this node"))?;
         let wish = match transfer.ask(relayed, memory) {
             Ok(reply) => reply?,
@@ -199,7 +200,7 @@ impl Server<'_> {
         if !self.mounted || self.torn {
             return Err("the volume is not in use on this node".to_owned());
         }
-        if let Some(other) = self.transfer.as_ref().filter(|it| it.is_active()) {
+        if let Some(other) = self.transfer.as_ref().filter(|transfer| transfer.is_active()) {
             return Err(format!(
                 "an {} is in progress; an abandoned one ends after {} s",
                 other.direction,
@@ -236,13 +237,15 @@ impl Server<'_> {
 
     /// Puts the imported files in the place of the old ones.
     fn replace(&mut self) {
-        let Some(transfer) = self.transfer.as_mut().filter(|it| it.direction == Direction::Import)
+        let Some(transfer) =
+            self.transfer.as_mut().filter(|transfer| transfer.direction == Direction::Import)
         else {
             return;
         };
         self.volume.log(Level::Info, "replacing all its files with the imported ones");
         let place = file_system::place(&self.volume.name);
-        let done = Staging::create(&place).and_then(|it| it.commit().and_then(|()| it.finish()));
+        let done = Staging::create(&place)
+            .and_then(|staging| staging.commit().and_then(|()| staging.finish()));
         self.torn = done.is_err();
         transfer.replaced = Some(done.map(drop).map_err(|error| {
             format!(

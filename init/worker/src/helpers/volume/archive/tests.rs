@@ -109,7 +109,8 @@ fn import(root: &Path, archive: &[u8]) -> Result<(), String> {
     let mut pieces = archive.chunks(PIECE).peekable();
     let mut stage = Stage::Running;
     let result = loop {
-        let request = pieces.peek().map_or(Request::Replace, |it| Request::Write(it.to_vec()));
+        let request =
+            pieces.peek().map_or(Request::Replace, |piece| Request::Write(piece.to_vec()));
         match operator.ask(&request, &stage) {
             Answer::Written => drop(pieces.next()),
             Answer::Done(_) => break Ok(()),
@@ -138,7 +139,7 @@ fn files_modes_and_owners_survive_in_both_directions() {
     assert_eq!(listing(&scratch.path().join("x")), expected, "unpacked by GNU tar");
 
     let theirs =
-        ["gnu", "pax"].map(|it| shell(original.path(), &format!("tar --format={it} -c .")));
+        ["gnu", "pax"].map(|kind| shell(original.path(), &format!("tar --format={kind} -c .")));
     for archive in [&ours].into_iter().chain(&theirs) {
         let target = tempfile::tempdir().unwrap();
         shell(target.path(), "mkdir db; touch db/other stale");

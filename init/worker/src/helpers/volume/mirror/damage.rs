@@ -25,7 +25,9 @@ pub(super) enum Verdict {
 /// `sector` is the logical sector size of the disk.
 fn verdict(metadata: Metadata, found: Found, sector: u64) -> Verdict {
     match found {
-        Found::FileSystem(it) if it.sector < sector => Verdict::Refuse(Problem::SectorSize),
+        Found::FileSystem(superblock) if superblock.sector < sector => {
+            Verdict::Refuse(Problem::SectorSize)
+        }
         Found::FileSystem(_) | Found::Unformatted => Verdict::Sound,
         // Only this replica has the writes since it began to run degraded.
         Found::Damaged if !metadata.alone => Verdict::Rebuild,
@@ -37,7 +39,7 @@ fn verdict(metadata: Metadata, found: Found, sector: u64) -> Verdict {
 /// Examines the replica on a partition.
 pub(super) fn examine(partition: &Path) -> Outcome<Verdict> {
     let examined = || {
-        let Some(metadata) = metadata(partition)?.filter(|it| !it.new) else {
+        let Some(metadata) = metadata(partition)?.filter(|metadata| !metadata.new) else {
             return Ok(Verdict::Sound);
         };
         let found = format::examine(&Disk::open(partition)?, metadata.size)?;
@@ -73,7 +75,7 @@ impl Mirror {
         let (copy, primary) = (state.copy, state.replica.is_primary());
         drop(state);
         if copy == CopyState::Unusable
-            || examine(partition).ok().is_none_or(|it| it == Verdict::Sound)
+            || examine(partition).ok().is_none_or(|verdict| verdict == Verdict::Sound)
         {
             return;
         }
@@ -94,7 +96,7 @@ impl Mirror {
         (state.facts.problem, state.copy) = (Some(problem), CopyState::Unusable);
         self.volume.alert(problem.text());
         self.volume.facts(state.facts);
-        self.tell(&mut state);
+        self.publish(&mut state);
     }
 
     /// Marks the disconnected replica as inconsistent. No data changes until it connects to a

@@ -136,7 +136,7 @@ impl Mirror {
         state.declines = true;
         if !state.replica.is_primary() {
             state.questions.drain(..).for_each(|question| question.answer(false));
-            self.tell(&mut state);
+            self.publish(&mut state);
         }
     }
 
@@ -318,7 +318,7 @@ impl Mirror {
             "fence-peer" => {
                 state.questions.push(question);
                 state.number = state.number.wrapping_add(1);
-                self.tell(&mut state);
+                self.publish(&mut state);
             }
             // Each attempt to connect finds it again.
             "split-brain" if !core::mem::replace(&mut state.facts.diverged, true) => {
@@ -339,12 +339,12 @@ impl Mirror {
         if number == state.number {
             state.went_alone = true;
             state.questions.drain(..).for_each(|question| question.answer(true));
-            self.tell(&mut state);
+            self.publish(&mut state);
         }
     }
 
     /// Reports the copy here to PID 1, if something has changed.
-    fn tell(&self, state: &mut State) {
+    fn publish(&self, state: &mut State) {
         let status = CopyStatus { state: state.copy, asks: !state.questions.is_empty() };
         let news = Some((status, state.number));
         if state.told != news {

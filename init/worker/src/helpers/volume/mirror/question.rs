@@ -70,8 +70,8 @@ pub(in crate::helpers::volume) fn listen(mirrors: Vec<Arc<Mirror>>) -> Result<()
             else {
                 continue;
             };
-            let is = |it: &&Arc<Mirror>| {
-                object == it.drbd.name || object == format!("minor-{}", it.volume.id.0)
+            let is = |mirror: &&Arc<Mirror>| {
+                object == mirror.drbd.name || object == format!("minor-{}", mirror.volume.id.0)
             };
             if let Some(mirror) = mirrors.iter().find(is) {
                 mirror.hear(command, Question(stream));

@@ -64,7 +64,7 @@ fn parse(text: &str, minor: u8) -> Status {
         resync: progress("sync'ed:"),
         comparison: progress("verified:"),
         differing: after("oos:")
-            .and_then(|it| it.parse().ok())
+            .and_then(|text| text.parse().ok())
             .unwrap_or(0u64)
             .saturating_mul(1024),
     }

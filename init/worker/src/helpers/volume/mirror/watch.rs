@@ -99,7 +99,7 @@ impl Mirror {
             state
                 .facts
                 .problem
-                .take_if(|it| matches!(it, Problem::PeerTooSmall | Problem::Unrelated));
+                .take_if(|problem| matches!(problem, Problem::PeerTooSmall | Problem::Unrelated));
         }
         let is_first = state.facts.problem != Some(Problem::Unreadable);
         let rescues = diskless && is_first && state.replica.is_source();
@@ -109,7 +109,7 @@ impl Mirror {
         } else if let Some(copy) = state.replica.state(alone).filter(|_| !state.reattaches) {
             state.copy = copy;
         }
-        self.tell(&mut state);
+        self.publish(&mut state);
         self.report(&mut state);
         let leaves = diskless && !state.replica.has_given_up() && !state.replica.is_primary();
         let new = state.replica.both_new() && found.is_some_and(|found| found.new);
@@ -162,13 +162,13 @@ impl Mirror {
         self.volume.alert(Problem::Unreadable.text());
         let attach = || self.drbd.attach_disk(partition).inspect_err(|_| clock::sleep(SETTLES));
         let attached = self.drbd.disconnect(&self.setup);
-        let attached =
-            attached.and_then(|()| (1..ATTACHES).fold(attach(), |it, _| it.or_else(|_| attach())));
+        let attached = attached
+            .and_then(|()| (1..ATTACHES).fold(attach(), |result, _| result.or_else(|_| attach())));
         if let Err(why) = attached {
             self.volume.alert(&format!("its disk cannot be attached again: {why}"));
             let mut state = self.state();
             (state.reattaches, state.copy) = (false, CopyState::Unusable);
-            self.tell(&mut state);
+            self.publish(&mut state);
         }
     }
 
@@ -227,7 +227,7 @@ impl Mirror {
         // about the present connection.
         if status::read(self.volume.id.0).connected {
             old.into_iter().for_each(|question| question.answer(false));
-            self.tell(&mut state);
+            self.publish(&mut state);
         } else {
             state.questions = old;
         }
