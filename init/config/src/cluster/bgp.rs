@@ -7,6 +7,8 @@ use core::time::Duration;
 use kodo_settings::monitoring::Hidden;
 use serde::{Deserialize, Serialize};
 
+use super::Cluster;
+
 /// The default hold time, and the range of RFC 4271 as far as it is of use.
 pub(crate) const HOLD_TIME: Duration = Duration::from_secs(9);
 
@@ -103,5 +105,34 @@ impl fmt::Display for Community {
             Community::Standard(asn, value) => write!(f, "{asn}:{value}"),
             Community::Large(asn, first, second) => write!(f, "{asn}:{first}:{second}"),
         }
+    }
+}
+
+impl Cluster {
+    /// The settings for the file's hash: those that release 0.3.0 has, and the others if any is used.
+    pub(super) fn hashed_bgp(&self) -> (impl Serialize, Option<impl Serialize>) {
+        let speakers =
+            Vec::from_iter(self.bgp.iter().map(|Speaker { id, asn, bfd, peers, .. }| {
+                (
+                    id,
+                    asn,
+                    bfd,
+                    Vec::from_iter(
+                        peers
+                            .iter()
+                            .map(|peer| (peer.address, peer.local, peer.asn, &peer.password)),
+                    ),
+                )
+            }));
+        let sessions = Vec::from_iter(
+            self.bgp.iter().flat_map(|speaker| &speaker.peers).map(|peer| peer.session),
+        );
+        let announcements = Vec::from_iter(self.vips.iter().map(|vip| &vip.announcement));
+        let is_used = sessions.iter().any(|session| *session != Session::default())
+            || announcements.iter().any(|announcement| **announcement != Announcement::default());
+        (
+            (speakers, Vec::from_iter(self.vips.iter().map(|vip| vip.routed))),
+            is_used.then_some((sessions, announcements)),
+        )
     }
 }

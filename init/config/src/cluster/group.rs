@@ -5,6 +5,8 @@ use core::time::Duration;
 use kodo_engine::config::{Affinity, Failback, HealthRule, OnStopFailure};
 use serde::Serialize;
 
+use super::identity::Hash;
+
 /// An ordered set of resources that runs on one node, or as a clone on several.
 #[derive(Clone, Debug, Serialize)]
 pub struct Group {
@@ -128,5 +130,15 @@ impl Group {
     pub fn may_run(&self, node: usize) -> bool {
         let never = Location { node, worth: Worth::Never };
         self.prefer.contains(&node) && !self.locations.contains(&never)
+    }
+}
+
+/// Adds the settings that are left out of the serialized Group, if the file sets them.
+pub(super) fn hash_newer_settings(groups: &[Group], hash: &mut Hash) {
+    for group in groups.iter().filter(|group| !group.retry_when_down) {
+        hash.add("no retry", &group.name);
+    }
+    for group in groups.iter().filter(|group| group.optional_clone.is_some()) {
+        hash.add("optional clone", &(&group.name, group.optional_clone));
     }
 }

@@ -15,6 +15,18 @@ use super::bgp::{Announcement, Session, Speaker};
 use super::node::Node;
 use super::port::Nic;
 use super::service::BUSY_TIMEOUT;
+use super::{group, node, proxy, service, vip};
+
+/// A file's hash, while it is computed.
+pub(super) struct Hash(Sha256);
+
+impl Hash {
+    /// Adds a value under a label that no other setting has.
+    pub(super) fn add(&mut self, label: &str, value: &impl Serialize) {
+        self.0.update(label);
+        self.0.update(encoded(value));
+    }
+}
 
 /// Why a machine cannot tell which node it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,72 +111,23 @@ impl Cluster {
                 digest.update(b"viewer");
             }
         }
+        let mut hash = Hash(digest);
         // Newer settings enter the hash only if the file has them, so that an unchanged file keeps
         // its hash.
         if let Some(range) = &self.boot_range {
-            digest.update(b"boot range");
-            digest.update(encoded(range));
+            hash.add("boot range", range);
         }
-        for node in &self.nodes {
-            if let Some(number) = &node.serial_number {
-                digest.update(b"serial number");
-                digest.update(encoded(&(&node.name, number)));
-            }
-            for (at, nic) in node.nics.iter().enumerate() {
-                if let Some(settings) = nic.newer_settings() {
-                    digest.update(b"port");
-                    digest.update(encoded(&(&node.name, at, settings)));
-                }
-                if nic.tuning != Default::default() {
-                    digest.update(b"tuning");
-                    digest.update(encoded(&(&node.name, at, nic.tuning)));
-                }
-            }
-            if let Some(partition) = &node.heartbeat_partition {
-                digest.update(b"heartbeat partition");
-                digest.update(encoded(&(&node.name, partition)));
-            }
-        }
-        for node in self.nodes.iter().filter(|node| !node.fences.is_empty()) {
-            // A password can be guessed, but not by this hash: the random keys are in it too.
-            let passwords: Vec<&str> = node.fences.iter().map(|fence| &*fence.password.0).collect();
-            digest.update(b"fences");
-            digest.update(encoded(&(&node.name, &node.fences, passwords)));
-        }
-        for vip in self.vips.iter().filter(|vip| vip.addresses.len() > 1) {
-            digest.update(b"addresses");
-            digest.update(encoded(&(&vip.name, &vip.addresses)));
-        }
+        node::hash_newer_settings(&self.nodes, &mut hash);
+        vip::hash_newer_settings(&self.vips, &mut hash);
         if (self.udp_port, self.announce_rate) != (UDP_PORT, ANNOUNCE_RATE) {
-            digest.update(b"network");
-            digest.update(encoded(&(self.udp_port, self.announce_rate)));
+            hash.add("network", &(self.udp_port, self.announce_rate));
         }
-        for group in self.groups.iter().filter(|group| !group.retry_when_down) {
-            digest.update(b"no retry");
-            digest.update(encoded(&group.name));
-        }
-        for group in self.groups.iter().filter(|group| group.optional_clone.is_some()) {
-            digest.update(b"optional clone");
-            digest.update(encoded(&(&group.name, group.optional_clone)));
-        }
+        group::hash_newer_settings(&self.groups, &mut hash);
         if !self.volumes.is_empty() {
-            digest.update(b"volumes");
-            digest.update(encoded(&self.volumes));
+            hash.add("volumes", &self.volumes);
         }
-        for service in
-            self.services.iter().filter(|service| service.probe.busy_timeout != BUSY_TIMEOUT)
-        {
-            digest.update(b"busy timeout");
-            digest.update(encoded(&(&service.name, service.probe.busy_timeout)));
-        }
-        for proxy in self.proxies.iter().filter(|proxy| proxy.max_connections.is_some()) {
-            digest.update(b"max connections");
-            digest.update(encoded(&(&proxy.name, proxy.max_connections)));
-        }
-        for proxy in self.proxies.iter().filter(|proxy| proxy.threads.is_some()) {
-            digest.update(b"threads");
-            digest.update(encoded(&(&proxy.name, proxy.threads)));
-        }
+        service::hash_newer_settings(&self.services, &mut hash);
+        proxy::hash_newer_settings(&self.proxies, &mut hash);
         let tls = self.admin.iter().map(|admin| &admin.tls).find(|tls| tls.mode != TlsMode::Off);
         let tls = tls.map(|tls| {
             let certificates = tls.certificates.iter().flatten().map(|certificate| &certificate.0);
@@ -198,11 +161,11 @@ impl Cluster {
             ),
         ] {
             if let Some(settings) = settings {
-                digest.update(label);
-                digest.update(settings);
+                hash.0.update(label);
+                hash.0.update(settings);
             }
         }
-        let digest = digest.finalize();
+        let digest = hash.0.finalize();
         u64::from_be_bytes(first(&digest))
     }
 
@@ -228,33 +191,4 @@ pub(crate) fn spec_hash(of: &impl Serialize) -> u32 {
 /// The first bytes of a digest.
 fn first<const N: usize>(digest: &[u8]) -> [u8; N] {
     core::array::from_fn(|i| digest[i])
-}
-
-impl Cluster {
-    /// The settings for the file's hash: those that release 0.3.0 has, and the others if any is used.
-    pub(crate) fn hashed_bgp(&self) -> (impl Serialize, Option<impl Serialize>) {
-        let speakers =
-            Vec::from_iter(self.bgp.iter().map(|Speaker { id, asn, bfd, peers, .. }| {
-                (
-                    id,
-                    asn,
-                    bfd,
-                    Vec::from_iter(
-                        peers
-                            .iter()
-                            .map(|peer| (peer.address, peer.local, peer.asn, &peer.password)),
-                    ),
-                )
-            }));
-        let sessions = Vec::from_iter(
-            self.bgp.iter().flat_map(|speaker| &speaker.peers).map(|peer| peer.session),
-        );
-        let announcements = Vec::from_iter(self.vips.iter().map(|vip| &vip.announcement));
-        let is_used = sessions.iter().any(|session| *session != Session::default())
-            || announcements.iter().any(|announcement| **announcement != Announcement::default());
-        (
-            (speakers, Vec::from_iter(self.vips.iter().map(|vip| vip.routed))),
-            is_used.then_some((sessions, announcements)),
-        )
-    }
 }

@@ -7,6 +7,7 @@ use kodo_settings::fence::{self, Device};
 use kodo_settings::password::Password;
 use serde::Serialize;
 
+use super::identity::Hash;
 use super::port::Nic;
 
 /// One machine.
@@ -139,4 +140,29 @@ pub enum PathKind {
     Serial,
     /// A partition on a shared disk. To a node it is one more line, after its serial ones.
     Disk,
+}
+
+/// Adds the settings that are left out of the serialized Node, if the file sets them.
+pub(super) fn hash_newer_settings(nodes: &[Node], hash: &mut Hash) {
+    for node in nodes {
+        if let Some(number) = &node.serial_number {
+            hash.add("serial number", &(&node.name, number));
+        }
+        for (at, nic) in node.nics.iter().enumerate() {
+            if let Some(settings) = nic.newer_settings() {
+                hash.add("port", &(&node.name, at, settings));
+            }
+            if nic.tuning != Default::default() {
+                hash.add("tuning", &(&node.name, at, nic.tuning));
+            }
+        }
+        if let Some(partition) = &node.heartbeat_partition {
+            hash.add("heartbeat partition", &(&node.name, partition));
+        }
+    }
+    for node in nodes.iter().filter(|node| !node.fences.is_empty()) {
+        // A password can be guessed, but not by this hash: the random keys are in it too.
+        let passwords: Vec<&str> = node.fences.iter().map(|fence| &*fence.password.0).collect();
+        hash.add("fences", &(&node.name, &node.fences, passwords));
+    }
 }

@@ -9,6 +9,8 @@ use kodo_settings::network::Cidr;
 use serde::Serialize;
 use toml::Spanned;
 
+use super::identity::Hash;
+
 pub(crate) type Headers = BTreeMap<Spanned<String>, Spanned<String>>;
 
 /// A checked proxy.
@@ -160,5 +162,15 @@ impl ProxyRoute {
     /// Its regular expressions.
     pub fn regexes(&self) -> impl Iterator<Item = &String> {
         self.path_regex.iter().chain(self.header_regex.iter().map(|(_, regex)| regex))
+    }
+}
+
+/// Adds the settings that are left out of the serialized Proxy, if the file sets them.
+pub(super) fn hash_newer_settings(proxies: &[Proxy], hash: &mut Hash) {
+    for proxy in proxies.iter().filter(|proxy| proxy.max_connections.is_some()) {
+        hash.add("max connections", &(&proxy.name, proxy.max_connections));
+    }
+    for proxy in proxies.iter().filter(|proxy| proxy.threads.is_some()) {
+        hash.add("threads", &(&proxy.name, proxy.threads));
     }
 }

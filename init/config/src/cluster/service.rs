@@ -6,6 +6,7 @@ use kodo_settings::service::{Bounds, ProbeKind, Signal};
 use serde::{Serialize, Serializer};
 use toml::Spanned;
 
+use super::identity::Hash;
 use super::identity::spec_hash;
 use super::root::Root;
 
@@ -168,4 +169,11 @@ pub enum Recipe {
     Ready(String),
     /// A directory, relative to the cluster file.
     Directory(String),
+}
+
+/// Adds the settings that are left out of the serialized Service, if the file sets them.
+pub(super) fn hash_newer_settings(services: &[Service], hash: &mut Hash) {
+    for service in services.iter().filter(|service| service.probe.busy_timeout != BUSY_TIMEOUT) {
+        hash.add("busy timeout", &(&service.name, service.probe.busy_timeout));
+    }
 }

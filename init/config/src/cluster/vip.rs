@@ -4,6 +4,7 @@ use kodo_settings::network::Cidr;
 use serde::{Serialize, Serializer};
 
 use super::bgp::Announcement;
+use super::identity::Hash;
 
 /// A virtual IP: one address, or several that move together.
 #[derive(Clone, Debug, Serialize)]
@@ -34,5 +35,12 @@ impl Vip {
         self.addresses
             .iter()
             .any(|own| other.addresses.iter().any(|address| address.address == own.address))
+    }
+}
+
+/// Adds the settings that are left out of the serialized Vip, if the file sets them.
+pub(super) fn hash_newer_settings(vips: &[Vip], hash: &mut Hash) {
+    for vip in vips.iter().filter(|vip| vip.addresses.len() > 1) {
+        hash.add("addresses", &(&vip.name, &vip.addresses));
     }
 }
