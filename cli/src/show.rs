@@ -68,6 +68,8 @@ fn facts(status: &Status) -> String {
         let _ = write!(out, "cluster file: {}, staged {staged}", status.file);
         if !status.waits_for.is_empty() {
             let _ = write!(out, ", waits for {}", status.waits_for.join(", "));
+        } else {
+            out.push_str("; if no `kodo apply` is running, run it again");
         }
         out.push('\n');
     }
@@ -266,7 +268,7 @@ fn rejected(status: &Status) -> String {
         (c.stale, "stale"),
         (c.twin, "from a duplicate node"),
         (c.noise, "bytes of noise"),
-        (c.unsent, "that could not be sent"),
+        (c.unsent, "own frames that could not be sent, as before a link is up"),
     ])
 }
 

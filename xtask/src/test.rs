@@ -329,7 +329,7 @@ impl Run<'_> {
                 passed = succeeds(Command::new(std::env::current_exe()?).args(words.split(' ')))?;
             }
             Work::Page => {
-                passed = npm(&["run", "--silent", "check"])? && npm(&["test", "--silent"])?
+                passed = npm(&["run", "--silent", "check"])? && npm(&["test", "--silent"])?;
             }
             Work::Units => {
                 let in_other_parts = [&[SIMULATION, MODEL, LAB, SOAK][..], &RANDOM].concat();

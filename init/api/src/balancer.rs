@@ -88,8 +88,14 @@ impl Balancer {
         let name = &self.name;
         let is_served =
             self.servers.iter().any(|server| !server.emergency && server.state == ServerState::Up);
-        let unknown =
-            || (!is_served).then(|| format!("{name} has no server that is known to be up"));
+        let unknown = || {
+            let unchecked = self
+                .servers
+                .iter()
+                .find(|server| server.state == ServerState::Unknown && !server.reason.is_empty());
+            let why = unchecked.map_or(String::new(), |server| format!(": {}", server.reason));
+            (!is_served).then(|| format!("{name} has no server that is known to be up{why}"))
+        };
         let down = self.servers.iter().filter(|server| server.state == ServerState::Down);
         let down = down.map(move |server| {
             format!("{name}: server {} is down: {}", server.address, server.reason)

@@ -125,7 +125,7 @@ impl<T: Send + 'static> Outbox<T> {
         let shared = Arc::new((Mutex::new(queue), Condvar::new()));
         let worker = Outbox(shared.clone());
         let report = move |outcome, text: String| {
-            reporter.iter().for_each(|reporter| reporter.report(outcome, &text))
+            reporter.iter().for_each(|reporter| reporter.report(outcome, &text));
         };
         std::thread::spawn(move || worker.deliver(send, report));
         Outbox(shared)

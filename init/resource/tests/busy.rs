@@ -64,10 +64,10 @@ impl Node {
             while let Some(action) = supervisor.poll_action() {
                 match (action, behaviour) {
                     (Action::Spawn(..), _) => {
-                        supervisor.handle_acted(now, WEB, ActionKind::Spawn, Ok(()))
+                        supervisor.handle_acted(now, WEB, ActionKind::Spawn, Ok(()));
                     }
                     (Action::Kill(_), _) => {
-                        supervisor.handle_acted(now, WEB, ActionKind::Kill, Ok(()))
+                        supervisor.handle_acted(now, WEB, ActionKind::Kill, Ok(()));
                     }
                     (Action::Probe(_), Behaviour::Answers(result)) => {
                         supervisor.handle_probed(now, WEB, result);

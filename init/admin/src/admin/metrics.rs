@@ -170,7 +170,7 @@ fn groups(
     status.groups.iter().for_each(|group| text.value(&[("group", &group.name)], group.failures));
     text.family("failovers_total", "Failovers of a group to this node.");
     status.groups.iter().for_each(|group| {
-        text.value(&[("group", &group.name)], counts.get(&group.name).unwrap_or(&0))
+        text.value(&[("group", &group.name)], counts.get(&group.name).unwrap_or(&0));
     });
     text.family(
         "failover_duration_seconds",
@@ -190,7 +190,7 @@ fn volumes(text: &mut Text, status: &Status) {
     let mirrored =
         status.volumes.iter().filter(|volume| volume.kind == kodo_api::VolumeKind::Mirrored);
     mirrored.for_each(|volume| {
-        text.flag(&[("volume", &volume.name)], volume.copy == CopyState::InSync)
+        text.flag(&[("volume", &volume.name)], volume.copy == CopyState::InSync);
     });
     text.family("volume_used_ratio", "The used part of a volume that is mounted on this node.");
     for (volume, used) in

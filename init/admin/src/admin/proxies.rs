@@ -93,6 +93,7 @@ pub(super) async fn routes(proxy: &Proxies) -> Vec<Balancer> {
     };
     // A server that is missing from the table stays unknown.
     let both = timeout(limits::PROXY_TIMEOUT, both).await;
+    let is_late = both.is_err();
     let Some((newest, old)) = both.unwrap_or(Some(Default::default())) else { return Vec::new() };
     let open = |row: Row<'_>| row.get("scur").parse().unwrap_or(0);
     let mut rows = BTreeMap::new();
@@ -112,6 +113,9 @@ pub(super) async fn routes(proxy: &Proxies) -> Vec<Balancer> {
                     server.state = ServerState::Spare;
                 }
                 is_served |= server.state == ServerState::Up;
+            } else if is_late {
+                "HAProxy did not report in time; it may be overloaded"
+                    .clone_into(&mut server.reason);
             }
         }
     }

@@ -11,10 +11,8 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use super::Cluster;
-use super::bgp::{Announcement, Session, Speaker};
 use super::node::Node;
 use super::port::Nic;
-use super::service::BUSY_TIMEOUT;
 use super::{group, node, proxy, service, vip};
 
 /// A file's hash, while it is computed.

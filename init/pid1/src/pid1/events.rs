@@ -62,6 +62,7 @@ impl Pid1 {
             FromNet::Unusable(why) => {
                 self.note(Level::Alert, &format!("{why}: it cannot be used"));
             }
+            FromNet::RingsUnchanged(text) => self.note(Level::Warn, &text),
             FromNet::Queues(nic, queues) => {
                 _ = self.processes.try_send(
                     Process::Admin,

@@ -490,7 +490,12 @@ impl Pid1 {
     /// longer wait for it.
     fn refuse(&mut self, asked: Asked, refused: FileRefused) {
         let answer = kodo_api::Error::from(refused.clone());
-        let why = answer.error.lines().next().unwrap_or_default();
+        let mut lines = answer.error.lines();
+        let mut why = lines.next().unwrap_or_default().to_owned();
+        if why.ends_with(':') {
+            // It introduces a list, whose first entry is an example.
+            why = format!("{why} {}", lines.next().unwrap_or_default().trim());
+        }
         match asked {
             Asked::Question(question) => {
                 let text = format!("a cluster file of {} is refused: {why}", question.by);

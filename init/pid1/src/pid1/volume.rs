@@ -154,7 +154,7 @@ impl Pid1 {
             FromVolume::Done(token, result) => self.give(Input::Done(token, result)),
             FromVolume::Obeyed(token, result) => self.answer_done(token, result),
             FromVolume::Line(line) => {
-                attached.into_iter().for_each(|descriptor| self.line_ready(line, descriptor))
+                attached.into_iter().for_each(|descriptor| self.line_ready(line, descriptor));
             }
             FromVolume::Log(level, text) => self.note(level, &text),
         }

@@ -120,6 +120,8 @@ pub enum FromNet {
     Ready { port: Port, index: u32, mac: [u8; 6], carrier: bool, detail: Option<String> },
     /// What cannot be used, and why.
     Unusable(String),
+    /// A NIC works, but its driver has refused the ring sizes. The text for the log.
+    RingsUnchanged(String),
     /// The result of `Bind`.
     Done(Token, Result<(), ActError>),
     /// A link's index, and `None` when it is gone; whether its bond leaves it unused.

@@ -95,8 +95,8 @@ impl Helper {
                 if let Ok(nic) = wire::link(route, &link::of(index))
                     && let Err(error) = queues::size(&nic.name, wire.rings)
                 {
-                    pid1.send(&FromNet::Unusable(format!(
-                        "the size of {}'s rings: {error}",
+                    pid1.send(&FromNet::RingsUnchanged(format!(
+                        "{} keeps its ring sizes: {error}",
                         nic.name
                     )))?;
                 }

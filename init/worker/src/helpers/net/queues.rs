@@ -74,7 +74,7 @@ pub(super) fn size(nic: &str, wanted: [Option<u32>; 2]) -> Result<()> {
         }
         ethtool::set_rings(nic, new).map_err(|error| {
             std::io::Error::other(format!(
-                "{error}; the most is {} for `rx_ring` and {} for `tx_ring`",
+                "its driver allows at most {} for `rx_ring` and {} for `tx_ring`, and answers: {error}",
                 most[0], most[1]
             ))
         })

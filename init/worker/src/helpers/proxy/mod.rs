@@ -163,7 +163,7 @@ impl Helper {
                 self.acme.as_ref().map(|acme| acme.send(&ToAcme::Renew(proxy)));
             }
             ToProxy::Observer => {
-                self.admin = attached.map(|descriptor| (descriptor.into(), Vec::new()))
+                self.admin = attached.map(|descriptor| (descriptor.into(), Vec::new()));
             }
             ToProxy::Acme => {
                 self.acme = attached.map(|descriptor| Acme {

@@ -86,7 +86,7 @@ fn clients(selected: impl Fn(&Socket) -> bool) -> Result<Vec<Socket>> {
     };
     let (mut ports, mut all) = (Vec::new(), Vec::new());
     sockets::listeners(PATIENCE, |socket| {
-        ports.extend(selected(&socket).then_some(socket.local.port()))
+        ports.extend(selected(&socket).then_some(socket.local.port()));
     })?;
     sockets::connections(PATIENCE, |socket| {
         all.extend(
