@@ -353,6 +353,7 @@ fn all_pairs_meet(suite: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn all_pairs_of_features_start_on_bookworm() {
     all_pairs_meet("bookworm");
 }

@@ -119,6 +119,7 @@ const PARTS: &[Part] = &[
     part("lab", Needs::Machines, Work::Program(LAB, &[ALONE])),
     part("lab-sample", Needs::Machines, Work::Sample),
     part("lab-long", Needs::Hours, Work::Program(LAB, &[ALONE, "--ignored"])),
+    part("old-suite", Needs::Hours, Work::Program(RANDOM[0], &["--ignored"])),
     part("soak", Needs::Hours, Work::Program(SOAK, &["--ignored"])),
     part("seeds", Needs::Hours, Work::Xtask("sim --seeds 1000")),
     part("canaries", Needs::Hours, Work::Xtask("sim --canaries")),

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use kodo_host_tools::{Need, Tools};
 
-use super::{LAB, Part, Work, python};
+use super::{LAB, MODEL, Part, SIMULATION, Work, python};
 use crate::{Result, workspace};
 
 /// Unit tests start these: QEMU with a tiny guest, not with an image.
@@ -31,7 +31,7 @@ fn needs(part: &Part) -> Vec<Need> {
         Work::Cargo(_) | Work::Xtask(_) | Work::Image => Vec::new(),
         Work::Page => OF_THE_PAGE.to_vec(),
         Work::Units | Work::Random => OF_UNITS.to_vec(),
-        Work::Program(program, _) if !super::boots_machines(program) => Vec::new(),
+        Work::Program(SIMULATION | MODEL, _) => Vec::new(),
         Work::Program(LAB, _) if part.name == "lab-long" => {
             [OF_UNITS, OF_THE_PAGE, OF_MACHINES, &[Need::Iscsi]].concat()
         }
