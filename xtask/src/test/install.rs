@@ -28,10 +28,11 @@ const OF_MACHINES: &[Need] = &[Need::Ovmf, Need::Umoci, Need::Grub, Need::Sbsign
 
 fn needs(part: &Part) -> Vec<Need> {
     match part.work {
-        Work::Cargo(_) | Work::Xtask(_) | Work::Image => Vec::new(),
+        Work::Cargo(_) | Work::Xtask(_) | Work::Image | Work::Program(SIMULATION | MODEL, _) => {
+            Vec::new()
+        }
         Work::Page => OF_THE_PAGE.to_vec(),
         Work::Units | Work::Random => OF_UNITS.to_vec(),
-        Work::Program(SIMULATION | MODEL, _) => Vec::new(),
         Work::Program(LAB, _) if part.name == "lab-long" => {
             [OF_UNITS, OF_THE_PAGE, OF_MACHINES, &[Need::Iscsi]].concat()
         }

@@ -57,11 +57,11 @@ pub struct Group {
 /// A member of a group, by its position in the list of its kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Member {
-    /// The position in [`Cluster::services`].
+    /// The position in [`Cluster::services`](super::Cluster::services).
     Service(usize),
-    /// The position in [`Cluster::vips`].
+    /// The position in [`Cluster::vips`](super::Cluster::vips).
     Vip(usize),
-    /// The position in [`Cluster::volumes`].
+    /// The position in [`Cluster::volumes`](super::Cluster::volumes).
     Volume(usize),
 }
 
