@@ -240,18 +240,19 @@ fn volume_recipe_takes_an_ordinary_database() {
 fn volume_recipe_restores_a_real_dump() {
     /// In Shift-JIS its first character ends with the byte of a backslash.
     const WORD: &str = "表示ソフト";
-    let Some(root) = example("database.toml", "psql") else { return };
-    let in_shop = |statements: &[&str]| {
-        let mut psql = client("psql", HOSTS[0]);
-        psql.arg("-dshop").env("PGCLIENTENCODING", "UTF8");
-        run_sql(psql, statements).unwrap()
-    };
+    // The network namespace of `example` reaches no mirror.
     let (file, text) = (
         tempfile::NamedTempFile::new().unwrap(),
         include_str!("../../../../image/examples/database.toml"),
     );
     std::fs::write(&file, text.replace("debian = [\"postgresql-17\"]", "")).unwrap();
     let former = kodo_tests_lab::brought::build(file.path());
+    let Some(root) = example("database.toml", "psql") else { return };
+    let in_shop = |statements: &[&str]| {
+        let mut psql = client("psql", HOSTS[0]);
+        psql.arg("-dshop").env("PGCLIENTENCODING", "UTF8");
+        run_sql(psql, statements).unwrap()
+    };
     let mut old = Node::start(&former, &[], |_| {});
     serve(&mut old, &former.1, "");
     sql(HOSTS[0], "create database shop template template0 locale 'en_US.UTF-8'").unwrap();
