@@ -24,7 +24,10 @@ fn shell() -> tempfile::TempDir {
     let inside = |path: &str| directory.path().join(path.trim_start_matches('/'));
     for file in SHELL {
         std::fs::create_dir_all(inside(file).parent().unwrap()).unwrap();
-        std::fs::copy(file, inside(file)).unwrap();
+        // If this process wrote the file, another test's child could inherit the descriptor, and
+        // executing the file would fail with ETXTBSY.
+        let copied = std::process::Command::new("cp").arg(file).arg(inside(file)).status();
+        assert!(copied.unwrap().success());
     }
     for made in ["dev", "proc", "run/own", "data"] {
         std::fs::create_dir_all(inside(made)).unwrap();
