@@ -212,5 +212,6 @@ impl Rule {
     pub(super) fn is_like(&self, other: &Self) -> bool {
         (&self.packets, &self.interfaces, self.skips_new, &self.verdict)
             == (&other.packets, &other.interfaces, other.skips_new, &other.verdict)
+            && self.unknown == other.unknown
     }
 }
