@@ -304,7 +304,14 @@ pub(crate) enum Command {
     Check {
         /// The cluster file.
         file: PathBuf,
+        /// Read no keys, tokens, passwords or certificates, and list the files that were left out.
+        #[arg(long)]
+        without_secrets: bool,
     },
+    /// Print the JSON Schema of the cluster file, for editors. Needs no node.
+    Schema,
+    /// Print the definition of a node's virtual machine, for libvirt or Proxmox. Needs no node.
+    Vm(crate::vm::Vm),
     /// Explain what a cluster file means in practice. Needs no node.
     Explain {
         #[command(subcommand)]
@@ -324,12 +331,7 @@ pub(crate) enum Command {
     /// `kodo diff OLD NEW` needs no node. `kodo diff NEW` asks every node of the file to compare it
     /// with the file that it runs, and changes nothing. Exits with 0 when running nodes can switch
     /// to the new file (`kodo apply`). Exits with 1 when they cannot, and says why.
-    Diff {
-        /// The changed file; if there are two, the old one.
-        file: PathBuf,
-        /// The changed file, when the first one is the old one.
-        new: Option<PathBuf>,
-    },
+    Diff(crate::diff::Diff),
     /// Switch running nodes to a changed cluster file, all together.
     ///
     /// Checks the file here and on every node, shows the differences and the moves that follow, and

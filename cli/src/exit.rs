@@ -10,6 +10,8 @@ pub(crate) const DONE: u8 = 0;
 pub(crate) const REFUSED: u8 = 1;
 /// Unknown: no node could answer.
 pub(crate) const UNKNOWN: u8 = 2;
+/// `diff --exit-code`: the files differ.
+pub(crate) const DIFFERENT: u8 = 3;
 /// The command line was not understood (EX_USAGE of sysexits.h).
 pub(crate) const USAGE: u8 = 64;
 

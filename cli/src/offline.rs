@@ -5,6 +5,8 @@
 //! node. Never overwrites a key, because the old one may be the only way to talk to a running
 //! cluster.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fs::OpenOptions;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -12,10 +14,9 @@ use std::path::Path;
 
 use itertools::Itertools as _;
 use kodo_api::Status;
-use kodo_config::Takes;
 use kodo_config::cluster::Origin;
-use kodo_config::report::{Style, load, summary};
-use kodo_config::{Cluster, Severity, explain, secrets, text, words};
+use kodo_config::report::{Style, load, load_with, summary};
+use kodo_config::{Cluster, Secret, Severity, explain, secrets, text, words};
 
 pub(crate) use kodo_sys::machine::random;
 
@@ -34,6 +35,38 @@ pub(crate) fn check(path: &Path) -> Result<(), Error> {
     say(&remarks);
     crate::apply::check_published(path, &cluster).map_err(Error::Refused)?;
     crate::certificates::check(&cluster, path).map_err(Error::Refused)?;
+    say(&warnings_of_haproxy_files(path, &cluster));
+    say(&ends_of_support(&cluster));
+    say(&format!("{}; file {:016x}\n", verdict(path, &cluster), cluster.file_hash()));
+    Ok(())
+}
+
+/// `kodo check --without-secrets FILE`: as [`check`], and lists the files that it did not read.
+pub(crate) fn check_without_secrets(path: &Path) -> Result<(), Error> {
+    let unread = RefCell::new(BTreeSet::new());
+    let loader = |secret, name: &str| {
+        if secret == Secret::Recipe {
+            return secrets::beside(path)(secret, name);
+        }
+        unread.borrow_mut().insert(name.to_owned());
+        secrets::stand_in(secret, name)
+    };
+    let (cluster, remarks) = load_with(path, style(io::stdout().is_terminal()), &loader).map_err(Error::Drawn)?;
+    say(&remarks);
+    say(&warnings_of_haproxy_files(path, &cluster));
+    say(&ends_of_support(&cluster));
+    let mut unread = unread.take();
+    unread.extend(cluster.proxies.iter().flat_map(|proxy| proxy.certificates.clone()));
+    if !unread.is_empty() {
+        say(&format!("Not read: {}.\n", unread.iter().join(", ")));
+    }
+    say("Not checked: whatever depends on the secrets, and whether a service's `files` would publish one.\n");
+    say(&format!("{}; without its secrets\n", verdict(path, &cluster)));
+    Ok(())
+}
+
+fn warnings_of_haproxy_files(path: &Path, cluster: &Cluster) -> String {
+    let mut warnings = Vec::new();
     for directory in cluster.services.iter().filter_map(|service| service.files.as_ref()) {
         for file in ["haproxy.cfg", "etc/haproxy/haproxy.cfg"]
             .map(|name| path.with_file_name(directory.get_ref()).join(name))
@@ -41,13 +74,11 @@ pub(crate) fn check(path: &Path) -> Result<(), Error> {
             for (line, why) in
                 kodo_import::unfit_haproxy_lines(&text::read(&file).unwrap_or_default())
             {
-                say(&format!("{}:{line}: warning: {why}\n", file.display()));
+                warnings.push(format!("{}:{line}: warning: {why}\n", file.display()));
             }
         }
     }
-    say(&ends_of_support(&cluster));
-    say(&verdict(path, &cluster));
-    Ok(())
+    warnings.concat()
 }
 
 /// A note for the suite, and for each database, whose support has ended or ends soon.
@@ -91,29 +122,6 @@ pub(crate) fn warnings(path: &Path, cluster: &Cluster) -> String {
         none if none.is_empty() => none,
         lines => format!("{lines}`kodo check {}` explains each warning.\n", path.display()),
     }
-}
-
-/// `kodo diff OLD NEW`: prints the differences, and whether running nodes could switch to the new
-/// file.
-pub(crate) fn diff(old: &Path, new: &Path) -> Result<(), Error> {
-    let (old_path, new_path) = (old, new);
-    let old = loaded(old).map_err(Error::Drawn)?;
-    let new = loaded(new).map_err(Error::Drawn)?;
-    eprint!("{}", warnings(new_path, &new));
-    let files = crate::apply::file_differences((old_path, &old), (new_path, &new));
-    let changes = new.changes(&old);
-    for change in changes.iter().map(ToString::to_string).chain(files.iter().cloned()) {
-        say(&format!("{change}\n"));
-    }
-    if changes.is_empty() && files.is_empty() {
-        say("The two files mean the same.\n");
-    }
-    if changes.iter().any(|change| change.takes == Takes::Images) {
-        say(
-            "This assumes an image of the old file. `kodo diff FILE` asks the nodes what theirs has.\n",
-        );
-    }
-    new.unfit(&old, &changes).map_err(Error::Refused)
 }
 
 /// `kodo keygen FILE`: writes a new cluster key to a file that does not exist yet.
@@ -200,13 +208,12 @@ fn verdict(path: &Path, cluster: &Cluster) -> String {
         some => format!(", with {some}"),
     };
     format!(
-        "{} is accepted{remarks}: cluster {}, nodes {}, heartbeats on {}, groups {}; file {:016x}\n",
+        "{} is accepted{remarks}: cluster {}, nodes {}, heartbeats on {}, groups {}",
         path.display(),
         cluster.name,
         words::and(&nodes),
         paths,
         if groups.is_empty() { "none" } else { &groups },
-        cluster.file_hash(),
     )
 }
 

@@ -107,7 +107,10 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         Command::Fence(asked) => return fence::run(&asked),
         Command::Init(asked) => crate::init::run(&asked),
         Command::Import(asked) => crate::import::run(&asked).map_err(Error::Refused),
-        Command::Check { file } => offline::check(&file),
+        Command::Check { file, without_secrets: false } => offline::check(&file),
+        Command::Check { file, without_secrets: true } => offline::check_without_secrets(&file),
+        Command::Schema => crate::schema::run(),
+        Command::Vm(asked) => crate::vm::run(&asked),
         Command::Explain { what: Explain::Timing { file } } => offline::explain_timing(&file),
         Command::Explain { what: Explain::Packet(asked) } => crate::explain_packet::run(&asked),
         Command::Simulate(asked) => {
@@ -115,20 +118,13 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             let status = asked.is_of_running().then(ask).transpose()?;
             offline::simulate(&asked, status.as_ref())
         }
-        Command::Diff { file, new } => match new {
-            Some(new) => offline::diff(&file, &new),
-            None => {
-                let (yes, without) = (false, Vec::new());
-                let asked = Apply { file, yes, without };
-                apply::run(&asked, true, access)
-            }
-        },
+        Command::Diff(asked) => return crate::diff::run(&asked, access),
         Command::Apply(asked) if !asked.yes && !io::stdin().is_terminal() => Err(Error::Usage(
             "apply needs --yes when there is no terminal; `kodo diff` shows the changes without \
              applying them"
                 .to_owned(),
         )),
-        Command::Apply(asked) => apply::run(&asked, false, access),
+        Command::Apply(asked) => apply::run(&asked, apply::Mode::Apply, access).map(drop),
         Command::Image(asked) => image::run(&asked.args, &tools(asked.no_install))
             .map_err(|why| Error::Refused(why.to_string())),
         Command::Lab(asked) => lab::run(&asked.args, &tools(asked.no_install))

@@ -34,7 +34,7 @@ pub mod program;
 pub mod progress;
 pub mod report;
 pub mod root;
-mod sbom;
+pub mod sbom;
 pub mod served;
 pub mod source;
 mod tools;

@@ -1,8 +1,8 @@
 //! `sbom.spdx.json`: the image's bill of materials, as SPDX 2.3 in JSON. One package stands for the
-//! image, and one for each versioned source of its files. Equal images give equal documents: the
+//! image, one for each versioned source of its files, and one for each Rust crate. Equal images give equal documents: the
 //! creation time is the epoch, and the namespace is derived from the content.
 //!
-//! Unknown facts are marked as such. Licences are unknown: the packages' own licence files are not
+//! Unknown facts are marked as such. The licences of Debian's packages are unknown: their own licence files are not
 //! read.
 
 use crate::apt::Package;
@@ -19,6 +19,35 @@ use std::collections::BTreeSet;
 const DOCUMENT: &str = "SPDXRef-DOCUMENT";
 const IMAGE: &str = "SPDXRef-image";
 const UNKNOWN: &str = "NOASSERTION";
+/// One line for each Rust crate: the programs that link it, its name, its version, and its licence.
+const CRATES: &str = include_str!("../crates.txt");
+const KODO: &str = "SPDXRef-kodo";
+
+/// The document for the files of a release: the command, with all the node's programs in it.
+#[must_use]
+pub fn of_release() -> Value {
+    let version = env!("CARGO_PKG_VERSION");
+    let mut packages = vec![package(KODO, "kodo", Some(version), None, None)];
+    let mut relations = vec![relation(DOCUMENT, "DESCRIBES", KODO)];
+    add_crates(|_| true, &mut packages, &mut relations);
+    let namespace = format!("urn:kodo:release:{version}:{}", hex(&Sha256::digest(CRATES)));
+    document(&format!("kodo-{version}"), &namespace, &packages, &relations)
+}
+
+/// Adds the crates that the programs with these names link.
+fn add_crates(has_program: impl Fn(&str) -> bool, packages: &mut Vec<Value>, relations: &mut Vec<Value>) {
+    for line in CRATES.lines() {
+        let [programs, name, version, licence] = Vec::from_iter(line.splitn(4, ' '))[..] else { continue };
+        if programs.split(',').any(&has_program) {
+            let id = format!("SPDXRef-crate-{name}-{version}").replace('_', "--").replace('+', "-");
+            let locator = format!("pkg:cargo/{name}@{}", version.replace('+', "%2B"));
+            let mut own = package(&id, name, Some(version), None, Some(locator));
+            own["licenseDeclared"] = licence.into();
+            packages.push(own);
+            relations.push(relation(KODO, "STATIC_LINK", &id));
+        }
+    }
+}
 
 /// The document for an image with these sources.
 pub(crate) fn of(
@@ -33,10 +62,10 @@ pub(crate) fn of(
     let image = format!("kodo image of {cluster}");
     let mut packages = vec![
         package(IMAGE, &image, None, None, None),
-        package("SPDXRef-kodo", "kodo", Some(version), None, None),
+        package(KODO, "kodo", Some(version), None, None),
     ];
     let mut relations =
-        vec![relation(DOCUMENT, "DESCRIBES", IMAGE), relation(IMAGE, "CONTAINS", "SPDXRef-kodo")];
+        vec![relation(DOCUMENT, "DESCRIBES", IMAGE), relation(IMAGE, "CONTAINS", KODO)];
     let kernel = Source {
         name: kernel.origin.package.clone(),
         version: Some(kernel.origin.version.clone()),
@@ -51,12 +80,20 @@ pub(crate) fn of(
         packages.push(package(&id, &source.name, version, sha256, locator));
         relations.push(relation(IMAGE, "CONTAINS", &id));
     }
+    let paths = BTreeSet::from_iter(trees.iter().flat_map(|tree| tree.entries()).map(|(path, _)| path.to_string()));
+    let has_program = |name: &str| name == "init" || paths.contains(&format!("lib/{name}"));
+    add_crates(has_program, &mut packages, &mut relations);
+    document(&format!("kodo-{cluster}"), &format!("urn:kodo:image:{}", content(trees)), &packages, &relations)
+}
+
+fn document(name: &str, namespace: &str, packages: &[Value], relations: &[Value]) -> Value {
+    let version = env!("CARGO_PKG_VERSION");
     json!({
         "spdxVersion": "SPDX-2.3",
         "dataLicense": "CC0-1.0",
         "SPDXID": DOCUMENT,
-        "name": format!("kodo-{cluster}"),
-        "documentNamespace": format!("urn:kodo:image:{}", content(trees)),
+        "name": name,
+        "documentNamespace": namespace,
         "creationInfo": {
             "created": "1970-01-01T00:00:00Z",
             "creators": [format!("Tool: kodo-image-{version}")],
@@ -79,7 +116,7 @@ fn package(
         "downloadLocation": UNKNOWN,
         "filesAnalyzed": false,
         "licenseConcluded": UNKNOWN,
-        "licenseDeclared": if id == "SPDXRef-kodo" { env!("CARGO_PKG_LICENSE") } else { UNKNOWN },
+        "licenseDeclared": if id == KODO { env!("CARGO_PKG_LICENSE") } else { UNKNOWN },
         "copyrightText": UNKNOWN,
     });
     if let Some(version) = version {

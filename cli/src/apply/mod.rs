@@ -43,6 +43,7 @@ use crate::access::Access;
 use crate::certificates::Certificates;
 use crate::cli::Apply;
 use crate::client::{Failure, Login, NOBODY_ANSWERS};
+use crate::diff::{Difference, Report};
 use crate::exit::Error;
 use crate::offline::{loaded, random, warnings};
 use crate::terminal::{agrees, say};
@@ -59,7 +60,8 @@ const TRIES: usize = 5;
 ///
 /// # Errors
 /// When this host or a node refuses the file, or no node could answer.
-pub(crate) fn run(asked: &Apply, look_only: bool, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(asked: &Apply, mode: Mode, access: &Access) -> Result<bool, Error> {
+    let look_only = matches!(mode, Mode::Look { .. });
     let (cluster, bundle) = read(&asked.file, !look_only).map_err(Error::Refused)?;
     eprint!("{}", warnings(&asked.file, &cluster));
     let certificates = Certificates::of(&cluster, &asked.file);
@@ -70,8 +72,7 @@ pub(crate) fn run(asked: &Apply, look_only: bool, access: &Access) -> Result<(),
     let places = nodes::places(&cluster, &access.addresses()?).map_err(Error::Refused)?;
     let nodes = nodes::find(&cluster, places, &login)?;
     check_missing(asked, &nodes)?;
-    let mode = if look_only { Mode::Look } else { Mode::Apply };
-    change(asked, mode, (&cluster, bundle, &served), &nodes, &login)?;
+    let differs = change(asked, mode, (&cluster, bundle, &served), &nodes, &login)?;
     for node in nodes.found.iter().filter(|node| node.status.certificate_due && !look_only) {
         if node.client.status().is_ok_and(|status| status.certificate_due)
             && let Some(why) = certificates
@@ -81,7 +82,7 @@ pub(crate) fn run(asked: &Apply, look_only: bool, access: &Access) -> Result<(),
             eprintln!("kodo: warning: {why}");
         }
     }
-    Ok(())
+    Ok(differs)
 }
 
 /// Applies a file as one step of another command, without advice. `yes`: also without a question.
@@ -99,25 +100,30 @@ pub(crate) fn store(file: &Path, yes: bool, nodes: &Nodes, login: &Login) -> Res
 
 /// Who changes the nodes: `kodo diff` does not, `kodo apply`, or another command.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
-    Look,
+pub(crate) enum Mode {
+    Look { json: bool },
     Apply,
     Step,
 }
 
+/// Returns whether the nodes ran anything else than this file.
 fn change(
     asked: &Apply,
     mode: Mode,
     (cluster, bundle, served): (&Cluster, Bundle, &Served),
     nodes: &Nodes,
     login: &Login,
-) -> Result<(), Error> {
-    let look_only = mode == Mode::Look;
+) -> Result<bool, Error> {
+    let (look_only, json) = (matches!(mode, Mode::Look { .. }), mode == Mode::Look { json: true });
     let statuses: Vec<_> = nodes.found.iter().map(|node| &node.status).collect();
     crate::many_groups::allow(cluster.groups.len(), &statuses, true).map_err(Error::Refused)?;
     let key = Key(random().map_err(|error| Error::Refused(error.to_string()))?);
     let sealed = seal(bundle, served, cluster, nodes, &key).map_err(Error::Refused)?;
-    let read = verdicts(&nodes.found, &sealed, Step::Compare)?;
+    let read = verdicts(&nodes.found, &sealed, Step::Compare);
+    if json && let Err(Error::Refused(why)) = &read {
+        Report { differs: true, refusal: Some(why.clone()), changes: Vec::new() }.print();
+    }
+    let read = read?;
     let hash = api::hash(cluster.file_hash());
     let same_file = nodes.found.iter().all(|node| node.status.file == hash);
     let compared = nodes.share_updates();
@@ -130,6 +136,14 @@ fn change(
             && install(status) == Install::Done
             && served.is_loaded_on(status)
     };
+    if json {
+        let differs = !nodes.found.iter().all(|node| is_done(&node.status));
+        let changes = nodes.found.iter().zip(read).flat_map(|(node, verdict)| {
+            verdict.changes.into_iter().map(|text| Difference { text, node: Some(node.name.clone()) })
+        });
+        Report { differs, refusal: None, changes: changes.collect() }.print();
+        return Ok(differs);
+    }
     // Applying the same again is the way to retry a write that failed.
     let before = Stored::before(&nodes.found);
     let retries_write =
@@ -138,12 +152,12 @@ fn change(
         say("Every node runs this file already: nothing to do.\n");
         say(&served.not_compared(nodes));
         if look_only || !before.is_unknown() {
-            return Ok(());
+            return Ok(false);
         }
         // An earlier command was interrupted while the nodes were writing.
         let stored = Stored::awaited(&nodes.found);
         say(&stored.describe());
-        return stored.result();
+        return stored.result().map(|()| false);
     }
     say(&differences(&nodes.found, &read));
     say(&moves(cluster, nodes));
@@ -152,7 +166,7 @@ fn change(
         say("Your token is not in this file: the nodes refuse it once they run the file.\n");
     }
     if look_only {
-        return Ok(());
+        return Ok(true);
     }
     if !asked.yes && !agrees("Change all nodes to this file?") {
         return Err(Error::Refused("nothing was changed".to_owned()));
@@ -202,7 +216,7 @@ fn change(
     }
     wait(&nodes.found, &is_done, known, patience(cluster))?;
     if mode == Mode::Step {
-        return Ok(());
+        return Ok(true);
     }
     let stored = Stored::awaited(&nodes.found);
     say(&after(&asked.file, &stored, key_step(cluster, &read), nodes));
@@ -210,7 +224,7 @@ fn change(
     if !known {
         say("From now on use a token of this file: --token-file FILE or KODO_TOKEN.\n");
     }
-    stored.result()
+    stored.result().map(|()| true)
 }
 
 /// Whether a node has installed the files of its active update. An earlier release does at once.

@@ -36,7 +36,7 @@ pub use crate::shared::secrets::{Loader, Secret};
 pub use crate::shared::size::parse_size;
 pub use crate::shared::{secrets, text, time, words};
 #[cfg(feature = "report")]
-pub use crate::tools::{explain, report};
+pub use crate::tools::{explain, keys, report};
 pub use crate::tools::{lab, published};
 
 impl Cluster {

@@ -26,7 +26,7 @@ use crate::features::volume::{self, sync};
 use crate::features::{fence, general, monitoring, sysctl, vip};
 use crate::shared::entry::Entry;
 use crate::shared::hints;
-use crate::shared::table::{Table, fields, is_table};
+use crate::shared::table::{Catalogue, Table, is_table};
 
 /// All tables of the file that could be read. The others were reported.
 #[derive(Debug)]
@@ -60,45 +60,50 @@ pub(crate) struct File {
 /// The only version of the file format so far.
 const SCHEMA: i64 = 1;
 
-/// The tables of the file by their headers, each with its known keys.
-pub(crate) fn vocabulary() -> diagnostic::Vocabulary {
-    let own = vec![
-        ("[cluster]", fields::<general::Table>()),
-        ("[witness]", fields::<witness::Table>()),
-        ("[timing]", fields::<timing::Table>()),
-        ("[admin]", fields::<admin::Table>()),
-        ("[[admin.token]]", fields::<TokenTable>()),
-        ("[watchdog]", fields::<watchdog::Table>()),
-        ("[[node]]", fields::<node::Table>()),
-        ("[[node.nic]]", fields::<nic::Table>()),
-        ("[[node.serial]]", fields::<serial::Table>()),
-        ("[[node.fence]]", fields::<fence::Table>()),
-        ("[[service]]", [fields::<service::Table>(), fields::<words::Table>()].concat()),
-        ("[service.probe]", fields::<probe::Table>()),
-        ("[[vip]]", fields::<vip::Table>()),
-        ("[[volume]]", fields::<volume::Table>()),
-        ("[[sync]]", fields::<sync::Table>()),
-        ("[[group]]", fields::<group::Table>()),
-        ("[[location]]", fields::<locations::Table>()),
-        ("[[colocation]]", fields::<ColocationTable>()),
-        ("[[order]]", fields::<OrderTable>()),
-        ("[[balancer]]", fields::<balancer::Table>()),
-        ("[[balancer.server]]", fields::<ServerTable>()),
-        ("[balancer.probe]", fields::<check::Table>()),
-        ("[balancing]", fields::<timeouts::Table>()),
-        ("[sysctl]", sysctl::KNOWN.map(|(name, ..)| name).into()),
-        ("[bgp]", fields::<bgp::Table>()),
-        ("[[node.bgp]]", fields::<PeerTable>()),
-        ("[filter]", fields::<filter::Table>()),
-        ("[[filter.allow]]", fields::<RuleTable>()),
-        ("[[filter.deny]]", fields::<RuleTable>()),
-        ("[[nat]]", fields::<nat::Table>()),
-        ("[acme]", fields::<acme::Table>()),
-        ("[[proxy]]", fields::<proxy::Table>()),
-        ("[[proxy.route]]", fields::<route::Table>()),
-        ("[[proxy.route.server]]", fields::<route::ServerTable>()),
-    ];
-    [own, monitoring::vocabulary()].concat()
+/// Passes the struct of every table to `tables`.
+pub(crate) fn visit(tables: &mut impl Catalogue) {
+    tables.add::<general::Table>("[cluster]");
+    tables.add::<witness::Table>("[witness]");
+    tables.add::<timing::Table>("[timing]");
+    tables.add::<admin::Table>("[admin]");
+    tables.add::<TokenTable>("[[admin.token]]");
+    tables.add::<watchdog::Table>("[watchdog]");
+    tables.add::<node::Table>("[[node]]");
+    tables.add::<nic::Table>("[[node.nic]]");
+    tables.add::<serial::Table>("[[node.serial]]");
+    tables.add::<fence::Table>("[[node.fence]]");
+    tables.add::<service::Table>("[[service]]");
+    tables.add::<words::Table>("[[service]]");
+    tables.add::<probe::Table>("[service.probe]");
+    tables.add::<vip::Table>("[[vip]]");
+    tables.add::<volume::Table>("[[volume]]");
+    tables.add::<sync::Table>("[[sync]]");
+    tables.add::<group::Table>("[[group]]");
+    tables.add::<locations::Table>("[[location]]");
+    tables.add::<ColocationTable>("[[colocation]]");
+    tables.add::<OrderTable>("[[order]]");
+    tables.add::<balancer::Table>("[[balancer]]");
+    tables.add::<ServerTable>("[[balancer.server]]");
+    tables.add::<check::Table>("[balancer.probe]");
+    tables.add::<timeouts::Table>("[balancing]");
+    tables.add_names("[sysctl]", &sysctl::KNOWN.map(|(name, ..)| name));
+    tables.add::<bgp::Table>("[bgp]");
+    tables.add::<PeerTable>("[[node.bgp]]");
+    tables.add::<filter::Table>("[filter]");
+    tables.add::<RuleTable>("[[filter.allow]]");
+    tables.add::<RuleTable>("[[filter.deny]]");
+    tables.add::<nat::Table>("[[nat]]");
+    tables.add::<acme::Table>("[acme]");
+    tables.add::<proxy::Table>("[[proxy]]");
+    tables.add::<route::Table>("[[proxy.route]]");
+    tables.add::<route::ServerTable>("[[proxy.route.server]]");
+    monitoring::visit(tables);
+}
+
+fn vocabulary() -> diagnostic::Vocabulary {
+    let mut vocabulary = Vec::new();
+    visit(&mut vocabulary);
+    vocabulary
 }
 
 pub(crate) fn file(sink: &mut Sink<'_>) -> Option<File> {

@@ -50,6 +50,23 @@ pub fn beside(cluster_file: &Path) -> impl Fn(Secret, &str) -> Result<String, St
     move |_, path| text::read(&directory.join(path))
 }
 
+/// A loader's answer for a [`Secret::Sealed`] that it does not read on purpose. That is not an error.
+pub(crate) const LEFT_OUT: &str = "it was left out";
+
+/// A loader's answer in the place of a file with secrets. Files with different paths get different stand-ins.
+///
+/// # Errors
+/// For the kinds of files that have no stand-in. The parser then skips their checks.
+pub fn stand_in(secret: Secret, path: &str) -> Result<String, String> {
+    let digits = hex(&sha256(path));
+    match secret {
+        Secret::Key | Secret::Witness => Ok(digits),
+        Secret::Tokens => Ok(format!("left-out {digits}")),
+        Secret::Password => Ok(digits[..16].to_owned()),
+        Secret::Sealed | Secret::Recipe => Err(LEFT_OUT.to_owned()),
+    }
+}
+
 /// The name in an image's `/etc/kodo` of a file that the cluster file names by `path`.
 #[must_use]
 pub fn carried(secret: Secret, path: &str) -> String {

@@ -6,13 +6,13 @@
 use core::ops::Range;
 
 use serde::Deserialize;
-use serde::de::{Deserializer, Visitor};
+use serde::de::{DeserializeOwned, Deserializer, Visitor};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Error, ValueDeserializer};
 
 use super::entry::Entry;
 use super::{hints, syntax};
-use crate::diagnostic::{Severity, Sink};
+use crate::diagnostic::{Severity, Sink, Vocabulary};
 
 /// The most values in a file, tables and lists included. 32 nodes with eight ports each have 3,000.
 const VALUES: usize = 20_000;
@@ -225,6 +225,26 @@ impl<'a> Table<'a> {
 /// The second struct of a table whose keys are all in one struct.
 #[derive(Debug, Deserialize)]
 struct Nothing {}
+
+/// Collects the tables of the cluster file. Two structs may share a header.
+pub(crate) trait Catalogue {
+    /// Adds the fields of a struct as keys.
+    fn add<T: DeserializeOwned>(&mut self, header: &'static str) {
+        self.add_names(header, &fields::<T>());
+    }
+
+    /// Adds keys that have no struct.
+    fn add_names(&mut self, header: &'static str, keys: &[&'static str]);
+}
+
+impl Catalogue for Vocabulary {
+    fn add_names(&mut self, header: &'static str, keys: &[&'static str]) {
+        match self.last_mut().filter(|(last, _)| *last == header) {
+            Some((_, known)) => known.extend(keys),
+            None => self.push((header, keys.to_vec())),
+        }
+    }
+}
 
 /// The keys of a struct, as its own `Deserialize` lists them.
 pub(crate) fn fields<'de, T: Deserialize<'de>>() -> Vec<&'static str> {

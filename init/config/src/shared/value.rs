@@ -78,6 +78,15 @@ pub(crate) trait Parse: Sized {
     fn number(_number: i64) -> Option<Result<Self, ParseError>> {
         None
     }
+    /// Its values, if there is a fixed set.
+    fn choices() -> Vec<&'static str> {
+        Vec::new()
+    }
+}
+
+/// What a value of a wrong type should have been.
+fn expected(what: &str, choices: Vec<&str>) -> String {
+    if choices.is_empty() { what.to_owned() } else { format!("{what}: {}", one_of(choices)) }
 }
 
 /// A value before its key's type is known. Reading every [`Text`] through this one type keeps the
@@ -114,7 +123,7 @@ impl<'de, T: Parse> Deserialize<'de> for Text<T> {
             Scalar::Number(number) => T::number(*number).ok_or(Unexpected::Signed(*number)),
             Scalar::Other(other) => Err(*other),
         };
-        let parsed = parsed.map_err(|other| Error::invalid_type(other, &T::WHAT))?;
+        let parsed = parsed.map_err(|other| Error::invalid_type(other, &expected(T::WHAT, T::choices()).as_str()))?;
         Ok(Text::new(read.span(), Parsed(parsed)))
     }
 }
@@ -170,6 +179,11 @@ pub(crate) trait Choice: Sized + Copy + 'static {
 
 impl<T: Choice> Parse for T {
     const WHAT: &'static str = <T as Choice>::WHAT;
+
+    fn choices() -> Vec<&'static str> {
+        T::WORDS.iter().map(|(word, _)| *word).collect()
+    }
+
     fn parse(text: &str) -> Result<Self, ParseError> {
         let words = || T::WORDS.iter().map(|(word, _)| *word);
         if let Some((_, value)) = T::WORDS.iter().find(|(word, _)| *word == text) {

@@ -7,4 +7,6 @@ pub mod published;
 #[cfg(feature = "report")]
 pub mod report;
 #[cfg(feature = "report")]
+pub mod keys;
+#[cfg(feature = "report")]
 mod wrap;

@@ -13,7 +13,7 @@ use super::wrap;
 use crate::cluster::{Cluster, Origin, ServiceKind};
 use crate::diagnostic::{Diagnostic, Diagnostic as Item, Severity, Sink};
 use crate::features::service::seccomp;
-use crate::shared::secrets::beside;
+use crate::shared::secrets::{Loader, beside};
 use crate::shared::text;
 
 /// The style of the drawing.
@@ -74,6 +74,14 @@ pub fn summary(items: &[Diagnostic]) -> String {
 /// # Errors
 /// The mistakes in the file, drawn and ready to print.
 pub fn load(path: &Path, style: Style) -> Result<(Cluster, String), String> {
+    load_with(path, style, &beside(path))
+}
+
+/// Like [`load`], with another source of secrets and recipes.
+///
+/// # Errors
+/// As [`load`].
+pub fn load_with(path: &Path, style: Style, loader: Loader<'_>) -> Result<(Cluster, String), String> {
     let name = path.display().to_string();
     let text = text::read(path).map_err(|why| {
         let help = match path.is_file() {
@@ -82,7 +90,7 @@ pub fn load(path: &Path, style: Style) -> Result<(Cluster, String), String> {
         };
         format!("error: the cluster file {name} cannot be read: {why}\n{help}")
     })?;
-    let read = Cluster::parse(&name, &text, &beside(path)).and_then(|mut cluster| {
+    let read = Cluster::parse(&name, &text, loader).and_then(|mut cluster| {
         let mut wrong = missing_files(&cluster, path, &text);
         match seccomp::filters(&cluster, &text, path) {
             Ok((_, remarks)) => cluster.notes.extend(remarks),

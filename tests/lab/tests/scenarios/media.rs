@@ -293,7 +293,7 @@ fn an_update_waits_for_a_disk_that_appears_late() {
         }
         update.join().expect("the command ran")
     });
-    assert!(done && said.matches("has not found the disk").count() == 2, "{said}");
+    assert!(done && said.matches("looks for its boot disk").count() == 2, "{said}");
     assert!(is_set(&medium, "good=b\nnext=\n"));
 }
 

@@ -14,10 +14,10 @@ pub(crate) mod webhook;
 use self::reader::Reader;
 use self::snmp::{TrapTable, UserTable};
 use crate::cluster::Cluster;
-use crate::diagnostic::{self, Sink};
+use crate::diagnostic::Sink;
 use crate::shared::entry::Entry;
 use crate::shared::secrets::Loader;
-use crate::shared::table::{Table, fields};
+use crate::shared::table::{Catalogue, Table};
 
 pub use kodo_settings::monitoring::*;
 
@@ -30,16 +30,14 @@ pub(crate) struct Tables {
     mail: Vec<Entry<mail::Table>>,
 }
 
-/// The headers of the tables, each with its keys.
-pub(crate) fn vocabulary() -> diagnostic::Vocabulary {
-    vec![
-        ("[snmp]", fields::<snmp::Table>()),
-        ("[[snmp.user]]", fields::<UserTable>()),
-        ("[[snmp.trap]]", fields::<TrapTable>()),
-        ("[[syslog]]", fields::<syslog::Table>()),
-        ("[[webhook]]", fields::<webhook::Table>()),
-        ("[[mail]]", fields::<mail::Table>()),
-    ]
+/// Passes the struct of each table to `tables`.
+pub(crate) fn visit(tables: &mut impl Catalogue) {
+    tables.add::<snmp::Table>("[snmp]");
+    tables.add::<UserTable>("[[snmp.user]]");
+    tables.add::<TrapTable>("[[snmp.trap]]");
+    tables.add::<syslog::Table>("[[syslog]]");
+    tables.add::<webhook::Table>("[[webhook]]");
+    tables.add::<mail::Table>("[[mail]]");
 }
 
 /// Takes the tables out of the file.

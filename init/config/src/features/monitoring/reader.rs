@@ -12,7 +12,7 @@ use crate::diagnostic::Sink;
 use crate::shared::check::{port, take};
 use crate::shared::entry::Entry;
 use crate::shared::password;
-use crate::shared::secrets::{Loader, Secret};
+use crate::shared::secrets::{LEFT_OUT, Loader, Secret};
 use crate::shared::value::{Name, Text};
 
 /// The most tables of one kind. Each costs a node a thread.
@@ -130,6 +130,9 @@ impl<'r, 's> Reader<'r, 's> {
     fn text(&mut self, file: &Spanned<String>) -> Option<String> {
         let path = file.get_ref();
         let text = (self.load)(Secret::Sealed, path).map_err(|why| {
+            if why == LEFT_OUT {
+                return;
+            }
             self.sink
                 .error(file, format!("{path:?} cannot be read: {why}"))
                 .help("write the file's path, relative to the cluster file");

@@ -1,0 +1,87 @@
+//! `kodo diff`: compares two cluster files, or one with the running cluster.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use kodo_config::{Change, Takes};
+use serde::Serialize;
+
+use crate::access::Access;
+use crate::apply::{self, Mode};
+use crate::cli::Apply;
+use crate::exit::{DIFFERENT, DONE, Error};
+use crate::offline::{loaded, warnings};
+use crate::terminal::say;
+
+/// Arguments of `kodo diff`.
+#[derive(Debug, Args)]
+pub(crate) struct Diff {
+    /// The changed file; if there are two, the old one.
+    file: PathBuf,
+    /// The changed file, when the first one is the old one.
+    new: Option<PathBuf>,
+    /// Print the differences as JSON.
+    #[arg(long)]
+    json: bool,
+    /// Exit with 3 instead of 0 if there are differences.
+    #[arg(long)]
+    exit_code: bool,
+}
+
+/// The output of `--json`.
+#[derive(Serialize)]
+pub(crate) struct Report {
+    pub(crate) differs: bool,
+    /// Why running nodes cannot switch to the new file.
+    pub(crate) refusal: Option<String>,
+    pub(crate) changes: Vec<Difference>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Difference {
+    /// The line that `kodo diff` prints.
+    pub(crate) text: String,
+    /// The node that has reported it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) node: Option<String>,
+}
+
+impl Report {
+    pub(crate) fn print(&self) {
+        say(&format!("{:#}\n", serde_json::json!(self)));
+    }
+}
+
+pub(crate) fn run(asked: &Diff, access: &Access) -> Result<u8, Error> {
+    let differs = match &asked.new {
+        Some(new) => of_files(&asked.file, new, asked.json)?,
+        None => {
+            let look = Apply { file: asked.file.clone(), yes: false, without: Vec::new() };
+            apply::run(&look, Mode::Look { json: asked.json }, access)?
+        }
+    };
+    Ok(if differs && asked.exit_code { DIFFERENT } else { DONE })
+}
+
+/// Prints the differences, and returns whether there are any. Fails if running nodes could not switch.
+fn of_files(old_path: &Path, new_path: &Path, json: bool) -> Result<bool, Error> {
+    let old = loaded(old_path).map_err(Error::Drawn)?;
+    let new = loaded(new_path).map_err(Error::Drawn)?;
+    eprint!("{}", warnings(new_path, &new));
+    let changes = new.changes(&old);
+    let mut lines = Vec::from_iter(changes.iter().map(Change::to_string));
+    lines.extend(apply::file_differences((old_path, &old), (new_path, &new)));
+    let (differs, fitness) = (!lines.is_empty(), new.unfit(&old, &changes));
+    if json {
+        let changes = lines.into_iter().map(|text| Difference { text, node: None }).collect();
+        Report { differs, refusal: fitness.clone().err(), changes }.print();
+    } else if differs {
+        say(&(lines.join("\n") + "\n"));
+        if changes.iter().any(|change| change.takes == Takes::Images) {
+            say("This assumes an image of the old file. `kodo diff FILE` asks the nodes what theirs has.\n");
+        }
+    } else {
+        say("The two files mean the same.\n");
+    }
+    fitness.map(|()| differs).map_err(Error::Refused)
+}

@@ -1,0 +1,133 @@
+//! `kodo schema`: the JSON Schema of the cluster file. The parser gives the keys and their types, and
+//! the manual's tables give the descriptions.
+
+use kodo_config::keys::{self, Form, Key};
+use serde_json::{Value, json};
+
+use crate::exit::Error;
+use crate::terminal::print;
+
+/// Has a heading for each of its tables.
+const REFERENCE: &str = include_str!("../../docs/cluster-file.md");
+/// Have the header of a table in the first cell above its keys.
+const TOPICS: &str = concat!(
+    include_str!("../../docs/filter.md"),
+    include_str!("../../docs/bgp.md"),
+    include_str!("../../docs/balancer.md"),
+    include_str!("../../docs/proxy.md")
+);
+/// Tables that have the keys of `[balancer.probe]`.
+const PROBES: [&str; 2] = ["[balancer.server.probe]", "[proxy.route.probe]"];
+
+pub(crate) fn run() -> Result<(), Error> {
+    print(&format!("{:#}\n", schema()))
+}
+
+fn object() -> Value {
+    json!({"type": "object", "additionalProperties": false, "properties": {}})
+}
+
+fn schema() -> Value {
+    let mut root = object();
+    root["$schema"] = "http://json-schema.org/draft-07/schema#".into();
+    root["title"] = "kodo cluster file".into();
+    root["required"] = json!(["schema", "cluster"]);
+    root["properties"]["schema"] = json!({"const": 1, "description": "The version of the file format."});
+    let all = keys::all();
+    for key in &all {
+        add(table(&mut root, key.header), key);
+    }
+    for header in PROBES {
+        for key in all.iter().filter(|key| key.header == "[balancer.probe]") {
+            add(table(&mut root, header), key);
+        }
+    }
+    root
+}
+
+/// The schema of the table with this header. Creates it if its parent exists.
+fn table<'s>(root: &'s mut Value, header: &str) -> &'s mut Value {
+    header.trim_matches(['[', ']']).split('.').fold(root, |parent, name| {
+        let own = &mut parent["properties"][name];
+        if own.is_null() {
+            let is_list = header.starts_with("[[");
+            *own = if is_list { json!({"type": "array", "items": object()}) } else { object() };
+        }
+        if own["type"] == "array" { &mut own["items"] } else { own }
+    })
+}
+
+fn add(table: &mut Value, key: &Key) {
+    let form = |form: &Form| match form {
+        Form::String if !key.choices.is_empty() => json!({"type": "string", "enum": key.choices}),
+        Form::String => json!({"type": "string"}),
+        Form::Integer => json!({"type": "integer"}),
+        Form::Boolean => json!({"type": "boolean"}),
+        Form::Strings => json!({"type": "array", "items": {"type": "string"}}),
+        Form::Integers => json!({"type": "array", "items": {"type": ["integer", "string"]}}),
+        Form::Map => json!({"type": "object"}),
+    };
+    let mut own = match &key.forms[..] {
+        [only] => form(only),
+        several => json!({"anyOf": Vec::from_iter(several.iter().map(form))}),
+    };
+    own["description"] = description(key).into();
+    if key.is_required {
+        match table["required"].as_array_mut() {
+            Some(required) => required.push(key.name.into()),
+            None => table["required"] = json!([key.name]),
+        }
+    }
+    table["properties"][key.name] = own.clone();
+    // Without quotes, the dots in a sysctl's name make nested tables.
+    if let Some((path, last)) = key.name.rsplit_once('.') {
+        self::table(table, path)["properties"][last] = own;
+    }
+}
+
+/// The meaning and the default in the key's row of the manual.
+fn description(key: &Key) -> Option<String> {
+    let header = key.header.replace("filter.deny", "filter.allow");
+    let between = |text: &'static str, start: String, end| text.split_once(&start)?.1.split(end).next();
+    let section = between(REFERENCE, format!("\n## `{header}`\n"), "\n## ")
+        .or_else(|| between(TOPICS, format!("\n| `{header}` |"), "\n\n"))?;
+    let rows = section.lines().filter_map(|line| line.strip_prefix('|')?.strip_suffix('|'));
+    let mut rows = rows.map(|row| Vec::from_iter(row.split(" |").map(str::trim)));
+    let cells = rows.find(|cells| cells[0].contains(&format!("`{}`", key.name)))?;
+    let text = match cells[1..] {
+        [meaning] | ["", meaning] => meaning.to_owned(),
+        [default, .., meaning] => format!("{meaning}. Default: {default}"),
+        [] => return None,
+    };
+    Some(without_links(&text))
+}
+
+/// Replaces each Markdown link by its text.
+fn without_links(text: &str) -> String {
+    let Some((before, after)) = text.split_once("](") else { return text.to_owned() };
+    let (start, label) = before.rsplit_once('[').unwrap_or((before, ""));
+    let rest = after.split_once(')').map_or("", |(_, rest)| rest);
+    format!("{start}{label}{}", without_links(rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_key_has_a_type_and_a_description() {
+        for key in keys::all() {
+            assert!(!key.forms.is_empty(), "{key:?}");
+            assert!(description(&key).is_some_and(|text| !text.is_empty()), "{key:?}");
+        }
+    }
+
+    #[test]
+    fn choices_and_required_keys_come_from_the_parser() {
+        let schema = schema();
+        let nic = &schema["properties"]["node"]["items"]["properties"]["nic"]["items"];
+        assert_eq!(nic["required"], json!(["role"]));
+        assert_eq!(nic["properties"]["role"]["enum"], json!(["lan", "crossover", "management"]));
+        assert_eq!(nic["properties"]["forward"]["type"], "boolean");
+    }
+}

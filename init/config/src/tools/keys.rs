@@ -1,0 +1,104 @@
+//! Lists the keys of the cluster file with their types, for `kodo schema`.
+//!
+//! The parser itself is asked: each key is given a value of each TOML type.
+
+use serde::de::DeserializeOwned;
+
+use crate::assembly::read;
+use crate::shared::table::{Catalogue, fields};
+
+/// A form of value in TOML.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// A string.
+    String,
+    /// A whole number.
+    Integer,
+    /// `true` or `false`.
+    Boolean,
+    /// A list of strings.
+    Strings,
+    /// A list of whole numbers.
+    Integers,
+    /// A table of strings, whose keys the user chooses.
+    Map,
+}
+
+const SAMPLES: [(Form, &str); 6] = [
+    (Form::String, "\"1\""),
+    (Form::Integer, "1"),
+    (Form::Boolean, "true"),
+    (Form::Strings, "[\"1\"]"),
+    (Form::Integers, "[1]"),
+    (Form::Map, "{ name = \"1\" }"),
+];
+
+/// One key of a table.
+#[derive(Clone, Debug)]
+pub struct Key {
+    /// The header of its table, such as `[[node.nic]]`.
+    pub header: &'static str,
+    /// Its name.
+    pub name: &'static str,
+    /// The forms that its value may have.
+    pub forms: Vec<Form>,
+    /// Its valid strings; empty if there is no fixed set.
+    pub choices: Vec<String>,
+    /// Whether its table must always have it.
+    pub is_required: bool,
+}
+
+/// All keys. Those of a table come before those of its sub-tables.
+#[must_use]
+pub fn all() -> Vec<Key> {
+    let mut keys = Vec::new();
+    read::visit(&mut keys);
+    keys
+}
+
+const MISSING: &str = "missing field ";
+
+/// Why these lines are not a `T`; empty if they are.
+fn objection<T: DeserializeOwned>(lines: &str) -> String {
+    toml::from_str::<T>(lines).err().map_or(String::new(), |error| error.message().to_owned())
+}
+
+/// `objection` is that of the table's struct.
+fn probe(header: &'static str, names: &[&'static str], objection: fn(&str) -> String) -> Vec<Key> {
+    let accepted = |name: &str| {
+        let accepts = |sample: &str| {
+            let why = objection(&format!("{name} = {sample}"));
+            why.is_empty() || why.starts_with(MISSING)
+        };
+        Vec::from_iter(SAMPLES.into_iter().filter(|(_, sample)| accepts(sample)))
+    };
+    let line = |name: &str| accepted(name).first().map(|(_, sample)| format!("{name} = {sample}\n"));
+    let lines = Vec::from_iter(names.iter().filter_map(|name| Some((name, line(name)?))));
+    let key = |name: &&'static str| {
+        let others = lines.iter().filter(|(other, _)| *other != name);
+        let without_it = String::from_iter(others.map(|(_, line)| line.as_str()));
+        // No key takes a fraction. The message then quotes the choices after a colon.
+        let message = objection(&format!("{name} = 0.5"));
+        let quoted = message.split_once(": \"").map_or("", |(_, choices)| choices);
+        Key {
+            header,
+            name,
+            forms: accepted(name).iter().map(|(form, _)| *form).collect(),
+            choices: quoted.split_terminator('"').step_by(2).map(str::to_owned).collect(),
+            is_required: objection(&without_it).starts_with(MISSING),
+        }
+    };
+    names.iter().map(key).collect()
+}
+
+impl Catalogue for Vec<Key> {
+    fn add<T: DeserializeOwned>(&mut self, header: &'static str) {
+        self.extend(probe(header, &fields::<T>(), objection::<T>));
+    }
+
+    fn add_names(&mut self, header: &'static str, names: &[&'static str]) {
+        let forms = vec![Form::String, Form::Integer];
+        let key = |name| Key { header, name, forms: forms.clone(), choices: Vec::new(), is_required: false };
+        self.extend(names.iter().copied().map(key));
+    }
+}
