@@ -78,7 +78,9 @@ fn of_files(old_path: &Path, new_path: &Path, json: bool) -> Result<bool, Error>
     } else if differs {
         say(&(lines.join("\n") + "\n"));
         if changes.iter().any(|change| change.takes == Takes::Images) {
-            say("This assumes an image of the old file. `kodo diff FILE` asks the nodes what theirs has.\n");
+            say(
+                "This assumes an image of the old file. `kodo diff FILE` asks the nodes what theirs has.\n",
+            );
         }
     } else {
         say("The two files mean the same.\n");

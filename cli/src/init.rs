@@ -141,7 +141,11 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
         false => String::new(),
     };
     let ignored = ignore_secrets(path, &files).map_or_else(
-        |error| format!("Keep the secrets out of version control: .gitignore cannot be written: {error}"),
+        |error| {
+            format!(
+                "Keep the secrets out of version control: .gitignore cannot be written: {error}"
+            )
+        },
         |()| ".gitignore keeps them out of Git. Back them up elsewhere.".to_owned(),
     );
     let secrets = files[1..].iter().map(|file| file.path.display()).join(", ");
@@ -159,13 +163,24 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
 
 /// Adds the secret files to the `.gitignore` beside the cluster file, and those that other commands write.
 fn ignore_secrets(cluster_file: &Path, files: &[NewFile]) -> io::Result<()> {
-    const LATER: [&str; 8] = ["*.key", "*.pem", "*.password", "*.token", "*.rotation/", "/tls/", "/out/", "/.lab/"];
+    const LATER: [&str; 9] = [
+        "*.key",
+        "*.pem",
+        "*.password",
+        "*.token",
+        "*.rotation/",
+        "/tls/",
+        "/out/",
+        "/.lab/",
+        "/.cache/",
+    ];
     let path = cluster_file.with_file_name(".gitignore");
     let mut file = OpenOptions::new().append(true).create(true).open(&path)?;
     let old = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
     let secret = files.iter().filter(|file| file.mode == SECRET_MODE);
     let own = secret.filter_map(|file| Some(format!("/{}", file.path.file_name()?.display())));
-    let lacking = own.chain(LATER.map(str::to_owned)).filter(|new| old.lines().all(|line| line != new));
+    let lacking =
+        own.chain(LATER.map(str::to_owned)).filter(|new| old.lines().all(|line| line != new));
     let lacking = String::from_iter(lacking.map(|line| line + "\n"));
     if lacking.is_empty() {
         return Ok(());

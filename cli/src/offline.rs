@@ -51,7 +51,8 @@ pub(crate) fn check_without_secrets(path: &Path) -> Result<(), Error> {
         unread.borrow_mut().insert(name.to_owned());
         secrets::stand_in(secret, name)
     };
-    let (cluster, remarks) = load_with(path, style(io::stdout().is_terminal()), &loader).map_err(Error::Drawn)?;
+    let (cluster, remarks) =
+        load_with(path, style(io::stdout().is_terminal()), &loader).map_err(Error::Drawn)?;
     say(&remarks);
     say(&warnings_of_haproxy_files(path, &cluster));
     say(&ends_of_support(&cluster));
@@ -60,7 +61,9 @@ pub(crate) fn check_without_secrets(path: &Path) -> Result<(), Error> {
     if !unread.is_empty() {
         say(&format!("Not read: {}.\n", unread.iter().join(", ")));
     }
-    say("Not checked: whatever depends on the secrets, and whether a service's `files` would publish one.\n");
+    say(
+        "Not checked: whatever depends on the secrets, and whether a service's `files` would publish one.\n",
+    );
     say(&format!("{}; without its secrets\n", verdict(path, &cluster)));
     Ok(())
 }

@@ -32,7 +32,8 @@ fn schema() -> Value {
     root["$schema"] = "http://json-schema.org/draft-07/schema#".into();
     root["title"] = "kodo cluster file".into();
     root["required"] = json!(["schema", "cluster"]);
-    root["properties"]["schema"] = json!({"const": 1, "description": "The version of the file format."});
+    root["properties"]["schema"] =
+        json!({"const": 1, "description": "The version of the file format."});
     let all = keys::all();
     for key in &all {
         add(table(&mut root, key.header), key);
@@ -88,7 +89,8 @@ fn add(table: &mut Value, key: &Key) {
 /// The meaning and the default in the key's row of the manual.
 fn description(key: &Key) -> Option<String> {
     let header = key.header.replace("filter.deny", "filter.allow");
-    let between = |text: &'static str, start: String, end| text.split_once(&start)?.1.split(end).next();
+    let between =
+        |text: &'static str, start: String, end| text.split_once(&start)?.1.split(end).next();
     let section = between(REFERENCE, format!("\n## `{header}`\n"), "\n## ")
         .or_else(|| between(TOPICS, format!("\n| `{header}` |"), "\n\n"))?;
     let rows = section.lines().filter_map(|line| line.strip_prefix('|')?.strip_suffix('|'));

@@ -79,7 +79,9 @@ fn machine<'a>(cluster: &Cluster, asked: &'a Vm) -> Result<Machine<'a>, String> 
     let ids = node.nics.iter().flat_map(|port| port.nics()).unique_by(ToString::to_string);
     let macs = ids.map(|id| match id {
         NicId::Mac(mac) => Ok(*mac),
-        other => Err(format!("{name} has the NIC {other}\n  try: identify each NIC of a virtual machine by `mac`")),
+        other => Err(format!(
+            "{name} has the NIC {other}\n  try: identify each NIC of a virtual machine by `mac`"
+        )),
     });
     let macs = macs.collect::<Result<Vec<_>, _>>()?;
     if macs.len() != asked.bridges.len() {
@@ -87,14 +89,24 @@ fn machine<'a>(cluster: &Cluster, asked: &'a Vm) -> Result<Machine<'a>, String> 
         return Err(format!("--bridges needs one name for each NIC of {name}: {all}"));
     }
     let mut serial = Vec::new();
-    for (number, link) in cluster.paths.iter().filter(|path| path.kind == PathKind::Serial).enumerate() {
+    for (number, link) in
+        cluster.paths.iter().filter(|path| path.kind == PathKind::Serial).enumerate()
+    {
         let Some(side) = link.ends.iter().position(|end| end.node == position) else { continue };
         let device = &node.serial[link.ends[side].port].device;
         let port = device.strip_prefix("ttyS").and_then(|number| number.parse().ok());
         let port = port.filter(|port| (1..4).contains(port));
-        let port = port.ok_or_else(|| format!("a virtual machine has no {device} for heartbeats\n  try: ttyS1, ttyS2 or ttyS3"))?;
+        let port = port.ok_or_else(|| {
+            format!(
+                "a virtual machine has no {device} for heartbeats\n  try: ttyS1, ttyS2 or ttyS3"
+            )
+        })?;
         let first = SERIAL_PORTS + 2 * number;
-        serial.push(SerialLink { port, own_udp_port: first + side, peer_udp_port: first + 1 - side });
+        serial.push(SerialLink {
+            port,
+            own_udp_port: first + side,
+            peer_udp_port: first + 1 - side,
+        });
     }
     let nics = macs.into_iter().zip(asked.bridges.iter().map(String::as_str)).collect();
     Ok(Machine { name: format!("{}-{name}", cluster.name), nics, serial })
@@ -105,7 +117,10 @@ fn xml(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('\'', "&apos;")
 }
 
-fn libvirt(Machine { name, nics, serial }: &Machine<'_>, Vm { memory, cpus, disk, .. }: &Vm) -> String {
+fn libvirt(
+    Machine { name, nics, serial }: &Machine<'_>,
+    Vm { memory, cpus, disk, .. }: &Vm,
+) -> String {
     let mut devices = String::new();
     for (mac, bridge) in nics {
         let _ = writeln!(
@@ -163,18 +178,29 @@ fn shell(text: &str) -> String {
     format!("'{}'", text.replace('\'', "'\\''"))
 }
 
-fn proxmox(Machine { name, nics, serial }: &Machine<'_>, Vm { memory, cpus, disk, .. }: &Vm) -> Result<String, String> {
+fn proxmox(
+    Machine { name, nics, serial }: &Machine<'_>,
+    Vm { memory, cpus, disk, .. }: &Vm,
+) -> Result<String, String> {
     if !serial.is_empty() {
         return Err("Proxmox has no serial link between machines\n  try: replace `[[node.serial]]` by a second crossover".to_owned());
     }
     let mut words = vec![
         format!("qm create \"$(pvesh get /cluster/nextid)\" --name {}", name.replace('_', "-")),
-        format!("--ostype l26 --machine q35 --cpu host --cores {cpus} --memory {memory} --balloon 0 --onboot 1"),
-        format!("--virtio0 \"${{STORAGE:-local-lvm}}\"{} --boot order=virtio0", shell(&format!(":0,import-from={disk}"))),
+        format!(
+            "--ostype l26 --machine q35 --cpu host --cores {cpus} --memory {memory} --balloon 0 --onboot 1"
+        ),
+        format!(
+            "--virtio0 \"${{STORAGE:-local-lvm}}\"{} --boot order=virtio0",
+            shell(&format!(":0,import-from={disk}"))
+        ),
         "--watchdog model=i6300esb,action=reset --serial0 socket".to_owned(),
     ];
     for (number, (mac, bridge)) in nics.iter().enumerate() {
-        words.push(format!("--net{number} {}", shell(&format!("virtio={mac},bridge={bridge},queues={cpus}"))));
+        words.push(format!(
+            "--net{number} {}",
+            shell(&format!("virtio={mac},bridge={bridge},queues={cpus}"))
+        ));
     }
     Ok(words.join(" \\\n  ") + "\n")
 }

@@ -285,6 +285,23 @@ fn diff_shows_the_warnings_of_the_new_file() {
 }
 
 #[test]
+fn diff_with_the_running_cluster_gives_json_and_an_exit_status() {
+    let [one, two] = pair();
+    let file =
+        written("piped.toml", &example().replace("failback = \"manual\"", "failback = \"auto\""));
+    let (code, text) = kodo(&[&one, &two], &["diff", "--json", "--exit-code"], &file);
+    let mut values = serde_json::Deserializer::from_str(&text).into_iter::<serde_json::Value>();
+    let report = values.next().unwrap().unwrap();
+    assert_eq!(
+        (code, &report["differs"], &report["changes"][1]["node"]),
+        (3, &true.into(), &"node2".into()),
+        "{text}"
+    );
+    let same = written("unpiped.toml", &example());
+    assert_eq!(kodo(&[&one, &two], &["diff", "--exit-code"], &same).0, 0);
+}
+
+#[test]
 fn a_good_file_is_shown_staged_everywhere_and_then_adopted() {
     let [one, two] = pair();
     let text = example().replace("failback = \"manual\"", "failback = \"auto\"");

@@ -35,9 +35,15 @@ pub fn of_release() -> Value {
 }
 
 /// Adds the crates that the programs with these names link.
-fn add_crates(has_program: impl Fn(&str) -> bool, packages: &mut Vec<Value>, relations: &mut Vec<Value>) {
+fn add_crates(
+    has_program: impl Fn(&str) -> bool,
+    packages: &mut Vec<Value>,
+    relations: &mut Vec<Value>,
+) {
     for line in CRATES.lines() {
-        let [programs, name, version, licence] = Vec::from_iter(line.splitn(4, ' '))[..] else { continue };
+        let [programs, name, version, licence] = Vec::from_iter(line.splitn(4, ' '))[..] else {
+            continue;
+        };
         if programs.split(',').any(&has_program) {
             let id = format!("SPDXRef-crate-{name}-{version}").replace('_', "--").replace('+', "-");
             let locator = format!("pkg:cargo/{name}@{}", version.replace('+', "%2B"));
@@ -80,10 +86,17 @@ pub(crate) fn of(
         packages.push(package(&id, &source.name, version, sha256, locator));
         relations.push(relation(IMAGE, "CONTAINS", &id));
     }
-    let paths = BTreeSet::from_iter(trees.iter().flat_map(|tree| tree.entries()).map(|(path, _)| path.to_string()));
+    let paths = BTreeSet::from_iter(
+        trees.iter().flat_map(|tree| tree.entries()).map(|(path, _)| path.to_string()),
+    );
     let has_program = |name: &str| name == "init" || paths.contains(&format!("lib/{name}"));
     add_crates(has_program, &mut packages, &mut relations);
-    document(&format!("kodo-{cluster}"), &format!("urn:kodo:image:{}", content(trees)), &packages, &relations)
+    document(
+        &format!("kodo-{cluster}"),
+        &format!("urn:kodo:image:{}", content(trees)),
+        &packages,
+        &relations,
+    )
 }
 
 fn document(name: &str, namespace: &str, packages: &[Value], relations: &[Value]) -> Value {

@@ -6,7 +6,7 @@
 mod binaries;
 mod changes;
 mod check;
-mod package;
+mod dist;
 mod tally;
 mod test;
 
@@ -41,6 +41,10 @@ enum Command {
     Test(test::Args),
     /// Build a Debian package of `kodo`, which builds images and runs labs without a checkout
     Package,
+    /// Write the files of a release to target/dist: archive, Debian package, container image, manual, SBOM, checksums
+    Dist,
+    /// Build the manual as a website, and check its links
+    Site,
 }
 
 /// Arguments that `xtask-analysis` reads, `--help` included.
@@ -60,7 +64,11 @@ fn main() -> ExitCode {
         Command::Bench(_) | Command::Sim(_) | Command::Model(_) => forward(),
         Command::Check(args) => check::run(&args),
         Command::Test(args) => test::run(&args, &tools),
-        Command::Package => package::run(&tools),
+        Command::Package => dist::package(&tools),
+        Command::Dist => dist::run(&tools),
+        Command::Site => {
+            dist::site::build().map(|site| println!("{}", site.join("index.html").display()))
+        }
     })
 }
 

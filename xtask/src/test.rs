@@ -83,6 +83,8 @@ enum Work {
     Random,
     /// One test program, named by the directory of its crate and its target.
     Program(&'static str, &'static [&'static str]),
+    /// Builds the files of a release, and runs the scripts of `tests/release` on them.
+    Release,
     /// A few of the long scenarios.
     Sample,
 }
@@ -119,6 +121,7 @@ const PARTS: &[Part] = &[
     part("lab", Needs::Machines, Work::Program(LAB, &[ALONE])),
     part("lab-sample", Needs::Machines, Work::Sample),
     part("lab-long", Needs::Hours, Work::Program(LAB, &[ALONE, "--ignored"])),
+    part("release", Needs::Hours, Work::Release),
     part("old-suite", Needs::Hours, Work::Program(RANDOM[0], &["--ignored"])),
     part("soak", Needs::Hours, Work::Program(SOAK, &["--ignored"])),
     part("seeds", Needs::Hours, Work::Xtask("sim --seeds 1000")),
@@ -338,6 +341,13 @@ impl Run<'_> {
                     if !in_other_parts.contains(&binary.name.as_str()) {
                         passed &= binary.run(&[], Show::Program, tally)?;
                     }
+                }
+            }
+            Work::Release => {
+                crate::dist::run(self.tools)?;
+                for script in ["package", "container", "libvirt"] {
+                    let script = workspace().join("tests/release").join(script);
+                    passed &= succeeds(Command::new(script).arg(crate::target().join("dist")))?;
                 }
             }
             Work::Random => {

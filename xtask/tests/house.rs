@@ -232,20 +232,35 @@ fn linked(package: &str) -> BTreeSet<String> {
 
 #[test]
 fn sbom_lists_the_crates_that_the_programs_link() {
-    let programs = [("init", "kodo-pid1"), ("worker", "kodo-worker"), ("notify", "kodo-notify"), ("acme", "kodo-acme"), ("kodo", "kodo")];
+    let programs = [
+        ("init", "kodo-pid1"),
+        ("worker", "kodo-worker"),
+        ("notify", "kodo-notify"),
+        ("acme", "kodo-acme"),
+        ("kodo", "kodo"),
+    ];
     let mut crates: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
     for (program, package) in programs {
-        let words = "tree --offline --edges normal,no-proc-macro --prefix none --format {p}|{l}| --package";
+        let words =
+            "tree --offline --edges normal,no-proc-macro --prefix none --format {p}|{l}| --package";
         for line in output("cargo", &Vec::from_iter(words.split(' ').chain([package]))).lines() {
-            let [package, licence, _] = Vec::from_iter(line.split('|'))[..] else { panic!("{line}") };
+            let [package, licence, _] = Vec::from_iter(line.split('|'))[..] else {
+                panic!("{line}")
+            };
             // Only kodo's own crates have a path after their version.
             if let [name, version] = Vec::from_iter(package.split(' '))[..] {
-                let line = format!("{name} {} {}", &version[1..], licence.replace(" / ", "/").replace('/', " OR "));
+                let line = format!(
+                    "{name} {} {}",
+                    &version[1..],
+                    licence.replace(" / ", "/").replace('/', " OR ")
+                );
                 crates.entry(line).or_default().insert(program);
             }
         }
     }
-    let lines = crates.into_iter().map(|(line, users)| format!("{} {line}\n", Vec::from_iter(users).join(",")));
+    let lines = crates
+        .into_iter()
+        .map(|(line, users)| format!("{} {line}\n", Vec::from_iter(users).join(",")));
     let (found, path) = (String::from_iter(lines), root().join("image/crates.txt"));
     if std::env::var_os("KODO_BLESS").is_some() {
         std::fs::write(&path, &found).expect("a file");

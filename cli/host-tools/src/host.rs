@@ -62,6 +62,12 @@ pub enum Need {
     Browser,
     /// Node.js and npm, which run those tests.
     Npm,
+    /// mmdebstrap, which makes the root of the container image.
+    Mmdebstrap,
+    /// Python's jsonschema, which tests `kodo schema`.
+    JsonSchema,
+    /// What tests the files of a release: lintian, Podman and libvirt.
+    ReleaseTests,
     /// `cargo fmt`.
     Rustfmt,
     /// `cargo clippy`.
@@ -94,6 +100,9 @@ impl Need {
             Self::Monitors => "the programs that monitor a test's nodes",
             Self::Browser => "chromium, which shows the web page in tests",
             Self::Npm => "npm, which runs the tests of the web page",
+            Self::Mmdebstrap => "mmdebstrap, which makes the container image's root",
+            Self::JsonSchema => "jsonschema, which tests the cluster file's schema",
+            Self::ReleaseTests => "lintian, podman and libvirt, which test a release's files",
             Self::Rustfmt => "cargo fmt",
             Self::Clippy => "cargo clippy",
         }
@@ -146,6 +155,11 @@ impl Need {
             }
             Self::Browser => in_path("chromium").is_some(),
             Self::Npm => in_path("npm").is_some(),
+            Self::Mmdebstrap => in_path("mmdebstrap").is_some(),
+            Self::JsonSchema => output("/usr/bin/python3", &["-c", "import jsonschema"]).is_some(),
+            Self::ReleaseTests => ["lintian", "podman", "newuidmap", "virsh"]
+                .iter()
+                .all(|program| in_path(program).is_some()),
             Self::Rustfmt => cargo_knows("fmt"),
             Self::Clippy => cargo_knows("clippy"),
         }
@@ -180,6 +194,11 @@ impl Need {
             Self::Monitors => Remedy::Packages(MONITORS),
             Self::Browser => Remedy::Packages("chromium fonts-dejavu-core fonts-noto-cjk"),
             Self::Npm => Remedy::Packages("npm"),
+            Self::Mmdebstrap => Remedy::Packages("mmdebstrap"),
+            Self::JsonSchema => Remedy::Packages("python3-jsonschema"),
+            Self::ReleaseTests => Remedy::Packages(
+                "lintian podman crun uidmap libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu",
+            ),
             Self::Rustfmt => Remedy::Line("rustup component add rustfmt"),
             Self::Clippy => Remedy::Line("rustup component add clippy"),
         }

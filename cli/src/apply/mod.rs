@@ -139,7 +139,10 @@ fn change(
     if json {
         let differs = !nodes.found.iter().all(|node| is_done(&node.status));
         let changes = nodes.found.iter().zip(read).flat_map(|(node, verdict)| {
-            verdict.changes.into_iter().map(|text| Difference { text, node: Some(node.name.clone()) })
+            verdict
+                .changes
+                .into_iter()
+                .map(|text| Difference { text, node: Some(node.name.clone()) })
         });
         Report { differs, refusal: None, changes: changes.collect() }.print();
         return Ok(differs);

@@ -405,7 +405,9 @@ impl Machine {
                     false => Action::Unreachable(format!("{what}\n  {advice}")),
                 });
             }
-            Condition::NoDisk if lasted < RECOVER => ("looks for its boot disk".to_owned(), RECOVER),
+            Condition::NoDisk if lasted < RECOVER => {
+                ("looks for its boot disk".to_owned(), RECOVER)
+            }
             Condition::NoDisk => ("has not found the disk that it booted from".to_owned(), RECOVER),
             Condition::Leaving => ("hands over its groups".to_owned(), BOOT),
             Condition::OnTrial => (format!("has its image on trial{defect}"), BOOT),

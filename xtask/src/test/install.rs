@@ -22,6 +22,7 @@ const OF_UNITS: &[Need] = &[
     Need::Openssl,
     Need::Haproxy,
     Need::Monitors,
+    Need::JsonSchema,
 ];
 const OF_THE_PAGE: &[Need] = &[Need::Browser, Need::Npm];
 const OF_MACHINES: &[Need] = &[Need::Ovmf, Need::Umoci, Need::Grub, Need::Sbsign];
@@ -31,6 +32,7 @@ fn needs(part: &Part) -> Vec<Need> {
         Work::Cargo(_) | Work::Xtask(_) | Work::Image | Work::Program(SIMULATION | MODEL, _) => {
             Vec::new()
         }
+        Work::Release => vec![Need::ReleaseTests, Need::Qemu, Need::Grub, Need::Ip, Need::Curl],
         Work::Page => OF_THE_PAGE.to_vec(),
         Work::Units | Work::Random => OF_UNITS.to_vec(),
         Work::Program(LAB, _) if part.name == "lab-long" => {

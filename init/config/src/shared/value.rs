@@ -123,7 +123,9 @@ impl<'de, T: Parse> Deserialize<'de> for Text<T> {
             Scalar::Number(number) => T::number(*number).ok_or(Unexpected::Signed(*number)),
             Scalar::Other(other) => Err(*other),
         };
-        let parsed = parsed.map_err(|other| Error::invalid_type(other, &expected(T::WHAT, T::choices()).as_str()))?;
+        let parsed = parsed.map_err(|other| {
+            Error::invalid_type(other, &expected(T::WHAT, T::choices()).as_str())
+        })?;
         Ok(Text::new(read.span(), Parsed(parsed)))
     }
 }

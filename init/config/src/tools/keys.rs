@@ -72,7 +72,8 @@ fn probe(header: &'static str, names: &[&'static str], objection: fn(&str) -> St
         };
         Vec::from_iter(SAMPLES.into_iter().filter(|(_, sample)| accepts(sample)))
     };
-    let line = |name: &str| accepted(name).first().map(|(_, sample)| format!("{name} = {sample}\n"));
+    let line =
+        |name: &str| accepted(name).first().map(|(_, sample)| format!("{name} = {sample}\n"));
     let lines = Vec::from_iter(names.iter().filter_map(|name| Some((name, line(name)?))));
     let key = |name: &&'static str| {
         let others = lines.iter().filter(|(other, _)| *other != name);
@@ -98,7 +99,13 @@ impl Catalogue for Vec<Key> {
 
     fn add_names(&mut self, header: &'static str, names: &[&'static str]) {
         let forms = vec![Form::String, Form::Integer];
-        let key = |name| Key { header, name, forms: forms.clone(), choices: Vec::new(), is_required: false };
+        let key = |name| Key {
+            header,
+            name,
+            forms: forms.clone(),
+            choices: Vec::new(),
+            is_required: false,
+        };
         self.extend(names.iter().copied().map(key));
     }
 }

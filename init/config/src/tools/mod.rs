@@ -2,11 +2,11 @@
 
 #[cfg(feature = "report")]
 pub mod explain;
+#[cfg(feature = "report")]
+pub mod keys;
 pub mod lab;
 pub mod published;
 #[cfg(feature = "report")]
 pub mod report;
-#[cfg(feature = "report")]
-pub mod keys;
 #[cfg(feature = "report")]
 mod wrap;

@@ -81,7 +81,11 @@ pub fn load(path: &Path, style: Style) -> Result<(Cluster, String), String> {
 ///
 /// # Errors
 /// As [`load`].
-pub fn load_with(path: &Path, style: Style, loader: Loader<'_>) -> Result<(Cluster, String), String> {
+pub fn load_with(
+    path: &Path,
+    style: Style,
+    loader: Loader<'_>,
+) -> Result<(Cluster, String), String> {
     let name = path.display().to_string();
     let text = text::read(path).map_err(|why| {
         let help = match path.is_file() {

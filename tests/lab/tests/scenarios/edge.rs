@@ -1,12 +1,16 @@
 //! A gateway with a filter, NAT, IPv6, a TCP proxy and ACME at once.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use kodo_tests_lab::hosts::{self, Daemon, Host};
-use kodo_tests_lab::traffic::{Running, connect, echo_server, line, web_server};
-use kodo_tests_lab::{Cluster, Desk, Story, disk};
+use kodo_tests_lab::load::Requests;
+use kodo_tests_lab::router::{self, Router};
+use kodo_tests_lab::traffic::{Echo, Running, connect, echo_server, line, web_server};
+use kodo_tests_lab::{Cluster, Desk, Story, disk, released};
 
 use crate::pebble::{self, AUTHORITY, Authority, SOON};
+use crate::releases::PREVIOUS;
 
 const MEMORY_MB: u32 = 256;
 /// Parts of the image that `edge.toml` does not use.
@@ -40,16 +44,18 @@ struct Office {
 }
 
 impl Office {
-    /// Boots the pair, from disks with the image of this name if there is one.
-    fn start(text: impl FnOnce() -> String, image: Option<&'static str>) -> Option<Office> {
+    /// Boots the pair, from disks if `image` builds one.
+    fn start(
+        text: impl FnOnce() -> String,
+        image: fn(Cluster) -> Option<PathBuf>,
+    ) -> Option<Office> {
         if let Some(reason) = hosts::obstacle() {
             kodo_tests_skip::skip(reason);
             return None;
         }
         let (site, cluster) = (pebble::site(), cluster(&text()));
         let story = Story::dark_on(cluster, |options| {
-            (options.memory_mb, options.disk_image) =
-                (MEMORY_MB, image.map(|name| disk(cluster, name)));
+            (options.memory_mb, options.disk_image) = (MEMORY_MB, image(cluster));
         });
         let outside = Host::join(&story.lab, "lan", "outside", &["192.168.0.50/24", "fd00::50/64"]);
         let inside = Host::join(&story.lab, "lan2", "inside", &["10.1.0.21/24", "fd01::21/64"]);
@@ -103,7 +109,7 @@ impl Office {
 
 #[test]
 fn gateway_with_proxies_serves_and_gets_its_certificate() {
-    let Some(office) = Office::start(text, None) else { return };
+    let Some(office) = Office::start(text, |_| None) else { return };
     office.serves();
     assert_eq!(office.authority.orders(), 1);
     office.story.measured();
@@ -114,7 +120,7 @@ fn gateway_with_proxies_serves_and_gets_its_certificate() {
 fn gateway_routes_while_its_services_start_on_no_node() {
     let broken = "[[service]]\nname = \"broken\"\nprogram = \"/bin/false\"\nport = 81\nmode = \"everywhere\"\n";
     let text = || text().replace("members = [", "members = [\"broken\", ") + broken;
-    let Some(office @ Office { story, .. }) = &Office::start(text, None) else { return };
+    let Some(office @ Office { story, .. }) = &Office::start(text, |_| None) else { return };
     for node in story.nodes() {
         story.says(&node, "retry 1", story.began(), SOON);
     }
@@ -131,7 +137,7 @@ fn gateway_routes_while_its_services_start_on_no_node() {
 #[ignore = "long"]
 fn removed_features_return_by_apply_and_update_names_the_file_that_runs() {
     let whole = || text() + MORE;
-    let Some(office) = Office::start(whole, Some("edge")) else { return };
+    let Some(office) = Office::start(whole, |cluster| Some(disk(cluster, "edge"))) else { return };
     let authority = &office.authority;
     let bookworm = whole().replace("trixie", "bookworm");
     let other_suite = disk(cluster(&bookworm), "edge-12");
@@ -167,4 +173,84 @@ fn removed_features_return_by_apply_and_update_names_the_file_that_runs() {
     }
     office.serves();
     office.story.measured();
+}
+
+/// A routed VIP with a web server, in a group of its own.
+const ROUTED: &str = r#"
+[bgp]
+asn = 65001
+
+[[vip]]
+name = "front"
+address = "203.0.113.80/32"
+routed = true
+
+[[service]]
+name = "web"
+port = 8080
+
+[[group]]
+name = "www"
+members = ["web", "front"]
+"#;
+
+#[test]
+#[ignore = "long"]
+fn loaded_gateway_is_updated_from_the_previous_release_and_back() {
+    if let Some(reason) = router::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    if !kodo_tests_lab::has_commit(PREVIOUS) {
+        return kodo_tests_skip::skip("this clone lacks the commit of the previous release");
+    }
+    let peer = "[[node]]\nbgp = [{ peer = \"192.168.0.254\", asn = 65000 }]";
+    let text =
+        || text().replace("requires_services = false", "").replace("[[node]]", peer) + ROUTED;
+    let old_image = |cluster| Some(released(PREVIOUS, cluster).with_file_name("kodo.img"));
+    let Some(office @ Office { story, outside, inside, authority, .. }) =
+        &Office::start(text, old_image)
+    else {
+        return;
+    };
+    let mut router = Router::join(&story.lab);
+    router.start(&story.lab, "");
+    let (old, new) =
+        (old_image(cluster(&text())).expect("an image"), disk(cluster(&text()), "edge-routed"));
+    office.serves();
+
+    let address = |text: &str| text.parse().expect("an address");
+    let mut translated = Echo::open(outside, address("192.168.0.33:2222"), 20);
+    translated.extend(Echo::open(inside, address("192.168.0.50:7"), 20));
+    let routed = Requests::start(&router.host, address("203.0.113.80:8080"), 10);
+    for image in [&new, &old] {
+        let start = Instant::now();
+        let printed = std::thread::scope(|scope| {
+            let update = scope.spawn(|| office.update(image));
+            while !update.is_finished() {
+                assert_eq!(Echo::working(&mut translated), 40);
+                std::thread::sleep(Duration::from_millis(500));
+            }
+            update.join().expect("the update")
+        });
+        assert_eq!(printed.matches("runs the new image, and is healthy").count(), 2, "{printed}");
+        assert!(
+            ["has not found", "warning", "rolled back"]
+                .iter()
+                .all(|alarm| !printed.contains(alarm)),
+            "{printed}"
+        );
+        office.serves();
+        assert_eq!(Echo::working(&mut translated), 40);
+        assert_eq!(authority.orders(), 1, "the certificate was ordered again");
+        assert!(
+            routed.longest_gap(start) < Duration::from_secs(5),
+            "{:?}",
+            routed.longest_gap(start)
+        );
+        println!(
+            "{printed}requests to the routed VIP, good and failed: {:?}",
+            routed.counts(start)
+        );
+    }
+    story.measured();
 }

@@ -18,7 +18,7 @@ const FIRST: &str = "c6712c7";
 /// The first release with A/B slots.
 const FIRST_WITH_SLOTS: &str = "96f91c0";
 /// 0.3.0.
-const PREVIOUS: &str = "5f774f8c";
+pub(crate) const PREVIOUS: &str = "5f774f8c";
 const SATA: &str = "ide-hd";
 const USB: &str = "usb-storage";
 const REPORTED: Duration = Duration::from_secs(30);

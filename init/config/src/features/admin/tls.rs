@@ -68,7 +68,9 @@ impl Tls {
             load(Secret::Sealed, &path).map_err(|why| format!("{path}: {why}"))
         };
         let all: Vec<_> = nodes.iter().map(read).collect();
-        if let Some(why) = all.iter().find_map(|read| read.as_ref().err()).filter(|why| !why.ends_with(LEFT_OUT)) {
+        if let Some(why) =
+            all.iter().find_map(|read| read.as_ref().err()).filter(|why| !why.ends_with(LEFT_OUT))
+        {
             sink.warning(&self.place, "a node has no certificate, so no image can be built")
                 .because(why.clone())
                 .help("run `kodo keygen --tls FILE`, or put the site's own there, with its key");

@@ -1,0 +1,51 @@
+//! The container image: Debian 13 with the package, QEMU and what `kodo image` runs, as an OCI archive.
+
+use std::path::Path;
+use std::process::Command;
+
+use super::{VERSION, emptied, output};
+use crate::Result;
+
+const PACKAGES: &str =
+    "ca-certificates,debian-archive-keyring,grub-common,openssl,ovmf,qemu-system-x86,sbsigntool";
+/// The user's own directory is mounted here. The cache lies in it, so that it outlasts the container.
+const CONFIGURATION: [&str; 5] = [
+    "--config.entrypoint=/usr/bin/kodo",
+    "--config.workingdir=/work",
+    "--config.env=PATH=/usr/sbin:/usr/bin",
+    "--config.env=HOME=/tmp",
+    "--config.env=XDG_CACHE_HOME=/work/.cache",
+];
+
+pub(super) fn build(package: &Path, archive: &Path) -> Result {
+    let scratch = emptied("container")?;
+    let run = |program: &str, arguments: &[&str]| {
+        output(Command::new(program).args(arguments).current_dir(&scratch))
+    };
+    std::fs::copy(package, scratch.join("kodo.deb"))?;
+    let include = format!("--include={PACKAGES}");
+    let hooks = [
+        "--customize-hook=copy-in kodo.deb /",
+        "--customize-hook=chroot \"$1\" sh -ec 'dpkg -i /kodo.deb; rm /kodo.deb; mkdir /work'",
+    ];
+    run(
+        "mmdebstrap",
+        &[&["--quiet", "--variant=apt", &include][..], &hooks, &["trixie", "root.tar"]].concat(),
+    )?;
+    // A runtime names the loaded image after this tag.
+    let image = format!("layout:kodo:{VERSION}");
+    run("umoci", &["init", "--layout", "layout"])?;
+    run("umoci", &["new", "--image", &image])?;
+    run("umoci", &["raw", "add-layer", "--image", &image, "root.tar"])?;
+    run("umoci", &[&["config", "--image", &image][..], &CONFIGURATION].concat())?;
+    run("umoci", &["gc", "--layout", "layout"])?;
+    output(
+        Command::new("tar")
+            .args(["--owner=0", "--group=0", "-cf"])
+            .arg(archive)
+            .arg("-C")
+            .arg(scratch.join("layout"))
+            .arg("."),
+    )?;
+    Ok(std::fs::remove_dir_all(scratch)?)
+}

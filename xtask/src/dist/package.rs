@@ -1,0 +1,80 @@
+//! The Debian package: the command, its man pages and completions, the manual, and the witness's unit.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::{VERSION, copy_manual, emptied, git, output, write};
+use crate::{Result, workspace};
+
+/// The files of `xtask/debian`, and their places in the package.
+const FILES: [(&str, &str); 4] = [
+    ("kodo-witness.service", "usr/lib/systemd/system/kodo-witness.service"),
+    ("sysusers.conf", "usr/lib/sysusers.d/kodo.conf"),
+    ("lintian-overrides", "usr/share/lintian/overrides/kodo"),
+    ("postinst", "DEBIAN/postinst"),
+];
+const COMPLETIONS: [(&str, &str); 3] = [
+    ("bash", "usr/share/bash-completion/completions/kodo"),
+    ("zsh", "usr/share/zsh/vendor-completions/_kodo"),
+    ("fish", "usr/share/fish/vendor_completions.d/kodo.fish"),
+];
+
+/// Writes the package into a directory, and returns its path.
+pub(super) fn build(command: &Path, directory: &Path) -> Result<PathBuf> {
+    let tree = emptied("package")?;
+    let (documents, pages) = (tree.join("usr/share/doc/kodo"), tree.join("usr/share/man/man1"));
+    write(&tree.join("usr/bin/kodo"), fs::read(command)?)?;
+    for (name, place) in FILES {
+        write(&tree.join(place), fs::read(workspace().join("xtask/debian").join(name))?)?;
+    }
+    for (shell, place) in COMPLETIONS {
+        write(&tree.join(place), output(Command::new(command).args(["completions", shell]))?)?;
+    }
+    write(
+        &tree.join("usr/share/kodo/cluster.schema.json"),
+        output(Command::new(command).arg("schema"))?,
+    )?;
+    output(Command::new(command).arg("man").arg(&pages))?;
+    copy_manual(&documents)?;
+    fs::copy(workspace().join("LICENSE"), documents.join("copyright"))?;
+    std::os::unix::fs::symlink("image/examples", documents.join("examples"))?;
+    // Debian requires a mail address. The project has none but that of its commits.
+    let maintainer = git(&["log", "-1", "--format=%cn <%ce>"])?;
+    let date = git(&["log", "-1", "--format=%cD"])?;
+    let changelog = format!(
+        "kodo ({VERSION}) stable; urgency=medium\n\n  * See CHANGELOG.md.\n\n -- {maintainer}  {date}\n"
+    );
+    fs::write(documents.join("changelog"), changelog)?;
+    output(Command::new("gzip").arg("-9nr").args([&pages, &documents.join("changelog")]))?;
+
+    let size =
+        output(Command::new("du").args(["-sk", "--apparent-size", "usr"]).current_dir(&tree))?;
+    let control = format!(
+        "Package: kodo
+Version: {VERSION}
+Architecture: amd64
+Maintainer: {maintainer}
+Installed-Size: {}
+Recommends: debian-archive-keyring, grub-common
+Suggests: openssl, ovmf, qemu-system-x86, sbsigntool
+Section: admin
+Priority: optional
+Description: high-availability firmware for pairs of servers
+ Builds the image that the servers boot, tries a cluster in emulated machines,
+ and operates a running cluster. `kodo lab` starts an example.
+",
+        size.split_whitespace().next().unwrap_or("0")
+    );
+    fs::write(tree.join("DEBIAN/control"), control)?;
+    // The modes must not depend on the umask.
+    output(Command::new("chmod").args(["-R", "u=rwX,go=rX"]).arg(&tree))?;
+    output(
+        Command::new("chmod").args(["755", "usr/bin/kodo", "DEBIAN/postinst"]).current_dir(&tree),
+    )?;
+    let package = directory.join(format!("kodo_{VERSION}_amd64.deb"));
+    output(
+        Command::new("dpkg-deb").args(["--root-owner-group", "--build"]).args([&tree, &package]),
+    )?;
+    Ok(package)
+}
