@@ -20,7 +20,7 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory '*'
-      - run: cargo xtask dist
+      - run: cargo xtask test release
       - name: The tag names this version
         run: test -e "target/dist/kodo_${GITHUB_REF_NAME#v}_amd64.deb"
       - uses: actions/upload-artifact@v4

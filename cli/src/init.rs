@@ -163,24 +163,15 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
 
 /// Adds the secret files to the `.gitignore` beside the cluster file, and those that other commands write.
 fn ignore_secrets(cluster_file: &Path, files: &[NewFile]) -> io::Result<()> {
-    const LATER: [&str; 9] = [
-        "*.key",
-        "*.pem",
-        "*.password",
-        "*.token",
-        "*.rotation/",
-        "/tls/",
-        "/out/",
-        "/.lab/",
-        "/.cache/",
-    ];
+    const LATER: &str = "*.key *.pem *.password *.token *.community *.url *.rotation/ /tls/ /out/ /new/ /.lab/ /.cache/";
     let path = cluster_file.with_file_name(".gitignore");
     let mut file = OpenOptions::new().append(true).create(true).open(&path)?;
     let old = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
     let secret = files.iter().filter(|file| file.mode == SECRET_MODE);
     let own = secret.filter_map(|file| Some(format!("/{}", file.path.file_name()?.display())));
-    let lacking =
-        own.chain(LATER.map(str::to_owned)).filter(|new| old.lines().all(|line| line != new));
+    let lacking = own
+        .chain(LATER.split(' ').map(str::to_owned))
+        .filter(|new| old.lines().all(|line| line != new));
     let lacking = String::from_iter(lacking.map(|line| line + "\n"));
     if lacking.is_empty() {
         return Ok(());

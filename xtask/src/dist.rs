@@ -1,6 +1,7 @@
 //! `cargo xtask dist`: the files of a release, in `target/dist`.
 
 mod container;
+mod notices;
 mod package;
 pub(crate) mod site;
 
@@ -43,6 +44,12 @@ fn write(path: &Path, content: impl AsRef<[u8]>) -> Result {
     Ok(fs::write(path, content)?)
 }
 
+/// Copies a file with its mode, and creates its directories.
+fn copy(from: &Path, to: &Path) -> Result {
+    to.parent().map_or(Ok(()), fs::create_dir_all)?;
+    Ok(fs::copy(from, to).map(drop)?)
+}
+
 fn git(arguments: &[&str]) -> Result<String> {
     Ok(output(Command::new("git").args(arguments).current_dir(workspace()))?.trim().to_owned())
 }
@@ -60,7 +67,7 @@ fn copy_manual(to: &Path) -> Result {
     ])?
     .lines()
     {
-        write(&to.join(path), fs::read(workspace().join(path))?)?;
+        copy(&workspace().join(path), &to.join(path))?;
     }
     Ok(())
 }
@@ -96,6 +103,7 @@ pub(crate) fn run(tools: &Tools) -> Result {
     let unpacked = emptied(&format!("kodo-{VERSION}"))?;
     fs::copy(&command, unpacked.join("kodo"))?;
     fs::copy(workspace().join("LICENSE"), unpacked.join("LICENSE"))?;
+    fs::write(unpacked.join(notices::NAME), notices::text()?)?;
     copy_manual(&unpacked)?;
     pack(&unpacked, &dist.join(format!("kodo-{VERSION}-x86_64-linux.tar.gz")))?;
     println!("== Debian package");

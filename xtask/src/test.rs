@@ -95,7 +95,7 @@ const LAB: &str = "tests/lab scenarios";
 const SOAK: &str = "tests/lab soak";
 
 /// Test programs that compute with generated input, and have no time limits.
-const RANDOM: [&str; 3] = ["image combinations", "tests/fuzz targets", "tests/sim determinism"];
+const RANDOM: [&str; 2] = ["tests/fuzz targets", "tests/sim determinism"];
 
 pub(crate) fn boots_machines(program: &str) -> bool {
     [LAB, SOAK].contains(&program)
@@ -122,7 +122,7 @@ const PARTS: &[Part] = &[
     part("lab-sample", Needs::Machines, Work::Sample),
     part("lab-long", Needs::Hours, Work::Program(LAB, &[ALONE, "--ignored"])),
     part("release", Needs::Hours, Work::Release),
-    part("old-suite", Needs::Hours, Work::Program(RANDOM[0], &["--ignored"])),
+    part("old-suite", Needs::Hours, Work::Program("image combinations", &["--ignored"])),
     part("soak", Needs::Hours, Work::Program(SOAK, &["--ignored"])),
     part("seeds", Needs::Hours, Work::Xtask("sim --seeds 1000")),
     part("canaries", Needs::Hours, Work::Xtask("sim --canaries")),
@@ -156,8 +156,7 @@ struct Run<'t> {
 /// The chosen parts that this shard runs. All shards run the parts with scenarios, and split those.
 fn chosen(args: &Args) -> Vec<&'static Part> {
     let all = Vec::from_iter(PARTS.iter().filter(|part| args.chooses(part)));
-    let is_shared =
-        |part: &Part| matches!(part.work, Work::Image | Work::Sample | Work::Program(LAB, _));
+    let is_shared = |part: &Part| matches!(part.work, Work::Image | Work::Program(LAB, _));
     let whole = all.iter().filter(|part| !is_shared(part)).map(|part| part.name);
     let own = args.shard.select(whole.collect());
     all.into_iter().filter(|part| is_shared(part) || own.contains(&part.name)).collect()
@@ -269,8 +268,7 @@ impl Run<'_> {
             println!("== {}", part.name);
             let (start, skips) = (Instant::now(), tally.skips());
             let result = self.part(part, tally).and_then(|passed| {
-                let is_whole =
-                    self.shard.is_whole() || part.program().is_none_or(|(name, _)| name != LAB);
+                let is_whole = self.shard.is_whole() || !matches!(part.work, Work::Program(LAB, _));
                 if passed && is_whole && tally.skips() == skips {
                     tally.record.add(part.name)?;
                 }
@@ -309,8 +307,7 @@ impl Run<'_> {
         if matches!(part.work, Work::Sample) {
             all =
                 sample::choose(all, &changes::latest(&workspace()), record::sources(&workspace())?);
-        }
-        if name == LAB {
+        } else if name == LAB {
             all = self.shard.select(all);
         }
         all.retain(|test| !record.has(&format!("{name} {test}")));

@@ -19,8 +19,6 @@ mod features;
 mod shared;
 mod tools;
 
-use crate::shared::text::TEXT_MAX;
-
 pub use kodo_sealed::bundle::Bundle;
 pub use kodo_sealed::{Update, files};
 
@@ -38,39 +36,6 @@ pub use crate::shared::{secrets, text, time, words};
 #[cfg(feature = "report")]
 pub use crate::tools::{explain, keys, report};
 pub use crate::tools::{lab, published};
-
-impl Cluster {
-    /// Reads and checks a cluster file.
-    ///
-    /// `file` is its name for messages. `load` reads the files that `key_file`, `tokens_file`,
-    /// `password_file` and `recipe` name.
-    ///
-    /// # Errors
-    /// All mistakes in the file, with at least one [`Severity::Error`], the most serious first. For
-    /// an accepted file, the remaining messages are [`Cluster::notes`].
-    pub fn parse(file: &str, text: &str, load: Loader<'_>) -> Result<Self, Vec<Diagnostic>> {
-        let mut sink = diagnostic::Sink::new(file, text);
-        let cluster = if text.len() > TEXT_MAX {
-            sink.error(0..0, "this is too large to be a cluster file");
-            None
-        } else {
-            assembly::read::file(&mut sink)
-                .and_then(|tables| assembly::check::cluster(&mut sink, tables, load))
-        };
-        match cluster {
-            Some(mut cluster) if !sink.failed() => {
-                cluster.notes = sink.finish();
-                Ok(cluster)
-            }
-            _ => {
-                // Notes on a file that must change anyway would only hide its errors.
-                let mut items = sink.finish();
-                items.retain(|item| item.severity != Severity::Note);
-                Err(items)
-            }
-        }
-    }
-}
 
 /// What the balancers of a file need from the kernel.
 pub mod ipvs {

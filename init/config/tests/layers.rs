@@ -41,7 +41,7 @@ fn sources(directory: &Path) -> Vec<PathBuf> {
 /// The paths at the start of this text: one, or one for each name in its braces.
 fn leading_paths(text: &str) -> Vec<String> {
     let is_part = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | ':');
-    let (path, rest) = text.split_at(text.find(|letter| !is_part(letter)).unwrap());
+    let (path, rest) = text.split_at(text.find(|letter| !is_part(letter)).unwrap_or(text.len()));
     match rest.strip_prefix('{').and_then(|names| names.split_once("};")) {
         Some((names, _)) if path.is_empty() || path.ends_with("::") => {
             let names = names.split(',').map(str::trim).filter(|name| !name.is_empty());

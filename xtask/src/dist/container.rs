@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use serde_json::{Value, json};
+
 use super::{VERSION, emptied, output};
 use crate::Result;
 
@@ -39,6 +41,7 @@ pub(super) fn build(package: &Path, archive: &Path) -> Result {
     run("umoci", &["raw", "add-layer", "--image", &image, "root.tar"])?;
     run("umoci", &[&["config", "--image", &image][..], &CONFIGURATION].concat())?;
     run("umoci", &["gc", "--layout", "layout"])?;
+    add_docker_manifest(&scratch.join("layout"))?;
     output(
         Command::new("tar")
             .args(["--owner=0", "--group=0", "-cf"])
@@ -48,4 +51,17 @@ pub(super) fn build(package: &Path, archive: &Path) -> Result {
             .arg("."),
     )?;
     Ok(std::fs::remove_dir_all(scratch)?)
+}
+
+/// Adds the `manifest.json` that `docker load` reads instead of the OCI index.
+fn add_docker_manifest(layout: &Path) -> Result {
+    let read = |name: &str| -> Result<Value> {
+        Ok(serde_json::from_slice(&std::fs::read(layout.join(name))?)?)
+    };
+    let blob = |entry: &Value| {
+        format!("blobs/{}", entry["digest"].as_str().unwrap_or("").replace(':', "/"))
+    };
+    let image = read(&blob(&read("index.json")?["manifests"][0]))?;
+    let manifest = json!([{"Config": blob(&image["config"]), "RepoTags": [format!("kodo:{VERSION}")], "Layers": [blob(&image["layers"][0])]}]);
+    Ok(std::fs::write(layout.join("manifest.json"), manifest.to_string())?)
 }

@@ -4,15 +4,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{VERSION, copy_manual, emptied, git, output, write};
+use super::{VERSION, copy, copy_manual, emptied, git, notices, output, write};
 use crate::{Result, workspace};
 
 /// The files of `xtask/debian`, and their places in the package.
-const FILES: [(&str, &str); 4] = [
+const FILES: [(&str, &str); 6] = [
     ("kodo-witness.service", "usr/lib/systemd/system/kodo-witness.service"),
     ("sysusers.conf", "usr/lib/sysusers.d/kodo.conf"),
     ("lintian-overrides", "usr/share/lintian/overrides/kodo"),
     ("postinst", "DEBIAN/postinst"),
+    ("prerm", "DEBIAN/prerm"),
+    ("postrm", "DEBIAN/postrm"),
 ];
 const COMPLETIONS: [(&str, &str); 3] = [
     ("bash", "usr/share/bash-completion/completions/kodo"),
@@ -24,9 +26,9 @@ const COMPLETIONS: [(&str, &str); 3] = [
 pub(super) fn build(command: &Path, directory: &Path) -> Result<PathBuf> {
     let tree = emptied("package")?;
     let (documents, pages) = (tree.join("usr/share/doc/kodo"), tree.join("usr/share/man/man1"));
-    write(&tree.join("usr/bin/kodo"), fs::read(command)?)?;
+    copy(command, &tree.join("usr/bin/kodo"))?;
     for (name, place) in FILES {
-        write(&tree.join(place), fs::read(workspace().join("xtask/debian").join(name))?)?;
+        copy(&workspace().join("xtask/debian").join(name), &tree.join(place))?;
     }
     for (shell, place) in COMPLETIONS {
         write(&tree.join(place), output(Command::new(command).args(["completions", shell]))?)?;
@@ -38,6 +40,7 @@ pub(super) fn build(command: &Path, directory: &Path) -> Result<PathBuf> {
     output(Command::new(command).arg("man").arg(&pages))?;
     copy_manual(&documents)?;
     fs::copy(workspace().join("LICENSE"), documents.join("copyright"))?;
+    fs::write(documents.join(notices::NAME), notices::text()?)?;
     std::os::unix::fs::symlink("image/examples", documents.join("examples"))?;
     // Debian requires a mail address. The project has none but that of its commits.
     let maintainer = git(&["log", "-1", "--format=%cn <%ce>"])?;
@@ -69,9 +72,6 @@ Description: high-availability firmware for pairs of servers
     fs::write(tree.join("DEBIAN/control"), control)?;
     // The modes must not depend on the umask.
     output(Command::new("chmod").args(["-R", "u=rwX,go=rX"]).arg(&tree))?;
-    output(
-        Command::new("chmod").args(["755", "usr/bin/kodo", "DEBIAN/postinst"]).current_dir(&tree),
-    )?;
     let package = directory.join(format!("kodo_{VERSION}_amd64.deb"));
     output(
         Command::new("dpkg-deb").args(["--root-owner-group", "--build"]).args([&tree, &package]),

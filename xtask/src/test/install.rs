@@ -22,19 +22,22 @@ const OF_UNITS: &[Need] = &[
     Need::Openssl,
     Need::Haproxy,
     Need::Monitors,
+    Need::Umoci,
     Need::JsonSchema,
 ];
 const OF_THE_PAGE: &[Need] = &[Need::Browser, Need::Npm];
-const OF_MACHINES: &[Need] = &[Need::Ovmf, Need::Umoci, Need::Grub, Need::Sbsign];
+const OF_MACHINES: &[Need] = &[Need::Ovmf, Need::Grub, Need::Sbsign];
 
 fn needs(part: &Part) -> Vec<Need> {
     match part.work {
-        Work::Cargo(_) | Work::Xtask(_) | Work::Image | Work::Program(SIMULATION | MODEL, _) => {
-            Vec::new()
-        }
+        Work::Cargo(_)
+        | Work::Xtask(_)
+        | Work::Image
+        | Work::Random
+        | Work::Program(SIMULATION | MODEL, _) => Vec::new(),
         Work::Release => vec![Need::ReleaseTests, Need::Qemu, Need::Grub, Need::Ip, Need::Curl],
         Work::Page => OF_THE_PAGE.to_vec(),
-        Work::Units | Work::Random => OF_UNITS.to_vec(),
+        Work::Units => OF_UNITS.to_vec(),
         Work::Program(LAB, _) if part.name == "lab-long" => {
             [OF_UNITS, OF_THE_PAGE, OF_MACHINES, &[Need::Iscsi]].concat()
         }

@@ -2,9 +2,46 @@
 
 mod bundle;
 mod changes;
-pub(crate) mod check;
+mod check;
 mod clash;
 mod implied;
 pub(crate) mod lower;
 pub(crate) mod read;
 mod resize;
+
+use crate::cluster::Cluster;
+use crate::diagnostic::{Diagnostic, Severity, Sink};
+use crate::shared::secrets::Loader;
+use crate::shared::text::TEXT_MAX;
+
+impl Cluster {
+    /// Reads and checks a cluster file.
+    ///
+    /// `file` is its name for messages. `load` reads the files that `key_file`, `tokens_file`,
+    /// `password_file` and `recipe` name.
+    ///
+    /// # Errors
+    /// All mistakes in the file, with at least one [`Severity::Error`], the most serious first. For
+    /// an accepted file, the remaining messages are [`Cluster::notes`].
+    pub fn parse(file: &str, text: &str, load: Loader<'_>) -> Result<Self, Vec<Diagnostic>> {
+        let mut sink = Sink::new(file, text);
+        let cluster = if text.len() > TEXT_MAX {
+            sink.error(0..0, "this is too large to be a cluster file");
+            None
+        } else {
+            read::file(&mut sink).and_then(|tables| check::cluster(&mut sink, tables, load))
+        };
+        match cluster {
+            Some(mut cluster) if !sink.failed() => {
+                cluster.notes = sink.finish();
+                Ok(cluster)
+            }
+            _ => {
+                // Notes on a file that must change anyway would only hide its errors.
+                let mut items = sink.finish();
+                items.retain(|item| item.severity != Severity::Note);
+                Err(items)
+            }
+        }
+    }
+}
