@@ -4,26 +4,29 @@ use crate::draft::{Draft, Place};
 use crate::network::{Interface, Medium, NodeAddress, Traffic};
 use crate::{File, text};
 
-fn opens(line: &str, block: &str) -> bool {
+/// Whether the line is the name of this block, in any letter case and with or without its brace.
+fn opens_block(line: &str, block: &str) -> bool {
     line.trim_end_matches(['{', ' ', '\t']).eq_ignore_ascii_case(block)
 }
 
 pub(crate) fn is_conntrackd(text: &str) -> bool {
-    let has = |block| text::lines("", text).any(|(_, line)| opens(line, block));
+    let has = |block| text::lines("", text).any(|(_, line)| opens_block(line, block));
     has("General") && (has("Sync") || has("Stats")) || (has("Sync") && text.contains("Mode"))
 }
 
+/// Adds the replication links of one file to the draft as media, or reports that it has none.
 pub(crate) fn read(draft: &mut Draft, (path, text): File<'_>) {
-    let (mut links, mut is_multicast, mut is_link) = (Vec::<Medium>::new(), false, false);
+    let (mut links, mut is_multicast, mut in_link) = (Vec::<Medium>::new(), false, false);
     for (place, line) in text::lines(path, text) {
         let lower = line.to_lowercase();
         let mut words = lower.split([' ', '\t', '{']).filter(|word| !word.is_empty());
-        match (words.next().unwrap_or_default(), words.next(), links.last_mut().filter(|_| is_link))
+        match (words.next().unwrap_or_default(), words.next(), links.last_mut().filter(|_| in_link))
         {
+            // Without a brace, `UDP` and `TCP` are entries in a list of protocols, not links.
             (kind @ ("udp" | "tcp" | "multicast"), None | Some("default"), _)
                 if line.ends_with('{') || !lower.starts_with(['u', 't']) =>
             {
-                (is_multicast, is_link) = (kind == "multicast", true);
+                (is_multicast, in_link) = (kind == "multicast", true);
                 links.push(Medium {
                     traffic: Traffic::Other,
                     interface: None,
@@ -31,7 +34,7 @@ pub(crate) fn read(draft: &mut Draft, (path, text): File<'_>) {
                     place,
                 });
             }
-            ("}", ..) => is_link = false,
+            ("}", ..) => in_link = false,
             ("interface", _, Some(link)) => {
                 link.interface = line.split_whitespace().nth(1).and_then(Interface::parse);
             }

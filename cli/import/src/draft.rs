@@ -79,7 +79,7 @@ pub struct Note {
 }
 
 impl Note {
-    /// The title of the notes of its kind.
+    /// The heading under which this note is listed. Notes of the same importance share it.
     #[must_use]
     pub fn heading(&self) -> &'static str {
         match self.weight {
@@ -402,7 +402,8 @@ impl Draft {
         }
     }
 
-    /// Reports a table that is missing in the new file.
+    /// Reports a table that is missing in the new file. The note's weight depends on the kind of
+    /// table: a missing deny rule is the most serious.
     pub(crate) fn lose_table(&mut self, table: &Table, why: &str) {
         let weight = match table.header {
             "[[filter.deny]]" => Weight::Opened,

@@ -42,6 +42,8 @@ pub(crate) struct Chain {
     pub(crate) rules: Vec<Rule>,
 }
 
+/// The hook of a base chain. `kind` is the chain's type in nftables, or its table in iptables;
+/// `name` is the hook's name in any letter case.
 fn hook(kind: &str, name: &str) -> Hook {
     match (kind, &*name.to_lowercase()) {
         ("filter", "input") => Hook::Input,
@@ -52,6 +54,7 @@ fn hook(kind: &str, name: &str) -> Hook {
     }
 }
 
+/// Whether the text is the output of `iptables-save` or a file of nftables.
 pub(crate) fn is_ruleset(text: &str) -> bool {
     iptables::is_saved(text) || nft::is_ruleset(text)
 }
@@ -74,6 +77,7 @@ pub(crate) fn advice_for_script(text: &str) -> Option<&'static str> {
     }
 }
 
+/// The fault for a ruleset that cannot be parsed at `place`.
 fn incomplete(place: &Place) -> Fault {
     Fault::new(
         place,
@@ -112,13 +116,14 @@ pub(crate) fn read(
         for note in notes {
             draft.say(note.weight, &note.place, &note.what, &note.why);
         }
-        add(draft, &Place::new(path, 1), chains?)?;
+        add_chains(draft, &Place::new(path, 1), chains?)?;
     }
     Ok(included)
 }
 
-/// Adds the chains of one file, except the tables that another node's file has given.
-fn add(draft: &mut Draft, file: &Place, chains: Vec<Chain>) -> Result<(), Fault> {
+/// Adds the chains of one file to the draft. A chain that an earlier file has already added is
+/// skipped, and reported if the two differ. Fails if the file has too many rules.
+fn add_chains(draft: &mut Draft, file: &Place, chains: Vec<Chain>) -> Result<(), Fault> {
     if chains.iter().map(|chain| chain.rules.len()).sum::<usize>() > RULES {
         let what = format!("there are more than {RULES} rules");
         return Err(Fault::new(file, what, "remove generated chains, such as fail2ban's"));

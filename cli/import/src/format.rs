@@ -122,6 +122,8 @@ impl Format {
         }
     }
 
+    /// Detects the format from the content, and from the file's name where the content is not
+    /// enough. Fails with advice if the file is empty, unsupported or not recognised.
     fn by_content(path: &str, text: &str, nodes: &[&str]) -> Result<Self, Fault> {
         let refuse = |what, next| Err(Fault::new(&Place::new(path, 1), what, next));
         if text.trim_start().starts_with('<') {
@@ -209,7 +211,8 @@ impl Format {
         })
     }
 
-    /// Whether a file of it can add nothing to the result, without its reader reporting that.
+    /// Whether a file of this format might contribute nothing to the cluster file without its
+    /// reader reporting that.
     pub(crate) fn may_be_idle(self) -> bool {
         !matches!(
             self,
@@ -217,7 +220,8 @@ impl Format {
         )
     }
 
-    /// Its defaults that a cluster file does not keep.
+    /// The text of a note on this format's defaults that differ in a cluster file; `None` if there
+    /// is no such note.
     pub(crate) fn changed_defaults(self) -> Option<&'static str> {
         Some(match self {
             Self::HaCf => {

@@ -172,7 +172,7 @@ fn name(draft: &mut Draft, views: &mut [View]) -> Result<(), Fault> {
 }
 
 /// Converts `lvs_timeouts tcp SECONDS tcpfin SECONDS udp SECONDS`, in which each part is optional.
-fn timeouts(draft: &mut Draft, line: &Statement) {
+fn convert_lvs_timeouts(draft: &mut Draft, line: &Statement) {
     let seconds = |(word, key)| {
         let at = [1, 3, 5].into_iter().find(|at| line.word(*at) == word)?;
         // With 0, the kernel's own time stays.
@@ -203,7 +203,7 @@ fn foreign(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
             let inside = rest.block.get_or_insert_default();
             inside.retain(|line| match line.word(0) {
                 "lvs_timeouts" => {
-                    timeouts(draft, line);
+                    convert_lvs_timeouts(draft, line);
                     false
                 }
                 other => other != "router_id",

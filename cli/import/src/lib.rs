@@ -86,7 +86,8 @@ pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
     import_with(files, known, &|_| Ok(Vec::new()))
 }
 
-/// The same with access to the files that a server's configuration refers to.
+/// Like [`import`], but uses `find` to read the files that a configuration refers to, such as
+/// includes and certificates.
 ///
 /// # Errors
 /// As [`import`].
@@ -121,7 +122,8 @@ pub fn import_with(files: &[Source], known: &Known, find: Find<'_>) -> Result<Im
     })
 }
 
-/// Reports the files of each format without which the cluster file would be the same.
+/// Reports files that contribute nothing. For each format, it repeats the import without the files
+/// of that format, and compares the result with `text`, the cluster file.
 fn report_idle(
     draft: &mut Draft,
     text: &str,
@@ -136,9 +138,9 @@ fn report_idle(
         }
         tried.push(*format);
         let (own, others): (Vec<_>, Vec<_>) =
-            files.iter().cloned().partition(|(_, own)| own.as_ref().ok() == Some(format));
+            files.iter().cloned().partition(|(_, found)| found.as_ref().ok() == Some(format));
         let without = read(&others, find).and_then(|draft| write::write(draft, known));
-        if !without.is_ok_and(|(other, _)| other == text) {
+        if !without.is_ok_and(|(text_without, _)| text_without == text) {
             continue;
         }
         for ((path, _), _) in own {
@@ -157,7 +159,10 @@ fn report_idle(
 /// A file with its format, or with the reason why it has none.
 type Recognised<'a> = (File<'a>, Result<Format, Fault>);
 
+/// Passes each file to the reader of its format, and returns the combined draft. A file without a
+/// format is a fault, unless another file includes it.
 fn read(files: &[Recognised<'_>], find: Find<'_>) -> Result<Draft, Fault> {
+    // The files of one format; with `None`, those that were not recognised.
     let of = |wanted: Option<Format>| -> Vec<File<'_>> {
         let files = files.iter();
         let files = files.filter(|(_, format)| format.as_ref().ok().copied() == wanted);
@@ -166,7 +171,7 @@ fn read(files: &[Recognised<'_>], find: Find<'_>) -> Result<Draft, Fault> {
     let mut draft = Draft::default();
     for (at, ((path, _), format)) in files.iter().enumerate() {
         let is_first =
-            |own: &&Format| files[..at].iter().all(|other| other.1.as_ref().ok() != Some(own));
+            |own: &&Format| files[..at].iter().all(|(_, other)| other.as_ref().ok() != Some(own));
         if let Some(why) =
             format.as_ref().ok().filter(is_first).and_then(|own| own.changed_defaults())
         {
@@ -230,8 +235,8 @@ fn read(files: &[Recognised<'_>], find: Find<'_>) -> Result<Draft, Fault> {
     // A pattern such as `*.conf` also matches a server's includes.
     let is_foreign =
         |(_, line): (Place, &str)| line.ends_with([';', ':']) || line.starts_with("nameserver");
-    let parts = Vec::from_iter(of(None).into_iter().filter(|part| {
-        !text::lines("", part.1).filter(|line| !line.1.starts_with('!')).any(is_foreign)
+    let parts = Vec::from_iter(of(None).into_iter().filter(|&(_, content)| {
+        !text::lines("", content).filter(|(_, line)| !line.starts_with('!')).any(is_foreign)
     }));
     included.extend(keepalived::read(&mut draft, &keepalived, &parts)?);
     included.extend(site::read(

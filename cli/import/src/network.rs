@@ -28,7 +28,8 @@ pub(crate) struct Vip {
 }
 
 impl Vip {
-    /// The VIP of a listener on all addresses, in a network for documentation (RFC 5737).
+    /// A VIP that the operator must replace, for a server that listened on all addresses. Its
+    /// address is in a network for documentation (RFC 5737).
     pub(crate) fn placeholder(place: &Place) -> Self {
         let doubt = Some("a placeholder; the old listener used all of its machine's addresses");
         Self { doubt, ..Self::new(([192, 0, 2, 100].into(), Some(24)), None, place) }

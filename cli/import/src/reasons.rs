@@ -5,7 +5,8 @@ use super::draft::Weight;
 
 const TABLE: &str = include_str!("reasons.txt");
 
-/// How much a note with this reason matters. Only these two beginnings promise that nothing changes.
+/// The weight of a note with this reason. Only a reason that begins with `not needed:` or
+/// `built in:` promises that nothing changes.
 pub(crate) fn weight(why: &str) -> Weight {
     match why.split(':').next() {
         Some("not needed" | "built in") => Weight::Unneeded,

@@ -32,11 +32,13 @@ impl Program {
         ["haproxy", "nginx", "unbound"][self as usize]
     }
 
+    /// The name of the program's main configuration file.
     fn file(self) -> &'static str {
         ["haproxy.cfg", "nginx.conf", "unbound.conf"][self as usize]
     }
 
-    /// The program whose configuration this is.
+    /// Detects from its name and text which program a file configures; `None` if it is none of
+    /// these.
     pub(crate) fn of(name: &str, text: &str) -> Option<Program> {
         let lines = || text::lines("", text).map(|(_, line)| line);
         let has = |words: &[&str]| {
@@ -95,7 +97,8 @@ const LISTED_PORTS: u16 = 64;
 /// Parts of the paths at which ACME clients keep certificates.
 const RENEWED: [&str; 6] = ["letsencrypt", "certbot", "acme", "dehydrated", ".lego", ".getssl"];
 
-/// Splits `HOST:PORT`, `[HOST]:PORT`, `:PORT` or `PORT`. A port may be a range.
+/// Splits `HOST:PORT`, `[HOST]:PORT`, `:PORT` or `PORT` into the host, and the first and last port:
+/// `PORT` may be a range. Without a valid port, the whole text is the host.
 fn host_and_ports(text: &str) -> (&str, Option<(u16, u16)>) {
     let (host, ports) = text.rsplit_once(':').unwrap_or(("", text));
     let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
@@ -121,7 +124,8 @@ pub(crate) struct Listener {
     pub(crate) address: Option<IpAddr>,
 }
 
-/// A line as a comment with the reason, and the line that takes its place, if any.
+/// The text that replaces a `line` of a configuration: `new`, which may be empty, and a `# kodo:`
+/// comment with the reason and the old line.
 fn replaced(line: &str, new: &str, why: &str) -> String {
     let (indent, old) = (&line[..line.len() - line.trim_start().len()], line.trim());
     format!("{indent}{new}{}# kodo: {why}; was: {old}", if new.is_empty() { "" } else { "   " })
@@ -130,8 +134,9 @@ fn replaced(line: &str, new: &str, why: &str) -> String {
 const CONFINED: &str = "the node starts and confines the program";
 
 impl Site<'_> {
-    /// Carries over the files that a line refers to. Returns the paths of those that are new.
-    fn refer(&mut self, place: &Place, pattern: &str) -> Vec<String> {
+    /// Carries over the files that match `pattern`, or reports at `place` that they are missing.
+    /// Returns the old paths of those that were not carried over before.
+    fn carry_over(&mut self, place: &Place, pattern: &str) -> Vec<String> {
         self.tree.add(pattern).unwrap_or_else(|why| {
             // An include's directory is often empty.
             self.is_incomplete |= !pattern.contains('*') || why.contains("link");
@@ -144,20 +149,24 @@ impl Site<'_> {
         })
     }
 
-    /// Carries over a certificate.
-    fn certificate(&mut self, place: &Place, path: &str) {
-        self.refer(place, path);
+    /// Carries over a certificate. If its path shows that an ACME client renewed it, reports that
+    /// renewal ends.
+    fn carry_certificate(&mut self, place: &Place, path: &str) {
+        self.carry_over(place, path);
         if RENEWED.iter().any(|part| path.contains(part)) {
             self.lose_renewal(place, path);
         }
     }
 
+    /// Reports that a certificate is no longer renewed.
     fn lose_renewal(&mut self, place: &Place, what: &str) {
         let why = "nothing renews the certificate any more, because no ACME client runs beside a service: renew it on your host and run `kodo apply`, or let a `[[proxy]]` with `acme` serve HTTPS (docs/proxy.md)";
         self.draft.lost(place, what, why);
     }
 
-    fn listen(
+    /// Records that the program listens on these ports. A `host` that is not a specific IP address
+    /// counts as all addresses.
+    fn add_listener(
         &mut self,
         place: &Place,
         host: &str,
@@ -179,8 +188,9 @@ impl Site<'_> {
         }
     }
 
-    /// Notes a server to which the program connects.
-    fn server(&mut self, place: &Place, written: &str) {
+    /// Records a server to which the program connects, by address or host name. A server on the old
+    /// machine itself is reported as lost, unless this program listens on its port.
+    fn add_server(&mut self, place: &Place, written: &str) {
         let (host, ports) = host_and_ports(written);
         let address = host.parse::<IpAddr>().ok();
         if address.is_some_and(|address| {
@@ -199,31 +209,36 @@ impl Site<'_> {
         }
     }
 
+    /// Reports that requests are no longer logged.
     fn lose_log(&mut self, place: &Place) {
         self.draft.lost(place, "the log of requests", "a node has no log files and no /dev/log: send it to a syslog server. Errors are in `kodo log`");
     }
 }
 
-/// Reads the files of all nodes for each program. Returns the paths of those among `others` that they use.
+/// Adds a service for each program whose configuration was given. `files_of` returns a program's
+/// files from all nodes, and `others` are the files without a format. Returns the paths of those
+/// among `others` that the programs use.
 pub(crate) fn read<'a>(
     draft: &mut Draft,
-    of: impl Fn(Program) -> Vec<File<'a>>,
+    files_of: impl Fn(Program) -> Vec<File<'a>>,
     others: &[File<'a>],
     find: Find<'_>,
 ) -> BTreeSet<String> {
     let mut used = BTreeSet::new();
-    let count = Program::ALL.iter().filter(|program| !of(**program).is_empty()).count();
+    let count = Program::ALL.iter().filter(|program| !files_of(**program).is_empty()).count();
     for program in Program::ALL {
-        let files = of(program);
+        let files = files_of(program);
+        // nginx's site files are only parts of a configuration.
         let is_whole = |file: &&File<'_>| program != Program::Nginx || nginx::is_whole(file.1);
         let wholes = || files.iter().filter(is_whole);
-        let Some(first) = files.first() else { continue };
-        let frame = nginx::frame(&files);
-        let framed = (first.0, &*frame);
+        let Some(&(first_path, _)) = files.first() else { continue };
+        let frame = nginx::default_main_file(&files);
+        let framed = (first_path, &*frame);
         let main = wholes()
-            .find(|file| file.0.ends_with(program.file()))
+            .find(|(path, _)| path.ends_with(program.file()))
             .or(wholes().next())
             .unwrap_or(&framed);
+        let (main_path, _) = *main;
         let given = [others, &files].concat();
         let path = format!("/etc/{}/{}", program.name(), program.file());
         let (addresses, ports, packages, keep, writable) = Default::default();
@@ -247,7 +262,7 @@ pub(crate) fn read<'a>(
             Program::Nginx => nginx::adapt(&mut site, &path),
             Program::Unbound => unbound::adapt(&mut site, &path),
         }
-        name_servers(&mut site);
+        import_name_servers(&mut site);
         used.extend(
             others.iter().filter(|file| site.tree.uses(file)).map(|file| file.0.to_owned()),
         );
@@ -255,23 +270,24 @@ pub(crate) fn read<'a>(
             let why = match is_whole(&file) {
                 true => format!(
                     "{} differs, and is the one imported: all nodes run the same files",
-                    main.0
+                    main_path
                 ),
                 false => format!(
                     "no `include` of {} names it: pass a copy of the whole /etc/nginx",
-                    main.0
+                    main_path
                 ),
             };
             site.draft.lost(&Place::new(file.0, 1), "this file", &why);
         }
-        service::add(site, program, Place::new(main.0, 1), count == 1);
+        service::add(site, program, Place::new(main_path, 1), count == 1);
     }
     service::report_unwatched(draft);
     used
 }
 
-/// Takes the old machine's `hosts` and `resolv.conf`, if the program needs them.
-fn name_servers(site: &mut Site<'_>) {
+/// If the program resolves host names, carries over the old machine's `/etc/hosts` and takes the
+/// name servers from its `resolv.conf`. Reports if there are none.
+fn import_name_servers(site: &mut Site<'_>) {
     let Some(place) = site.resolves.clone() else { return };
     let has_hosts = site.tree.add("/etc/hosts").is_ok();
     let text = String::from_iter(
@@ -291,7 +307,7 @@ fn name_servers(site: &mut Site<'_>) {
             false => site.draft.lost(&place, "servers with host names", why),
         }
     } else if values("search").chain(values("domain")).next().is_some() {
-        // `dns` has no search domains. It was found a moment ago.
+        // `dns` has no search domains, so carry over the file. It was just read, so it exists.
         let _ = site.tree.add("/etc/resolv.conf");
     }
 }

@@ -38,12 +38,12 @@ pub(crate) struct Tree<'a> {
     used: BTreeSet<&'a str>,
 }
 
-/// The directory with its slash, and the name.
+/// Splits a path into its directory, with the final slash, and its file name.
 fn split(path: &str) -> (&str, &str) {
     path.split_at(path.rfind('/').map_or(0, |at| at + 1))
 }
 
-/// An absolute path without `.` and `..`. A relative one is in `directory`.
+/// Makes `path` absolute, and resolves `.` and `..`. A relative path starts at `directory`.
 pub(crate) fn absolute(directory: &str, path: &str) -> String {
     let mut parts = Vec::new();
     for part in directory.split('/').filter(|_| !path.starts_with('/')).chain(path.split('/')) {
@@ -78,14 +78,15 @@ impl<'a> Tree<'a> {
         tree
     }
 
-    /// Each node may have a copy.
+    /// Marks every given file with this content as used. There may be several, one from each node.
     fn mark_used(&mut self, bytes: &[u8]) {
         let text = (bytes.len() <= crate::TEXT_MAX).then(|| text::decode(bytes));
-        self.used.extend(
-            self.given.iter().filter(|file| Some(file.1) == text.as_deref()).map(|file| file.0),
-        );
+        let copies = self.given.iter().filter(|(_, content)| Some(*content) == text.as_deref());
+        self.used.extend(copies.map(|(path, _)| *path));
     }
 
+    /// Whether this given file has the same content as the main file, or as a file that was looked
+    /// up.
     pub(crate) fn uses(&self, file: &File<'_>) -> bool {
         self.used.contains(file.0)
     }
@@ -156,7 +157,8 @@ impl<'a> Tree<'a> {
             .collect())
     }
 
-    /// Adds the files that match. Returns the paths of the new ones.
+    /// Adds the files that match `pattern`, so that they are carried over. Returns the old paths of
+    /// those that were not added before, or the reason why the lookup failed.
     pub(crate) fn add(&mut self, pattern: &str) -> Result<Vec<String>, String> {
         let mut found = self.look(&absolute(&self.home.0, pattern), 0, &mut 0)?;
         if found.is_empty() {
@@ -164,12 +166,13 @@ impl<'a> Tree<'a> {
         }
         found.retain(|(path, _)| !self.files.contains_key(path));
         found.iter().for_each(|(_, file)| self.mark_used(&file.bytes));
-        let paths = found.iter().map(|file| file.0.clone()).collect();
+        let paths = found.iter().map(|(path, _)| path.clone()).collect();
         self.files.extend(found);
         Ok(paths)
     }
 
-    /// The path on this host and the text of each file that matches. They are not carried over.
+    /// The path on this host and the text of each file that matches `pattern`. Unlike
+    /// [`Self::add`], this does not carry the files over.
     pub(crate) fn texts(&mut self, pattern: &str) -> Result<Vec<(String, String)>, String> {
         let mut found = self.look(&absolute(&self.home.0, pattern), 0, &mut 0)?;
         if found.is_empty() {
@@ -180,24 +183,26 @@ impl<'a> Tree<'a> {
         Ok(found.into_iter().map(|(_, file)| (file.path, text::decode(&file.bytes))).collect())
     }
 
-    /// Lets a given file be found at this old path.
+    /// Makes later lookups of `old_path` find this given file.
     pub(crate) fn place(&mut self, old_path: String, (path, text): File<'_>) {
         self.placed.insert(old_path, Source { path: path.to_owned(), bytes: text.into() });
     }
 
-    /// The beginning and the text of a file that was added.
+    /// The place of the first line, and the text, of the added file with this old path. Both are
+    /// empty if there is no such file.
     pub(crate) fn read(&self, path: &str) -> (Place, String) {
         self.files.get(path).map_or_else(Default::default, |file| {
             (Place::new(&file.path, 1), text::decode(&file.bytes))
         })
     }
 
+    /// Replaces the text of the added file with this old path. Nothing is written to disk.
     pub(crate) fn write(&mut self, path: &str, text: String) {
         self.files.entry(path.to_owned()).and_modify(|file| file.bytes = text.into_bytes());
     }
 
-    /// All files, below this directory.
-    pub(crate) fn below(self, directory: &str) -> impl Iterator<Item = Source> {
+    /// All added files, each with `directory` put before its old path.
+    pub(crate) fn into_files_below(self, directory: &str) -> impl Iterator<Item = Source> {
         self.files
             .into_iter()
             .map(move |(path, file)| Source { path: format!("{directory}{path}"), ..file })

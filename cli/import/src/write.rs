@@ -135,7 +135,7 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
             "correct the old files, or start from an example with `kodo init`",
         ));
     }
-    refused::tables(&mut draft, network, &tables);
+    refused::add_accepted_tables(&mut draft, network, &tables);
     let remarks: Vec<Note> = draft.vips().flat_map(|vip| vip.remarks.clone()).collect();
     for Note { weight, place, what, why } in remarks {
         draft.say(weight, &place, &what, &why);

@@ -19,8 +19,8 @@ pub(crate) struct Decision {
 }
 
 impl Decision {
-    /// Whether the rule has this verdict, and only conditions that are known.
-    pub(crate) fn is(&self, verdict: &Verdict) -> bool {
+    /// Whether the rule has this verdict, and no condition that a cluster file cannot express.
+    pub(crate) fn has_certain_verdict(&self, verdict: &Verdict) -> bool {
         self.rule.verdict == *verdict && self.rule.unknown.is_none()
     }
 }
@@ -32,12 +32,13 @@ struct Walk<'a> {
 }
 
 impl Chain {
-    /// Those of `packets` that have the chain's IP version.
+    /// The part of `packets` that this chain sees: the packets of its IP version.
     pub(crate) fn scope(&self, packets: &Packets) -> Packets {
         packets.only(Field::From, &self.is_ipv4.map_or(Field::From.all(), Ranges::version))
     }
 
-    /// Whether this chain, or one that it jumps to, has such a rule.
+    /// Whether this chain, or any chain that its jumps reach, has a rule that satisfies
+    /// `is_wanted`.
     pub(crate) fn leads_to(&self, chains: &[Chain], is_wanted: impl Fn(&Rule) -> bool) -> bool {
         let (mut unread, mut names) = (vec![self], BTreeSet::new());
         while let Some(chain) = unread.pop() {
@@ -54,11 +55,14 @@ impl Chain {
         false
     }
 
+    /// Finds the chain with this name in the same table.
     fn sibling<'a>(&self, chains: &'a [Chain], name: &str) -> Option<&'a Chain> {
         chains.iter().find(|other| other.name == name && other.table == self.table)
     }
 
-    /// The decisions for these packets. The last one is the chain's policy.
+    /// Follows all jumps, and returns the decisions for `packets` as one list in which the first
+    /// match decides. The list ends with the chain's policy, or with a rule that matches all its
+    /// packets.
     pub(crate) fn flatten(
         &self,
         chains: &[Chain],
@@ -136,7 +140,7 @@ pub(crate) fn judge(
     for decision in decisions.iter().filter(|decision| decision.rule.unknown.is_none()) {
         let matched = common(&rest, &decision.packets);
         if !matched.is_empty() {
-            judged[usize::from(!decision.is(&Verdict::Accept))].extend(matched);
+            judged[usize::from(!decision.has_certain_verdict(&Verdict::Accept))].extend(matched);
             rest = without(&rest, &decision.packets)?;
         }
     }

@@ -16,11 +16,12 @@ const PASSING: &str =
 /// Options of targets, and others that select no packets.
 const IGNORED: &str = "--comment --reject-with --random --random-fully --persistent";
 
+/// Whether the text is the output of `iptables-save`: it has a table header such as `*filter`.
 pub(super) fn is_saved(text: &str) -> bool {
     text::lines("", text).any(|(_, line)| is_in("*filter *nat *mangle *raw", line))
 }
 
-/// The words of a line. Quotes keep a word together.
+/// Splits a line into words. Text in double quotes is one word.
 fn words(line: &str) -> Vec<String> {
     let line = line.replace("\\\"", "'");
     let parts = line.split('"').zip([false, true].into_iter().cycle());
@@ -31,6 +32,7 @@ fn words(line: &str) -> Vec<String> {
     words.map(str::to_owned).collect()
 }
 
+/// Guesses from a file's content and name whether it is the output of `ip6tables-save`.
 fn is_ipv6((path, text): File<'_>) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
     let is_address = |word: &str| {
@@ -43,11 +45,13 @@ fn is_ipv6((path, text): File<'_>) -> bool {
     has_ipv6 || text.contains("by ip6tables") || name.contains("ip6") || name.ends_with("v6")
 }
 
+/// Parses the chains of all tables in a file. Fails at a line that is not understood, or if the
+/// last table has no `COMMIT`.
 pub(super) fn read(file @ (path, text): File<'_>) -> Result<Vec<Chain>, Fault> {
     let is_ipv4 = !is_ipv6(file);
     let (mut chains, mut table, mut last) = (Vec::<Chain>::new(), None, Place::new(path, 1));
     for (place, line) in text::numbered(path, text).filter(|(_, line)| !line.starts_with('#')) {
-        // `--counters` puts them first.
+        // With `--counters`, a rule begins with `[PACKETS:BYTES]`.
         let counted = line.strip_prefix('[').and_then(|line| line.split_once(']'));
         let words = words(counted.map_or(line, |(_, rule)| rule));
         last = place.clone();
@@ -85,7 +89,7 @@ pub(super) fn read(file @ (path, text): File<'_>) -> Result<Vec<Chain>, Fault> {
                 let Chain { rules, drops, .. } = &mut chains[position];
                 let number = rest.first().and_then(|word| word.parse::<usize>().ok());
                 let options = &rest[usize::from(number.is_some())..];
-                let rule = Rule { place, text: words.join(" "), ..rule(options) };
+                let rule = Rule { place, text: words.join(" "), ..parse_rule(options) };
                 match *command {
                     "-P" => *drops = rest == ["DROP"],
                     "-I" => {
@@ -100,6 +104,7 @@ pub(super) fn read(file @ (path, text): File<'_>) -> Result<Vec<Chain>, Fault> {
     if table.is_some() { Err(incomplete(&last)) } else { Ok(chains) }
 }
 
+/// What an option tests; `None` if it is not one of these simple conditions.
 fn subject(option: &str) -> Option<Subject> {
     Some(match option {
         "-s" | "--source" | "--src" | "--src-range" => Subject::Address(Field::From),
@@ -115,7 +120,9 @@ fn subject(option: &str) -> Option<Subject> {
     })
 }
 
-fn rule(words: &[&str]) -> Rule {
+/// Parses the options of one rule, which follow the name of its chain. The caller sets its place
+/// and text.
+fn parse_rule(words: &[&str]) -> Rule {
     let (mut rule, mut words) = (Rule::default(), words.iter().copied().peekable());
     let (mut target, mut is_negated) = ("", false);
     while let Some(option) = words.next() {
@@ -170,6 +177,7 @@ fn rule(words: &[&str]) -> Rule {
     rule.finish()
 }
 
+/// The verdict of `-j TARGET`.
 fn verdict(target: &str) -> Verdict {
     match target {
         "ACCEPT" => Verdict::Accept,

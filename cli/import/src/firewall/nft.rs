@@ -25,6 +25,7 @@ const EXPANDED: usize = 1 << 20;
 /// The elements of each set and map, by table and name. Those that change at run time have none.
 type Sets = BTreeMap<(String, String), Option<Vec<Statement>>>;
 
+/// Whether the text is a file of nftables: its interpreter is nft, or it has a command of nft.
 pub(super) fn is_ruleset(text: &str) -> bool {
     let is_command = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
         ["flush", "ruleset"] => true,
@@ -66,8 +67,8 @@ pub(super) fn read(
 ) -> Result<Vec<Chain>, Fault> {
     let (variables, sets, chains) = Default::default();
     let mut reader = Reader { draft, tree, variables, sets, chains, includes: 0, expanded: 0 };
-    reader.file(file, Within::File, 0)?;
-    reader.report_translated_rules(file);
+    reader.read_file(file, Within::File, 0)?;
+    reader.report_untranslated_rules(file);
     reader.limit_uses_of_sets()?;
     let (mut chains, mut count) = (Vec::new(), 0);
     for (mut chain, statements) in reader.chains {
@@ -83,8 +84,9 @@ pub(super) fn read(
     Ok(chains)
 }
 
-/// Splits `[FAMILY] TABLE` off the arguments of a command.
-fn table_of(items: &[Item]) -> (String, &[Item]) {
+/// Splits `[FAMILY] TABLE` off the arguments of a command. Returns the table as `FAMILY TABLE`,
+/// where the default family is `ip`, and the remaining arguments.
+fn split_table(items: &[Item]) -> (String, &[Item]) {
     match items {
         [family, name, rest @ ..] if is_in(FAMILIES, family.word()) && !name.text().is_empty() => {
             (format!("{} {}", family.word(), name.text()), rest)
@@ -94,17 +96,21 @@ fn table_of(items: &[Item]) -> (String, &[Item]) {
     }
 }
 
-fn block(items: &[Item]) -> &[Statement] {
+/// The statements in the braces that end `items`; empty if there are no such braces.
+fn trailing_block(items: &[Item]) -> &[Statement] {
     if let Some(Item::Block(statements)) = items.last() { statements } else { &[] }
 }
 
+/// Evaluates a chain's priority, such as `dstnat + 10`. Names other than `dstnat` and `srcnat`
+/// count as 0.
 fn priority(words: &[&str]) -> i32 {
     let text = words.concat().replace("dstnat", "-100").replace("srcnat", "100").replace('-', "+-");
     text.split('+').filter_map(|term| term.parse().ok()).fold(0, i32::saturating_add)
 }
 
 impl Reader<'_, '_> {
-    fn file(&mut self, file: File<'_>, within: Within<'_>, depth: usize) -> Result<(), Fault> {
+    /// Parses a file and reads its statements, as if they stood in the block `within`.
+    fn read_file(&mut self, file: File<'_>, within: Within<'_>, depth: usize) -> Result<(), Fault> {
         let statements = syntax::parse(file).map_err(|place| incomplete(&place))?;
         self.statements(&statements, within, depth)
     }
@@ -127,16 +133,18 @@ impl Reader<'_, '_> {
                 }
                 ("undefine", [name], _) => _ = self.variables.remove(name.text()),
                 ("include", [pattern], _) => self.include(place, pattern.text(), within, depth)?,
-                (_, _, Within::Chain(position)) => self.in_chain(statement, position),
+                (_, _, Within::Chain(position)) => self.read_in_chain(statement, position),
                 (kind, rest, Within::Table(table)) => {
                     self.object(statement, kind, table, rest, depth)?;
                 }
-                (_, _, Within::File) => self.command(statement, depth)?,
+                (_, _, Within::File) => self.read_command(statement, depth)?,
             }
         }
         Ok(())
     }
 
+    /// Reads the files that an `include` names. If none is found, a pattern with `*` gets a note,
+    /// and any other is a fault.
     fn include(
         &mut self,
         place: &Place,
@@ -160,7 +168,7 @@ impl Reader<'_, '_> {
             }
         };
         self.includes += files.len();
-        files.iter().try_for_each(|(path, text)| self.file((path, text), within, depth + 1))
+        files.iter().try_for_each(|(path, text)| self.read_file((path, text), within, depth + 1))
     }
 
     /// Replaces variables by their values.
@@ -210,7 +218,9 @@ impl Reader<'_, '_> {
         expanded
     }
 
-    fn command(&mut self, statement: &Statement, depth: usize) -> Result<(), Fault> {
+    /// Reads a command at the top level of a file, such as `add rule` or `flush ruleset`. Without a
+    /// verb, it means `add`.
+    fn read_command(&mut self, statement: &Statement, depth: usize) -> Result<(), Fault> {
         let (verb, items) = match statement.items[0].word() {
             verb @ ("add" | "create" | "insert" | "flush" | "delete" | "destroy") => {
                 (verb, &statement.items[1..])
@@ -220,7 +230,7 @@ impl Reader<'_, '_> {
         let Some((kind, arguments)) = items.split_first() else {
             return Err(incomplete(&statement.place));
         };
-        let (table, rest) = table_of(arguments);
+        let (table, rest) = split_table(arguments);
         match (verb, kind.word(), rest) {
             ("flush", "ruleset", _) if arguments.is_empty() => {
                 (self.chains, self.sets) = Default::default();
@@ -236,11 +246,11 @@ impl Reader<'_, '_> {
                 self.sets.retain(|(owner, _), _| *owner != table);
             }
             ("add" | "create", "table", _) => {
-                self.statements(block(rest), Within::Table(&table), depth + 1)?;
+                self.statements(trailing_block(rest), Within::Table(&table), depth + 1)?;
             }
             ("add" | "insert", "rule", [chain, rule @ ..]) => {
                 let rule = Statement { items: self.expand(rule, 0), ..statement.clone() };
-                let position = self.chain(&statement.place, &table, chain.text());
+                let position = self.find_or_add_chain(&statement.place, &table, chain.text());
                 let rules = &mut self.chains[position].1;
                 rules.insert(if verb == "insert" { 0 } else { rules.len() }, rule);
             }
@@ -262,8 +272,8 @@ impl Reader<'_, '_> {
         let name = items.first().map_or("", Item::text);
         match kind {
             "chain" => {
-                let position = self.chain(&statement.place, table, name);
-                self.statements(block(items), Within::Chain(position), depth + 1)?;
+                let position = self.find_or_add_chain(&statement.place, table, name);
+                self.statements(trailing_block(items), Within::Chain(position), depth + 1)?;
             }
             "set" | "map" | "element" => {
                 let items = self.expand(items, 0);
@@ -274,13 +284,15 @@ impl Reader<'_, '_> {
                 if kind == "element" {
                     elements
                         .iter_mut()
-                        .for_each(|elements| elements.extend_from_slice(block(&items)));
+                        .for_each(|elements| elements.extend_from_slice(trailing_block(&items)));
                 }
-                for Statement { items, .. } in block(&items).iter().filter(|_| kind != "element") {
+                for Statement { items, .. } in
+                    trailing_block(&items).iter().filter(|_| kind != "element")
+                {
                     let changes = items.iter().any(|item| is_in("dynamic timeout", item.word()));
                     match (items.first().map(Item::word), &mut *elements) {
                         (Some("elements"), Some(elements)) => {
-                            elements.extend_from_slice(block(items));
+                            elements.extend_from_slice(trailing_block(items));
                         }
                         _ if changes => *elements = None,
                         _ => {}
@@ -295,8 +307,9 @@ impl Reader<'_, '_> {
         Ok(())
     }
 
-    /// `nft list ruleset` prints a rule of iptables that it cannot translate partly as a comment.
-    fn report_translated_rules(&mut self, (path, text): File<'_>) {
+    /// Reports the rules of iptables that `nft list ruleset` could not translate. It prints them
+    /// wholly or partly as comments.
+    fn report_untranslated_rules(&mut self, (path, text): File<'_>) {
         for (place, line) in text::numbered(path, text) {
             if !line.starts_with("# ")
                 && line.split_once("# ").is_some_and(|(_, rest)| rest.contains("counter packets "))
@@ -309,7 +322,8 @@ impl Reader<'_, '_> {
         }
     }
 
-    /// Each use of a set is read anew.
+    /// Fails if the rules use too many elements of named sets. A set counts once for each use,
+    /// because each use reads it again.
     fn limit_uses_of_sets(&mut self) -> Result<(), Fault> {
         for (chain, statements) in &self.chains {
             for name in statements
@@ -323,7 +337,7 @@ impl Reader<'_, '_> {
                     .into_iter()
                     .flatten()
                     .flatten();
-                self.expanded += elements.map(|line| line.items.len()).sum::<usize>();
+                self.expanded += elements.map(|statement| statement.items.len()).sum::<usize>();
                 if self.expanded > EXPANDED {
                     return Err(Fault::new(
                         &chain.place,
@@ -336,13 +350,14 @@ impl Reader<'_, '_> {
         Ok(())
     }
 
+    /// Reports a statement that is not understood, and therefore not imported.
     fn report_unread(&mut self, statement: &Statement) {
         let why = "this statement is not understood: pass the output of `nft list ruleset` instead";
         self.draft.say(Weight::Opened, &statement.place, &shorten(&statement.text), why);
     }
 
-    /// The position of a chain, which is added if it is new.
-    fn chain(&mut self, place: &Place, table: &str, name: &str) -> usize {
+    /// The position of a chain in `self.chains`. A new chain is added first.
+    fn find_or_add_chain(&mut self, place: &Place, table: &str, name: &str) -> usize {
         let known =
             self.chains.iter().position(|(chain, _)| chain.table == table && chain.name == name);
         known.unwrap_or_else(|| {
@@ -354,11 +369,14 @@ impl Reader<'_, '_> {
         })
     }
 
-    fn in_chain(&mut self, statement: &Statement, position: usize) {
+    /// Reads a statement in the chain at `position`. It sets the chain's hook or policy, or is kept
+    /// as a rule to be read later.
+    fn read_in_chain(&mut self, statement: &Statement, position: usize) {
         let items = self.expand(&statement.items, 0);
         let (chain, rules) = &mut self.chains[position];
         match &Vec::from_iter(items.iter().map(Item::text))[..] {
             ["type", kind, "hook", name, rest @ ..] => {
+                // The families `ip`, `ip6` and `inet`.
                 let is_ip = chain.table.starts_with('i');
                 chain.hook = Some(if is_ip { hook(kind, name) } else { Hook::Other });
                 (chain.priority, chain.drops) = (

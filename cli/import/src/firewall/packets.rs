@@ -57,18 +57,19 @@ impl Index<Field> for Packets {
 }
 
 impl Packets {
-    /// Those whose field has one of these values.
+    /// The subset of these packets whose `field` has one of `values`.
     pub(crate) fn only(&self, field: Field, values: &Ranges) -> Self {
         self.with(field, self[field].and(values))
     }
 
-    /// The same, but with other values in one field.
+    /// A copy in which `values` replace the values of `field`.
     pub(crate) fn with(&self, field: Field, values: Ranges) -> Self {
         let mut changed = self.clone();
         changed.0[field as usize] = values;
         changed
     }
 
+    /// Whether `field` is unrestricted: it has every possible value.
     pub(crate) fn has_all(&self, field: Field) -> bool {
         self[field] == field.all()
     }
@@ -81,7 +82,8 @@ impl Packets {
         })
     }
 
-    /// Whether it has every address of its IP versions on this side.
+    /// Whether `side`, which is `From` or `To`, has every address of the IP versions of these
+    /// packets.
     pub(crate) fn has_all_addresses(&self, side: Field) -> bool {
         self.versions().all(|is_ipv4| self[side].covers(&Ranges::version(is_ipv4)))
     }
@@ -96,11 +98,13 @@ impl Packets {
         (!common.is_empty()).then_some(common)
     }
 
+    /// The packets that are not in `other`, as sets that do not overlap.
     fn without(&self, other: &Self) -> Vec<Self> {
         if self.and(other).is_none() {
             return vec![self.clone()];
         }
         let (mut parts, mut rest) = (Vec::new(), self.clone());
+        // Each field splits off the packets that first differ from `other` in that field.
         for (field, values) in other.0.iter().enumerate() {
             let mut outside = rest.clone();
             outside.0[field] = rest.0[field].without(values);
@@ -116,6 +120,7 @@ pub(crate) fn common(these: &[Packets], those: &[Packets]) -> Vec<Packets> {
     these.iter().flat_map(|one| those.iter().filter_map(|other| one.and(other))).collect()
 }
 
+/// Whether any packet is in both lists.
 pub(crate) fn overlap(these: &[Packets], those: &[Packets]) -> bool {
     these.iter().any(|one| those.iter().any(|other| one.and(other).is_some()))
 }

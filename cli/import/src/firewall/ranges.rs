@@ -10,12 +10,14 @@ const IPV4: (u128, u128) = (0xffff << 32, (1 << 48) - 1);
 pub(crate) struct Ranges(Vec<(u128, u128)>);
 
 impl FromIterator<(u128, u128)> for Ranges {
+    /// Sorts inclusive ranges, drops the empty ones, and merges those that overlap or touch.
     fn from_iter<T: IntoIterator<Item = (u128, u128)>>(ranges: T) -> Self {
-        let mut sorted = Vec::from_iter(ranges.into_iter().filter(|(first, last)| first <= last));
+        let mut sorted: Vec<(u128, u128)> =
+            Vec::from_iter(ranges.into_iter().filter(|(first, last)| first <= last));
         sorted.sort_unstable();
-        sorted.dedup_by(|next, kept| {
-            let touches = next.0 <= kept.1.saturating_add(1);
-            kept.1 = if touches { kept.1.max(next.1) } else { kept.1 };
+        sorted.dedup_by(|&mut (next_first, next_last), (_, kept_last)| {
+            let touches = next_first <= kept_last.saturating_add(1);
+            *kept_last = if touches { next_last.max(*kept_last) } else { *kept_last };
             touches
         });
         Self(sorted)
@@ -29,13 +31,14 @@ pub(crate) fn number(address: IpAddr) -> u128 {
     }
 }
 
-/// The range of a network.
+/// The first and the last address of a network, as numbers.
 pub(crate) fn network(address: IpAddr, prefix: u8) -> (u128, u128) {
     let hosts = u128::MAX.unbounded_shr(u32::from(prefix) + if address.is_ipv4() { 96 } else { 0 });
     (number(address) & !hosts, number(address) | hosts)
 }
 
-/// Parses an address, `ADDRESS/PREFIX`, `ADDRESS/MASK` or `FIRST-LAST`.
+/// Parses an address, `ADDRESS/PREFIX`, `ADDRESS/MASK` or `FIRST-LAST`. Returns the first and the
+/// last address as numbers.
 pub(crate) fn addresses(text: &str) -> Option<(u128, u128)> {
     if let Some((address, mask)) = text.split_once('/') {
         let from_mask = |mask: u32| {
@@ -51,10 +54,12 @@ pub(crate) fn addresses(text: &str) -> Option<(u128, u128)> {
 }
 
 impl Ranges {
+    /// The numbers from `first` to `last`, both included.
     pub(crate) fn span(first: u128, last: u128) -> Self {
         Self::from_iter([(first, last)])
     }
 
+    /// The set of exactly these numbers.
     pub(crate) fn of(numbers: impl IntoIterator<Item = u128>) -> Self {
         numbers.into_iter().map(|number| (number, number)).collect()
     }
@@ -69,6 +74,7 @@ impl Ranges {
         if is_ipv4 { ipv4 } else { ipv4.complement() }
     }
 
+    /// The first and the last number of each range, in ascending order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u128, u128)> {
         self.0.iter().copied()
     }
@@ -85,10 +91,12 @@ impl Ranges {
         self.iter().any(|(first, last)| (first..=last).contains(&number))
     }
 
+    /// Whether every number of `other` is in this set.
     pub(crate) fn covers(&self, other: &Self) -> bool {
         self.and(other) == *other
     }
 
+    /// All numbers up to `u128::MAX` that are not in this set.
     pub(crate) fn complement(&self) -> Self {
         let (mut gaps, mut next) = (Vec::new(), Some(0));
         for (first, last) in self.iter() {
@@ -98,12 +106,13 @@ impl Ranges {
         gaps.into_iter().chain(next.zip(Some(u128::MAX))).collect()
     }
 
+    /// The numbers that are in both sets.
     pub(crate) fn and(&self, other: &Self) -> Self {
         let (mut own, mut others, mut common) = (&self.0[..], &other.0[..], Vec::new());
-        while let ([one, ..], [two, ..]) = (own, others) {
-            let (first, last) = (one.0.max(two.0), one.1.min(two.1));
+        while let (&[(own_first, own_last), ..], &[(other_first, other_last), ..]) = (own, others) {
+            let (first, last) = (own_first.max(other_first), own_last.min(other_last));
             common.extend((first <= last).then_some((first, last)));
-            if one.1 < two.1 { own = &own[1..] } else { others = &others[1..] }
+            if own_last < other_last { own = &own[1..] } else { others = &others[1..] }
         }
         Self(common)
     }
@@ -112,7 +121,8 @@ impl Ranges {
         self.and(&other.complement())
     }
 
-    /// The addresses of one IP version, as a cluster file writes networks.
+    /// The addresses of one IP version as the fewest networks in CIDR notation. A single address
+    /// has no prefix length.
     pub(crate) fn networks(&self, is_ipv4: bool) -> Vec<String> {
         let own = self.and(&Self::version(is_ipv4));
         // No IPv6 packet has a mapped address, so IPv6 networks need not avoid them.

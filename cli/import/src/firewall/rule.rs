@@ -81,27 +81,34 @@ pub(super) enum Subject {
     DestinationType,
 }
 
-fn named(table: &str, text: &str) -> Option<u128> {
+/// Looks up `text` in a table of `NAME=NUMBER` pairs, or else parses it as a number.
+fn lookup_number(table: &str, text: &str) -> Option<u128> {
     let mut pairs = table.split_whitespace().filter_map(|pair| pair.split_once('='));
     pairs.find(|(name, _)| *name == text).map_or(text, |(_, number)| number).parse().ok()
 }
 
+/// Parses a port, `FIRST:LAST` or `FIRST-LAST`, and returns the first and the last port. A port may
+/// be a name, and either end of a range may be missing.
 fn ports(text: &str) -> Option<(u128, u128)> {
-    if let Some(port) = named(PORT_NAMES, text) {
+    if let Some(port) = lookup_number(PORT_NAMES, text) {
         return Some((port, port));
     }
     let (first, last) = text.split_once([':', '-'])?;
-    let end = |text: &str, open| if text.is_empty() { Some(open) } else { named(PORT_NAMES, text) };
+    let end = |text: &str, open| {
+        if text.is_empty() { Some(open) } else { lookup_number(PORT_NAMES, text) }
+    };
     end(first, 0).zip(end(last, 65_535))
 }
 
+/// Parses a protocol's name or number as an inclusive range. `all` and `0` mean every protocol.
 fn protocols(text: &str) -> Option<(u128, u128)> {
     let known = kodo_config::filter::protocol_number(text).ok().map(u128::from);
-    let number = known.or_else(|| named(PROTOCOL_NAMES, text));
+    let number = known.or_else(|| lookup_number(PROTOCOL_NAMES, text));
     if text == "all" || text == "0" { Some((0, 255)) } else { number.zip(number) }
 }
 
 impl Rule {
+    /// A rule that stands for a chain's policy: it drops or accepts all packets.
     pub(crate) fn policy(place: &Place, drops: bool) -> Self {
         let (verdict, verb) =
             if drops { (Verdict::Drop, "drop") } else { (Verdict::Accept, "accept") };
@@ -109,7 +116,8 @@ impl Rule {
         Self { place, text, verdict, is_policy: true, ..Self::default() }
     }
 
-    /// Adds a condition. `None` if a cluster file cannot express it.
+    /// Adds the condition that `subject` has one of `values`, or none of them if `is_negated`.
+    /// Returns `None` if a cluster file cannot express it.
     pub(super) fn add(
         &mut self,
         subject: Subject,
@@ -174,16 +182,19 @@ impl Rule {
         Some(())
     }
 
-    /// What tells it from the other rules of its line.
+    /// The place and text that identify the rule. The place is not enough, because a line may have
+    /// several rules.
     pub(crate) fn identity(&self) -> (Place, String) {
         (self.place.clone(), self.text.clone())
     }
 
+    /// Narrows the rule to packets whose `field` has one of `values`.
     pub(super) fn restrict(&mut self, field: Field, values: &Ranges) {
         self.packets = self.packets.only(field, values);
     }
 
-    /// Adds the condition that of the TCP flags in `mask`, exactly these are set.
+    /// Adds the condition that of the TCP flags in `mask`, exactly those in `set` are set. Only its
+    /// effect on a SYN packet, which opens a connection, is recorded.
     pub(super) fn add_flags(&mut self, is_negated: bool, mask: &[&str], set: &[&str]) {
         let is = |flag: &str, name: &str| flag.eq_ignore_ascii_case(name);
         let has_syn = |flags: &[&str]| flags.iter().any(|flag| is(flag, "syn") || is(flag, "all"));
@@ -194,11 +205,13 @@ impl Rule {
         self.restrict(Field::Protocol, &Ranges::of([TCP]));
     }
 
+    /// Records a condition that a cluster file cannot express, unless the rule already has one.
     pub(super) fn add_unknown(&mut self, condition: &str) {
         self.unknown.get_or_insert_with(|| condition.trim().to_owned());
     }
 
-    /// Completes a rule whose conditions were all read.
+    /// Completes a rule whose conditions were all read. A condition on ports becomes an unknown one
+    /// unless the rule is limited to TCP and UDP.
     pub(super) fn finish(mut self) -> Self {
         let has_ports = Ranges::of([TCP, UDP]).covers(&self.packets[Field::Protocol]);
         if !self.packets.has_all(Field::Port) && !has_ports {
@@ -208,7 +221,8 @@ impl Rule {
         self
     }
 
-    /// Whether both do the same, whatever their counters and comments.
+    /// Whether two rules have the same known conditions and the same verdict. Counters, comments
+    /// and unknown conditions are not compared.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         (&self.packets, &self.interfaces, self.skips_new, &self.verdict)
             == (&other.packets, &other.interfaces, other.skips_new, &other.verdict)

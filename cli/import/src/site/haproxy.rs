@@ -14,7 +14,8 @@ const SECTIONS: &str = "global defaults frontend backend listen peers resolvers 
 /// The word after each of these is a file.
 const BEFORE_FILES: &str = "crt crt-list ca-file ca-verify-file crl-file ssl-dh-param-file tls-ticket-keys lua-load -f file lf-file config";
 
-/// Each line with its number, its section and its words.
+/// For each line: its number, its text, the keyword of its section, and its words without quotes
+/// and comment.
 fn lines(text: &str) -> impl Iterator<Item = (usize, &str, &str, Vec<&str>)> {
     let mut section = "";
     (1..).zip(text.lines()).map(move |(number, line)| {
@@ -26,18 +27,20 @@ fn lines(text: &str) -> impl Iterator<Item = (usize, &str, &str, Vec<&str>)> {
     })
 }
 
-/// The words of the lines between the one with this number and the next section.
+/// The words of each line after line `number`, up to the next section.
 fn section_after(text: &str, number: usize) -> Vec<Vec<&str>> {
     let lines = text.lines().skip(number).map(|line| raw_words(uncommented(line)));
     lines.take_while(|words| !words.first().is_some_and(|word| is_in(SECTIONS, word))).collect()
 }
 
-fn is_path(address: &str) -> bool {
+/// Whether an address names a Unix socket.
+fn is_unix_socket(address: &str) -> bool {
     address.starts_with('/') || address.starts_with("unix@")
 }
 
-/// What takes the place of a line that cannot work on a node, and why.
-fn change(section: &str, words: &[&str]) -> Option<(&'static str, &'static str)> {
+/// For a line that cannot work on a node, returns its replacement and the reason. An empty
+/// replacement removes the line. `None` if the line can stay.
+fn replacement(section: &str, words: &[&str]) -> Option<(&'static str, &'static str)> {
     Some(match words {
         [word, ..]
             if section == "global"
@@ -48,23 +51,26 @@ fn change(section: &str, words: &[&str]) -> Option<(&'static str, &'static str)>
         {
             ("", CONFINED)
         }
-        ["stats", "socket", at, ..] if is_path(at) => {
+        ["stats", "socket", at, ..] if is_unix_socket(at) => {
             ("", "no program on a node can use this socket")
         }
-        ["log", to, ..] if is_path(to) || to.starts_with("127.") || to.starts_with("localhost") => {
+        ["log", to, ..]
+            if is_unix_socket(to) || to.starts_with("127.") || to.starts_with("localhost") =>
+        {
             ("log stdout format raw daemon notice", "a node has no syslog daemon")
         }
         _ => return None,
     })
 }
 
-/// The lines of an `haproxy.cfg` that cannot work on a node, each with its number, reason and remedy.
+/// Finds the lines of an `haproxy.cfg` that cannot work on a node. Returns the number of each, and
+/// a message with the reason and the remedy.
 #[must_use]
 pub fn unfit_haproxy_lines(text: &str) -> Vec<(usize, String)> {
     let advice = |(number, _, section, words): (_, _, _, Vec<&str>)| {
         Some((
             number,
-            match change(section, &words)? {
+            match replacement(section, &words)? {
                 ("", why) => format!("{why}: remove `{}`", words[0]),
                 (new, why) => format!("{why}: write `{new}`"),
             },
@@ -73,25 +79,30 @@ pub fn unfit_haproxy_lines(text: &str) -> Vec<(usize, String)> {
     lines(text).filter_map(advice).collect()
 }
 
+/// Rewrites the `haproxy.cfg` at this old path to work on a node, and adds a frontend for the
+/// health check. Records its listeners and servers, and carries over the files that it names.
 pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
     let ((start, text), mut out, mut servers) = (site.tree.read(path), String::new(), Vec::new());
+    // The value of a setting in the `global` section.
     let global = |key: &str| {
         lines(&text).find_map(|(_, _, section, words)| {
             (section == "global" && *words.first()? == key).then(|| words.get(1).copied())?
         })
     };
     let bases = ["crt-base", "ca-base"].map(|key| global(key).unwrap_or("/"));
-    let (mut own, mut has_default_check) = (Vec::new(), false);
+    let (mut section_lines, mut has_default_check) = (Vec::new(), false);
     for (number, line, section, words) in lines(&text) {
         if words.first().is_some_and(|word| is_in(SECTIONS, word)) {
-            own = section_after(&text, number);
+            section_lines = section_after(&text, number);
         }
-        let has_check = || own.iter().any(|words| words.starts_with(&["option", "httpchk"]));
+        let has_check =
+            || section_lines.iter().any(|words| words.starts_with(&["option", "httpchk"]));
         has_default_check = if section == "defaults" { has_check() } else { has_default_check };
-        let (place, change) = (Place { line: number, ..start.clone() }, change(section, &words));
+        let place = Place { line: number, ..start.clone() };
+        let change = replacement(section, &words);
         out += &match change {
             Some((new, why)) => replaced(line, new, why),
-            None => modernize(site, &place, (section, &own), line),
+            None => modernize(site, &place, (section, &section_lines), line),
         };
         out.push('\n');
         match words[..] {
@@ -104,7 +115,7 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
             ["bind" | "dgram-bind", all, ..]
             | ["peer", _, all]
             | ["frontend" | "listen", _, all, ..] => {
-                all.split(',').for_each(|at| bind(site, &place, at, words[0] == "dgram-bind"));
+                all.split(',').for_each(|at| add_bind(site, &place, at, words[0] == "dgram-bind"));
             }
             ["server" | "nameserver", _, at, ..] | ["server-template", _, _, at, ..] => {
                 servers.push((place.clone(), at));
@@ -127,9 +138,9 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
             }
             _ => {}
         }
-        files(site, &place, &words, bases);
+        carry_files(site, &place, &words, bases);
     }
-    servers.iter().for_each(|(place, at)| site.server(place, without_family(at)));
+    servers.iter().for_each(|(place, at)| site.add_server(place, without_family(at)));
     if global("maxconn").is_none() {
         out += "\nglobal   # kodo: otherwise HAProxy reserves memory for a million files\n    maxconn 20000\n";
     }
@@ -140,7 +151,8 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
     site.tree.write(path, out);
 }
 
-/// The line, or what takes its place if its syntax is obsolete.
+/// Returns the line, rewritten if its syntax is obsolete. An obsolete line without a certain
+/// equivalent is marked `REPLACE` and reported. `lines` are the words of each line in its section.
 fn modernize(
     site: &mut Site<'_>,
     place: &Place,
@@ -178,20 +190,24 @@ fn modernize(
     }
 }
 
+/// Removes a prefix such as `ipv4@` or `unix@` from an address.
 fn without_family(address: &str) -> &str {
     address.rsplit('@').next().unwrap_or(address)
 }
 
-fn bind(site: &mut Site<'_>, place: &Place, at: &str, is_udp: bool) {
-    if is_path(at) {
+/// Records a listener at the address `at`. For a Unix socket, makes its directory writable instead.
+fn add_bind(site: &mut Site<'_>, place: &Place, at: &str, is_udp: bool) {
+    if is_unix_socket(at) {
         site.writable.insert(absolute(without_family(at), ".."));
     } else if let (host, Some(ports)) = host_and_ports(without_family(at)) {
-        site.listen(place, host, ports, is_udp || at.starts_with("quic") || at.starts_with("udp"));
+        let is_udp = is_udp || at.starts_with("quic") || at.starts_with("udp");
+        site.add_listener(place, host, ports, is_udp);
     }
 }
 
-/// Carries over the files that a line names.
-fn files(
+/// Carries over the files that a line names. The last argument has the directories for relative
+/// paths: `crt-base` and `ca-base`.
+fn carry_files(
     site: &mut Site<'_>,
     place: &Place,
     words: &[&str],
@@ -199,11 +215,12 @@ fn files(
 ) {
     let certificate = |site: &mut Site<'_>, name: &str| {
         let path = absolute(certificates, name);
-        site.certificate(place, &path);
+        site.carry_certificate(place, &path);
         // The key may be in a file of its own.
         let _ = site.tree.add(&format!("{path}.key"));
     };
     for (before, word) in words.iter().zip(words.iter().skip(1)) {
+        // The file of a converter such as `,map(/PATH)`, without its first slash.
         let map = word
             .split("(/")
             .nth(1)
@@ -212,15 +229,16 @@ fn files(
         match *before {
             "crt" => certificate(site, word),
             "crt-list" => {
-                for list in site.refer(place, word) {
+                for list in site.carry_over(place, word) {
                     lines(&site.tree.read(&list).1)
-                        .filter_map(|line| line.3.first().copied())
+                        .filter_map(|(_, _, _, entry)| entry.first().copied())
                         .for_each(|path| certificate(site, path));
                 }
             }
             "ca-file" | "ca-verify-file" | "crl-file" => {
-                _ = site.refer(place, &absolute(authorities, word));
+                _ = site.carry_over(place, &absolute(authorities, word));
             }
+            // A standard error page that is not found comes from Debian's package.
             _ if glob::Pattern::new("/etc/haproxy/errors/[45]0[0-8].http")
                 .is_ok_and(|pattern| pattern.matches(word)) =>
             {
@@ -230,9 +248,9 @@ fn files(
             _ if word.starts_with('/')
                 && (is_in(BEFORE_FILES, before) || words.contains(&"errorfile")) =>
             {
-                _ = site.refer(place, word);
+                _ = site.carry_over(place, word);
             }
-            _ if let Some(map) = map => _ = site.refer(place, &format!("/{map}")),
+            _ if let Some(map) = map => _ = site.carry_over(place, &format!("/{map}")),
             _ => {}
         }
     }

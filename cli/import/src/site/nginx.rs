@@ -39,16 +39,17 @@ struct Statement {
     line: usize,
 }
 
+/// Splits a configuration into statements, in one flat list. Comments and quotes are removed.
 fn statements(text: &str) -> Vec<Statement> {
     let (mut all, mut words, mut word, mut quote) = (Vec::new(), Vec::new(), None::<String>, None);
     let (mut chars, mut start, mut line) = (text.char_indices().peekable(), None, 1);
     while let Some((at, c)) = chars.next() {
         line += usize::from(c == '\n');
         match c {
-            '\\' => word.get_or_insert_default().extend(chars.next().map(|letter| letter.1)),
+            '\\' => word.get_or_insert_default().extend(chars.next().map(|(_, next)| next)),
             _ if quote == Some(c) => quote = None,
             _ if quote.is_some() => word.get_or_insert_default().push(c),
-            '#' if word.is_none() => while chars.next_if(|letter| letter.1 != '\n').is_some() {},
+            '#' if word.is_none() => while chars.next_if(|(_, next)| *next != '\n').is_some() {},
             '"' | '\'' if word.is_none() => (quote, word) = (Some(c), Some(String::new())),
             // `${name}` is a variable.
             '{' | '}' if word.as_ref().is_some_and(|begun| c == '}' || begun.ends_with('$')) => {
@@ -72,7 +73,7 @@ fn statements(text: &str) -> Vec<Statement> {
     all
 }
 
-/// Each statement with the number of blocks around it.
+/// Each statement, preceded by its depth: the number of blocks around it.
 fn outline(text: &str) -> impl Iterator<Item = (usize, Statement)> {
     let mut depth = 0_usize;
     statements(text).into_iter().map(move |statement| {
@@ -83,15 +84,17 @@ fn outline(text: &str) -> impl Iterator<Item = (usize, Statement)> {
     })
 }
 
+/// Whether the text has a statement `name` at this depth that ends with `end`: `;` for a directive,
+/// `{` for a block.
 fn has(text: &str, depth: usize, name: &str, end: char) -> bool {
-    outline(text).any(|(own, statement)| {
-        own == depth
+    outline(text).any(|(found_depth, statement)| {
+        found_depth == depth
             && statement.end == end
             && statement.words.first().is_some_and(|word| word == name)
     })
 }
 
-/// Whether this is a whole configuration.
+/// Whether the text is a main `nginx.conf`, which has an `events` block, and not an included part.
 pub(super) fn is_whole(text: &str) -> bool {
     has(text, 0, "events", '{')
 }
@@ -105,22 +108,23 @@ pub(super) fn is_site(text: &str) -> bool {
         || (has(text, 0, "upstream", '{') && has(text, 1, "server", ';'))
 }
 
-/// The old path of each site file that differs from those before it.
+/// Assigns each site file a path in `sites-enabled`. A file with the same path or content as an
+/// earlier one is left out.
 fn site_paths<'a>(files: &[File<'a>]) -> Vec<(String, File<'a>)> {
     let mut paths: Vec<(String, File<'a>)> = Vec::new();
-    for file in files {
-        let name = file.0.rsplit('/').next().unwrap_or(file.0);
+    for &(given_path, text) in files {
+        let name = given_path.rsplit('/').next().unwrap_or(given_path);
         let path =
             format!("{SITES}/{}", name.replace(|c: char| !c.is_alphanumeric() && c != '.', "-"));
-        if paths.iter().all(|(known, other)| *known != path && other.1 != file.1) {
-            paths.push((path, *file));
+        if paths.iter().all(|(known, (_, known_text))| *known != path && *known_text != text) {
+            paths.push((path, (given_path, text)));
         }
     }
     paths
 }
 
-/// An `nginx.conf` for site files that came without one.
-pub(super) fn frame(files: &[File<'_>]) -> String {
+/// Generates an `nginx.conf` that includes these site files, for use if none was given.
+pub(super) fn default_main_file(files: &[File<'_>]) -> String {
     let includes =
         site_paths(files).into_iter().map(|(path, _)| ["    include ", &path, ";\n"].concat());
     format!(
@@ -130,6 +134,8 @@ pub(super) fn frame(files: &[File<'_>]) -> String {
     )
 }
 
+/// Puts site files at the paths that [`default_main_file`] includes, and reports that the settings
+/// around them are guessed.
 pub(super) fn add_sites(site: &mut Site<'_>, files: &[File<'_>]) {
     for (path, file) in site_paths(files) {
         let why = "nginx.conf was not given, so its settings are nginx's defaults: pass it too";
@@ -161,12 +167,14 @@ struct Seen {
     challenge: Option<Place>,
 }
 
+/// Rewrites the `nginx.conf` at this old path and its includes to work on a node. Records their
+/// listeners and servers, and reports the directives that Debian's nginx does not know.
 pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
     let mut seen = Seen::default();
-    file(site, &mut seen, path, 0);
-    for (place, server) in seen.servers.iter().filter(|server| !seen.upstreams.contains(&server.1))
-    {
-        site.server(place, server);
+    adapt_file(site, &mut seen, path, 0);
+    // The name of an `upstream` block is not a host.
+    for (place, server) in seen.servers.iter().filter(|(_, name)| !seen.upstreams.contains(name)) {
+        site.add_server(place, server);
     }
     for (place, name) in &seen.unknown {
         site.is_incomplete |= !seen.has_other_module;
@@ -181,7 +189,8 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
     report_buffers(site, &seen);
     let mut text = format!("daemon off; pid /run/nginx/nginx.pid;   # kodo: {CONFINED}\n");
     if seen.has_stream && !site.packages.contains("libnginx-mod-stream") {
-        text += &(module(site, "ngx_stream_module.so") + "   # kodo: Debian has it as a module\n");
+        text += &add_module(site, "ngx_stream_module.so");
+        text += "   # kodo: Debian has it as a module\n";
     }
     text += &site.tree.read(path).1;
     if !seen.has_http {
@@ -191,6 +200,8 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
     site.tree.write(path, text);
 }
 
+/// Reports, for each module that passes requests on, the effects of having no disk to buffer
+/// bodies.
 fn report_buffers(site: &mut Site<'_>, seen: &Seen) {
     for (module, place) in &seen.passes {
         let why = "bodies pass through instead of waiting in files, because a node has no disk for them: a slow client keeps its server busy";
@@ -205,6 +216,8 @@ fn report_buffers(site: &mut Site<'_>, seen: &Seen) {
     }
 }
 
+/// The lines to add at the end of the `http` block: settings that avoid log and buffer files, and a
+/// server for the health check.
 fn end_of_http(site: &Site<'_>, seen: &Seen) -> String {
     let log = if seen.has_access_log {
         ""
@@ -230,7 +243,7 @@ fn end_of_http(site: &Site<'_>, seen: &Seen) -> String {
 }
 
 /// Adds Debian's package of a module. Returns the directive that loads it.
-fn module(site: &mut Site<'_>, path: &str) -> String {
+fn add_module(site: &mut Site<'_>, path: &str) -> String {
     let name = path.rsplit('/').next().unwrap_or(path);
     let stem = name.trim_start_matches("ngx_").trim_end_matches("_module.so").replace('_', "-");
     site.packages.insert(format!("libnginx-mod-{stem}"));
@@ -238,7 +251,9 @@ fn module(site: &mut Site<'_>, path: &str) -> String {
     format!("load_module /usr/lib/nginx/modules/{name};")
 }
 
-fn file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
+/// Rewrites one file and, recursively, the files that it includes. Collects findings in `seen`.
+/// `depth` counts the nested includes.
+fn adapt_file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
     let ((start, text), mut out, mut done) = (site.tree.read(path), String::new(), 0);
     let all = statements(&text);
     let count = |end| all.iter().filter(|statement| statement.end == end).count();
@@ -289,14 +304,14 @@ fn file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
                 }
             }
             (_, ["include", pattern]) if depth < DEPTH => {
-                for part in include(site, &place, pattern) {
-                    file(site, seen, &part, depth + 1);
+                for part in carry_includes(site, &place, pattern) {
+                    adapt_file(site, seen, &part, depth + 1);
                 }
             }
             // These blocks hold data, not directives.
             _ if is_data => {}
             _ => {
-                let change = directive(site, seen, &place, &words);
+                let change = adapt_directive(site, seen, &place, &words);
                 if let Some((instead, why)) =
                     change.or_else(|| modernize(site, &place, &words, secure.contains(&position)))
                 {
@@ -311,7 +326,7 @@ fn file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
     site.tree.write(path, out + &text[done..]);
 }
 
-/// The positions of the statements in each `server` block that has `ssl on`.
+/// The positions in `all` of the directives whose own block has `ssl on`.
 fn with_ssl_on(all: &[Statement]) -> BTreeSet<usize> {
     let (mut open, mut secure) = (Vec::<Vec<usize>>::new(), BTreeSet::new());
     for (position, statement) in all.iter().enumerate() {
@@ -319,17 +334,18 @@ fn with_ssl_on(all: &[Statement]) -> BTreeSet<usize> {
             '{' => open.push(Vec::new()),
             '}' => secure.extend(
                 open.pop()
-                    .filter(|own| own.iter().any(|own| all[*own].words == ["ssl", "on"]))
+                    .filter(|block| block.iter().any(|at| all[*at].words == ["ssl", "on"]))
                     .into_iter()
                     .flatten(),
             ),
-            _ => open.last_mut().into_iter().for_each(|own| own.push(position)),
+            _ => open.last_mut().into_iter().for_each(|block| block.push(position)),
         }
     }
     secure
 }
 
-/// What takes the place of a directive whose syntax is obsolete. `is_secure`: its block has `ssl on`.
+/// For a directive with obsolete syntax, returns its replacement and the reason; `None` if it stays
+/// as it is. `is_secure` means that its block has `ssl on`.
 fn modernize(
     site: &mut Site<'_>,
     place: &Place,
@@ -362,14 +378,16 @@ fn modernize(
     Some((new, "obsolete syntax"))
 }
 
-fn include(site: &mut Site<'_>, place: &Place, pattern: &str) -> Vec<String> {
+/// Carries over the files that an `include` names, and returns the old paths of those that are new.
+/// A standard file that is not found comes from Debian's package.
+fn carry_includes(site: &mut Site<'_>, place: &Place, pattern: &str) -> Vec<String> {
     let pattern = absolute("/etc/nginx", pattern);
     if pattern.contains("/modules") && pattern.contains('*') {
         site.draft.guessed(place, &pattern, "only the module for `stream` is added: for another one, write its `load_module` line and import again");
         return Vec::new();
     }
     if !is_in(PACKAGED, pattern.trim_start_matches("/etc/nginx/")) {
-        return site.refer(place, &pattern);
+        return site.carry_over(place, &pattern);
     }
     site.tree.add(&pattern).unwrap_or_else(|_| {
         site.keep
@@ -389,8 +407,9 @@ fn needs_disk(name: &str, value: &str) -> bool {
     }
 }
 
-/// Reads a directive. Returns what takes its place, and why, if it cannot work on a node.
-fn directive(
+/// Records what a directive needs, such as listeners, servers and files. If it cannot work on a
+/// node, returns its replacement and the reason. An empty replacement removes it.
+fn adapt_directive(
     site: &mut Site<'_>,
     seen: &mut Seen,
     place: &Place,
@@ -416,14 +435,14 @@ fn directive(
         }
         "load_module" => {
             seen.has_other_module |= !value.ends_with("ngx_stream_module.so");
-            return Some((module(site, value), "Debian's path"));
+            return Some((add_module(site, value), "Debian's path"));
         }
         "listen" if let Some(path) = value.strip_prefix("unix:") => {
             _ = site.writable.insert(absolute(path, ".."));
         }
         "listen" => {
             let (host, ports) = host_and_ports(value);
-            site.listen(
+            site.add_listener(
                 place,
                 host,
                 ports.unwrap_or((80, 80)),
@@ -439,7 +458,7 @@ fn directive(
                 "nginx runs without root, and cannot use its clients' addresses: remove this line",
             );
         }
-        "ssl_certificate" => site.certificate(place, value),
+        "ssl_certificate" => site.carry_certificate(place, value),
         _ if needs_disk(name, value) => {
             site.draft.lost(place, &format!("{name} {value}"), "it keeps bodies in files, and a node has 16 MB for those of all clients: larger ones fail. Remove this line");
         }
@@ -455,7 +474,7 @@ fn directive(
             let host = address.split(['/', '$']).next().filter(|host| *host != "unix:");
             seen.servers.push((place.clone(), host.unwrap_or(address).to_owned()));
         }
-        "root" | "alias" => _ = site.refer(place, &absolute("/usr/share/nginx", value)),
+        "root" | "alias" => _ = site.carry_over(place, &absolute("/usr/share/nginx", value)),
         _ if name.ends_with("_cache_path") || name.ends_with("_temp_path") => {
             match name.ends_with("_cache_path") {
                 true => site.draft.lost(place, name, &format!("{LITTLE_ROOM}: set `max_size=8m`, and do not cache larger answers, which would be cut off")),
@@ -463,7 +482,7 @@ fn directive(
             }
             site.writable.insert(absolute("/usr/share/nginx", value));
         }
-        _ if FILES.iter().any(|file| name.ends_with(file)) => _ = site.refer(place, value),
+        _ if FILES.iter().any(|file| name.ends_with(file)) => _ = site.carry_over(place, value),
         _ => {}
     }
     None

@@ -20,7 +20,9 @@ pub(crate) struct Watch {
     pub(crate) probe: Words,
 }
 
-/// `is_alone`: no other program is imported, so a script that names none watched this one.
+/// Adds the service that runs the site's files to the draft, or completes the one that Heartbeat or
+/// Pacemaker named. `is_alone` means that no other program is imported, so that a check script of
+/// keepalived is taken for this program's even if it does not name it.
 pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool) {
     let Site { draft, tree, port, addresses, ports, .. } = site;
     let recipe = program.name();
@@ -37,7 +39,7 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool
         }
     }
     let directory = format!("{recipe}-files");
-    draft.files.extend(tree.below(&directory));
+    draft.files.extend(tree.into_files_below(&directory));
     let remark = if site.is_incomplete {
         "REPLACE: the notes name files to add there, or lines to change"
     } else {
@@ -57,7 +59,7 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool
     words.extend(
         lists
             .iter()
-            .filter(|list| !list.1.is_empty())
+            .filter(|(_, all)| !all.is_empty())
             .map(|(key, all)| (*key, format!("[{}]", listed(all)))),
     );
 
@@ -91,16 +93,17 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool
     let is_bound = |vip: &Vip| {
         public.iter().any(|listened| listened.is_none_or(|address| address == vip.address))
     };
-    let names_one = draft.vips().any(is_bound);
+    let listens_on_vip = draft.vips().any(is_bound);
+    // The groups with a VIP on which it listens; if there is none, all groups with a VIP.
     let serves = |at: &usize| {
         draft.groups[*at]
             .members
             .iter()
             .filter_map(Member::vip)
-            .any(|vip| !names_one || is_bound(vip))
+            .any(|vip| !listens_on_vip || is_bound(vip))
     };
     let homes = Vec::from_iter((0..draft.groups.len()).filter(serves));
-    if !names_one && !public.is_empty() {
+    if !listens_on_vip && !public.is_empty() {
         draft.lost(
             &place,
             &format!("{recipe} at the VIPs"),
@@ -119,11 +122,13 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool
         place,
         ..Service::default()
     };
-    join(draft, service, &homes);
+    add_on_all_nodes(draft, service, &homes);
 }
 
-/// Lets a service run on all nodes, and these groups only where it is healthy.
-fn join(draft: &mut Draft, mut service: Service, homes: &[usize]) {
+/// Adds a service that runs on all nodes, and lets the groups at the positions `homes` run only
+/// where it is healthy. It joins the group if there is just one, which has no volume and promotes
+/// nothing; otherwise it gets its own group and colocations.
+fn add_on_all_nodes(draft: &mut Draft, mut service: Service, homes: &[usize]) {
     if let [home] = *homes
         && let group @ Group { promotes: None, .. } = &mut draft.groups[home]
         && group.volume().is_none()
@@ -153,8 +158,10 @@ fn join(draft: &mut Draft, mut service: Service, homes: &[usize]) {
     });
 }
 
-/// Reports the checks whose program was not imported.
+/// Reports keepalived's checks whose program was not imported.
 pub(super) fn report_unwatched(draft: &mut Draft) {
+    // The first VIP of each group without a service. Unless there is a balancer or proxy, nothing
+    // answers there.
     let bare = draft
         .groups
         .iter()

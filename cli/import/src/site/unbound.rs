@@ -8,6 +8,8 @@ use crate::text::uncommented;
 const FILES: &str =
     "root-hints trust-anchor-file trusted-keys-file tls-cert-bundle tls-service-key zonefile";
 
+/// Rewrites the file at the old path `main` and its includes to work on a node, and carries over
+/// the files that they name. Makes Unbound listen on loopback for the health check.
 pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
     let (mut files, mut interfaces) = (vec![main.to_owned()], Vec::new());
     site.port = 53;
@@ -21,11 +23,11 @@ pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
                 None,
             );
             match key {
-                "include" | "include-toplevel" => files.extend(site.refer(&place, value)),
+                "include" | "include-toplevel" => files.extend(site.carry_over(&place, value)),
                 "port" if let Ok(port @ 1..) = value.parse() => site.port = port,
                 "interface" | "ip-address" => interfaces.push((place.clone(), value.to_owned())),
                 "forward-addr" | "stub-addr" => {
-                    site.server(&place, value.split('@').next().unwrap_or(value));
+                    site.add_server(&place, value.split('@').next().unwrap_or(value));
                 }
                 "username" | "chroot" | "pidfile" => change = Some(("", CONFINED)),
                 "logfile" | "use-syslog" => change = Some(("", "the log goes to `kodo log`")),
@@ -44,12 +46,12 @@ pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
                         "the root file system is read-only",
                     ));
                 }
-                "tls-service-pem" if !value.is_empty() => site.certificate(&place, value),
+                "tls-service-pem" if !value.is_empty() => site.carry_certificate(&place, value),
                 _ if is_in(FILES, key)
                     && !value.is_empty()
                     && !value.starts_with("/usr/share/dns/") =>
                 {
-                    _ = site.refer(&place, value);
+                    _ = site.carry_over(&place, value);
                 }
                 _ => {}
             }
@@ -63,14 +65,14 @@ pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
             "\nserver:   # kodo: {CONFINED}\n    username: \"\"\n    chroot: \"\"\n    pidfile: \"\"\n    use-syslog: no\n"
         );
     // Without `interface`, Unbound listens on loopback.
-    let mut is_checked = interfaces.is_empty();
+    let mut on_loopback = interfaces.is_empty();
     for (place, written) in &interfaces {
         let (host, port) = written.split_once('@').unwrap_or((written, ""));
         let port = port.parse().unwrap_or(site.port);
-        is_checked |= port == site.port && is_in("0.0.0.0 127.0.0.1 lo", host);
-        site.listen(place, host, (port, port), false);
+        on_loopback |= port == site.port && is_in("0.0.0.0 127.0.0.1 lo", host);
+        site.add_listener(place, host, (port, port), false);
     }
-    if !is_checked {
+    if !on_loopback {
         text += "    interface: 127.0.0.1   # kodo: for the node's health check\n";
     }
     site.tree.write(main, text);

@@ -28,6 +28,8 @@ struct Writer<'a> {
     handled: BTreeSet<(Place, String)>,
 }
 
+/// Converts the draft's firewall chains to `[filter]` and `[[nat]]` tables, and reports what cannot
+/// be converted. Fails if the rules are too complex.
 pub(super) fn add(draft: &mut Draft, network: &Network) -> Result<(), Fault> {
     let mut chains = std::mem::take(&mut draft.chains);
     let Some(first) = chains.first().map(|chain| chain.place.clone()) else { return Ok(()) };
@@ -43,19 +45,21 @@ pub(super) fn add(draft: &mut Draft, network: &Network) -> Result<(), Fault> {
 }
 
 impl Writer<'_> {
+    /// Adds all tables to the draft. `first` is the place of the first chain, for tables and notes
+    /// that belong to no single rule.
     fn convert(&mut self, first: &Place) -> Result<(), TooComplex> {
-        let own =
+        let whole_filter =
             Rule { place: first.clone(), text: "the packet filter".to_owned(), ..Rule::default() };
         let clamp = self.clamp_mss();
-        self.table(&own, "[filter]", clamp);
-        let ports = self.translate()?;
+        self.add_table(&whole_filter, "[filter]", clamp);
+        let ports = self.write_nat()?;
         let input = self.decisions(Hook::Input, first)?;
-        let new = self.expressible(Hook::Input, &input);
+        let new = self.expressible_decisions(Hook::Input, &input);
         let input = self.limit_listeners(&input, new)?;
         self.write_rules(Hook::Input, &input);
         if self.draft.forwards.is_some() {
             let old = self.decisions(Hook::Forward, first)?;
-            let new = self.expressible(Hook::Forward, &old);
+            let new = self.expressible_decisions(Hook::Forward, &old);
             let new = self.limit_forwarded_ports(&ports, &old, new)?;
             self.write_rules(Hook::Forward, &new);
         }
@@ -70,26 +74,31 @@ impl Writer<'_> {
         all.with(Field::Local, Ranges::of([is_local.into()]))
     }
 
+    /// The numbers of all the cluster's LANs, from 0.
     fn lans(&self) -> Ranges {
         Ranges::of((0..).zip(self.network.lans()).map(|(lan, _)| lan))
     }
 
-    fn table(&mut self, rule: &Rule, header: &'static str, keys: Words) {
+    /// Adds a table to the draft, with `rule` as its origin.
+    fn add_table(&mut self, rule: &Rule, header: &'static str, keys: Words) {
         let (place, was) = (rule.place.clone(), rule.text.clone());
         self.draft.table(Table { place, was, header, keys, groups: Vec::new() });
     }
 
+    /// Adds a note on a rule.
     fn report(&mut self, weight: Weight, rule: &Rule, why: &str) {
         self.draft.say(weight, &rule.place, &rule.text, why);
     }
 
+    /// The decisions of a chain for all packets that can pass `hook`. Marks their rules as handled.
     fn flatten(&mut self, chain: &Chain, hook: Hook) -> Result<Vec<Decision>, TooComplex> {
         let decisions = chain.flatten(self.chains, &self.packets(hook))?;
         self.handled.extend(decisions.iter().map(|decision| decision.rule.identity()));
         Ok(decisions)
     }
 
-    /// The key for the first rule that clamps the segment size.
+    /// The `clamp_mss` key, from the first rule that clamps the segment size to a valid value;
+    /// empty if there is none. Adds a note for every rule that clamps.
     fn clamp_mss(&mut self) -> Words {
         let mut first = None;
         for rule in self.chains.iter().flat_map(|chain| &chain.rules) {
@@ -112,7 +121,8 @@ impl Writer<'_> {
         Vec::from_iter(first.map(|size| ("clamp_mss", size.clone())))
     }
 
-    /// Reports the rules that decide nothing for new connections, and those of other hooks.
+    /// Reports the rules that were not converted: those of hooks that a node does not filter, and
+    /// those that decide nothing for new connections.
     fn report_the_rest(&mut self) {
         for chain in self.chains.iter().filter(|chain| chain.hook == Some(Hook::Other)) {
             let decisions = self.flatten(chain, Hook::Other);

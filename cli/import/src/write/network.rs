@@ -109,6 +109,7 @@ impl Network {
         network
     }
 
+    /// The LANs in the order of their numbers: every port except the crossover.
     pub(super) fn lans(&self) -> impl Iterator<Item = Lan<'_>> {
         self.ports.iter().filter(|port| !port.crossover).map(|port| {
             let routed = port.routes.iter().filter_map(|route| route.to);
@@ -117,11 +118,12 @@ impl Network {
         })
     }
 
+    /// Whether the interface with this name is the crossover.
     pub(super) fn is_crossover(&self, name: &str) -> bool {
-        let is_it = |interface: Interface| {
+        let is_on_crossover = |interface: Interface| {
             self.ports.iter().any(|port| port.crossover && port.is(&interface))
         };
-        Interface::parse(name).is_some_and(is_it)
+        Interface::parse(name).is_some_and(is_on_crossover)
     }
 
     /// Whether a node has this address.

@@ -8,7 +8,8 @@ use super::super::draft::Note;
 /// Width of a comment in columns.
 const WIDTH: usize = 96;
 
-/// All notes as comments, grouped by reason. Lost addresses and services come first.
+/// Formats the notes as TOML comments, grouped by heading and then by reason. They must be sorted
+/// by weight.
 pub(crate) fn comments(notes: &[Note]) -> String {
     if notes.is_empty() {
         return "\n# Everything was imported.\n".to_owned();

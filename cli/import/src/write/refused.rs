@@ -95,8 +95,10 @@ pub(super) fn volumes(draft: &mut Draft, network: &Network) {
     }
 }
 
-/// Adds the tables that the checker accepts. It tries many at once, because each run reads them all.
-pub(super) fn tables(draft: &mut Draft, network: &Network, tables: &[Table]) {
+/// Adds the tables that the checker accepts, and reports the others. Each run checks the whole
+/// draft, so tables are tried in batches: the size doubles after a success and halves after a
+/// refusal.
+pub(super) fn add_accepted_tables(draft: &mut Draft, network: &Network, tables: &[Table]) {
     let (mut rest, mut count) = (tables, tables.len());
     while let Some(first) = rest.first() {
         let (kept, tried) = (draft.tables.len(), count.clamp(1, rest.len()));

@@ -4,7 +4,8 @@ use super::network::Network;
 use crate::draft::Draft;
 use crate::site::Listener;
 
-/// Reports the listeners that need more than their service gives them.
+/// Reports listeners on one node's own address, and, if no firewall is imported, those whose ports
+/// a later `[filter]` would close.
 pub(super) fn report_listeners(draft: &mut Draft, network: &Network) {
     for Listener { place, ports: (first, last), is_udp, is_listed, address } in
         draft.listeners.clone()
@@ -22,7 +23,7 @@ pub(super) fn report_listeners(draft: &mut Draft, network: &Network) {
     }
 }
 
-/// Reports the servers whose addresses the nodes take over.
+/// Reports backend servers whose address now belongs to a node, because they ran on an old machine.
 pub(super) fn report_local_servers(draft: &mut Draft, network: &Network) {
     let balanced = draft
         .balancers

@@ -32,6 +32,8 @@ struct Reader<'a> {
     clamp: Option<Rule>,
 }
 
+/// Converts one statement of a chain to rules: usually one, but one for each element of a map or
+/// concatenation. A clause that is not understood becomes an unknown condition or verdict.
 pub(super) fn read(statement: &Statement, table: &str, sets: &Sets) -> Vec<Rule> {
     let text = crate::text::lines("", &statement.text).map(|(_, line)| line);
     let text = if statement.text.contains('\n') {
@@ -47,15 +49,17 @@ pub(super) fn read(statement: &Statement, table: &str, sets: &Sets) -> Vec<Rule>
     let mut reader = Reader { rest: &statement.items, table, sets, rules: vec![rule], clamp: None };
     while !reader.rest.is_empty() {
         let (before, rules) = (reader.rest, reader.rules.clone());
-        if reader.clause().is_none() {
+        if reader.read_clause().is_none() {
             (reader.rest, reader.rules) = (before, rules);
             reader.skip_unknown();
         }
     }
+    // A statement that only clamps the MSS needs no second rule.
     reader.rules.retain(|rule| reader.clamp.is_none() || rule.verdict != Verdict::Continue);
     reader.clamp.into_iter().chain(reader.rules).map(Rule::finish).collect()
 }
 
+/// The verdict that `words` begin with; `None` if there is none, or it is not supported.
 fn verdict(words: &[&str]) -> Option<Verdict> {
     Some(match words {
         ["accept", ..] => Verdict::Accept,
@@ -69,8 +73,9 @@ fn verdict(words: &[&str]) -> Option<Verdict> {
     })
 }
 
-/// The verdict of `snat` or `dnat` to an address, or to an address and a port.
-fn translation(kind: &str, target: &[&str]) -> Option<Verdict> {
+/// The verdict of `snat` to an address, or of `dnat` to an address with an optional port. `None`
+/// for any other target.
+fn nat_verdict(kind: &str, target: &[&str]) -> Option<Verdict> {
     Some(match (kind, target) {
         ("snat", [address]) => Verdict::Source(Some(address.parse().ok()?)),
         ("dnat", [address, ".", port]) if address.contains(':') => {
@@ -97,8 +102,8 @@ fn add(
 }
 
 impl<'a> Reader<'a> {
-    /// The keywords of the remaining items.
-    fn words(&self) -> Vec<&'a str> {
+    /// The next 32 items as words, without consuming them. Quoted texts and blocks are empty.
+    fn peek_words(&self) -> Vec<&'a str> {
         self.rest.iter().take(32).map(Item::word).collect()
     }
 
@@ -106,38 +111,44 @@ impl<'a> Reader<'a> {
         self.rest = self.rest.get(count..).unwrap_or_default();
     }
 
+    /// Skips the next item if it is one of the space-separated `words`. Returns whether it did.
     fn skip_word(&mut self, words: &str) -> bool {
         let is_next = self.rest.first().is_some_and(|item| is_in(words, item.word()));
         self.skip(is_next.into());
         is_next
     }
 
+    /// Sets the verdict of all rules, and ignores the rest of the statement.
     fn end_with(&mut self, verdict: &Verdict) {
         self.rules.iter_mut().for_each(|rule| rule.verdict = verdict.clone());
         self.rest = &[];
     }
 
+    /// Skips a clause that could not be read, and records it in all rules as an unknown verdict or
+    /// condition.
     fn skip_unknown(&mut self) {
         if is_in(VERDICTS, self.rest[0].word()) {
             return self.end_with(&Verdict::Unknown);
         }
-        // Only a verdict is certain to end it if it has several parts.
+        // A clause with several parts contains words of `BEGINNINGS`, so only a verdict ends it.
         let is_compound =
             self.rest.iter().take(32).any(|item| is_in(". add update meter", item.word()));
         let begins = |item: &&Item| {
             is_in(VERDICTS, item.word()) || (!is_compound && is_in(BEGINNINGS, item.word()))
         };
-        let is_second = |item: &Item| !is_in(VERDICTS, item.word());
-        let known = 1 + usize::from(self.rest.get(1).is_some_and(is_second));
-        let length = known + self.rest[known..].iter().take_while(|item| !begins(item)).count();
+        // The second item belongs to the clause too, unless it is a verdict.
+        let is_not_verdict = |item: &Item| !is_in(VERDICTS, item.word());
+        let head = 1 + usize::from(self.rest.get(1).is_some_and(is_not_verdict));
+        let length = head + self.rest[head..].iter().take_while(|item| !begins(item)).count();
         let condition = Vec::from_iter(self.rest[..length].iter().map(Item::text)).join(" ");
         self.rules.iter_mut().for_each(|rule| rule.add_unknown(&condition));
         self.skip(length);
     }
 
-    /// Reads one condition or statement.
-    fn clause(&mut self) -> Option<()> {
-        let words = self.words();
+    /// Reads one condition or action. `None` if it is not understood; the caller must then restore
+    /// `rest` and `rules`.
+    fn read_clause(&mut self) -> Option<()> {
+        let words = self.peek_words();
         match words[..] {
             _ if let Some(verdict) =
                 verdict(&Vec::from_iter(self.rest.iter().take(8).map(Item::text))) =>
@@ -150,23 +161,24 @@ impl<'a> Reader<'a> {
             ["meta" | "ct", "mark", "set", "meta" | "ct", ..] => self.skip(5),
             ["meta" | "ct", "mark", "set", ..] => self.skip(4),
             ["counter" | "log", ..] => self.skip_options(),
-            [kind @ ("snat" | "dnat"), ..] => self.translate(kind)?,
+            [kind @ ("snat" | "dnat"), ..] => self.read_nat(kind)?,
             ["tcp", "option", "maxseg", "size", "set", "rt", "mtu", ..] => self.clamp("\"mtu\"", 7),
             ["tcp", "option", "maxseg", "size", "set", bytes, ..]
                 if bytes.parse::<u16>().is_ok() =>
             {
                 self.clamp(bytes, 6);
             }
-            ["tcp", "flags", ..] => self.flags()?,
-            _ => self.comparison()?,
+            ["tcp", "flags", ..] => self.read_tcp_flags()?,
+            _ => self.read_comparison()?,
         }
         Some(())
     }
 
+    /// Skips `counter` or `log` with its options.
     fn skip_options(&mut self) {
         self.skip(1);
         loop {
-            match self.words()[..] {
+            match self.peek_words()[..] {
                 [option, ..] if is_in(OPTIONS, option) => self.skip(2),
                 ["flags", "tcp" | "ip", ..] => self.skip(3),
                 ["flags" | ",", ..] => self.skip(2),
@@ -175,7 +187,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Gives a rule of its own, because a verdict may follow.
+    /// Records a clause of `length` items that clamps the MSS to `size`. It becomes a separate
+    /// rule, because a verdict may follow.
     fn clamp(&mut self, size: &str, length: usize) {
         self.clamp = self
             .rules
@@ -185,11 +198,11 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads `tcp flags SET`, `tcp flags SET / MASK` or `tcp flags & MASK == SET`.
-    fn flags(&mut self) -> Option<()> {
+    fn read_tcp_flags(&mut self) -> Option<()> {
         self.skip(2);
         let is_part =
             |word: &&str| is_in("fin syn rst psh ack urg ecn cwr 0 0x0 ( ) | , & / == != !", word);
-        let words = Vec::from_iter(self.words().into_iter().take_while(is_part));
+        let words = Vec::from_iter(self.peek_words().into_iter().take_while(is_part));
         self.skip(words.len());
         let is_negated = words.contains(&"!=") || words.contains(&"!");
         let flags = |words: &[&'a str]| {
@@ -212,12 +225,13 @@ impl<'a> Reader<'a> {
         Some(())
     }
 
-    /// Reads one expression, or a concatenation of several.
-    fn expressions(&mut self) -> Option<Vec<Expression<'a>>> {
+    /// Reads what a condition tests, such as `ip saddr`: one expression, or a concatenation of
+    /// several. `None` if one of them is not supported.
+    fn read_expressions(&mut self) -> Option<Vec<Expression<'a>>> {
         let mut all = Vec::new();
         while all.is_empty() || self.skip_word(".") {
             self.skip_word("meta");
-            let words = self.words();
+            let words = self.peek_words();
             let (subject, length) = match words[..] {
                 ["iif" | "iifname", ..] => (Subject::Interface(Field::In), 1),
                 ["oif" | "oifname", ..] => (Subject::Interface(Field::Out), 1),
@@ -238,19 +252,23 @@ impl<'a> Reader<'a> {
         Some(all)
     }
 
-    fn comparison(&mut self) -> Option<()> {
-        let expressions = self.expressions()?;
+    /// Reads a condition such as `tcp dport != 22`, or a verdict map, and applies it to all rules.
+    /// `None` if a cluster file cannot express it.
+    fn read_comparison(&mut self) -> Option<()> {
+        let expressions = self.read_expressions()?;
         if self.skip_word("vmap") {
-            return self.map(&expressions, verdict);
+            return self.read_map(&expressions, verdict);
         }
         let operator = self
-            .words()
+            .peek_words()
             .first()
             .copied()
             .filter(|word| is_in("== != ! < > <= >= eq ne lt gt le ge", word));
         self.skip(operator.is_some().into());
+        // `< N` is the negation of the open range `N:`, and `> N` the negation of `:N`.
         let is_negated = matches!(operator, Some("!=" | "!" | "ne" | "<" | ">" | "lt" | "gt"));
         let elements = values::take(&mut self.rest, self.table, self.sets)?;
+        // A concatenation needs one rule for each element, which cannot express a negation.
         let [expression] = expressions[..] else {
             return self
                 .split(&expressions, &elements, |_| Some(Verdict::Continue))
@@ -266,8 +284,9 @@ impl<'a> Reader<'a> {
         self.rules.iter_mut().try_for_each(|rule| add(rule, expression, is_negated, &values))
     }
 
-    /// Reads a map that ends the rule.
-    fn map(
+    /// Reads a map that ends the statement, and makes one rule for each element. `verdict` converts
+    /// an element's data.
+    fn read_map(
         &mut self,
         expressions: &[Expression<'_>],
         verdict: impl Fn(&[&str]) -> Option<Verdict>,
@@ -305,20 +324,22 @@ impl<'a> Reader<'a> {
         Some(())
     }
 
-    fn translate(&mut self, kind: &str) -> Option<()> {
-        let words = self.words();
+    /// Reads the `snat` or `dnat` clause that `kind` names, with one target or a map of targets.
+    /// `None` if its form is not supported.
+    fn read_nat(&mut self, kind: &str) -> Option<()> {
+        let words = self.peek_words();
         if words.contains(&"prefix") {
             return None;
         }
         self.skip(1 + words.iter().position(|word| *word == "to").unwrap_or(0));
         if words.contains(&"map") {
-            let expressions = self.expressions()?;
+            let expressions = self.read_expressions()?;
             self.skip_word("map").then_some(())?;
-            return self.map(&expressions, |target| translation(kind, target));
+            return self.read_map(&expressions, |target| nat_verdict(kind, target));
         }
         let is_target = |word: &&str| !is_in("comment persistent random fully-random", word);
         let target = String::from_iter(self.rest.iter().map(Item::text).take_while(is_target));
-        self.end_with(&translation(kind, &[&target])?);
+        self.end_with(&nat_verdict(kind, &[&target])?);
         Some(())
     }
 }

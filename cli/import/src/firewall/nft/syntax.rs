@@ -19,11 +19,12 @@ pub(super) enum Item {
 }
 
 impl Item {
-    /// The keyword or sign; empty for other items.
+    /// The text of an unquoted word, such as a keyword or an operator; empty for other items.
     pub(super) fn word(&self) -> &str {
         if let Self::Word(word) = self { word } else { "" }
     }
 
+    /// The text of a word, quoted or not; empty for a block.
     pub(super) fn text(&self) -> &str {
         if let Self::Quoted(text) = self { text } else { self.word() }
     }
@@ -45,21 +46,25 @@ struct Reader<'a> {
 /// The statements of a file, or the place of a brace or quote without its partner.
 pub(super) fn parse(file: File<'_>) -> Result<Vec<Statement>, Place> {
     let mut reader = Reader { file, chars: file.1.char_indices().peekable(), line: 1 };
-    reader.block(0).ok_or_else(|| Place::new(file.0, reader.line))
+    reader.read_block(0).ok_or_else(|| Place::new(file.0, reader.line))
 }
 
 impl Reader<'_> {
+    /// The byte offset of the next character, or the length of the file at its end.
     fn offset(&mut self) -> usize {
         self.chars.peek().map_or(self.file.1.len(), |(offset, _)| *offset)
     }
 
-    /// Skips characters while they fit, and returns the text from `start` on.
+    /// Consumes characters while they satisfy `fits`. Returns the text from the byte offset `start`
+    /// up to the first character that does not.
     fn take(&mut self, start: usize, fits: impl Fn(char) -> bool) -> String {
         while self.chars.next_if(|(_, c)| fits(*c)).is_some() {}
         self.file.1[start..self.offset()].to_owned()
     }
 
-    fn block(&mut self, depth: usize) -> Option<Vec<Statement>> {
+    /// Reads statements up to the closing brace, or at depth 0 up to the end of the file. `None` if
+    /// a brace or quote has no partner, or blocks are nested too deeply.
+    fn read_block(&mut self, depth: usize) -> Option<Vec<Statement>> {
         let (mut statements, mut items) = (Vec::new(), Vec::new());
         let (mut span, mut line) = (0..0, 0);
         loop {
@@ -80,6 +85,7 @@ impl Reader<'_> {
                         });
                     }
                     if c == '}' {
+                        // The end of the file closes depth 0, and a real brace any other depth.
                         return (next.is_none() == (depth == 0)).then_some(statements);
                     }
                     self.line += usize::from(c == '\n');
@@ -95,7 +101,7 @@ impl Reader<'_> {
                 }
                 _ if c.is_whitespace() => continue,
                 '{' if depth == DEPTH => return None,
-                '{' => Item::Block(self.block(depth + 1)?),
+                '{' => Item::Block(self.read_block(depth + 1)?),
                 '"' => {
                     let text = self.take(offset + 1, |c| c != '"' && c != '\n');
                     self.chars.next_if(|(_, c)| *c == '"')?;

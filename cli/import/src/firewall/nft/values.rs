@@ -13,9 +13,11 @@ pub(super) struct Element {
     pub(super) data: Vec<String>,
 }
 
-/// Takes one value from the front of `items`. `None` if its elements are not known.
+/// Takes one value from the front of `items`, and returns its elements. `None` if they are not
+/// known: the value is an undefined, dynamic or empty set, or has an undefined variable.
 pub(super) fn take(items: &mut &[Item], table: &str, sets: &Sets) -> Option<Vec<Element>> {
     let mut length = 1;
+    // Each separator joins the item after it to the value.
     while items.get(length).is_some_and(|item| is_in(", . - |", item.word())) {
         length += 2;
     }
@@ -23,37 +25,41 @@ pub(super) fn take(items: &mut &[Item], table: &str, sets: &Sets) -> Option<Vec<
     *items = rest;
     let elements = match value {
         [Item::Word(word)] if let Some(name) = word.strip_prefix('@') => {
-            of_block(sets.get(&(table.to_owned(), name.to_owned()))?.as_ref()?)
+            elements_of_block(sets.get(&(table.to_owned(), name.to_owned()))?.as_ref()?)
         }
-        _ => of_items(&Vec::from_iter(value)),
+        _ => elements_of_items(&Vec::from_iter(value)),
     };
     // An empty set is filled by another program.
     let is_defined = |element: &Element| element.keys.iter().all(|key| !key.contains('$'));
     (!elements.is_empty() && elements.iter().all(is_defined)).then_some(elements)
 }
 
-fn of_block(statements: &[Statement]) -> Vec<Element> {
-    of_items(&Vec::from_iter(statements.iter().flat_map(|statement| &statement.items)))
+/// The elements between the braces of a set or map.
+fn elements_of_block(statements: &[Statement]) -> Vec<Element> {
+    elements_of_items(&Vec::from_iter(statements.iter().flat_map(|statement| &statement.items)))
 }
 
-fn of_items(items: &[&Item]) -> Vec<Element> {
+/// The elements of a list that `,` or `|` separates. Nested sets are flattened.
+fn elements_of_items(items: &[&Item]) -> Vec<Element> {
     let elements = items.split(|item| is_in(", |", item.word())).flat_map(|items| match items {
         [] => Vec::new(),
-        [Item::Block(statements)] => of_block(statements),
+        [Item::Block(statements)] => elements_of_block(statements),
         // A map whose key is a set.
         [Item::Block(statements), rest @ ..] => {
-            let data = element(rest).data;
-            of_block(statements)
+            let data = parse_element(rest).data;
+            elements_of_block(statements)
                 .into_iter()
-                .map(|keys| Element { data: data.clone(), ..keys })
+                .map(|member| Element { data: data.clone(), ..member })
                 .collect()
         }
-        _ => vec![element(items)],
+        _ => vec![parse_element(items)],
     });
     elements.collect()
 }
 
-fn element(items: &[&Item]) -> Element {
+/// Parses one element: `KEY`, or `KEY : DATA` in a map. A key may be a concatenation, `A . B`. A
+/// comment or counter after the key is ignored.
+fn parse_element(items: &[&Item]) -> Element {
     let (mut element, mut is_data, mut is_remark) =
         (Element { keys: vec![String::new()], data: Vec::new() }, false, false);
     for item in items {

@@ -31,12 +31,14 @@ pub(super) fn raw_words(line: &str) -> Vec<&str> {
     line.split(ends_word).filter(|word| !word.is_empty()).collect()
 }
 
+/// Whether a name is a plain header name: only letters, digits, `-` and `_`.
 fn is_token(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
 }
 
-/// Splits `Name:\ value`. The value is written for a directive that takes a log format.
-fn header(word: &str) -> Option<(String, String)> {
+/// Splits `Name:\ value` into the name and the value, which is quoted and escaped as a log format.
+/// `None` if the name is not plain, or the value is empty or cannot be quoted.
+fn split_header(word: &str) -> Option<(String, String)> {
     let plain = word.trim_matches(['"', '\'']).replace("\\ ", " ");
     let (name, value) = plain.split_once(':')?;
     let value = value.trim().replace('%', "%%");
@@ -44,29 +46,32 @@ fn header(word: &str) -> Option<(String, String)> {
         .then(|| (name.to_owned(), format!("'{value}'")))
 }
 
+/// The kind of rule that replaces an obsolete directive such as `reqadd` or `rspdel`.
 fn direction(directive: &str) -> &'static str {
     if directive.starts_with("rsp") { "http-response" } else { "http-request" }
 }
 
-/// `option httpchk` with headers after its version.
+/// Converts an `option httpchk` with headers after its HTTP version to a bare `option httpchk` and
+/// an `http-check send` line. `None` if a header cannot be converted.
 fn http_check(method: &str, path: &str, version: &str) -> Option<Vec<String>> {
     let mut parts = version.trim_matches(['"', '\'']).split("\\r\\n");
     let mut send = format!("http-check send meth {method} uri {path} ver {}", parts.next()?);
     for part in parts.filter(|part| !part.is_empty()) {
-        let (name, value) = header(part)?;
+        let (name, value) = split_header(part)?;
         send = format!("{send} hdr {name} {value}");
     }
     Some(vec!["option httpchk".to_owned(), send])
 }
 
-/// Whether a section's rules for one direction stand in the order in which HAProxy 2.0 ran them,
-/// wherever they stood. Later versions follow the order of the lines.
+/// Whether a section's rules for one direction are written in the order in which HAProxy 2.0 ran
+/// them. That version ran rules by kind and later ones run them by line, so only then does a
+/// rewrite keep their meaning.
 fn is_in_old_order(lines: &[Vec<&str>], direction: &str) -> bool {
     let (prefix, mut ranks) = (if direction == "http-request" { "req" } else { "rsp" }, Vec::new());
     for words in lines {
         ranks.extend(match words[..] {
             ["block", ..] if prefix == "req" => Some(0),
-            // It would now skip the rules behind it.
+            // After a rewrite, `allow` would also skip the converted rules after it.
             [own, "allow", ..] if own == direction => return false,
             [own, ..] if own == direction => Some(1),
             [old, ..] if old.starts_with(prefix) => Some(if old.ends_with("add") { 3 } else { 2 }),
@@ -76,7 +81,8 @@ fn is_in_old_order(lines: &[Vec<&str>], direction: &str) -> bool {
     ranks.is_sorted()
 }
 
-/// Whether `option httpchk` can be followed by a `send` rule.
+/// Whether an `http-check send` can be added after the `option httpchk` of this section: it has no
+/// `send` yet, and no `expect` or `connect` before that option.
 fn takes_send(lines: &[Vec<&str>]) -> bool {
     let is_rule = |words: &Vec<&str>, kinds| matches!(words[..], ["http-check", kind, ..] if is_in(kinds, kind));
     let mut before = lines.iter().take_while(|words| !words.starts_with(&["option", "httpchk"]));
@@ -84,7 +90,8 @@ fn takes_send(lines: &[Vec<&str>]) -> bool {
         && !lines.iter().any(|words| is_rule(words, "send"))
 }
 
-/// `None` if the line is not obsolete. `lines` are those of its section.
+/// Decides what becomes of the line with these `words`; `None` if it is not obsolete. `lines` are
+/// the words of each line in its section.
 pub(super) fn rewrite(section: &str, lines: &[Vec<&str>], words: &[&str]) -> Option<Rewrite> {
     // A `defaults` section without a name takes no rules.
     let is_certain =
@@ -122,7 +129,7 @@ pub(super) fn rewrite(section: &str, lines: &[Vec<&str>], words: &[&str]) -> Opt
         }
         [directive @ ("reqadd" | "rspadd"), text, rest @ ..]
             if is_certain(directive)
-                && let Some((name, value)) = header(text) =>
+                && let Some((name, value)) = split_header(text) =>
         {
             line(&format!("{} add-header {name} {value}", direction(directive)), rest)
         }

@@ -22,17 +22,20 @@ pub(super) struct ForwardedPort {
 }
 
 impl ForwardedPort {
+    /// The port's packets, whichever LAN they arrive on.
     pub(super) fn on_all_lans(&self) -> Packets {
         self.packets.with(Field::In, Field::In.all())
     }
 }
 
-/// The same packets, as if they had been sent straight to the host. Rules see no difference.
+/// The same packets marked as not translated, as if sent straight to the host. The rules of a
+/// cluster file do not distinguish the two.
 fn direct(packets: &[Packets]) -> Vec<Packets> {
     packets.iter().map(|packets| packets.with(Field::Translated, Ranges::of([0]))).collect()
 }
 
-/// The parts of which earlier rules leave some packets undecided. They stay whole, which keeps their tables short.
+/// Keeps the `parts` that have at least one packet outside `decided`. A part is not trimmed to
+/// those packets, which keeps its table short.
 pub(super) fn undecided(
     parts: Vec<Packets>,
     decided: &[Packets],
@@ -55,7 +58,7 @@ impl Writer<'_> {
             .collect()
     }
 
-    /// The LAN of a host; all LANs if none has its network.
+    /// The LAN through which a host is reached; all LANs if none has its network.
     fn lans_towards(&self, host: IpAddr) -> Ranges {
         let lans = self.lans();
         let own =
@@ -68,7 +71,8 @@ impl Writer<'_> {
         self.networks_on(&self.lans_towards(host))
     }
 
-    /// The packets of a forwarded port from these LANs, as the filter sees them.
+    /// The packets of a forwarded port that arrive on `lans`, as the filter sees them: after their
+    /// destination was translated.
     fn translated(
         &self,
         ForwardedPort { packets, to, .. }: &ForwardedPort,
@@ -89,13 +93,15 @@ impl Writer<'_> {
         })
     }
 
-    /// Adds rules to the `new` ones, so that forwarded ports admit the clients that the `old` ones did.
+    /// Returns the `new` decisions with rules added, so that forwarded ports admit the same clients
+    /// as the `old` decisions did. Reports the differences that remain.
     pub(super) fn limit_forwarded_ports(
         &mut self,
         ports: &[ForwardedPort],
         old: &[Decision],
         mut new: Vec<Decision>,
     ) -> Result<Vec<Decision>, TooComplex> {
+        // For each port, the packets that the old rules accepted.
         let mut admitted = Vec::new();
         for port in ports {
             let [accepted, _] = judge(old, &[self.translated(port, &port.packets[Field::In])])?;
@@ -107,6 +113,8 @@ impl Writer<'_> {
                 packets.iter().map(|packets| packets.with(Field::Out, Field::Out.all())).collect();
             Decision { rule: Rule { verdict, ..port.rule.clone() }, packets }
         };
+        // Allow the admitted packets that the new rules would drop. A forwarded port is open unless
+        // a rule denies it, but one-to-one NAT needs a rule that allows it.
         for (port, admitted) in ports.iter().zip(&admitted) {
             let [allowed, denied] = judge(&new, admitted)?;
             let closed = if port.is_one_to_one { without(admitted, &allowed)? } else { denied };
@@ -115,6 +123,7 @@ impl Writer<'_> {
                 new.insert(0, decision(port, Verdict::Accept, closed));
             }
         }
+        // Deny the packets that no port admitted before.
         let all_admitted = admitted.concat();
         for (port, admitted) in ports.iter().zip(&admitted) {
             let all = direct(&[self.translated(port, &self.lans())]);

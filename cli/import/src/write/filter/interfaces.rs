@@ -8,7 +8,8 @@ use crate::firewall::packets::Field;
 use crate::firewall::ranges::Ranges;
 use crate::firewall::{Chain, Interfaces, Rule, Verdict};
 
-/// Adds each rule's LANs to its packets. Returns the rules that it has reported.
+/// Restricts each rule's packets to the LANs of the interfaces that it names. Returns the
+/// identities of the rules that name an interface outside the LANs, which need no further note.
 pub(super) fn resolve(
     draft: &mut Draft,
     network: &Network,
@@ -29,11 +30,12 @@ pub(super) fn resolve(
                         .filter(|own| matches(name, own))
                         .cloned(),
                 );
+                // If a LAN's interface is not known, this name might mean that LAN.
                 if !knows_all && name != "lo" && (lans.is_empty() || name.ends_with('*')) {
                     rule.unknown.get_or_insert_with(|| format!("the interface {name}"));
                     all.push((0, u128::MAX));
                 } else if lans.is_empty() && !is_negated && !rule.skips_new {
-                    report_foreign(draft, network, rule, name);
+                    report_non_lan_interface(draft, network, rule, name);
                     reported.insert(rule.identity());
                 }
                 all.extend(lans.iter());
@@ -55,10 +57,13 @@ pub(super) fn resolve(
     reported
 }
 
+/// Whether an interface name matches a pattern, in which a final `*` stands for any ending.
 fn matches(pattern: &str, name: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
 }
 
+/// The numbers of the LANs whose interface matches `pattern`, or has one of keepalived's virtual
+/// interfaces on it that matches.
 fn lans_of(draft: &Draft, network: &Network, pattern: &str) -> Ranges {
     let named = (0..).zip(network.lans()).filter(|(_, lan)| {
         lan.interface.is_some_and(|own| {
@@ -69,7 +74,8 @@ fn lans_of(draft: &Draft, network: &Network, pattern: &str) -> Ranges {
     Ranges::of(named.map(|(number, _)| number))
 }
 
-fn report_foreign(draft: &mut Draft, network: &Network, rule: &Rule, name: &str) {
+/// Reports a rule for the interface `name`, which is not one of the cluster's LANs.
+fn report_non_lan_interface(draft: &mut Draft, network: &Network, rule: &Rule, name: &str) {
     let is_input = rule.interfaces.iter().all(|interfaces| interfaces.side == Field::In);
     let (weight, why) = match rule.verdict {
         // The rule's other elements are imported.

@@ -4,16 +4,18 @@ use crate::draft::{Words, listed, quoted};
 use crate::firewall::packets::{Field, Packets, TCP, UDP};
 use crate::firewall::ranges::Ranges;
 
+/// A key with a TOML array of strings as its value; `None` if there are no values.
 pub(super) fn list(key: &'static str, values: &[String]) -> Option<(&'static str, String)> {
     (!values.is_empty()).then(|| (key, format!("[{}]", listed(values))))
 }
 
-/// The networks of one side, in the IP versions of the packets.
+/// The networks of `side`, which is `From` or `To`, in the IP versions of the packets.
 pub(super) fn networks(packets: &Packets, side: Field) -> Vec<String> {
     packets.versions().flat_map(|is_ipv4| packets[side].networks(is_ipv4)).collect()
 }
 
-/// `from` and `to`, as far as they select anything.
+/// The keys `from` and `to`, each only if it restricts the packets. If only the IP version is
+/// restricted, `from` expresses that.
 pub(super) fn addresses(packets: &Packets) -> Words {
     let has_to = !packets.has_all_addresses(Field::To);
     let has_from =
@@ -23,7 +25,7 @@ pub(super) fn addresses(packets: &Packets) -> Words {
     sides.filter_map(|(key, side, _)| list(key, &networks(packets, side))).collect()
 }
 
-/// `tcp` and `udp`, or `protocols`.
+/// The keys `tcp` and `udp` if the packets are limited to some ports, or else the key `protocols`.
 pub(super) fn ports(packets: &Packets) -> Words {
     let protocols = &packets[Field::Protocol];
     if packets.has_all(Field::Port) {
@@ -37,6 +39,7 @@ pub(super) fn ports(packets: &Packets) -> Words {
     tcp_and_udp(packets)
 }
 
+/// The keys `tcp` and `udp` with the packets' ports, each only if the packets have that protocol.
 pub(super) fn tcp_and_udp(packets: &Packets) -> Words {
     let keys = [("tcp", TCP), ("udp", UDP)]
         .into_iter()
@@ -44,6 +47,7 @@ pub(super) fn tcp_and_udp(packets: &Packets) -> Words {
     keys.map(|(key, _)| (key, port_list(&packets[Field::Port]))).collect()
 }
 
+/// Formats ports as a TOML array, such as `[22, "8000-8080"]`.
 fn port_list(ports: &Ranges) -> String {
     let ranges = ports.iter().map(|(first, last)| {
         if first == last { first.to_string() } else { quoted(format!("{first}-{last}")) }

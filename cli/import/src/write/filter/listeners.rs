@@ -10,7 +10,8 @@ use crate::firewall::{Hook, Rule, Verdict};
 use crate::site::Listener;
 
 impl Writer<'_> {
-    /// Adds rules to the `new` ones, so that each listener has the clients that the `old` ones admitted.
+    /// Returns the `new` decisions with rules added, so that each listener admits the same clients
+    /// as the `old` decisions did.
     pub(super) fn limit_listeners(
         &mut self,
         old: &[Decision],
@@ -41,6 +42,8 @@ impl Writer<'_> {
             }
             // The old policy admitted these, and no table does yet.
             let by_policy = without(&admitted, &allowed)?;
+            // A port that its service lists is open unless denied; any other is closed unless
+            // allowed.
             let (verdict, packets) = match is_listed {
                 true => (
                     Verdict::Drop,

@@ -20,6 +20,7 @@ struct SourceNat {
     packets: Packets,
 }
 
+/// The keys that name the VIP in a `[[nat]]` table.
 fn vip_keys(vip: &Vip) -> Words {
     vec![("vip", quoted(&vip.name)), ("address", quoted(vip.address))]
 }
@@ -28,14 +29,15 @@ fn lan_of(vip: &Vip) -> u128 {
     vip.lan as u128
 }
 
-/// Whether only addresses and the outgoing LAN select these packets.
+/// Whether these packets are selected regardless of their protocol, and of whether their
+/// destination was translated. Source NAT can express nothing else.
 fn is_by_address(packets: &Packets) -> bool {
     packets.has_all(Field::Protocol) && packets.has_all(Field::Translated)
 }
 
 impl Writer<'_> {
-    /// Writes all tables, and returns the forwarded ports.
-    pub(super) fn translate(&mut self) -> Result<Vec<ForwardedPort>, TooComplex> {
+    /// Adds all `[[nat]]` tables to the draft, and returns the forwarded ports.
+    pub(super) fn write_nat(&mut self) -> Result<Vec<ForwardedPort>, TooComplex> {
         let mut ports = Vec::new();
         for decision in self.translations(Hook::DestinationNat)? {
             self.add_forwarded_ports(&decision, &mut ports)?;
@@ -46,6 +48,8 @@ impl Writer<'_> {
         }
         for position in 0..ports.len() {
             let (port, host) = (&ports[position], Ranges::host(ports[position].to.address));
+            // One-to-one NAT fits if all traffic of a VIP goes to one host, and no other host uses
+            // that VIP.
             let is_whole = port.to.port.is_none()
                 && port.packets.has_all(Field::Protocol)
                 && port.packets.has_all_addresses(Field::From);
@@ -66,12 +70,13 @@ impl Writer<'_> {
                 ("except", packets[Field::To].complement().networks(is_ipv4)),
             ];
             let lists = lists.iter().filter_map(|(key, networks)| keys::list(key, networks));
-            self.table(&rule, "[[nat]]", vip_keys(&vip).into_iter().chain(lists).collect());
+            self.add_table(&rule, "[[nat]]", vip_keys(&vip).into_iter().chain(lists).collect());
         }
         Ok(ports)
     }
 
-    /// The rules of a hook that translate, each without the packets that earlier rules exempt.
+    /// The NAT rules of a hook, each without the packets that earlier rules exempt. Reports the
+    /// rules that cannot be expressed.
     fn translations(&mut self, hook: Hook) -> Result<Vec<Decision>, TooComplex> {
         let mut chains =
             Vec::from_iter(self.chains.iter().filter(|chain| chain.hook == Some(hook)));
@@ -119,6 +124,8 @@ impl Writer<'_> {
         Ok(translations)
     }
 
+    /// Adds to `ports` what a destination NAT rule forwards at each VIP, except the packets that an
+    /// earlier port sends to another host. Reports what cannot be forwarded.
     fn add_forwarded_ports(
         &mut self,
         Decision { rule, packets }: &Decision,
@@ -192,6 +199,8 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// Adds the `[[nat]]` tables of a port, without the packets that `earlier` ports already
+    /// forward to the same target.
     fn write_forwarded_port(
         &mut self,
         port: &ForwardedPort,
@@ -211,12 +220,13 @@ impl Writer<'_> {
                 _ => keys.extend(keys::ports(&packets)),
             }
             keys.push(("to", quoted(port.to)));
-            self.table(&port.rule, "[[nat]]", keys);
+            self.add_table(&port.rule, "[[nat]]", keys);
         }
         Ok(())
     }
 
-    /// Also takes the host's source NAT out of `sources`.
+    /// Adds a `[[nat]]` table with `one_to_one`. That table includes source NAT, so the VIP's
+    /// entries are removed from `sources`.
     fn write_one_to_one(
         &mut self,
         ForwardedPort { rule, vip, to, .. }: &ForwardedPort,
@@ -236,9 +246,11 @@ impl Writer<'_> {
         }
         sources.retain(|source| source.vip.address != vip.address);
         let keys = [("to", quoted(to)), ("one_to_one", "true".to_owned())];
-        self.table(rule, "[[nat]]", vip_keys(vip).into_iter().chain(keys).collect());
+        self.add_table(rule, "[[nat]]", vip_keys(vip).into_iter().chain(keys).collect());
     }
 
+    /// Adds to `sources` one entry for each VIP that a source NAT rule translates to. Reports what
+    /// cannot be expressed or works differently.
     fn add_sources(
         &mut self,
         Decision { rule, packets }: &Decision,
@@ -246,6 +258,8 @@ impl Writer<'_> {
         sources: &mut Vec<SourceNat>,
     ) {
         let Verdict::Source(address) = rule.verdict else { return };
+        // Hairpin NAT lets a host's neighbours use its forwarded port. A node does that without a
+        // rule.
         let is_hairpin = |packets: &Packets| {
             ports.iter().any(|port| {
                 let neighbours = self.networks_around(port.to.address);
@@ -314,7 +328,8 @@ impl Writer<'_> {
         }
     }
 
-    /// The VIPs as which these packets leave on a LAN: the one with that address, or the first of each IP version.
+    /// The VIPs that become the source address of these packets when they leave on `lan`: the VIP
+    /// with `address`, or for masquerading (`None`) the first VIP of each IP version.
     fn source_vips(&self, lan: u128, packets: &Packets, address: Option<IpAddr>) -> Vec<Vip> {
         let first = |is_ipv4| {
             let mut vips = self

@@ -10,13 +10,15 @@ use crate::firewall::{Chain, Hook, Rule, Verdict};
 const VRRP: u128 = 112;
 const API_PORT: u128 = 5580;
 
-fn api() -> Packets {
+/// All packets to the port of a node's API.
+fn api_packets() -> Packets {
     Packets::default()
         .with(Field::Protocol, Ranges::of([TCP]))
         .with(Field::Port, Ranges::of([API_PORT]))
 }
 
-fn accepts(chain: &Chain) -> usize {
+/// Counts the rules of a chain that accept or jump.
+fn count_accepting_rules(chain: &Chain) -> usize {
     chain
         .rules
         .iter()
@@ -24,7 +26,7 @@ fn accepts(chain: &Chain) -> usize {
         .count()
 }
 
-/// Whether a rule selects more closely than by LAN and protocol.
+/// Whether a rule is limited to some addresses or ports, not only to LANs and protocols.
 fn is_specific(Rule { packets, .. }: &Rule) -> bool {
     !(packets.has_all_addresses(Field::From)
         && packets.has_all_addresses(Field::To)
@@ -32,7 +34,8 @@ fn is_specific(Rule { packets, .. }: &Rule) -> bool {
 }
 
 impl Writer<'_> {
-    /// The decisions of all chains on a hook, as one list. A packet must pass every chain.
+    /// Merges the decisions of all chains on a hook into one list. A packet is accepted only if it
+    /// passes every chain. `first` is the place for notes that belong to no chain.
     pub(super) fn decisions(
         &mut self,
         hook: Hook,
@@ -41,7 +44,7 @@ impl Writer<'_> {
         let mut chains =
             Vec::from_iter(self.chains.iter().filter(|chain| chain.hook == Some(hook)));
         // Only the rules of the last chain stay as they are written.
-        chains.sort_by_key(|chain| (chain.drops, accepts(chain)));
+        chains.sort_by_key(|chain| (chain.drops, count_accepting_rules(chain)));
         let all = self.packets(hook);
         let mut decisions = Vec::new();
         for (position, chain) in chains.iter().enumerate() {
@@ -50,7 +53,7 @@ impl Writer<'_> {
             let (own, mut passed) = (self.flatten(chain, hook)?, Vec::new());
             self.report_defaults(chain, hook, &own);
             for mut decision in own {
-                if decision.is(&Verdict::Accept) {
+                if decision.has_certain_verdict(&Verdict::Accept) {
                     passed.extend(common(&decision.packets, &later));
                     decision.packets = without(&decision.packets, &later)?;
                 } else {
@@ -80,7 +83,7 @@ impl Writer<'_> {
         Ok(decisions)
     }
 
-    /// Reports what a node allows although this chain may not have.
+    /// Reports the traffic that a node allows by default, and that this chain may have dropped.
     fn report_defaults(&mut self, chain: &Chain, hook: Hook, decisions: &[Decision]) {
         if decisions.iter().all(|decision| decision.rule.verdict == Verdict::Accept) {
             return;
@@ -101,7 +104,7 @@ impl Writer<'_> {
 
     /// Whether a rule that drops these packets would keep operators from the API on every LAN.
     fn closes_api(&self, packets: &[Packets]) -> bool {
-        let closed = common(packets, &[api()]);
+        let closed = common(packets, &[api_packets()]);
         closed
             .iter()
             .flat_map(|packets| packets[Field::In].iter())
@@ -109,14 +112,16 @@ impl Writer<'_> {
             .covers(&self.lans())
     }
 
-    /// The decisions that become tables, for packets that are not translated. The others are reported.
-    pub(super) fn expressible(&mut self, hook: Hook, old: &[Decision]) -> Vec<Decision> {
+    /// Selects the `old` decisions that become tables, limited to packets that are not translated.
+    /// Reports the others as unneeded or not expressible.
+    pub(super) fn expressible_decisions(&mut self, hook: Hook, old: &[Decision]) -> Vec<Decision> {
         let (is_input, direct) =
             (hook == Hook::Input, [Packets::default().with(Field::Translated, Ranges::of([0]))]);
         let (mut new, mut allowed_later) = (Vec::new(), Vec::new());
         for decision @ Decision { rule, .. } in old.iter().rev() {
             let packets = common(&decision.packets, &direct);
-            // On input, the cluster file allows more than its rules.
+            // A drop needs a table if a later rule allows its packets. On input it may need one
+            // anyway, because a node accepts some packets without a rule.
             let matters = overlap(&packets, &allowed_later)
                 || (is_input && (is_specific(rule) || !self.closes_api(&packets)));
             match (&rule.verdict, &rule.unknown) {
@@ -178,16 +183,22 @@ impl Writer<'_> {
         new
     }
 
+    /// Adds the `[[filter.allow]]` or `[[filter.deny]]` tables of each decision to the draft.
     pub(super) fn write_rules(&mut self, hook: Hook, decisions: &[Decision]) {
         for decision @ Decision { rule, packets } in decisions {
-            let denies = decision.is(&Verdict::Drop);
-            if denies && hook == Hook::Input && overlap(packets, &[api()]) && !is_specific(rule) {
+            let denies = decision.has_certain_verdict(&Verdict::Drop);
+            if denies
+                && hook == Hook::Input
+                && overlap(packets, &[api_packets()])
+                && !is_specific(rule)
+            {
                 self.report(Weight::Different, rule, "it also keeps these hosts from the API: for operators, allow TCP port 5580 before it");
             }
             for keys in
                 packets.iter().flat_map(|packets| self.rule_keys(hook, packets)).collect::<Vec<_>>()
             {
-                self.table(rule, if denies { "[[filter.deny]]" } else { "[[filter.allow]]" }, keys);
+                let header = if denies { "[[filter.deny]]" } else { "[[filter.allow]]" };
+                self.add_table(rule, header, keys);
             }
         }
     }
