@@ -27,7 +27,7 @@ fn main() {
     for program in NODE {
         let bytes = match std::env::var_os(NODE_PROGRAM) {
             Some(init) if !init.is_empty() => {
-                given(&Path::new(&init).with_file_name(program.file_name()))
+                read_prebuilt(&Path::new(&init).with_file_name(program.file_name()))
             }
             _ if builds => std::fs::read(compiled(&program, Effort::Release, &target))
                 .expect("what was compiled"),
@@ -37,12 +37,14 @@ fn main() {
     }
 }
 
-/// A program that is compiled already. Without it, images that need it cannot be built.
-fn given(path: &Path) -> Vec<u8> {
+/// Reads a program that is already compiled. Returns no bytes if it cannot be read; images that
+/// need the program then cannot be built.
+fn read_prebuilt(path: &Path) -> Vec<u8> {
     println!("cargo::rerun-if-changed={}", path.display());
     std::fs::read(path).unwrap_or_default()
 }
 
+/// Compiles the node's programs for a release, into the directory `target`. Panics on failure.
 fn build(workspace: &Path, target: &Path) {
     let status = compile(workspace, &NODE, Effort::Release, target).status();
     assert!(

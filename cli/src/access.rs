@@ -81,7 +81,8 @@ impl Access {
         self.login_with(named.or(authority))
     }
 
-    /// The same, with this authority whatever the operator named.
+    /// Builds a login that trusts the certificate authority in the file `authority`, even if the
+    /// operator named another one.
     pub(crate) fn login_with(&self, authority: Option<&Path>) -> Result<Login, Error> {
         let trust = |file: &Path| {
             let refused = |why: &dyn std::fmt::Display| {

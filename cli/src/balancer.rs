@@ -99,9 +99,9 @@ pub(crate) fn confirm(client: &Client, server: &str, drained: bool) -> Result<()
     Ok(())
 }
 
-/// Waits while the node that is to get a group with balancers lacks connections. If that lasts, says
-/// what the move costs.
-pub(crate) fn before_move(client: &Client, group: &str, node: &str) -> Result<(), Error> {
+/// Before `group` moves to `node`, waits until that node has the group's balanced and forwarded
+/// connections. Prints a warning if it still lacks some after the timeout.
+pub(crate) fn await_connection_sync(client: &Client, group: &str, node: &str) -> Result<(), Error> {
     let waited = client.watch(LOOK, TABLE, |status| {
         let Some(status) = status else { return Ok(()) };
         if status.forwarded.as_ref().is_some_and(|forwarded| forwarded.group == group)

@@ -57,7 +57,8 @@ pub(crate) fn run(asked: Asked, client: &Client) -> Result<(), Error> {
     print(&show(&wait(client, &[before], is_new)?))
 }
 
-/// Waits until the nodes serve certificates that are new by this test, or one more order has failed.
+/// Waits until each certificate in `all` is replaced by one that satisfies `is_new`, and returns
+/// the status at that time. Fails as soon as another ACME order fails.
 pub(crate) fn wait(
     client: &Client,
     all: &[&AcmeCertificate],
@@ -101,11 +102,12 @@ pub(crate) fn wait(
     ended.map_err(late)?.map_err(Error::Refused)
 }
 
+/// The time on the node's clock, in seconds since 1970. 0 if the node reports no clock.
 fn now(status: &Status) -> i64 {
     status.clock.as_ref().map_or(0, |clock| (clock.time_ms / 1000).cast_signed())
 }
 
-/// A time in seconds since 1970, with its distance from now.
+/// Formats the time `at` with its distance from `now`. Both are in seconds since 1970.
 fn when(at: i64, now: i64) -> String {
     let distance = match at.abs_diff(now) {
         seconds @ ..120 => format!("{seconds} s"),
@@ -123,6 +125,7 @@ fn when(at: i64, now: i64) -> String {
     }
 }
 
+/// Formats the time of the next ACME order for a certificate.
 fn next_order(certificate: &AcmeCertificate, status: &Status) -> String {
     match certificate.next_order {
         Some(at) if at > now(status) => when(at, now(status)),
@@ -131,6 +134,7 @@ fn next_order(certificate: &AcmeCertificate, status: &Status) -> String {
     }
 }
 
+/// Formats a node's ACME certificates, and the expiry dates that it reports for its other ones.
 fn show(status: &Status) -> String {
     let mut out = format!("CERTIFICATES on {}\n", status.node);
     for certificate in &status.acme {

@@ -68,7 +68,7 @@ impl<'a> Certificates<'a> {
         [self.directory.join(KEY)].into_iter().chain(nodes)
     }
 
-    /// Whether the authority's key is on this host.
+    /// Whether this host has the private key that matches the authority's certificate.
     pub(crate) fn can_issue(&self) -> bool {
         let text = |path: PathBuf| read(&path).ok().flatten().unwrap_or_default();
         let key = KeyPair::from_pem(&text(self.directory.join(KEY))).ok();
@@ -76,7 +76,8 @@ impl<'a> Certificates<'a> {
         both.is_some_and(|(authority, key)| authority.has_key(key.public_key_raw()))
     }
 
-    /// Why a node that got these certificates reports that its own is due for renewal.
+    /// Explains why `node` still reports that its certificate is due for renewal after it got these
+    /// certificates. `None` if there is no readable certificate for the node.
     pub(crate) fn why_not_renewed(&self, node: &str) -> Option<String> {
         let pem = self.tls.certificates.get(self.cluster.node_by_name(node)?)?.as_ref()?;
         let path = self.tls.path(node);
@@ -188,8 +189,8 @@ impl<'a> Certificates<'a> {
         Ok(report)
     }
 
-    /// The authority's certificate. It keeps the names and networks of its `earlier` ones, because
-    /// nodes still present certificates for those.
+    /// The parameters of the authority's own certificate. They also permit the names and networks
+    /// of the `earlier` certificates (PEM), because nodes still present certificates for those.
     fn own_parameters(&self, key: &KeyPair, earlier: &str) -> Result<CertificateParams, String> {
         // The name follows from the key, so it is the same at every renewal.
         let id = secrets::hex(&secrets::sha256(&key.public_key_pem())[..4]);
@@ -216,24 +217,28 @@ impl<'a> Certificates<'a> {
     }
 }
 
+/// Converts a name constraint of an existing certificate to the type that rcgen takes.
 fn subtree(permitted: Permitted) -> Option<GeneralSubtree> {
     let bytes = match permitted {
         Permitted::Name(name) => return Some(GeneralSubtree::DnsName(name)),
         Permitted::Network(bytes) => bytes,
     };
+    // The bytes are an address followed by its mask.
     Some(GeneralSubtree::IpAddress(match bytes.len() {
         8 => CidrSubnet::V4(*bytes.first_chunk()?, *bytes.last_chunk()?),
         _ => CidrSubnet::V6(*bytes.first_chunk()?, *bytes.last_chunk()?),
     }))
 }
 
-/// A permitted name includes its subdomains, and without a permitted network all are allowed.
+/// The exclusions that narrow `permitted` to exactly its entries. In X.509, a permitted name
+/// includes its subdomains, and all IP addresses are allowed if no network is permitted.
 fn excluded(permitted: &[GeneralSubtree]) -> Vec<GeneralSubtree> {
     let subdomains = |subtree: &GeneralSubtree| match subtree {
         GeneralSubtree::DnsName(name) => Some(GeneralSubtree::DnsName(format!(".{name}"))),
         _ => None,
     };
     let mut all: Vec<_> = permitted.iter().filter_map(subdomains).collect();
+    // All entries are names, so no network is permitted.
     if all.len() == permitted.len() {
         let any = [CidrSubnet::V4([0; 4], [0; 4]), CidrSubnet::V6([0; 16], [0; 16])];
         all.extend(any.map(GeneralSubtree::IpAddress));

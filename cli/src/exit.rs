@@ -41,7 +41,7 @@ impl From<Failure> for Error {
 }
 
 impl Error {
-    /// The error of one step, with a line about the whole command.
+    /// Returns this error with `line` appended. Any kind other than `Unknown` becomes `Refused`.
     pub(crate) fn followed_by(&self, line: &str) -> Error {
         let text = format!("{}\n{line}", self.text().trim_end());
         match self {

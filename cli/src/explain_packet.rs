@@ -46,11 +46,14 @@ pub(crate) struct Asked {
     json: bool,
 }
 
+/// Parses an address with an optional port from the command line.
 fn address(text: &str) -> Result<Endpoint, &'static str> {
     Endpoint::read(text)
         .ok_or("write an address such as 192.168.0.33, 192.168.0.33:80 or [fd00::33]:80")
 }
 
+/// Builds the packet that the arguments describe. Fails if its addresses, ports and protocol do not
+/// fit together.
 fn packet(Asked { protocol, from, to, .. }: &Asked) -> Result<Packet, &'static str> {
     let has_ports = [TCP, UDP].contains(protocol);
     let protocol =
@@ -73,7 +76,7 @@ fn packet(Asked { protocol, from, to, .. }: &Asked) -> Result<Packet, &'static s
 
 pub(crate) fn run(asked: &Asked) -> Result<(), Error> {
     let packet = packet(asked).map_err(|why| Error::Usage(why.to_owned()))?;
-    let (cluster, _) = crate::offline::drawn(&asked.file)?;
+    let (cluster, _) = crate::offline::load_with_remarks(&asked.file)?;
     let owner = cluster.nodes.iter().find(|node| {
         node.nics.iter().flat_map(|nic| &nic.addresses).any(|cidr| cidr.address == packet.to.ip())
     });

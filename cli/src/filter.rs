@@ -8,6 +8,7 @@ use crate::table::table;
 /// Drops that are shown below the rules.
 const RECENT: usize = 15;
 
+/// The cells of one row in the table of dropped packets.
 fn drop_row(drop: &FilterDrop) -> Vec<String> {
     let FilterDrop { packets, chain, line, reason, port, protocol, .. } = drop;
     vec![
@@ -19,6 +20,8 @@ fn drop_row(drop: &FilterDrop) -> Vec<String> {
     ]
 }
 
+/// Formats a node's drop counters, its rules and its recent drops. `only_drops` leaves out the
+/// rules, and lists all sampled drops.
 pub(crate) fn show(node: &str, filter: &Filter, only_drops: bool) -> String {
     let Some(summary) = &filter.summary else {
         return format!("{node} has no packet filter: every port that listens is open\n");

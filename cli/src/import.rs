@@ -15,7 +15,7 @@ const BYTES: u64 = 256 << 20;
 const FILES: usize = 50_000;
 
 pub(crate) fn run(asked: &Import) -> Result<(), String> {
-    let given = asked.files.iter().map(|file| source(file)).collect::<Result<Vec<_>, _>>()?;
+    let given = asked.files.iter().map(|file| read_source(file)).collect::<Result<Vec<_>, _>>()?;
     let known = Known { nodes: asked.nodes.clone(), gateway: asked.gateway };
     let imported =
         kodo_import::import_with(&given, &known, &|path| find(path).map_err(|why| why.to_string()));
@@ -24,7 +24,10 @@ pub(crate) fn run(asked: &Import) -> Result<(), String> {
         eprintln!("{}:", notes[0].heading());
         notes.iter().for_each(|note| eprintln!("{note}"));
     }
-    carry(asked.output.as_deref().and_then(Path::parent).unwrap_or(Path::new("")), &files)?;
+    write_service_files(
+        asked.output.as_deref().and_then(Path::parent).unwrap_or(Path::new("")),
+        &files,
+    )?;
     let Some(output) = &asked.output else {
         say(&text);
         return Ok(());
@@ -40,8 +43,9 @@ pub(crate) fn run(asked: &Import) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads one byte more than the limit, so that the importer refuses a larger file.
-fn source(path: &Path) -> Result<Source, String> {
+/// Reads a file to import. It reads up to one byte more than the size limit, so that the importer
+/// can detect and refuse a larger file.
+fn read_source(path: &Path) -> Result<Source, String> {
     let (name, mut bytes) = (path.display().to_string(), Vec::new());
     let read =
         File::open(path).and_then(|file| file.take(TEXT_MAX as u64 + 1).read_to_end(&mut bytes));
@@ -49,6 +53,8 @@ fn source(path: &Path) -> Result<Source, String> {
     Ok(Source { path: name, bytes })
 }
 
+/// Reads all files and symbolic links that match a glob pattern, including those in matching
+/// directories. Returns them sorted by path. Fails if they are too many or too large.
 fn find(pattern: &str) -> io::Result<Vec<(String, Found)>> {
     let options =
         glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
@@ -73,12 +79,13 @@ fn find(pattern: &str) -> io::Result<Vec<(String, Found)>> {
             all.push((name, Found::File(fs::read(&path)?)));
         }
     }
-    all.sort_by(|one, other| one.0.cmp(&other.0));
+    all.sort_by(|(one, _), (other, _)| one.cmp(other));
     Ok(all)
 }
 
-/// Writes the services' files, for this user only: they may have private keys.
-fn carry(base: &Path, files: &[Source]) -> Result<(), String> {
+/// Writes the services' files below `base`, in directories that only this user can read, because
+/// they may contain private keys. Writes nothing if one exists with other content.
+fn write_service_files(base: &Path, files: &[Source]) -> Result<(), String> {
     let top = |file: &Source| base.join(file.path.split('/').next().unwrap_or_default());
     if let Some(file) =
         files.iter().find(|file| fs::read(base.join(&file.path)).is_ok_and(|old| old != file.bytes))

@@ -161,7 +161,8 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
     ))
 }
 
-/// Adds the secret files to the `.gitignore` beside the cluster file, and those that other commands write.
+/// Extends the `.gitignore` beside the cluster file with the secret ones among `files`, and with
+/// patterns for the secrets and images that other commands write later.
 fn ignore_secrets(cluster_file: &Path, files: &[NewFile]) -> io::Result<()> {
     const LATER: &str = "*.key *.pem *.password *.token *.community *.url *.rotation/ /tls/ /out/ /new/ /.lab/ /.cache/";
     let path = cluster_file.with_file_name(".gitignore");

@@ -31,7 +31,7 @@ pub(crate) const SECRET_MODE: u32 = 0o600;
 
 /// `kodo check FILE`: prints the errors, or the remarks and one line about the file.
 pub(crate) fn check(path: &Path) -> Result<(), Error> {
-    let (cluster, remarks) = drawn(path)?;
+    let (cluster, remarks) = load_with_remarks(path)?;
     say(&remarks);
     crate::apply::check_published(path, &cluster).map_err(Error::Refused)?;
     crate::certificates::check(&cluster, path).map_err(Error::Refused)?;
@@ -68,6 +68,8 @@ pub(crate) fn check_without_secrets(path: &Path) -> Result<(), Error> {
     Ok(())
 }
 
+/// One warning for each line in the services' own `haproxy.cfg` files that is unsuitable for a
+/// node.
 fn warnings_of_haproxy_files(path: &Path, cluster: &Cluster) -> String {
     let mut warnings = Vec::new();
     for directory in cluster.services.iter().filter_map(|service| service.files.as_ref()) {
@@ -97,14 +99,14 @@ fn ends_of_support(cluster: &Cluster) -> String {
 
 /// `kodo explain timing FILE`: prints every bound and where it comes from.
 pub(crate) fn explain_timing(path: &Path) -> Result<(), Error> {
-    say(&explain::timing(&drawn(path)?.0));
+    say(&explain::timing(&load_with_remarks(path)?.0));
     Ok(())
 }
 
 /// `kodo simulate FILE`: prints the cluster's reaction to each event. With a `status`, begins with
 /// the running cluster.
 pub(crate) fn simulate(asked: &Simulate, status: Option<&Status>) -> Result<(), Error> {
-    let (file, _) = drawn(&asked.file)?;
+    let (file, _) = load_with_remarks(&asked.file)?;
     let style = style(io::stdout().is_terminal());
     let cluster = |path: &Path| load(path, style).map(|(cluster, _)| cluster);
     say(&simulate::render_prediction(&file, status, asked, &cluster).map_err(Error::Refused)?);
@@ -196,8 +198,8 @@ fn add_line(file: &Path, line: &str) -> Result<(), String> {
     open.write_all(&text::encode_like(&bytes, &format!("{gap}{line}"))).map_err(place)
 }
 
-/// A cluster file and the remarks on it.
-pub(crate) fn drawn(path: &Path) -> Result<(Cluster, String), Error> {
+/// Loads a cluster file. Returns the cluster, and the remarks on it formatted for standard output.
+pub(crate) fn load_with_remarks(path: &Path) -> Result<(Cluster, String), Error> {
     load(path, style(io::stdout().is_terminal())).map_err(Error::Drawn)
 }
 

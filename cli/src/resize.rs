@@ -58,7 +58,8 @@ impl File {
         Ok(File { path: path.into(), cluster: loaded(path).map_err(Error::Drawn)? })
     }
 
-    /// Writes the transitional file beside this one, so that relative paths stay valid.
+    /// Writes a copy of this file with `resizing = rule`, and loads it. The copy is in the same
+    /// directory, so that relative paths stay valid.
     fn transitional(&self, rule: &str) -> Result<File, Error> {
         let path = self.path.with_extension("resizing.toml");
         let write = || {
@@ -75,12 +76,14 @@ impl File {
         File::read(&path)
     }
 
+    /// Whether `node` runs this cluster file.
     fn is_on(&self, node: &Node) -> bool {
         node.status.file == api::hash(self.cluster.file_hash())
     }
 }
 
-/// Adds the key `resizing` to the table `cluster`, which may be an inline table.
+/// Adds `resizing = rule` to the table `cluster`, which may be an inline table. `None` if the text
+/// has no such table.
 fn with_rule(text: &str, rule: &str) -> Option<String> {
     let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
     let begins = |line: &str, word| line.replace([' ', '\t', '\u{feff}'], "").starts_with(word);
@@ -135,7 +138,8 @@ pub(crate) fn run(asked: &Resize, access: &Access, tools: &Tools) -> Result<(), 
     done
 }
 
-/// Repeats `look` until it has no reason to wait.
+/// Polls `look` until it returns `None`, for at most `within`. `Some` describes what is still
+/// awaited, and is shown as the progress.
 fn wait(within: Duration, mut look: impl FnMut() -> Option<String>) -> Result<(), Error> {
     let (begun, mut progress) = (Instant::now(), Progress::new());
     while let Some(what) = look() {
@@ -151,7 +155,8 @@ fn wait(within: Duration, mut look: impl FnMut() -> Option<String>) -> Result<()
 }
 
 impl Change<'_> {
-    /// The nodes that stay, which must all answer, and the last one if it does.
+    /// Returns the nodes that stay, which must all answer, and the node that is being added or
+    /// removed, if it answers.
     fn find(&self) -> Result<(Nodes, Option<Node>), Error> {
         let places = nodes::places(&self.large.cluster, &self.access.addresses()?)
             .map_err(Error::Refused)?;
@@ -168,7 +173,8 @@ impl Change<'_> {
         Ok((nodes, last))
     }
 
-    /// Refuses a cluster on which the change could not finish, and asks the operator.
+    /// Checks that the change can finish on this cluster, and asks the operator for confirmation.
+    /// `grows` is true if a node is added. Returns the nodes that stay.
     fn check(&self, grows: bool) -> Result<Nodes, Error> {
         let ((nodes, _), last) = (self.find()?, &self.last);
         if (1..self.large.cluster.nodes.len()).contains(&self.access.node.len()) && grows {
@@ -184,7 +190,7 @@ impl Change<'_> {
                 .map(|file| Served::read(&file.path, &file.cluster))
                 .transpose()
                 .map_err(Error::Refused)?;
-            if !served.is_some_and(|file| file.is_on(status)) {
+            if !served.is_some_and(|served| served.is_on(status)) {
                 return Err(refusal(
                     &format!("{name} runs another cluster file, or other `files`"),
                     &format!("kodo diff {}", self.asked.old.display()),
@@ -219,12 +225,14 @@ impl Change<'_> {
         }
     }
 
+    /// Builds an image from `file`, and returns its path.
     fn build(&self, file: &File) -> Result<PathBuf, Error> {
         image::for_update(&file.path, &self.asked.out, &self.asked.content, self.tools)
             .map_err(|why| Error::Refused(why.to_string()))
     }
 
-    /// Has the nodes with the transitional file count without the last one, and reboots all into an image.
+    /// Installs `image` on the nodes that stay, by a rolling upgrade. Nodes that run the
+    /// transitional file are first told to stop counting the last node's vote.
     fn install(&self, image: &Path) -> Result<(), Error> {
         let (nodes, _) = self.find()?;
         for node in nodes.found.iter().filter(|node| self.between.is_on(node)) {
@@ -251,7 +259,7 @@ impl Change<'_> {
         )
     }
 
-    /// Waits until the last node answers, and `lacks` finds nothing.
+    /// Waits until the last node answers and is ready. `lacks` returns why it is not ready yet.
     fn await_last(
         &self,
         within: Duration,
@@ -264,6 +272,8 @@ impl Change<'_> {
         })
     }
 
+    /// Adds the last node: installs an image with the transitional file, waits for the new node to
+    /// boot from it, and applies the larger file.
     fn add(&self, nodes: &Nodes) -> Result<(), Error> {
         if !nodes.found.iter().any(|node| self.large.is_on(node)) {
             let image = self.build(&self.between)?;
@@ -289,6 +299,8 @@ impl Change<'_> {
         Ok(())
     }
 
+    /// Removes the last node: applies the transitional file, powers the node off, and installs an
+    /// image with the smaller file on the others.
     fn remove(&self, nodes: &Nodes) -> Result<(), Error> {
         let image = self.build(&self.small)?;
         if !nodes.found.iter().any(|node| self.small.is_on(node)) {

@@ -44,7 +44,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             let this = if once { ", this once" } else { "" };
             let said = format!("{group} moves to {node}{this}");
             let client = access.any()?;
-            balancer::before_move(&client, &group, &node)?;
+            balancer::await_connection_sync(&client, &group, &node)?;
             order(&client, &Order::Move { group, node, once }, &said)
         }
         Command::Maintenance { node: Some(node), .. } => Err(Error::Usage(format!(

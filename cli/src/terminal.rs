@@ -32,7 +32,8 @@ pub(crate) fn agrees(question: &str) -> bool {
     read.is_ok() && answer.trim() == "yes"
 }
 
-/// From now on Ctrl-C only sets this flag, so that the command can end in order. A second one kills it.
+/// Returns a flag that the first SIGINT or SIGTERM sets, so that the command can clean up. A second
+/// signal kills the process.
 pub(crate) fn catch_interrupt() -> Arc<AtomicBool> {
     let flag = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {

@@ -284,7 +284,8 @@ struct Lacks {
     drivers: Vec<String>,
 }
 
-/// Reports machines that will not boot or work with this image.
+/// Warns of what would keep a machine from booting or working with this image: a node that cannot
+/// identify itself, missing firmware, and missing drivers.
 fn warn_of_lacks(request: &Request, lacks: &Lacks, progress: &mut dyn Progress) {
     if request.disk.is_some() {
         let found = |node: &&Machine| {

@@ -11,6 +11,7 @@ use rustls::CertificateError::{NotValidForNameContext, UnknownIssuer};
 use crate::error::{Error, Result};
 
 const REMEDY: &str = "run `kodo keygen --tls FILE`, or put the site's own chain and key there";
+/// The error for a node's API certificate that cannot be used.
 fn unusable(tls: &Tls, node: &Node, why: &str) -> Error {
     let path = tls.path(&node.name);
     Error::new(format!("cannot use the API's certificate {path}")).because(why).next(REMEDY)
@@ -26,7 +27,7 @@ pub fn require(cluster: &Cluster) -> Result<()> {
 /// Refuses certificates that would lock `kodo` out. Returns warnings about all others.
 pub fn check(cluster: &Cluster, file: &Path) -> Result<Vec<String>> {
     let base = file.parent().unwrap_or(Path::new(""));
-    let api = cluster.admin.as_ref().map(|admin| of_api(cluster, &admin.tls, base));
+    let api = cluster.admin.as_ref().map(|admin| check_api_certificates(cluster, &admin.tls, base));
     let mut warnings = api.transpose()?.unwrap_or_default();
     // Whoever needs these files reports that they cannot be read.
     for path in cluster.proxies.iter().flat_map(|proxy| &proxy.certificates) {
@@ -54,7 +55,9 @@ pub fn expiry(name: &str, validity: Validity) -> Option<String> {
     })
 }
 
-fn of_api(cluster: &Cluster, tls: &Tls, base: &Path) -> Result<Vec<String>> {
+/// Verifies each node's API certificate against the authority, and returns the warnings. Fails if a
+/// certificate is invalid, or would lock `kodo` out.
+fn check_api_certificates(cluster: &Cluster, tls: &Tls, base: &Path) -> Result<Vec<String>> {
     if tls.certificates.iter().all(Option::is_none) {
         return Ok(Vec::new());
     }
@@ -88,6 +91,8 @@ struct Flaw {
     locks_out: bool,
 }
 
+/// Finds why a client that trusts `authority` would refuse a node's certificate. `None` if the
+/// client accepts it at all addresses outside crossovers.
 fn flaw(authority: &Authority, identity: &Identity, node: &Node) -> Option<Flaw> {
     // At a loopback address only the issuer counts.
     if let Err(error) = authority.accepts(identity, "127.0.0.1") {

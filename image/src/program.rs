@@ -30,7 +30,8 @@ impl Programs {
         Programs::Checkout(workspace, Effort::from_environment())
     }
 
-    /// Begins to compile programs that run on a node, in the background. The result waits for them.
+    /// Starts to compile programs for a node in the background, unless they are embedded. The
+    /// returned closure waits for the build, and returns the bytes of each program.
     pub fn node(
         &self,
         programs: &[Program],
@@ -67,6 +68,7 @@ pub fn release(workspace: &Path, progress: &mut dyn Progress) -> Result<PathBuf>
     Ok(Build::start(workspace, &[COMMAND], Effort::Release, &node[0])?.finish(progress)?.remove(0))
 }
 
+/// Picks a program from the embedded ones. `all` is in the order of `NODE`.
 fn carried(all: &[&[u8]], program: &Program) -> Result<Vec<u8>> {
     match NODE.iter().zip(all).find(|(known, _)| *known == program) {
         Some((_, bytes)) if !bytes.is_empty() => Ok(bytes.to_vec()),
@@ -126,6 +128,7 @@ impl Build {
         })
     }
 
+    /// Waits for cargo and reports its progress. Returns the paths of the compiled programs.
     fn finish(self, progress: &mut dyn Progress) -> Result<Vec<PathBuf>> {
         progress.begin(&format!("compile {}", self.what), None);
         self.crates.iter().for_each(|name| progress.item(&name));

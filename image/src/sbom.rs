@@ -23,7 +23,7 @@ const UNKNOWN: &str = "NOASSERTION";
 const CRATES: &str = include_str!("../crates.txt");
 const KODO: &str = "SPDXRef-kodo";
 
-/// The document for the files of a release: the command, with all the node's programs in it.
+/// The bill of materials of a release: the `kodo` command, with the node's programs embedded in it.
 #[must_use]
 pub fn of_release() -> Value {
     let version = env!("CARGO_PKG_VERSION");
@@ -34,7 +34,8 @@ pub fn of_release() -> Value {
     document(&format!("kodo-{version}"), &namespace, &packages, &relations)
 }
 
-/// Adds the crates that the programs with these names link.
+/// Adds a package and a relation for each crate that is linked into a program whose name
+/// `has_program` accepts.
 fn add_crates(
     has_program: impl Fn(&str) -> bool,
     packages: &mut Vec<Value>,
@@ -99,6 +100,7 @@ pub(crate) fn of(
     )
 }
 
+/// Wraps packages and their relations in an SPDX document.
 fn document(name: &str, namespace: &str, packages: &[Value], relations: &[Value]) -> Value {
     let version = env!("CARGO_PKG_VERSION");
     json!({

@@ -55,7 +55,8 @@ fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<Fi
     Ok(files)
 }
 
-/// Reads a chain with its key, from one file or from a directory as certbot keeps it.
+/// Reads a certificate chain and its private key, from one PEM file or from a certbot directory.
+/// Fails if the certificate has expired.
 pub(crate) fn certificate(path: &Path) -> Result<Identity> {
     let parts = match path.is_dir() {
         true => vec![path.join("fullchain.pem"), path.join("privkey.pem")],
@@ -98,7 +99,7 @@ fn authorities(path: &Path) -> Result<String> {
     Some(kodo_tls::certificates_as_pem(&text)).filter(|pem| !pem.is_empty()).ok_or_else(refusal)
 }
 
-/// The files that the node's proxy helper replaces.
+/// The initial versions of the HAProxy files that the node's proxy helper rewrites at run time.
 pub(crate) fn local() -> [crate::file::File; 2] {
     use kodo_settings::haproxy::{LOCAL, LOCAL_CONFIGURATION, NO_STATES, SERVER_STATES};
     [(LOCAL_CONFIGURATION, "global\n"), (SERVER_STATES, NO_STATES)].map(|(name, content)| {

@@ -12,7 +12,8 @@ use crate::source::Source;
 
 pub(crate) const DIRECTORY: &str = "lib/tools";
 
-/// The services' filter, and `SO_PRIORITY` succeeds without an effect. BFD would else need `CAP_NET_RAW`.
+/// Compiles BIRD's seccomp filter: the services' filter, plus a rule that makes setting
+/// `SO_PRIORITY` succeed without effect. BFD would otherwise need `CAP_NET_RAW`.
 fn bird_filter() -> Result<Vec<u8>> {
     const LIST: &str = r#""syscalls": ["#;
     const RULE: &str = r#"{"names": ["setsockopt"], "action": "SCMP_ACT_ERRNO", "errnoRet": 0, "args": [

@@ -1,9 +1,9 @@
-//! Names the release that this program belongs to, and links it tightly.
+//! Names the release that this program belongs to, and minimizes its size.
 
 use std::path::PathBuf;
 
 fn main() {
     let own = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it"));
-    kodo_program::link::tightly("init");
+    kodo_program::link::minimize_size("init");
     kodo_program::release::declare(own.ancestors().nth(2).expect("it is in the workspace"));
 }

@@ -127,7 +127,8 @@ impl Vip {
         self.search.relist(now, (new.len(), &moved), self.bound(), jitter);
     }
 
-    /// Makes added addresses usable without a search. No host on the LAN can have a routed one.
+    /// Makes newly added addresses usable without a search for conflicts. For routed VIPs, whose
+    /// addresses no host on the LAN can have.
     pub(crate) fn trust_added(&mut self) {
         self.search.trust_added();
     }

@@ -73,6 +73,7 @@ impl Target {
         Some(if last < until && until < usual.0 { (until, Now::ZERO) } else { usual })
     }
 
+    /// Allows the longer `interval` between requests until `until`, as long as the target answers.
     pub(crate) fn calm(&mut self, until: Now, interval: Now) {
         self.calm = (until, interval);
     }

@@ -165,7 +165,7 @@ impl Stack {
         };
         match received.packet {
             Packet::Heartbeat(_) | Packet::Part(_) => {
-                return self.heartbeat(port, received.packet, Some(received.source));
+                return self.extract_heartbeat(port, received.packet, Some(received.source));
             }
             Packet::Datagram(datagram) => return self.datagram(port, &datagram, received.source),
             Packet::Claim { address, mac, replaces } if !self.is_own(mac) => {
@@ -207,10 +207,12 @@ impl Stack {
             add(&mut self.counters.malformed);
             return Ingress::Done;
         };
-        self.heartbeat(port, packet, direct.then_some(from))
+        self.extract_heartbeat(port, packet, direct.then_some(from))
     }
 
-    fn heartbeat<'a>(
+    /// Returns the heartbeat in `packet`, or the one that `packet` completes as its last missing
+    /// part. Otherwise `Ingress::Done`.
+    fn extract_heartbeat<'a>(
         &'a mut self,
         port: Port,
         packet: Packet<'a>,
@@ -366,7 +368,8 @@ impl Stack {
         }
     }
 
-    /// Lets targets that answer be pinged at a longer `interval`, until the next request goes out at `until`.
+    /// Pings the targets that answer at the longer `interval`, but only until `until`. A request
+    /// goes out at that time at the latest.
     pub fn calm_pings(&mut self, until: Now, interval: Now) {
         self.targets.iter_mut().for_each(|target| target.calm(until, interval));
     }

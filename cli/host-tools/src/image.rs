@@ -145,7 +145,7 @@ pub fn for_update(cluster: &Path, out: &Path, content: &Content, tools: &Tools) 
     Ok(out.join(artefact::name::DISK))
 }
 
-/// Builds such an image and discards it, to see that this host can.
+/// Builds an image as [`for_update`] does and discards it, to check that this host can build it.
 pub fn try_build(cluster: &Path, content: &Content, tools: &Tools) -> Result {
     for_update(cluster, Cache::user()?.scratch()?.path(), content, tools).map(drop)
 }

@@ -14,6 +14,8 @@ use crate::client::{Client, Failure, Login};
 use crate::exit::Error;
 use crate::terminal::say;
 
+/// Starts a trial of the new packet filter on `node`, and fails unless this host can still connect
+/// during the trial. `sealed` is the update, and `hash` identifies its cluster file.
 pub(super) fn prevent(node: &Node, login: &Login, sealed: &[u8], hash: &str) -> Result<(), Error> {
     let name = &node.name;
     say(&format!("{name}: trying the packet filter\n"));

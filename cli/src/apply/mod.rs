@@ -85,7 +85,8 @@ pub(crate) fn run(asked: &Apply, mode: Mode, access: &Access) -> Result<bool, Er
     Ok(differs)
 }
 
-/// Applies a file as one step of another command, without advice. `yes`: also without a question.
+/// Applies a cluster file as one step of another command, so it prints no closing advice. With
+/// `yes`, it asks for no confirmation.
 ///
 /// # Errors
 /// As [`run`], and unless every node has stored it.
@@ -106,7 +107,8 @@ pub(crate) enum Mode {
     Step,
 }
 
-/// Returns whether the nodes ran anything else than this file.
+/// Compares a cluster file with what the nodes run and, unless `mode` is `Look`, applies it.
+/// Returns whether the nodes differed from the file.
 fn change(
     asked: &Apply,
     mode: Mode,

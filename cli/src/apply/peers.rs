@@ -14,7 +14,8 @@ use crate::client::Failure;
 use crate::exit::Error;
 use crate::terminal::say;
 
-/// Tries the nodes whose peers change, one at a time, and the active ones last.
+/// Runs a trial of the new BGP settings on each node whose settings change: one node at a time, and
+/// the active nodes last. `read` has each node's list of changes.
 pub(super) fn try_out(
     nodes: &[Node],
     read: &[FileRead],
@@ -37,6 +38,8 @@ pub(super) fn try_out(
     changed.try_for_each(|node| try_on(node, sealed, hash))
 }
 
+/// Starts the trial on one node and waits for the result. A node that runs no trial only causes a
+/// warning.
 fn try_on(node: &Node, sealed: &[u8], hash: &str) -> Result<(), Error> {
     let name = &node.name;
     say(&format!(

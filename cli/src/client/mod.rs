@@ -144,7 +144,7 @@ impl Client {
         self.ask("GET", api::STATUS, b"")
     }
 
-    /// The status, and the address that answered with it.
+    /// Queries the status. Returns the address of the node that answered, and its status.
     pub(crate) fn locate(&self) -> Result<(Authority, api::Status), Failure> {
         let (node, answer) = self.answer("GET", api::STATUS, b"")?;
         Ok((node.clone(), answer.read(node)?))

@@ -36,7 +36,8 @@ impl Read for Stream {
 }
 
 impl Client {
-    /// Sends a request whose answer is a stream.
+    /// Sends a request, and returns its response as a stream. A thread reads the response, so that
+    /// the caller can time out if the node stops sending.
     pub(crate) fn stream(
         &self,
         method: &'static str,
@@ -78,7 +79,8 @@ impl Client {
 }
 
 impl Stream {
-    /// Calls `each` for the items and the progress of a stream of JSON, which must reach its end.
+    /// Parses the stream as lines of JSON, and calls `each` for every item and progress report.
+    /// Fails if the node reports an error, or if the end marker is missing.
     pub(crate) fn lines<T: DeserializeOwned>(
         self,
         node: &str,

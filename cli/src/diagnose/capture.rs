@@ -67,7 +67,8 @@ struct Summary {
     end: Option<String>,
 }
 
-/// Has tcpdump compile an expression. Reading an empty file, it needs no privileges.
+/// Compiles a filter expression to classic BPF instructions `(code, jt, jf, k)` by running tcpdump.
+/// tcpdump reads an empty capture file, so it needs no privileges.
 fn compile(expression: &str) -> Result<Vec<(u16, u8, u8, u32)>, Error> {
     const EMPTY_ETHERNET_FILE: [u32; 6] = [0xa1b2_c3d4, 0x0004_0002, 0, 0, 262_144, 1];
     if expression.split(|c: char| !c.is_alphanumeric()).any(|word| word == "vlan") {
@@ -96,7 +97,7 @@ fn compile(expression: &str) -> Result<Vec<(u16, u8, u8, u32)>, Error> {
             words.next()?.parse().ok()?,
         ))
     };
-    // The first line is their number.
+    // The first line is the number of instructions.
     let program: Option<Vec<_>> =
         String::from_utf8_lossy(&output.stdout).lines().skip(1).map(instruction).collect();
     program.filter(|program| output.status.success() && !program.is_empty()).ok_or_else(|| {
@@ -108,7 +109,7 @@ fn compile(expression: &str) -> Result<Vec<(u16, u8, u8, u32)>, Error> {
     })
 }
 
-/// Reads a block, and returns its type.
+/// Reads one whole pcapng block into `block`, and returns its type.
 fn read_block(stream: &mut impl Read, block: &mut Vec<u8>) -> io::Result<u32> {
     let mut head = [[0; 4]; 2];
     stream.read_exact(head.as_flattened_mut())?;
@@ -123,6 +124,8 @@ fn read_block(stream: &mut impl Read, block: &mut Vec<u8>) -> io::Result<u32> {
 }
 
 impl Summary {
+    /// Takes the count of dropped packets and the closing comment from a pcapng statistics block.
+    /// Always returns `None`, at the first option that is unknown or incomplete.
     fn read_statistics(&mut self, block: &[u8]) -> Option<()> {
         /// The options follow the type, length, interface and time.
         const OPTIONS: usize = 20;
@@ -147,7 +150,8 @@ impl Summary {
     }
 }
 
-fn output(asked: &Asked) -> Result<Box<dyn Write>, Error> {
+/// Opens the destination of the capture: a new file, or standard output unless it is a terminal.
+fn open_output(asked: &Asked) -> Result<Box<dyn Write>, Error> {
     match asked.write.as_ref().filter(|path| path.as_os_str() != "-") {
         Some(path) => {
             match File::options().write(true).create_new(true).mode(SECRET_MODE).open(path) {
@@ -180,7 +184,7 @@ pub(crate) fn run(asked: &Asked, access: &Access) -> Result<(), Error> {
     request.excess().map_or(Ok(()), |why| Err(Error::Usage(why.to_owned())))?;
     let mut stream =
         BufReader::new(client.stream("POST", api::CAPTURE, super::json(&request).into())?);
-    let mut out = BufWriter::new(output(asked)?);
+    let mut out = BufWriter::new(open_output(asked)?);
     eprintln!("capturing for at most {}; Ctrl-C ends it", kodo_config::time::Show(asked.time));
     let (is_interrupted, began) = (catch_interrupt(), Instant::now());
     let (mut summary, mut block) = (Summary::default(), Vec::new());

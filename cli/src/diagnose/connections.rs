@@ -47,6 +47,7 @@ pub(crate) struct Asked {
     json: bool,
 }
 
+/// Parses an address or a network from the command line, and returns it in normalized form.
 fn network(text: &str) -> Result<String, &'static str> {
     Network::read(text)
         .map(|network| network.to_string())
@@ -78,6 +79,8 @@ fn encoded(value: &impl serde::Serialize) -> Box<[u8]> {
 }
 
 impl Merged {
+    /// Records that the node at position `node` has this connection. If several nodes have it, the
+    /// details come from the node with the lowest position.
     fn add(&mut self, node: usize, connection: Connection) {
         let Connection {
             kind,
@@ -132,7 +135,8 @@ impl Merged {
     }
 }
 
-/// The nodes that answer, active ones first, and the message about those that do not.
+/// Queries the status of all named nodes. Returns those that answer, active nodes first, and an
+/// error that names the others, if any.
 fn find(access: &Access) -> Result<(Vec<Node>, Option<Error>), Error> {
     let clients = Vec::from_iter(access.each()?.map(|(client, _)| client));
     let (nodes, silent) = answers(ask_all(&clients, |client| {
@@ -145,7 +149,8 @@ fn find(access: &Access) -> Result<(Vec<Node>, Option<Error>), Error> {
     ))
 }
 
-fn query(Selection { address, port, protocol, kind, .. }: &Selection) -> String {
+/// Encodes a selection as the query string of a URL.
+fn query_string(Selection { address, port, protocol, kind, .. }: &Selection) -> String {
     let kind = kind.map(|kind| super::json(&kind).replace('"', ""));
     let all = [
         ("address", address.clone()),
@@ -156,9 +161,11 @@ fn query(Selection { address, port, protocol, kind, .. }: &Selection) -> String 
     all.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?))).join("&")
 }
 
-/// Reads all nodes at once, so that their lists are of the same time.
+/// Fetches and merges the selected connections. All nodes are queried in parallel, so that their
+/// lists show the same moment.
 fn list(nodes: &[Node], selection: &Selection) -> Result<Merged, Error> {
-    let (path, began) = (format!("{}?{}", api::CONNECTIONS, query(selection)), Instant::now());
+    let path = format!("{}?{}", api::CONNECTIONS, query_string(selection));
+    let began = Instant::now();
     let (merged, progress) =
         (Mutex::new(Merged::default()), Mutex::new(io::stderr().is_terminal().then(Progress::new)));
     let read = |(position, Node { client, status }): (usize, &Node)| {
@@ -184,6 +191,8 @@ fn list(nodes: &[Node], selection: &Selection) -> Result<Merged, Error> {
     Ok(merged.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
+/// Formats one row of the table. `owner` is the service or process that has the socket, and `place`
+/// names the nodes that have the connection.
 fn row(connection: &Connection, owner: Option<&String>, place: &str) -> String {
     let Connection { protocol, state, .. } = connection;
     let kind = super::json(&connection.kind).replace('"', "");
@@ -203,7 +212,7 @@ fn row(connection: &Connection, owner: Option<&String>, place: &str) -> String {
     )
 }
 
-/// The service or the process of each user but root.
+/// Maps each user ID on a node, except root, to the name of its service or process.
 fn owners(node: &Node) -> BTreeMap<u32, String> {
     let processes =
         node.client.get::<Processes>(api::PROCESSES).map(|all| all.processes).unwrap_or_default();
@@ -211,6 +220,7 @@ fn owners(node: &Node) -> BTreeMap<u32, String> {
     unprivileged.map(|process| (process.user, process.service.unwrap_or(process.name))).collect()
 }
 
+/// Prints the connections as a table, or as one JSON object per line.
 fn show(nodes: &[Node], merged: &Merged, json: bool) -> io::Result<()> {
     let (mut out, owners) =
         (BufWriter::new(io::stdout().lock()), Vec::from_iter(nodes.iter().map(owners)));
@@ -247,7 +257,8 @@ fn show(nodes: &[Node], merged: &Merged, json: bool) -> io::Result<()> {
     out.flush()
 }
 
-/// A node that kept its copy would bring the flow back at a failover.
+/// Fails unless `nodes` includes every live member. A node that kept its copy of a deleted flow
+/// would bring the flow back at a failover.
 fn check_all_are_named(nodes: &[Node]) -> Result<(), Error> {
     let is_missing = |member: &&api::Node| {
         member.role != ClusterRole::Dead && nodes.iter().all(|node| node.status.node != member.name)
@@ -261,6 +272,7 @@ fn check_all_are_named(nodes: &[Node]) -> Result<(), Error> {
     }
 }
 
+/// Deletes the selected flows on all nodes. Without `--yes`, it first lists them and asks.
 fn delete(asked: &Asked, nodes: &[Node], selection: &Selection) -> Result<(), Error> {
     check_all_are_named(nodes)?;
     if !asked.yes {
@@ -310,7 +322,7 @@ pub(crate) fn run(asked: &Asked, access: &Access) -> Result<(), Error> {
         return delete(asked, &nodes, &selection);
     }
     show(&nodes, &list(&nodes, &selection)?, asked.json).map_err(|_| Error::Closed)?;
-    silent.map_or(Ok(()), |error| Err(super::beside_answers(&error)))
+    silent.map_or(Ok(()), |error| Err(super::partial_answer_error(&error)))
 }
 
 #[cfg(test)]

@@ -9,7 +9,8 @@ use crate::access::Access;
 use crate::client::Client;
 use crate::exit::Error;
 
-/// Runs a command on each named node, also after a failure. The result is the first error.
+/// Calls `run` for each named node, even after a failure. Returns the first error, with the
+/// messages of the later ones appended.
 pub(crate) fn on_each(
     access: &Access,
     mut run: impl FnMut(&Client, &str) -> Result<(), Error>,
@@ -24,14 +25,14 @@ pub(crate) fn on_each(
     let has_answers = errors.iter().filter(|error| matches!(error, Error::Unknown(_))).count()
         < access.node.len();
     let errors = errors.into_iter().map(|error| match error {
-        Error::Unknown(_) if has_answers => beside_answers(&error),
+        Error::Unknown(_) if has_answers => partial_answer_error(&error),
         error => error,
     });
     errors.reduce(|first, later| first.followed_by(later.text())).map_or(Ok(()), Err)
 }
 
-/// The error about silent nodes, if others have answered.
-fn beside_answers(silence: &Error) -> Error {
+/// Rewords the error "no node answered" for the case that other nodes did answer.
+fn partial_answer_error(silence: &Error) -> Error {
     Error::Unknown(silence.text().replace("no node answered", "not every node answered"))
 }
 

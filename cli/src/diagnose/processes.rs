@@ -32,6 +32,8 @@ pub(crate) fn run(json: bool, access: &Access) -> Result<(), Error> {
     })
 }
 
+/// Formats a node's load, and its tables of services and processes. CPU usage is measured between
+/// the samples `before` and `now`.
 fn show(before: &Processes, now: &Processes, status: &Status, machine: &Machine) -> String {
     let percent = |process: &Process| {
         let earlier = before
@@ -48,6 +50,7 @@ fn show(before: &Processes, now: &Processes, status: &Status, machine: &Machine)
             .iter()
             .find(|limit| limit.kind == LimitKind::Memory && limit.service == service)
     };
+    // The limit without a service name is that of all services together.
     let of_services = limit("")
         .map(|limit| format!("; services use {} of {}", Bytes(limit.used), Bytes(limit.limit)));
     let mut text = format!(

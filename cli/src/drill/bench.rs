@@ -42,7 +42,8 @@ pub(super) struct Bench<'a> {
     pub(super) is_interrupted: Arc<AtomicBool>,
 }
 
-/// What `kodo explain timing` promises for a planned move.
+/// The outage that `kodo explain timing` promises for a planned move. `None` if clients must not
+/// notice the move at all.
 pub(super) fn planned(outages: &Outages) -> Option<Duration> {
     (!outages.moves_unnoticed).then_some(Duration::ZERO)
 }
@@ -51,20 +52,26 @@ pub(super) fn status(node: &Node) -> Outcome<Status> {
     node.client.status().map_err(|_| format!("{} does not answer", node.name))
 }
 
+/// Sends an operator's command to a node.
 pub(super) fn order(node: &Node, order: &Order) -> Outcome {
     node.client.order(order).map(drop).map_err(|failure| failure.to_string())
 }
 
+/// The name of the node that runs `group`, if any.
 fn holder<'s>(status: &'s Status, group: &str) -> Option<&'s String> {
-    status.groups.iter().find(|other| other.name == group)?.holder.as_ref()
+    status.groups.iter().find(|known| known.name == group)?.holder.as_ref()
 }
 
 impl Bench<'_> {
+    /// Prints progress. With `--json` it goes to standard error, so that the output stays valid
+    /// JSON.
     pub(super) fn say(&self, text: &str) {
         if self.asked.json { eprint!("{text}") } else { say(text) }
     }
 
-    /// Repeats `look` until it succeeds. Its error is shown as the progress, and given to `late` in the end.
+    /// Polls `look` until it succeeds, and shows its error as the progress meanwhile. After
+    /// `patience`, fails with the message that `late` makes from the last error. Ctrl-C ends the
+    /// wait.
     pub(super) fn wait<T>(
         &self,
         patience: Duration,
@@ -88,7 +95,7 @@ impl Bench<'_> {
         Err("the test was interrupted".to_owned())
     }
 
-    /// Waits for the usual time, for something that the cluster does by itself.
+    /// Polls `look` until it succeeds, for at most `--timeout`.
     pub(super) fn expect<T>(&self, look: impl FnMut() -> Outcome<T>) -> Outcome<T> {
         let timeout = self.asked.timeout;
         self.wait(timeout, look, |state| {
@@ -96,13 +103,16 @@ impl Bench<'_> {
         })
     }
 
-    /// Whether every client has had an answer since then.
+    /// Succeeds if every client has been answered since `time`. The error names a client that has
+    /// not.
     pub(super) fn is_served_after(&self, time: Instant) -> Outcome {
         let unserved = self.clients.iter().find(|client| !client.probe.is_answered_after(time));
         unserved.map_or(Ok(()), |client| Err(format!("no answer to {}", client.target)))
     }
 
-    fn is_healthy(&self) -> Outcome {
+    /// Succeeds if all nodes are healthy and no group is starting or stopping. Also lifts
+    /// quarantines.
+    fn check_health(&self) -> Outcome {
         self.nodes.iter().try_for_each(|node| {
             let status = status(node)?;
             // The crashes of this test are no reason for a quarantine.
@@ -127,7 +137,7 @@ impl Bench<'_> {
     pub(super) fn settle(&self) -> Outcome {
         let mut since = None;
         self.expect(|| {
-            self.is_healthy().inspect_err(|_| since = None)?;
+            self.check_health().inspect_err(|_| since = None)?;
             let since = *since.get_or_insert_with(Instant::now);
             self.is_served_after(since)?;
             (since.elapsed() >= STEADY)
@@ -136,7 +146,9 @@ impl Bench<'_> {
         })
     }
 
-    /// Carries out a step, waits for health, and compares the outages with what is promised. The action returns a remark.
+    /// Runs one step of the test and adds it to the report: calls `action`, waits until the cluster
+    /// is healthy, and compares each client's outage with the one that `promised` selects. If that
+    /// is `None`, clients must not notice the step. `action` returns a remark for the report.
     pub(super) fn step(
         &mut self,
         (node, name): (&Node, &str),
@@ -190,7 +202,8 @@ impl Bench<'_> {
         })
     }
 
-    /// Whether a group is elsewhere, and the cluster would move it to this node without stopping another for good.
+    /// Whether the node's simulation predicts that a move starts `group` on `node`, and leaves no
+    /// group down. False if the group is already there.
     fn can_move(&self, group: &str, node: &Node) -> Outcome<bool> {
         let path = format!("{}?event=move&value={group}={}", api::SIMULATE, node.name);
         let Prediction { refused, steps } =
@@ -201,7 +214,7 @@ impl Bench<'_> {
         Ok(refused.is_none() && arrives && steps.iter().all(|step| step.action != "down"))
     }
 
-    /// The step that moves all groups to a node, as far as the cluster file allows that.
+    /// Moves every group that can move to `node`, as one step of the test. Clones stay.
     pub(super) fn gather(&mut self, node: &Node) -> Outcome {
         let (cluster, mut movable) = (self.cluster, Vec::new());
         for group in cluster.groups.iter().filter(|group| group.clones.is_none()) {
@@ -224,7 +237,7 @@ impl Bench<'_> {
         })
     }
 
-    /// Moves each group back to its node, with the preference that it had.
+    /// Moves each group back to the node that ran it before the test, with its earlier preference.
     pub(super) fn restore(&self) -> Outcome {
         let was_interrupted = self.is_interrupted.swap(false, Ordering::Relaxed);
         if was_interrupted {

@@ -26,6 +26,7 @@ impl Pulled<'_> {
         }
     }
 
+    /// The outage that is promised when this is pulled. `None` if clients must not notice it.
     fn promised(self, outages: &Outages) -> Option<Duration> {
         match self {
             Pulled::Power => Some(outages.node),
@@ -34,7 +35,7 @@ impl Pulled<'_> {
         }
     }
 
-    /// Whether another node sees it.
+    /// Whether `node`, as another node reports it, shows that this power or cable was pulled.
     fn is_seen(self, node: &api::Node) -> bool {
         match self {
             Pulled::Power => node.role == ClusterRole::Dead,
@@ -45,6 +46,8 @@ impl Pulled<'_> {
     }
 }
 
+/// Runs one step: asks the operator to pull the power or a cable of `node`, waits until `observer`
+/// notices that and clients are served, and asks the operator to connect it again.
 fn pull(bench: &mut Bench<'_>, [node, observer]: [&Node; 2], pulled: Pulled<'_>) -> Outcome {
     let what = format!("the {} of {}", pulled.name(), node.name);
     bench.gather(node)?;
@@ -72,9 +75,11 @@ fn pull(bench: &mut Bench<'_>, [node, observer]: [&Node; 2], pulled: Pulled<'_>)
     )
 }
 
-/// Without `--by-hand`, it only adds the steps to the report as untested.
-pub(super) fn all(bench: &mut Bench<'_>) -> Outcome {
+/// Runs the steps for each node's power and cables. Without `--by-hand`, it only lists them in the
+/// report as untested.
+pub(super) fn run_all(bench: &mut Bench<'_>) -> Outcome {
     let (nodes, cluster) = (bench.nodes, bench.cluster);
+    // Each step has the node, another node that observes it, and what is pulled.
     let mut steps = Vec::new();
     for (position, node) in nodes.iter().enumerate() {
         match cluster.split_brain {
@@ -113,12 +118,11 @@ pub(super) fn all(bench: &mut Bench<'_>) -> Outcome {
     if bench.asked.by_hand {
         return steps.into_iter().try_for_each(|(nodes, pulled)| pull(bench, nodes, pulled));
     }
-    for steps in steps.chunk_by(|one, other| one.0[0].name == other.0[0].name) {
+    for steps in steps.chunk_by(|([one, _], _), ([other, _], _)| one.name == other.name) {
+        let ([node, _], _) = &steps[0];
         let pulled = Vec::from_iter(steps.iter().map(|(_, pulled)| pulled.name())).join(", ");
-        bench
-            .report
-            .untested
-            .push(format!("{}: {pulled}; that needs a hand (--by-hand)", steps[0].0[0].name));
+        let note = format!("{}: {pulled}; that needs a hand (--by-hand)", node.name);
+        bench.report.untested.push(note);
     }
     Ok(())
 }

@@ -79,7 +79,8 @@ pub(crate) struct Options {
     json: bool,
 }
 
-/// Finds all nodes. They must be healthy, and run this file.
+/// Finds all nodes, and checks that the test can run: drills are on, the token is an operator's,
+/// and each node is healthy, runs this cluster file and has a watchdog.
 fn find(asked: &Options, cluster: &Cluster, access: &Access) -> Result<Vec<Node>, Error> {
     let refused = |why: String| Err(Error::Refused(format!("nothing was tested: {why}")));
     let file = asked.file.display();
@@ -128,7 +129,11 @@ fn find(asked: &Options, cluster: &Cluster, access: &Access) -> Result<Vec<Node>
 }
 
 /// Starts a client for each group that this host reaches, and for each `--probe`.
-fn clients(asked: &Options, cluster: &Cluster, report: &mut Report) -> Result<Vec<Client>, Error> {
+fn start_clients(
+    asked: &Options,
+    cluster: &Cluster,
+    report: &mut Report,
+) -> Result<Vec<Client>, Error> {
     let (mut chosen, mut worst) =
         (Vec::new(), Outages { moves_unnoticed: true, ..Outages::default() });
     for group in &cluster.groups {
@@ -179,6 +184,7 @@ fn clients(asked: &Options, cluster: &Cluster, report: &mut Report) -> Result<Ve
         .collect())
 }
 
+/// Asks the operator for confirmation, unless `--yes` was given.
 fn confirm(asked: &Options, cluster: &Cluster) -> Result<(), Error> {
     let question = format!(
         "This moves all groups of {}, kills their services, and crashes each node three times.\nClients lose their connections. Begin?",
@@ -217,7 +223,7 @@ pub(crate) fn run(asked: &Options, access: &Access) -> Result<(), Error> {
         }
     }
     confirm(asked, &cluster)?;
-    let clients = clients(asked, &cluster, &mut report)?;
+    let clients = start_clients(asked, &cluster, &mut report)?;
     report.probes = clients
         .iter()
         .map(|Client { name, target, .. }| format!("{name} is probed by {target}"))
@@ -241,7 +247,7 @@ pub(crate) fn run(asked: &Options, access: &Access) -> Result<(), Error> {
         "S is the time in which a group stops and starts; {} is allowed (--start-time)\n\n",
         kodo_config::time::Show(asked.start_time)
     ));
-    let tested = steps::all(&mut bench).and_then(|()| by_hand::all(&mut bench));
+    let tested = steps::run_all(&mut bench).and_then(|()| by_hand::run_all(&mut bench));
     let failures = Vec::from_iter(tested.err().into_iter().chain(bench.restore().err()));
     bench.say(&bench.report.untested_text());
     let mut report = bench.report;

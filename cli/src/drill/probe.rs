@@ -64,6 +64,7 @@ impl Target {
             .collect()
     }
 
+    /// Connects to the target, or pings it, once.
     pub(super) fn attempt(self) -> io::Result<()> {
         static SEQUENCE: AtomicU16 = AtomicU16::new(0);
         match self {
@@ -93,6 +94,7 @@ fn lock(record: &Mutex<Record>) -> MutexGuard<'_, Record> {
     record.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Tries the target once, and notes the result in `record`.
 fn attempt(target: Target, record: &Mutex<Record>) {
     let began = Instant::now();
     let (result, mut record) = (target.attempt(), lock(record));
@@ -106,6 +108,7 @@ fn attempt(target: Target, record: &Mutex<Record>) {
 }
 
 impl Probe {
+    /// Starts a thread that tries `target` at every `interval`, until the probe is dropped.
     pub(super) fn start(target: Target, interval: Duration) -> Probe {
         let now = Instant::now();
         let record = Arc::new(Mutex::new(Record {
@@ -137,7 +140,7 @@ impl Probe {
         (record.failed_at, record.longest_gap) = (None, Duration::ZERO);
     }
 
-    /// The longest time without an answer since then. Zero if no attempt has failed.
+    /// The longest time without an answer since the last `reset`. Zero if no attempt has failed.
     pub(super) fn outage(&self) -> Duration {
         let record = lock(&self.0);
         record

@@ -63,6 +63,7 @@ pub(super) fn milliseconds(time: Duration) -> u64 {
 }
 
 impl Hardware {
+    /// Queries a node for a description of its hardware. What the node does not report stays empty.
     pub(super) fn of(Node { name, client, status, .. }: &Node) -> Hardware {
         let log = client.get::<Output>(api::KERNEL_LOG).map(|log| log.lines).unwrap_or_default();
         let identity = ["DMI: ", "smpboot: CPU0: ", "Linux version "].iter().filter_map(|label| {
@@ -139,6 +140,7 @@ impl Step {
 }
 
 impl Report {
+    /// The report's section "Not tested". Empty if everything was tested.
     pub(super) fn untested_text(&self) -> String {
         let lines = table(self.untested.iter().map(|line| vec![line.clone()]));
         if lines.is_empty() { lines } else { format!("\nNot tested:\n{lines}") }

@@ -13,7 +13,8 @@ pub(super) const WATCHDOG_ADVICE: &str = "turn the watchdog on in the firmware o
 /// Time that a boot after a hang may take beyond twice that after a panic.
 const MARGIN: Duration = Duration::from_secs(20);
 
-fn boot(status: &Status) -> Option<&String> {
+/// The ID of the current boot of the node that reported `status`.
+fn boot_id(status: &Status) -> Option<&String> {
     status.nodes.iter().find(|node| node.name == status.node)?.boot.as_ref()
 }
 
@@ -23,6 +24,8 @@ fn events(node: &Node) -> Outcome<Vec<Event>> {
     events.map(|all| all.events).map_err(|failure| failure.to_string())
 }
 
+/// Runs the step that kills a node's services, and clears the failure counts afterwards. Does
+/// nothing if the node runs no service.
 fn kill_services(bench: &mut Bench<'_>, node: &Node) -> Outcome {
     let processes =
         node.client.get::<Processes>(api::PROCESSES).map_err(|failure| failure.to_string())?;
@@ -57,7 +60,8 @@ fn kill_services(bench: &mut Bench<'_>, node: &Node) -> Outcome {
     )
 }
 
-/// Runs a drill that resets a node. Returns the time until the node answers from a new boot.
+/// Runs a drill that resets a node. Returns the time until the node answers from a new boot. After
+/// `patience` it fails, with `late` as the explanation.
 fn crash(
     bench: &Bench<'_>,
     node: &Node,
@@ -68,7 +72,7 @@ fn crash(
     let (before, began) = (status(node)?, Instant::now());
     order(node, &Order::Drill { kind })?;
     let is_back = || {
-        (boot(&status(node)?) != boot(&before))
+        (boot_id(&status(node)?) != boot_id(&before))
             .then(|| began.elapsed())
             .ok_or_else(|| format!("{} has not reset yet", node.name))
     };
@@ -87,7 +91,8 @@ fn crash(
     })
 }
 
-/// Hangs PID 1. `reboot` is the time that the node needed after a panic.
+/// Makes PID 1 hang, and checks that the watchdog resets the node in time. `reboot` is the time
+/// that the node needed to return after a panic. Returns a remark for the report.
 fn hang(bench: &mut Bench<'_>, node: &Node, reboot: Duration) -> Outcome<String> {
     let watchdog = status(node)?
         .watchdog
@@ -151,7 +156,9 @@ fn hang(bench: &mut Bench<'_>, node: &Node, reboot: Duration) -> Outcome<String>
     ))
 }
 
-pub(super) fn all(bench: &mut Bench<'_>) -> Outcome {
+/// Runs the automatic steps on each node in turn: killed services, a kernel panic, and a PID 1 that
+/// dies or hangs. The groups move to the node before each step.
+pub(super) fn run_all(bench: &mut Bench<'_>) -> Outcome {
     for node in bench.nodes {
         bench.gather(node)?;
         kill_services(bench, node)?;

@@ -13,7 +13,8 @@ use kodo_api::{self as api, Event};
 
 use crate::client::{Client, Failure};
 
-/// Asks all nodes at once, so that a silent one delays the others only once.
+/// Calls `ask` for all nodes in parallel, so that their timeouts do not add up. The results are in
+/// the order of `nodes`.
 pub(crate) fn ask_all<T: Send>(
     nodes: &[Client],
     ask: impl Fn(&Client) -> Result<T, Failure> + Sync,
@@ -27,7 +28,8 @@ pub(crate) fn ask_all<T: Send>(
     })
 }
 
-/// The good answers, and the nodes that gave none. Any refusal, or no answer at all, is an error.
+/// Splits results into the answers, and one failure that lists the unreachable nodes, if any. Fails
+/// on any other kind of failure, and if no node answered.
 pub(crate) fn answers<T>(
     all: Vec<Result<T, Failure>>,
 ) -> Result<(Vec<T>, Option<Failure>), Failure> {
@@ -69,7 +71,8 @@ fn merge(mut known: Vec<Event>, other: Vec<Event>) -> Vec<Event> {
     known
 }
 
-/// Text from a node or a service, without anything that a terminal would obey.
+/// Escapes control characters other than tabs, so that text from a node or a service cannot control
+/// the terminal.
 pub(crate) fn printable(text: &str) -> String {
     let escape = |c: char| match c.is_control() && c != '\t' {
         true => c.escape_default().to_string(),

@@ -99,7 +99,7 @@ fn collect(node: &Client, with_output: bool) -> Result<(Vec<Entry>, Vec<String>)
     Ok((entries, missing))
 }
 
-/// An overview without the lines of services that rollbacks quote.
+/// Removes from an overview (JSON) the services' output that is quoted in its rollbacks.
 fn without_output(overview: &[u8]) -> Vec<u8> {
     let mut overview: serde_json::Value = serde_json::from_slice(overview).unwrap_or_default();
     let rollbacks = overview

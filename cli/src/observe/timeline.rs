@@ -42,6 +42,7 @@ pub(crate) fn run(asked: &Timeline, access: &Access) -> Result<(), Error> {
     print(&(describe(failover) + &earlier))
 }
 
+/// Formats a failover: a headline, then each event with the time since the failover began.
 fn describe(failover: &Failover) -> String {
     let Failover { group, from, to, time_ms, events, .. } = failover;
     let outcome = match failover.duration_ms {

@@ -127,7 +127,7 @@ pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), 
             continue;
         }
         say(&format!("\nStep {n} of {}: {what}.\n", steps.len()));
-        rotation.take(*step, &secrets, &named, is_confirmed).map_err(|why| {
+        rotation.run_step(*step, &secrets, &named, is_confirmed).map_err(|why| {
             why.followed_by(
                 "The rotation is NOT finished. Correct this, and run the same command again.",
             )
@@ -152,11 +152,13 @@ pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), 
 }
 
 impl Rotation<'_> {
-    /// The certificates, if this command replaces them.
+    /// The API's certificates, if this host has their authority's key. Only then does the rotation
+    /// replace them.
     fn own_authority(&self) -> Option<&Certificates<'_>> {
-        self.certificates.as_ref().filter(|certificate| certificate.can_issue())
+        self.certificates.as_ref().filter(|certificates| certificates.can_issue())
     }
 
+    /// Lists the secrets that this rotation replaces, as a phrase for a message.
     fn replaced(&self) -> String {
         let authority = self.own_authority().map(|_| "the API's authority with its certificates");
         let witness = self.cluster.witness.as_ref().map(|_| "the witness's key");
@@ -167,7 +169,8 @@ impl Rotation<'_> {
         ))
     }
 
-    /// The nodes replace the keys of ACME by themselves, once the old cluster key is gone.
+    /// Waits until each node has its ACME certificates again. The nodes replace the ACME keys by
+    /// themselves, once the old cluster key is gone.
     fn await_certificates(&self) -> Result<(), Error> {
         if self.cluster.acme.is_none() {
             return Ok(());
@@ -180,7 +183,8 @@ impl Rotation<'_> {
         Ok(())
     }
 
-    /// Trusts the authority as it is now, and not a copy that the operator named.
+    /// Builds a login. If this rotation replaces the authority, the login trusts the authority's
+    /// current file, and ignores any copy that the operator named.
     fn login(&self) -> Result<Login, Error> {
         match (self.own_authority(), &self.certificates) {
             (Some(own), _) => self.access.login_with(Some(&own.authority())),
@@ -190,7 +194,8 @@ impl Rotation<'_> {
         }
     }
 
-    /// All nodes. Each must be the machine that the others have as a member.
+    /// Finds all nodes. Fails unless each one answers, and all nodes list that same boot of it as a
+    /// member.
     fn members(&self, login: &Login) -> Result<Nodes, Error> {
         let places = nodes::places(self.cluster, &self.access.addresses()?);
         let nodes = nodes::find(self.cluster, places.map_err(Error::Refused)?, login)?;
@@ -277,6 +282,7 @@ impl Rotation<'_> {
         self.cluster.witness.iter().try_for_each(|witness| witness::reach(self.cluster, witness))
     }
 
+    /// Prints the steps, and asks the operator for confirmation unless `--yes` was given.
     fn confirm(&self, steps: &[(Step, &str)]) -> Result<(), Error> {
         say(&format!("This replaces {}:\n", self.replaced()));
         (1..).zip(steps).for_each(|(n, (_, what))| say(&format!("  {n}. {what}\n")));
@@ -295,7 +301,8 @@ impl Rotation<'_> {
         }
     }
 
-    fn take(
+    /// Writes the operator's files for one step, and brings the nodes or the witness to that state.
+    fn run_step(
         &self,
         step: Step,
         secrets: &Secrets,

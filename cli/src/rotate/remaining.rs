@@ -5,7 +5,8 @@ use kodo_config::{Cluster, Secret};
 
 use super::secrets::Named;
 
-/// Lists them. `has_new_authority`: the rotation has replaced the API's certificates.
+/// Lists the secrets that the operator must change by hand. `has_new_authority` is true if the
+/// rotation has replaced the API's certificates.
 pub(super) fn describe(cluster: &Cluster, named: &Named, has_new_authority: bool) -> String {
     let files = |kind| named.all.iter().filter(move |(own, _)| *own == kind).map(|(_, path)| path);
     let is_of_api = |path: &&String| {

@@ -29,6 +29,8 @@ pub(super) struct Named {
 }
 
 impl Named {
+    /// Collects the secret files that the cluster file names, by parsing it again. Fails if the
+    /// cluster key or the witness's key is written in the cluster file itself.
     pub(super) fn in_file(file: &Path, cluster: &Cluster) -> Result<Named, String> {
         let (all, beside) = (RefCell::new(Vec::new()), secrets::beside(file));
         let load = |secret, path: &str| {
@@ -36,7 +38,7 @@ impl Named {
             beside(secret, path)
         };
         // The caller has reported its errors.
-        let _ = Cluster::parse("", &required(file)?, &load);
+        let _ = Cluster::parse("", &read_required(file)?, &load);
         let all = all.into_inner();
         let path = |secret, table: &str| {
             let found = all.iter().find(|(kind, _)| *kind == secret);
@@ -68,16 +70,18 @@ pub(super) struct Secrets {
     old_authority: Option<String>,
 }
 
-fn required(path: &Path) -> Result<String, String> {
+/// Reads a file that must exist.
+fn read_required(path: &Path) -> Result<String, String> {
     read(path)?.ok_or_else(|| format!("{} is missing", path.display()))
 }
 
+/// The directory `FILE.rotation` for a cluster file.
 fn directory(file: &Path) -> PathBuf {
     file.with_added_extension("rotation")
 }
 
 impl Secrets {
-    /// Those of a rotation that was interrupted.
+    /// Loads the secrets and the progress of an interrupted rotation. `None` if there is none.
     pub(super) fn resume(file: &Path) -> Result<Option<Secrets>, String> {
         let path = directory(file).join(STATE);
         let Some(text) = read(&path)? else { return Ok(None) };
@@ -104,7 +108,7 @@ impl Secrets {
             witness: witness.map(|witness| pair(&witness.key)).transpose()?,
             witness_id: witness.map(|witness| witness.id.as_ref().unwrap_or(&witness.key).clone()),
             old_authority: certificates
-                .map(|certificate| required(&certificate.authority()))
+                .map(|certificates| read_required(&certificates.authority()))
                 .transpose()?,
         };
         // An interrupted removal may have left the authority that is now to be replaced.
@@ -120,6 +124,7 @@ impl Secrets {
         replace(&self.directory.join(STATE), &text, SECRET_MODE)
     }
 
+    /// The new cluster key.
     pub(super) fn new_key(&self) -> &Key {
         &self.cluster[1]
     }
@@ -128,11 +133,13 @@ impl Secrets {
         Some(step) <= self.done
     }
 
+    /// Marks `step` as done, and saves the progress.
     pub(super) fn record(&mut self, step: Step) -> Result<(), String> {
         self.done = Some(step);
         self.save()
     }
 
+    /// Deletes the rotation's directory, if it exists.
     pub(super) fn remove(&self) -> Result<(), String> {
         match std::fs::remove_dir_all(&self.directory) {
             Err(why) if why.kind() != std::io::ErrorKind::NotFound => {
@@ -163,9 +170,10 @@ impl Secrets {
             return Ok(());
         };
         let new = own.in_directory(self.directory.join(TLS));
-        let trusted = required(&new.authority())? + if step == Step::AddKey { old } else { "" };
+        let trusted =
+            read_required(&new.authority())? + if step == Step::AddKey { old } else { "" };
         replace(&own.authority(), &trusted, PUBLIC_MODE)?;
         let mut files = new.private_files().zip(own.private_files());
-        files.try_for_each(|(from, to)| replace(&to, &required(&from)?, SECRET_MODE))
+        files.try_for_each(|(from, to)| replace(&to, &read_required(&from)?, SECRET_MODE))
     }
 }

@@ -58,7 +58,8 @@ pub(super) fn reach(cluster: &Cluster, witness: &Witness) -> Result<(), Error> {
     )))
 }
 
-/// Waits until the witness accepts the new key, and the old one only if it `keeps_old`.
+/// Writes the witness's key file, and asks the operator to install it. Then waits until the witness
+/// accepts the new key, and accepts or refuses the old key as `keeps_old` demands.
 pub(super) fn hand_over(
     cluster: &Cluster,
     secrets: &Secrets,

@@ -101,7 +101,7 @@ impl Image {
         let (name, bytes) =
             slot.ok_or_else(|| failed("this is not a complete kodo.img; `kodo image` writes one"))?;
         let damaged = |why: String| failed(&format!("the image is damaged: {why}; build it again"));
-        let files = files(&bytes).map_err(|error| damaged(error.to_string()))?;
+        let files = extract_files(&bytes).map_err(|error| damaged(error.to_string()))?;
         let (file, keys) = contents(&files).map_err(damaged)?;
         let key = keys[0].clone();
         let verified = Incoming::begin(&bytes[..PAGE], u64::MAX, &[signer(&key)])
@@ -132,7 +132,9 @@ impl Image {
         })
     }
 
-    /// This host's address towards a node, if the image's filter would drop it. A tunnel's end is unknown.
+    /// Returns this host's source address towards `node` if the image's `admin_from` excludes it,
+    /// and otherwise `None`. Through a tunnel the node sees another address, so loopback is never
+    /// reported.
     pub(super) fn locks_out(&self, node: &str) -> Option<IpAddr> {
         let own = |any| {
             let socket = std::net::UdpSocket::bind(any).ok()?;
@@ -174,7 +176,8 @@ impl NodeTable {
     }
 }
 
-/// The text of a file that the image's cluster file names.
+/// Reads from the image the file that its cluster file names as `path`. A sealed secret is
+/// decrypted with `keys`.
 pub(super) fn carried(
     image: &Files,
     keys: &[Key],
@@ -193,7 +196,7 @@ pub(super) fn carried(
 pub(super) fn read_files(path: &Path) -> Result<(Files, Vec<Key>), String> {
     let slot = read_slot(path).map_err(|error| error.to_string())?;
     let (_, bytes) = slot.ok_or("this is not a kodo.img, or its first slot is empty")?;
-    let files = files(&bytes).map_err(|error| error.to_string())?;
+    let files = extract_files(&bytes).map_err(|error| error.to_string())?;
     contents(&files).map(|(_, keys)| (files, keys))
 }
 
@@ -210,7 +213,8 @@ fn read_slot(path: &Path) -> io::Result<Option<(String, Vec<u8>)>> {
     Ok((bytes.len() as u64 == label.length).then_some((label.image, bytes)))
 }
 
-fn files(slot: &[u8]) -> io::Result<Files> {
+/// Extracts the [`Files`] from the initramfs in the bytes of a slot.
+fn extract_files(slot: &[u8]) -> io::Result<Files> {
     // The UEFI program is in one piece, and begins at a sector of the slot's file system.
     let starts = (0..slot.len()).step_by(512).filter(|at| slot[*at..].starts_with(b"MZ"));
     let section =
@@ -232,7 +236,7 @@ fn files(slot: &[u8]) -> io::Result<Files> {
     Ok(files)
 }
 
-/// The cluster file and its keys, of which there is at least one.
+/// Parses the cluster file and the cluster keys in an image's files. There is at least one key.
 fn contents(files: &Files) -> Result<(ClusterFile, Vec<Key>), String> {
     let text = |path| files.get(path).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     // The parser's message would quote the file, which may hold the key.
@@ -242,7 +246,7 @@ fn contents(files: &Files) -> Result<(ClusterFile, Vec<Key>), String> {
     Ok((file, parse_keys(keys.trim_start_matches('\u{feff}'))?))
 }
 
-/// Reads one archive to its end, and keeps the [`Files`] in it.
+/// Reads one cpio archive to its end, and adds kodo's own files and all certificates to `files`.
 fn unpack(mut archive: impl Read, files: &mut Files) -> io::Result<()> {
     loop {
         let mut entry = cpio::NewcReader::new(archive)?;

@@ -26,7 +26,7 @@ pub(super) struct Configuration {
 }
 
 impl Configuration {
-    /// `None` if this release cannot read the image's cluster file.
+    /// Reads the configuration in an image. `None` if this release cannot read its cluster file.
     pub(super) fn of(image: &Files, keys: &[Key]) -> Option<Configuration> {
         let load = |secret, path: &str| carried(image, keys, secret, path);
         let text = str::from_utf8(image.get(CLUSTER_FILE)?).ok()?;
@@ -49,7 +49,8 @@ impl Configuration {
         Some(Configuration { bundle, listings, active })
     }
 
-    /// A note if an applied configuration wins over this one on some of these nodes.
+    /// A note that names the nodes on which an applied configuration overrides the image's. Empty
+    /// if there are none. `is_installed` only selects the tense.
     pub(super) fn overridden(&self, statuses: &[&Status], is_installed: bool) -> String {
         let wins = |status: &&&Status| {
             applied(status).is_some_and(|active| {
@@ -69,7 +70,8 @@ impl Configuration {
         )
     }
 
-    /// A note on the applied settings that this configuration replaces on a node.
+    /// A note that lists the settings from `kodo apply` that the image will replace on a node.
+    /// `None` if nothing changes.
     pub(super) fn replaces(&self, client: &Client, status: &Status, key: &Key) -> Option<String> {
         let active = applied(status).filter(|active| active.image != self.active.image)?;
         let changes = match self.compare(client, active, key) {
@@ -92,6 +94,8 @@ impl Configuration {
         })
     }
 
+    /// Asks a node how this configuration differs from its `active` one. `None` if the request
+    /// fails.
     fn compare(&self, client: &Client, active: &Active, key: &Key) -> Option<Vec<String>> {
         let update = AnyUpdate::Listed(Manifest {
             number: active.number,

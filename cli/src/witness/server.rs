@@ -204,6 +204,7 @@ impl Server {
         Err(why)
     }
 
+    /// Logs the counts of ignored packets if they have grown, at most once per `AGAIN`.
     fn log_rejects(&mut self, now: Now) {
         let rejects = &mut self.rejects;
         let (before, at) = rejects.told;

@@ -1,10 +1,10 @@
-//! For the build scripts of the node's programs: links them tightly.
+//! For the build scripts of the node's programs: linker options for a small size.
 
 use std::process::Command;
 
-/// Sets the linker's options, in the profile that ships. The linker's map of the program with this file
-/// name is put beside it, for profiles.
-pub fn tightly(program: &str) {
+/// In optimized builds, sets the linker options that make the program smaller. The linker also
+/// writes `<program>.map` beside the program, for profiling.
+pub fn minimize_size(program: &str) {
     if std::env::var("OPT_LEVEL").is_ok_and(|level| level != "0" && level != "1") {
         // A panic aborts and there are no symbols, so nothing reads the unwinding tables.
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/small.ld");

@@ -55,7 +55,7 @@ impl Lock {
         }
     }
 
-    /// What users of these packages must know about the end of their support.
+    /// Notices about the end of support for the suite and the PostgreSQL version of these packages.
     #[must_use]
     pub fn ends_of_support(&self) -> Vec<&'static str> {
         // A root with PostgreSQL may be from another suite than the image, but the kernel is not.

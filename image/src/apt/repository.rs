@@ -140,8 +140,8 @@ impl Repository {
         found.ok_or_else(|| self.lacks(&names.join(" or ")))
     }
 
-    /// Like [`Repository::first`], from the newest suite whatever that of the build is. An older lock
-    /// file, or mirrors without that suite, give the build's own.
+    /// Like [`Repository::first`], but takes the package from the newest suite. Falls back to the
+    /// build's own suite if the lock file or the mirrors do not offer it there.
     pub(crate) fn newest(&self, names: &[&str], progress: &mut dyn Progress) -> Result<Package> {
         let offers = match &self.lock {
             Some(lock) => Ok(lock.of(Some(Suite::NEWEST))),

@@ -16,7 +16,7 @@ const FILE: &str = "/generated";
 /// With these words, nft passes on an answer of this host's kernel, which is not the nodes' kernel.
 const OF_THE_KERNEL: [&str; 2] = ["Could not process rule", "etlink"];
 
-/// A root with the helpers' programs of an image, and their files.
+/// Builds the root file system in which the image's nft and BIRD are tested.
 pub(super) fn root(tools: &Tree) -> Tree {
     let mut root = Tree::default();
     for (path, entry) in tools.entries().filter(|(path, _)| !DIRECTORY.starts_with(path)) {
@@ -29,18 +29,19 @@ pub(super) fn root(tools: &Tree) -> Tree {
     root
 }
 
-/// Runs a program on a node's file. Returns its output if it fails.
-fn failure(
+/// Writes `text` to a file, and runs `command` with that file as its last argument. Returns the
+/// output if the command fails, and `None` if it succeeds.
+fn run_on_file(
     root: &Tree,
     node: &str,
-    words: [&str; 3],
+    command: [&str; 3],
     text: &str,
 ) -> Result<Option<String>, Failure> {
     let mut root = root.clone();
     root.file(&FILE[1..], 0o644, text.into(), "kodo");
     let launch = Launch {
-        command: words[0].to_owned(),
-        arguments: words.into_iter().chain([FILE]).map(str::to_owned).collect(),
+        command: command[0].to_owned(),
+        arguments: command.into_iter().chain([FILE]).map(str::to_owned).collect(),
         environment: Vec::new(),
         directory: "/".into(),
         identity: None,
@@ -49,6 +50,7 @@ fn failure(
         .failure(&root)
 }
 
+/// Tests each node's packet filter with `nft -c`.
 pub(super) fn check_filter(plan: &Plan, root: &Tree) -> Verdict {
     let mut untested = None;
     for node in &plan.source.nodes {
@@ -59,7 +61,8 @@ pub(super) fn check_filter(plan: &Plan, root: &Tree) -> Verdict {
     Ok(untested)
 }
 
-/// Tests the rules in force, those during a boot, and those on trial.
+/// Tests the three scripts of one node's ruleset with `nft -c`: for normal operation, for the boot,
+/// and for a trial. Errors that come from this host's kernel count as untested.
 pub(super) fn check_ruleset(plan: &Plan, root: &Tree, node: &str, ruleset: &Ruleset) -> Verdict {
     let mut untested = None;
     let rules = &ruleset.rules;
@@ -67,7 +70,7 @@ pub(super) fn check_ruleset(plan: &Plan, root: &Tree, node: &str, ruleset: &Rule
     let trial_time = std::time::Duration::from_secs(1);
     let trial = ruleset.admin_port.map(|port| script::trial(rules, port, trial_time));
     for text in [script::script(rules), script::script(&at_boot)].into_iter().chain(trial) {
-        let Some(output) = failure(root, node, ["/usr/sbin/nft", "-c", "-f"], &text)? else {
+        let Some(output) = run_on_file(root, node, ["/usr/sbin/nft", "-c", "-f"], &text)? else {
             continue;
         };
         let mut errors = output.lines().filter(|line| line.contains("Error"));
@@ -90,6 +93,7 @@ pub(super) fn check_ruleset(plan: &Plan, root: &Tree, node: &str, ruleset: &Rule
     Ok(untested)
 }
 
+/// Has BIRD parse each node's configuration, both without routes and with all routed VIPs.
 pub(super) fn check_bgp(plan: &Plan, root: &Tree) -> Verdict {
     let cluster = &plan.source;
     let routed = cluster.vips.iter().filter(|vip| vip.routed).flat_map(|vip| &vip.addresses);
@@ -98,8 +102,8 @@ pub(super) fn check_bgp(plan: &Plan, root: &Tree) -> Verdict {
         let Some(speaker) = cluster.speaker(node) else { continue };
         for announced in [&[][..], &routes] {
             let text = bird::configuration(speaker, announced);
-            if let Some(output) = failure(root, &node.name, ["/usr/sbin/bird", "-p", "-c"], &text)?
-            {
+            let command = ["/usr/sbin/bird", "-p", "-c"];
+            if let Some(output) = run_on_file(root, &node.name, command, &text)? {
                 let place = places::of_table(plan, "node", position);
                 return Err(generator_fault(&format!("BIRD on {}", node.name), &output, &place));
             }

@@ -74,7 +74,8 @@ pub(crate) fn run(
     Ok(untested)
 }
 
-/// The refusal of a file that kodo has generated for this place of the cluster file.
+/// The error for a generated configuration that `program` refuses. `place` points to the part of
+/// the cluster file from which it was generated.
 fn generator_fault(program: &str, output: &str, place: &str) -> Failure {
     Failure::Refused(
         Error::new(format!("{program} refuses the configuration that kodo has generated"))

@@ -22,13 +22,14 @@ fn errors(output: &str) -> impl Iterator<Item = &str> {
     output.lines().filter(move |line| !line.trim().is_empty() && (!has_error || is_error(line)))
 }
 
-/// A program's message as a block. It may quote the user's files, so control characters are removed.
+/// Formats the error lines of a program's output as an indented block. They may quote the user's
+/// files, so control characters are removed.
 pub(super) fn indented(output: &str) -> String {
     let shown = |line: &str| format!("    {}\n", line.replace(char::is_control, " ").trim_end());
     errors(output).take(SHOWN).map(shown).collect()
 }
 
-/// The paths in a message, each with its line from 1.
+/// The paths that a program's error lines mention, each with its line number, counted from 1.
 pub(super) fn mentioned(output: &str) -> impl Iterator<Item = (&str, usize)> {
     static PLACE: LazyLock<Regex> = LazyLock::new(|| {
         let path = r#"/[^\s:\[\]"']+"#;
@@ -40,13 +41,15 @@ pub(super) fn mentioned(output: &str) -> impl Iterator<Item = (&str, usize)> {
     })
 }
 
+/// Formats line number `line` of `text` as `--> file:line: content`.
 fn quoted(file: &str, line: usize, text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text);
     let text = text.lines().nth(line - 1).unwrap_or_default().replace(char::is_control, " ");
     format!("  --> {file}:{line}: {:.160}\n", text.trim())
 }
 
-/// The user's files and lines that a message names by their paths in the root.
+/// Quotes the lines that a program's output refers to. Paths in the service's root are translated
+/// back to the user's files.
 pub(super) fn in_files(plan: &Plan, root: &Tree, output: &str) -> String {
     let mut places: Vec<String> = Vec::new();
     for (path, line) in mentioned(output) {
@@ -64,7 +67,7 @@ pub(super) fn in_files(plan: &Plan, root: &Tree, output: &str) -> String {
     places.concat()
 }
 
-/// A line of the cluster file, or the whole file.
+/// Quotes a line of the cluster file. Without a line number, it only names the file.
 pub(super) fn in_cluster_file(plan: &Plan, line: Option<usize>) -> String {
     let file = plan.path.display().to_string();
     match line.filter(|line| *line > 0) {
@@ -73,13 +76,14 @@ pub(super) fn in_cluster_file(plan: &Plan, line: Option<usize>) -> String {
     }
 }
 
-/// The table of the cluster file at this position of an array of tables.
+/// Quotes the line of the cluster file at which the `[[array]]` table at `position` begins.
 pub(super) fn of_table(plan: &Plan, array: &str, position: usize) -> String {
     let text = String::from_utf8_lossy(plan.text());
     in_cluster_file(plan, kodo_config::text::line_of_table(&text, array, position))
 }
 
-/// The `[[proxy]]` for which the refused line was generated, or else the service's first one.
+/// Quotes the `[[proxy]]` table from which the refused line was generated, or else the service's
+/// first such table.
 pub(super) fn of_proxy(plan: &Plan, service: &Service, root: &Tree, output: &str) -> String {
     let position = |name: &str| plan.source.proxies.iter().position(|proxy| proxy.name == name);
     let refused = mentioned(output).find_map(|(path, line)| {

@@ -11,8 +11,8 @@ use crate::archive::Tree;
 /// Any thumbprint of an ACME account has this form.
 const THUMBPRINT: &str = "-_0123456789abcdefghijklmnopqrstuvwxyzABCDE";
 
-/// Each state after the one at boot, with the words for a message and the root in that state. A
-/// service that runs no proxies has none.
+/// The states that a service's HAProxy reaches after the boot. Each is a description for messages,
+/// and the root file system in that state. Empty if the service runs no proxies.
 pub(super) fn states(
     cluster: &Cluster,
     service: &Service,
@@ -23,7 +23,8 @@ pub(super) fn states(
         return Ok(Vec::new());
     }
     let (mut states, mut state) = (Vec::new(), LocalState::default());
-    let mut reach = |words: String, state: &LocalState| states.push((words, with(root, state)));
+    let mut reach =
+        |words: String, state: &LocalState| states.push((words, root_in_state(root, state)));
     let ordering = Vec::from_iter(proxies.iter().filter(|proxy| !proxy.acme.is_empty()));
     if !ordering.is_empty() {
         state.set_account(THUMBPRINT);
@@ -39,7 +40,8 @@ pub(super) fn states(
     Ok(states)
 }
 
-fn with(root: &Tree, state: &LocalState) -> Tree {
+/// A copy of `root` with the files that a node writes in this state.
+fn root_in_state(root: &Tree, state: &LocalState) -> Tree {
     let mut root = root.clone();
     let configuration = state.configuration("0123456789abcdef", &BTreeSet::new());
     for (name, text) in state.files.iter().chain([(&LOCAL_CONFIGURATION.into(), &configuration)]) {
@@ -49,7 +51,7 @@ fn with(root: &Tree, state: &LocalState) -> Tree {
     root
 }
 
-/// A certificate with its key, in the place of the one that a node would order.
+/// A self-signed certificate and its key as PEM, standing in for the one that a node would order.
 fn certificate(proxy: &Proxy) -> Result<String, Failure> {
     let made = rcgen::generate_simple_self_signed(proxy.acme.clone())
         .map_err(|error| Failure::Untested(format!("cannot make a certificate: {error}")))?;

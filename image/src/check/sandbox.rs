@@ -58,7 +58,8 @@ impl Command<'_> {
         })
     }
 
-    /// Runs a check command. Returns its output if it fails.
+    /// Runs a check command. Returns its output if it fails, and `None` if it succeeds. A command
+    /// that is killed or times out counts as untested.
     pub(super) fn failure(&self, root: &Tree) -> Result<Option<String>, Failure> {
         let (program, outcome) = (&self.launch.command, self.run(root, TIME_LIMIT)?);
         match outcome.ended {
@@ -79,7 +80,8 @@ impl Command<'_> {
     }
 }
 
-/// In the sandbox the user owns all entries. So each gets the permissions that the user has on a node.
+/// Converts an entry of the root for the sandbox, where `user` owns everything. The owner's
+/// permission bits become those that `user` has on a node. `None` for FIFOs and devices.
 fn seen_by<'a>(user: &Identity, path: &'a str, entry: &'a archive::Entry) -> Option<Entry<'a>> {
     let (owner, group) = entry.owner;
     let permissions = if owner == user.user {

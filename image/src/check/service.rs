@@ -45,6 +45,7 @@ const NEVER_STARTS: [&str; 9] = [
     "can't bind socket: Permission denied",
 ];
 
+/// The name of the first of the known `PROGRAMS` that the root contains.
 fn program(root: &Built) -> Option<&'static str> {
     let found = PROGRAMS.iter().find(|(path, _)| root.tree.content(path).is_some());
     found.map(|(_, name)| *name)
@@ -55,6 +56,8 @@ pub(super) fn has_configuration(service: &Service, root: &Built) -> bool {
     service.has_check() || program(root).is_some()
 }
 
+/// Runs a service's check command for each node, and for each later state of its proxies. A known
+/// program is also started briefly.
 pub(super) fn check(plan: &Plan, service: &Service, root: &Built) -> Verdict {
     let check = service.check_command(&root.start).map_err(Failure::Untested)?;
     let Some((mut check, settings)) = check.zip(service.kind.root()) else {
@@ -85,7 +88,7 @@ pub(super) fn check(plan: &Plan, service: &Service, root: &Built) -> Verdict {
     for (node, state, tree) in at_boot.chain(later) {
         if let Some(output) = run_with_names(plan, &Command { node, ..command }, &tree, &mut names)?
         {
-            return Err(subject.failure(&format!("{node}{state}"), &tree, &output));
+            return Err(subject.classify_failure(&format!("{node}{state}"), &tree, &output));
         }
     }
     let mut untested = Vec::new();
@@ -123,11 +126,13 @@ impl Subject<'_> {
                 places::indented(&output)
             )));
         }
-        Err(self.failure(command.node, tree, &output))
+        Err(self.classify_failure(command.node, tree, &output))
     }
 
-    /// Decides whether a command that has failed with this output would fail on a node too.
-    fn failure(&self, state: &str, tree: &Tree, output: &str) -> Failure {
+    /// Decides from a failed command's output whether it would fail on a node too (`Refused`), or
+    /// perhaps only on this host (`Untested`). `state` names the node and its state, for the
+    /// message.
+    fn classify_failure(&self, state: &str, tree: &Tree, output: &str) -> Failure {
         let Subject { plan, service, root, volume } = *self;
         let has_hook = service.kind.root().is_some_and(|root| !root.before_start.is_empty());
         let lacks_ipv6 = !Path::new("/proc/sys/net/ipv6").exists();
@@ -151,7 +156,8 @@ impl Subject<'_> {
     }
 }
 
-/// Whether Unbound misses an interface by its name, or HAProxy with `zero-warning` a route.
+/// Whether the output shows a failure for lack of the node's network: Unbound does not find a named
+/// interface, or HAProxy with `zero-warning` has no route to a name server.
 fn needs_interface(output: &str) -> bool {
     let interface =
         output.split("interface specified as '").nth(1).and_then(|rest| rest.split('\'').next());
@@ -162,13 +168,15 @@ fn needs_interface(output: &str) -> bool {
             && output.contains("can't connect socket for nameserver"))
 }
 
+/// Whether `output` contains a path in `directory`.
 fn mentions(output: &str, directory: &str) -> bool {
     let mut paths = output.split(|c: char| c.is_whitespace() || "\"'[]()<>:".contains(c));
     paths.any(|path| Path::new(path).starts_with(directory))
 }
 
-/// Runs the command until no host name is the reason for its failure. Each name that a node could
-/// look up is added to `names`, and gets an address, so that the rest of the file is tested.
+/// Runs the command, and repeats it while it fails on new host names that a node could resolve.
+/// Each such name is added to `names` and gets a dummy address, so that the rest of the file is
+/// tested. Returns the output if the command still fails.
 fn run_with_names(
     plan: &Plan,
     command: &Command<'_>,
@@ -190,6 +198,7 @@ fn run_with_names(
     }
 }
 
+/// A copy of `tree` whose `/etc/hosts` has dummy addresses for `names`.
 fn with_hosts(tree: &Tree, names: &BTreeSet<String>) -> Result<Tree, Failure> {
     let mut tree = tree.clone();
     if !names.is_empty() {
@@ -217,6 +226,7 @@ fn unresolved(output: &str) -> impl Iterator<Item = String> {
     MESSAGE.captures_iter(output).map(|found| found[1].to_owned()).filter(is_name)
 }
 
+/// The error for a configuration that `program` refuses, with a remedy chosen from its output.
 fn refusal(plan: &Plan, program: &str, tree: &Tree, output: &str) -> Failure {
     let remedy = match unresolved(output).next() {
         Some(name) => format!("write the address of {name}, or set `dns` in `[cluster]`"),

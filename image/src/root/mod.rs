@@ -299,6 +299,8 @@ pub(crate) fn lay_over(tree: &mut Tree, over: &Tree) {
     }
 }
 
+/// Adds or replaces a file in `tree`. `origin` names its source in messages. Fails if another entry
+/// blocks the path.
 pub(crate) fn put(
     tree: &mut Tree,
     path: &str,

@@ -25,7 +25,7 @@ pub(super) fn choose(names: &[String]) -> (Vec<String>, Option<Suite>) {
     (names.iter().map(replace).collect(), Some(suite))
 }
 
-/// What users of a root with these packages must know about the end of its support.
+/// A notice about the end of support, if these packages select PostgreSQL 15.
 #[must_use]
 pub fn end_of_support(packages: &[String]) -> Option<&'static str> {
     (choose(packages).1 == Some(Suite::Bookworm)).then_some(

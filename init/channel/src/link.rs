@@ -52,7 +52,8 @@ impl Link {
         self.channel.into()
     }
 
-    /// Waits for one datagram. For a loop that has other sources too, and has polled this one.
+    /// Waits for one datagram, and answers it if it is a ping. Unlike [`Link::receive`] it then
+    /// returns, so it suits a loop that polls several sources.
     pub fn receive_one<T: DeserializeOwned>(&mut self) -> Result<Incoming<T>> {
         let received = self.channel.receive_waiting(&mut self.buffer)?;
         Ok(match &self.buffer[..received.len] {
@@ -78,7 +79,8 @@ impl Link {
         self.channel.send(PING, None)
     }
 
-    /// Takes a datagram of a less trusted process, without waiting. `None` for the answer to a ping.
+    /// Receives a datagram from a less trusted process, without waiting. Returns `None` if it is
+    /// the answer to a ping, and an error if the process has exited.
     pub fn take<T: DeserializeOwned>(&mut self) -> Result<Option<T>> {
         let received = self.channel.receive(&mut self.buffer)?;
         match &self.buffer[..received.len] {
@@ -88,12 +90,13 @@ impl Link {
         }
     }
 
-    /// Waits for a message that must come.
+    /// Like [`Link::receive`], but a closed channel is an error.
     pub fn expect<T: DeserializeOwned>(&mut self) -> Result<(T, Option<OwnedFd>)> {
         self.receive()?.ok_or_else(|| std::io::Error::other("the other process is gone"))
     }
 
-    /// Waits until a datagram has come or the other end is closed. False after `limit`.
+    /// Waits until a datagram arrives or the other end is closed. Returns false if `limit` passes
+    /// first.
     pub fn is_readable_within(&self, limit: Option<std::time::Duration>) -> Result<bool> {
         let (poller, mut ready) = (Poller::new()?, Ready::new());
         poller.add(self, 0, Interest::Read)?;
@@ -101,7 +104,7 @@ impl Link {
         Ok(ready.iter().next().is_some())
     }
 
-    /// Has a thread answer pings, in a process that expects no further message.
+    /// Starts a thread that answers pings. For a process that expects no further message.
     pub fn answer_pings(&self) -> Result<()> {
         let mut link = self.try_clone()?;
         std::thread::Builder::new().spawn(move || link.receive::<()>()).map(drop)
@@ -122,7 +125,8 @@ impl Link {
         self.channel.send_waiting(bytes, descriptor)
     }
 
-    /// Sends a message that is dropped if its receiver cannot keep up. Returns whether it was sent.
+    /// Sends a message without blocking, or drops it if the channel is full. Returns whether it was
+    /// sent.
     pub fn offer<T: Serialize>(&mut self, message: &T, attached: Option<BorrowedFd<'_>>) -> bool {
         crate::encode(message, &mut self.buffer)
             .is_ok_and(|bytes| self.channel.send(bytes, attached).is_ok())

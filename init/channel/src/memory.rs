@@ -10,14 +10,14 @@ use serde::de::DeserializeOwned;
 /// Bytes of an encoded value: several times the settings of the largest cluster.
 const VALUE: usize = 4 << 20;
 
-/// Puts bytes into memory for another process.
+/// Copies bytes into anonymous memory, and returns its descriptor for another process.
 pub fn share(bytes: &[u8]) -> kodo_sys::Result<OwnedFd> {
     let mut file = std::fs::File::from(kodo_sys::memory::anonymous(c"kodo-file")?);
     file.write_all(bytes)?;
     Ok(file.into())
 }
 
-/// The content of memory from another process, which may be anything, up to `most` bytes.
+/// Reads at most `most` bytes of memory from another process. The content is untrusted.
 pub fn content(memory: OwnedFd, most: usize) -> kodo_sys::Result<Vec<u8>> {
     let mut file = std::fs::File::from(memory);
     let mut bytes = Vec::new();

@@ -341,7 +341,8 @@ impl Codec {
             .any(|key| key.clone().chain_update(bytes).verify_truncated_left(mac).is_ok())
     }
 
-    /// Whether a node can have made a register's stamp. It may have been removed since.
+    /// Whether the node and the epoch in a register's stamp are in range. The node need not be in
+    /// the cluster file, because it may have been removed since.
     pub(crate) fn plausible(register: &Register) -> bool {
         let stamp = &register.stamp;
         stamp.node.index() < limits::NODES && stamp.epoch < COUNT_LIMIT

@@ -422,8 +422,8 @@ impl Config {
         group.retry_when_down && (is_down(id) || is_missed)
     }
 
-    /// Hash of what nodes must have in common to agree on views: the first nodes in their order, the
-    /// votes, and the policy.
+    /// A hash of the settings that nodes must share to agree on views: the names and votes of the
+    /// first `nodes` nodes in order, the witness's identity, and the split-brain policy `rule`.
     pub(crate) fn terms(&self, nodes: usize, rule: SplitBrain) -> u32 {
         let policy = match rule {
             SplitBrain::Accept => 0,

@@ -29,7 +29,8 @@ impl Sends {
         self.last
     }
 
-    /// Skips a number if the next one has the wrong parity.
+    /// Skips a sequence number if necessary, so that the parity of the next one shows whether that
+    /// heartbeat is an `answer`.
     pub(crate) fn skip_to_parity(&mut self, answer: bool) {
         self.last += u64::from(is_answer(self.last + 1) != answer);
     }

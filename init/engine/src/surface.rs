@@ -433,7 +433,7 @@ pub struct Unserved {
 }
 
 impl Unserved {
-    /// The sum of two parts of a group.
+    /// Combines the reports for two sets of a group's balancers and routes.
     #[must_use]
     pub fn and(self, other: Unserved) -> Unserved {
         Unserved {

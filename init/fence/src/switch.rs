@@ -130,6 +130,8 @@ impl Bmc for Device {
     }
 }
 
+/// Switches the power on or off, and polls the status until it confirms that. The command is
+/// repeated at growing intervals while nothing changes.
 fn switch(device: &Device, on: bool) -> Result<(), Error> {
     let wanted = if on { Power::On } else { Power::Off };
     repeat(device, |deadline| {
@@ -162,7 +164,7 @@ fn switch(device: &Device, on: bool) -> Result<(), Error> {
     })
 }
 
-/// Tries until it succeeds, cannot succeed, or the timeout has passed.
+/// Calls `attempt` until it succeeds, fails with a final error, or the device's timeout has passed.
 fn repeat<T>(
     device: &Device,
     mut attempt: impl FnMut(Deadline) -> Result<T, Error>,

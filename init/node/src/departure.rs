@@ -132,7 +132,7 @@ impl Node {
         self.engine.role() == MemberState::Observer && self.engine.hears_other_terms()
     }
 
-    /// Whether it runs a transitional file, by which a node is added or removed.
+    /// Whether this node runs a transitional cluster file, by which a node is added or removed.
     #[must_use]
     pub fn is_resizing(&self) -> bool {
         self.config.engine.smaller.is_some()
@@ -154,6 +154,8 @@ impl Node {
         self.departure.map(|departure| departure.check_at).or(self.halt.and_then(|halt| halt.at))
     }
 
+    /// Returns the pending halt or reboot, once the node has left the cluster and the delay after
+    /// that has passed.
     pub(crate) fn poll_halt(&mut self) -> Option<Halt> {
         let (now, has_left) = (self.now, self.engine.role() == MemberState::Left);
         let due = self

@@ -377,9 +377,9 @@ pub enum ProbeError {
 }
 
 impl ProbeError {
-    /// How it failed, if a service that is only busy can fail in this way.
+    /// Classifies an error that overload can cause. `None` if load does not explain the error.
     #[must_use]
-    pub fn symptom(self) -> Option<Symptom> {
+    pub fn overload_symptom(self) -> Option<Symptom> {
         match self {
             ProbeError::Timeout | ProbeError::NotRun => Some(Symptom::Silent),
             ProbeError::Closed => Some(Symptom::Closed),

@@ -149,7 +149,7 @@ impl Node {
             }
             Input::Exited(service, exit) => self.exited(service, exit),
             Input::Probed(token, result) => self.probed(token, result),
-            Input::Examined(service, finding) => self.examined(service, finding),
+            Input::Examined(service, finding) => self.handle_examined(service, finding),
             Input::Copy(volume, copy) => self.copy(volume, copy),
             Input::Volume(volume, facts) => self.volume_facts(volume, facts),
             Input::Hold(volume, wanted) => self.hold(volume, wanted),
@@ -170,8 +170,8 @@ impl Node {
                 self.gate = yes;
                 self.engine.handle_gate(now, yes);
             }
-            Input::Speaker(news) => self.speaker(news),
-            Input::Servers(all) => self.servers(all),
+            Input::Speaker(news) => self.handle_speaker(news),
+            Input::Servers(all) => self.report_servers(all),
             Input::HelperLost(helper) => {
                 // Without the helper nothing can be stopped any more.
                 let text = format_args!("the {helper} helper died: this node resets itself");
@@ -277,8 +277,9 @@ impl Node {
         self.engine.handle_health(self.now, health);
     }
 
-    /// Gives the engine the state of each group's real servers.
-    fn servers(&mut self, all: &[(status::Name, Unserved)]) {
+    /// Passes the health of the real servers to the engine. Entries in `all` for the same group are
+    /// combined.
+    fn report_servers(&mut self, all: &[(status::Name, Unserved)]) {
         for (id, group) in self.config.engine.group_ids().zip(&self.config.engine.groups) {
             let own =
                 all.iter().filter(|(name, _)| *name == group.name).map(|(_, unserved)| *unserved);
@@ -403,7 +404,7 @@ impl Node {
                 self.abandoned |= 1 << vip.0;
                 self.cue(*vip, Cue::Removed(result.is_ok()));
             }
-            Action::Flush(vip) => self.flushed(*vip),
+            Action::Flush(vip) => self.handle_flushed(*vip),
             Action::Mount(id, reason) => {
                 self.volume_cue(*id, volume::Cue::Mounted(result.is_ok()), *reason);
             }

@@ -120,13 +120,15 @@ impl Node {
         }
     }
 
-    /// The other nodes have the connections of a VIP, or the time for that is over.
-    pub(crate) fn flushed(&mut self, index: VipIndex) {
+    /// Releases a VIP that was waiting for its connections to be copied to the other nodes. Called
+    /// when the copy is done or has timed out.
+    pub(crate) fn handle_flushed(&mut self, index: VipIndex) {
         if self.gates[usize::from(index.0)].flushing {
             self.release_vip(index);
         }
     }
 
+    /// Lets a VIP go: hands it over if its gate is shared, and otherwise stops it.
     fn release_vip(&mut self, index: VipIndex) {
         let gate = &mut self.gates[usize::from(index.0)];
         gate.flushing = false;

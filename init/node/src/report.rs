@@ -74,6 +74,7 @@ impl Node {
         &self.config.engine
     }
 
+    /// The foreign hosts that answer for a VIP's address, at most one for each VIP.
     fn strangers(&self) -> Vec<Stranger> {
         let groups = &self.config.engine.groups;
         let targets = (0..).map(ResourceId).zip(&self.config.resources);

@@ -55,8 +55,9 @@ impl Node {
         }
     }
 
-    /// Uses the time of a slow start to look for conflicts of the VIPs that follow in its group. A busy
-    /// node may read the answer to a VIP's own last question too late.
+    /// Starts the search for address conflicts early for the VIPs that follow `resource` in its
+    /// group, while that resource starts. Otherwise a busy node might read the reply to a VIP's
+    /// last probe too late.
     fn probe_vips_after(&mut self, resource: ResourceId) {
         for group in &self.config.engine.groups {
             for member in group.members.iter().skip_while(|member| **member != resource) {

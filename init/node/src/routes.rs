@@ -52,8 +52,9 @@ impl Routing {
         }
     }
 
-    /// Another cluster file is active.
-    pub(crate) fn renew(&mut self) {
+    /// Makes the next poll send the routes to the speaker again. Called when another cluster file
+    /// becomes active.
+    pub(crate) fn resend_routes(&mut self) {
         self.given = None;
     }
 }
@@ -63,7 +64,7 @@ impl Node {
         self.config.netstack.vips.get(vip).is_some_and(|config| config.routed)
     }
 
-    /// Whether several nodes announce it at once.
+    /// Whether `vip` is a routed VIP that several nodes announce at once.
     pub(crate) fn is_anycast(&self, vip: VipIndex) -> bool {
         self.is_routed(vip)
             && !self.config.engine.resources[self.vip_resource(vip).index()]
@@ -75,7 +76,7 @@ impl Node {
         self.config.netstack.vips.iter().filter(|(_, config)| config.routed).map(|(vip, _)| vip)
     }
 
-    /// The routes to announce.
+    /// The routed VIPs that this node announces, each with the preference of its route.
     pub fn routes(&self) -> impl Iterator<Item = (VipIndex, Preference)> {
         self.routed_vips().filter_map(|vip| Some((vip, self.route(vip)?)))
     }
@@ -93,7 +94,8 @@ impl Node {
         }
     }
 
-    /// A VIP that is up stops for a planned move.
+    /// Keeps announcing a VIP that stops for a planned move, for at most `HAND_OVER`. Applies only
+    /// to a routed VIP that is not anycast and whose group has a successor.
     pub(crate) fn keep_route(&mut self, vip: VipIndex) {
         let group = self.group_of(self.vip_resource(vip));
         if self.is_routed(vip)
@@ -104,7 +106,8 @@ impl Node {
         }
     }
 
-    /// Withdraws the routes whose successors the routers have by now.
+    /// Withdraws the routes that `keep_route` has kept, once the routers have had time to learn the
+    /// new node's route, or at the deadline.
     pub(crate) fn end_leaving_routes(&mut self) {
         for (vip, _) in self.config.netstack.vips.iter() {
             let Some(mut until) = self.routing.leaving[usize::from(vip.0)] else { continue };
@@ -115,7 +118,8 @@ impl Node {
         }
     }
 
-    pub(crate) fn speaker(&mut self, news: Speaker) {
+    /// Records a change in the state of the BGP speaker.
+    pub(crate) fn handle_speaker(&mut self, news: Speaker) {
         let routing = &mut self.routing;
         match news {
             Speaker::Started => routing.is_idle = true,
@@ -142,7 +146,8 @@ impl Node {
         is_news
     }
 
-    /// The next output for the speaker.
+    /// The next output for BGP: more time for BGP and BFD packets to pass the gate, or changed
+    /// routes for the speaker.
     pub(crate) fn poll_routing(&mut self) -> Option<Output> {
         if !self.config.has_peers {
             return None;

@@ -85,7 +85,7 @@ impl Node {
         let Ok(index) = u8::try_from(at).map(ServiceIndex) else {
             return;
         };
-        let probed = match result.map_err(ProbeError::symptom) {
+        let probed = match result.map_err(ProbeError::overload_symptom) {
             Ok(_) => Probed::Good,
             Err(None) => Probed::Bad,
             Err(Some(symptom)) => Probed::Unclear(symptom),
@@ -106,8 +106,9 @@ impl Node {
         }
     }
 
-    /// Handles the result of an examination.
-    pub(crate) fn examined(&mut self, service: ServiceId, finding: Finding) {
+    /// Handles the result of examining a service's processes and sockets after an unclear health
+    /// check.
+    pub(crate) fn handle_examined(&mut self, service: ServiceId, finding: Finding) {
         let index = ServiceIndex(service.0);
         if finding.is_failure() && self.supervisor.state(index) == State::Running {
             let name = self.service_name(index);
@@ -117,6 +118,7 @@ impl Node {
         self.supervisor.handle_examined(self.now, index, finding);
     }
 
+    /// Logs that a service has become busy for this reason or, with `None`, that it no longer is.
     fn log_load(&mut self, index: ServiceIndex, busy: Option<Finding>) {
         let name = self.service_name(index);
         let kind = if let Some(finding) = busy {
@@ -130,7 +132,7 @@ impl Node {
         self.log.classify(Fact::of(kind, &name));
     }
 
-    /// Why a resource counts as busy, if it is a service that does.
+    /// Why a service counts as busy. `None` if it does not, or if the resource is not a service.
     pub(crate) fn busy(&self, resource: ResourceId) -> Option<Finding> {
         let Target::Service(service) = self.target(resource) else { return None };
         self.supervisor.busy(ServiceIndex(service.0))

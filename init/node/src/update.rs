@@ -365,7 +365,7 @@ impl Node {
             }
         }
         self.repeat_copies();
-        self.routing.renew();
+        self.routing.resend_routes();
         Some(Output::Adopted(hash))
     }
 }

@@ -149,8 +149,9 @@ impl Node {
         holder.is_some_and(|(_, is_up)| is_up)
     }
 
-    /// Ends the connections of removed VIPs, so that proxies close those to their servers. That waits for
-    /// another holder: if the VIP only returns, they go on.
+    /// Returns the output that closes the client connections of removed VIPs, so that proxies close
+    /// their server connections too. Unless a VIP is anycast, this waits until another node serves
+    /// it: if the VIP returns to this node instead, its connections survive.
     pub(crate) fn poll_disconnect(&mut self) -> Option<Output> {
         if self.abandoned == 0 {
             return None;

@@ -56,6 +56,9 @@ pub(crate) fn run(start: Duration) -> ! {
 type Early = Vec<(FromDev, Option<OwnedFd>)>;
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
+/// Starts the helpers, loads the cluster file and builds the decision loop. Also returns the dev
+/// helper's messages that arrived meanwhile. `start` is the uptime at which PID 1 began, and
+/// `notes` are lines for the log.
 fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Outcome<(Pid1, Early)> {
     let signals =
         SignalFd::new(&[Signal::Child, Signal::Terminate, Signal::Interrupt, Signal::Power])
@@ -63,20 +66,21 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Outcome<(Pid1, Earl
     let (mut dev, loader) = (Link::new(launch(Process::Dev)?), Link::new(launch(Process::Loader)?));
     let mut processes = Processes::default();
     for process in [Process::Net, Process::Svc] {
-        processes.began(process, launch(process)?);
+        processes.register(process, launch(process)?);
     }
     let mounted = clock::boottime();
 
     let mut early = Early::new();
     let (settings, running) = load(loader, &mut dev, &mut early)?;
     let Boot { cluster, config, plan, active, watchdog, softdog, udp_ports } = settings;
-    processes.began(Process::Dev, Channel::from_fd(dev.into_fd()));
+    processes.register(Process::Dev, Channel::from_fd(dev.into_fd()));
     if let Err(error) = kodo_sys::machine::set_hostname(&plan.node) {
         notes.push((Level::Warn, format!("host name: {error}")));
     }
     let (image, served) = (cmdline::parameter(PARAMETER), cmdline::parameter(SERVED));
     if let Some(rules) = plan.duties.settings.get(&Process::Filter) {
-        processes.began(Process::Filter, filter(rules.clone(), plan.state_partition.is_none())?);
+        let channel = start_filter(rules.clone(), plan.state_partition.is_none())?;
+        processes.register(Process::Filter, channel);
     }
     let balancers = &plan.duties.balancers;
     for (process, is_needed) in [
@@ -88,7 +92,7 @@ fn boot(start: Duration, mut notes: Vec<(Level, String)>) -> Outcome<(Pid1, Earl
         (Process::Balancer, !balancers.balancers.is_empty()),
     ] {
         if is_needed {
-            processes.began(process, launch(process)?);
+            processes.register(process, launch(process)?);
         }
     }
     let set_up = || {
@@ -142,8 +146,9 @@ fn launch(process: Process) -> Result<Channel, String> {
     started.map_err(|error| format!("the {} process does not start: {error}", process.name()))
 }
 
-/// Puts the packet filter in force before any link is up. A node that cannot does not boot.
-fn filter(rules: Vec<u8>, is_open: bool) -> Outcome<Channel> {
+/// Starts the filter helper, waits until it has loaded the rules, and returns its channel. This
+/// precedes bringing up any link, and a failure ends the boot.
+fn start_filter(rules: Vec<u8>, is_open: bool) -> Outcome<Channel> {
     let mut link = Link::new(launch(Process::Filter)?);
     link.send(&kodo_processes::filter::ToFilter::Load { rules, is_open })?;
     let failure: Option<String> = spawn::answer(Process::Filter, &mut link)
@@ -151,7 +156,8 @@ fn filter(rules: Vec<u8>, is_open: bool) -> Outcome<Channel> {
     failure.map_or(Ok(Channel::from_fd(link.into_fd())), |why| Err(why.into()))
 }
 
-/// Waits for the settings, and for what the reader of the next cluster file needs of this one.
+/// Waits for the loader's result. Returns the settings, and the memory that the reader process
+/// later needs to compare a new cluster file with this one, or the reason why that is missing.
 fn load(
     mut loader: Link,
     dev: &mut Link,
@@ -176,7 +182,8 @@ fn load(
     }
 }
 
-/// Waits for the next NIC.
+/// Waits for the dev helper to report another NIC, and returns its MAC address. `None` after
+/// `until`. All received messages are kept in `early`.
 fn next_mac(dev: &mut Link, early: &mut Early, until: Duration) -> Option<[u8; 6]> {
     while dev.is_readable_within(Some(until.checked_sub(clock::boottime())?)).ok()? {
         early.push(dev.expect().ok()?);

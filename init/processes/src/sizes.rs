@@ -12,39 +12,43 @@ impl Sizes {
         Sizes { memory: kodo_sys::memory::total() }
     }
 
-    /// One for every so many bytes of memory, within bounds.
-    fn share(self, bytes: u64, least: u64, most: u64) -> u64 {
+    /// The machine's memory divided by `bytes`, clamped to `least..=most`.
+    fn one_per(self, bytes: u64, least: u64, most: u64) -> u64 {
         (self.memory / bytes).clamp(least, most)
     }
 
-    /// Open files of a service's process. The highest is the usual hard limit of distributions.
+    /// The limit of open files for a service's process. Its maximum is the usual hard limit of
+    /// distributions.
     pub fn open_files(self) -> u64 {
-        self.share(16 << 10, 4096, 1 << 19)
+        self.one_per(16 << 10, 4096, 1 << 19)
     }
 
-    /// Client connections of a proxy. One that moves data has two buffers of 16 kB.
+    /// The limit of a proxy's client connections. A connection that moves data has two buffers of
+    /// 16 kB.
     pub fn proxy_connections(self) -> u64 {
-        self.share(48 << 10, 1000, kodo_settings::haproxy::MAX_CONNECTIONS.into())
+        self.one_per(48 << 10, 1000, kodo_settings::haproxy::MAX_CONNECTIONS.into())
     }
 
-    /// Entries of the balancers' table. Each takes 400 bytes, with the helper's copy.
+    /// The limit of entries in the IPVS connection table. Each takes 400 bytes, with the helper's
+    /// copy.
     pub fn ipvs_entries(self) -> u64 {
-        self.share(1 << 10, 1 << 14, 1 << 26)
+        self.one_per(1 << 10, 1 << 14, 1 << 26)
     }
 
-    /// Bits of that table's hash: eight entries in a bucket when it is full.
+    /// The base-2 logarithm of the number of IPVS hash buckets. A full table has four to eight
+    /// entries per bucket.
     pub fn ipvs_bits(self) -> u32 {
         self.ipvs_entries().ilog2() - 2
     }
 
-    /// Entries of connection tracking. Each takes 300 bytes.
+    /// The limit of connection tracking entries. Each takes 300 bytes.
     pub fn conntrack_entries(self) -> u64 {
-        self.share(2 << 10, 1 << 14, 1 << 25)
+        self.one_per(2 << 10, 1 << 14, 1 << 25)
     }
 
-    /// Neighbours of each IP version. Each takes 600 bytes.
+    /// The limit of neighbour table entries for each IP version. Each takes 600 bytes.
     pub fn neighbours(self) -> u64 {
-        self.share(16 << 10, 4096, 1 << 18)
+        self.one_per(16 << 10, 4096, 1 << 18)
     }
 }
 

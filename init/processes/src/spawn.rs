@@ -38,7 +38,8 @@ pub struct Place<'a> {
     pub owner: Option<(&'a Root, Identity)>,
 }
 
-/// Starts a process with this end of its channel.
+/// Starts a process, confined as its row of the table declares. It inherits `channel` as its end of
+/// the channel to its parent.
 pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<Child> {
     let spec = process.spec();
     let kernel_log = File::options().write(true).open("/dev/kmsg");
@@ -102,7 +103,8 @@ pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<
     .start()
 }
 
-/// For a helper: waits for the answer of a process that it started, unless that hangs.
+/// Waits for the next message from a process that the caller has started. Fails if the process
+/// hangs: it does not answer a ping, or misses its deadline.
 pub fn answer<T: serde::de::DeserializeOwned>(process: Process, link: &mut Link) -> Result<T> {
     loop {
         let answers = match process.spec().hang {
@@ -121,7 +123,8 @@ pub fn answer<T: serde::de::DeserializeOwned>(process: Process, link: &mut Link)
     }
 }
 
-/// Opens what a user may read: adds its devices with their numbers, and returns its files.
+/// Prepares what an unprivileged process may read. Adds its open devices to `devices`, each with
+/// the descriptor number that it gets in the process, and returns the files that it may access.
 fn open(reads: Reads, devices: &mut Vec<(i32, OwnedFd)>) -> Result<Files> {
     let below = |directory| process::open_directory(directory).map(Files::Below);
     match reads {
@@ -148,7 +151,8 @@ fn open(reads: Reads, devices: &mut Vec<(i32, OwnedFd)>) -> Result<Files> {
     }
 }
 
-/// The first call of a started process: takes its name, its priority and its channel.
+/// Initializes a newly started process, which must call this first: sets its name, panic hook and
+/// priority, and returns the inherited channel.
 pub fn enter(process: Process) -> Result<Link> {
     process::set_name(&format!("kodo-{}", process.name()));
     // A panic in any thread ends the whole process.
@@ -169,8 +173,8 @@ pub fn enter(process: Process) -> Result<Link> {
     Ok(process::inherited(CHANNEL)?.into())
 }
 
-/// Writes why a process fails to its standard error, which is the kernel's log. That takes each write
-/// for a line, and shows the level `<3>` on the console.
+/// Writes why a process fails to its standard error, which is the kernel's log. The kernel treats
+/// each write as one line, and the priority `<3>` makes the line appear on the console.
 pub fn report(name: &str, why: &dyn std::fmt::Display) {
     let line = format!("<3>kodo: {name}: {why}\n").replace(":\n", ": ");
     // If this fails, there is no other place to report it.
@@ -187,7 +191,8 @@ pub fn filter(path: &str) -> Result<Filter> {
     Filter::from_bytes(&fs::read(path)?)
 }
 
-/// A privileged process of the worker program, with these arguments and descriptors only.
+/// Describes an unconfined process of the worker program, with only these arguments and
+/// descriptors.
 pub fn privileged<'a>(arguments: &'a [String], give: &'a [Give<'a>]) -> Spawn<'a> {
     Spawn {
         program: Path::new(WORKER),
@@ -203,7 +208,7 @@ pub fn privileged<'a>(arguments: &'a [String], give: &'a [Give<'a>]) -> Spawn<'a
     }
 }
 
-/// A descriptor for a child, under this number.
+/// Describes a descriptor that a child inherits as descriptor `number`.
 pub fn give(number: i32, descriptor: &impl AsFd) -> Give<'_> {
     let descriptor = descriptor.as_fd();
     Give { number, descriptor }

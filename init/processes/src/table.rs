@@ -160,15 +160,18 @@ macro_rules! table {
 
 const USUAL: Limits = Limits { memory: 32 << 20, threads: 32, files: 256 };
 
+/// Hang detection by a ping after `silence` seconds, to be answered within `patience` seconds.
 const fn ping(silence: u64, patience: u64) -> Hang {
     Hang::Ping { silence: Duration::from_secs(silence), patience: Duration::from_secs(patience) }
 }
 
+/// Hang detection by a time limit for the whole task.
 const fn deadline(seconds: u64) -> Hang {
     Hang::Deadline(Duration::from_secs(seconds))
 }
 
-/// A privileged helper. A driver that resets its hardware can hold it up for many seconds.
+/// The defaults for a privileged helper. Its pings are patient, because a driver that resets its
+/// hardware can block it for many seconds.
 const fn helper(name: &'static str, job: &'static str) -> Spec {
     Spec {
         name,
@@ -182,7 +185,7 @@ const fn helper(name: &'static str, job: &'static str) -> Spec {
     }
 }
 
-/// An unprivileged process.
+/// The defaults for an unprivileged process.
 const fn child(name: &'static str, job: &'static str) -> Spec {
     Spec {
         start: Start::WithSettings,
@@ -193,7 +196,7 @@ const fn child(name: &'static str, job: &'static str) -> Spec {
     }
 }
 
-/// A process that runs only while it writes [streams](crate::streams).
+/// The defaults for a process that runs only while it writes [streams](crate::streams).
 const fn streamer(name: &'static str, job: &'static str, network: Network, reads: Reads) -> Spec {
     Spec {
         start: Start::ForStreams,
@@ -204,7 +207,8 @@ const fn streamer(name: &'static str, job: &'static str, network: Network, reads
     }
 }
 
-/// Refuses, at compile time, a row that could not be carried out.
+/// Returns `spec`, or fails the compilation if the row is inconsistent. `has_entry` is whether the
+/// row names an entry point in the worker program.
 const fn checked(spec: Spec, has_entry: bool) -> Spec {
     let is_worker = spec.program.eq_ignore_ascii_case(WORKER);
     assert!(has_entry == is_worker, "a process has an entry or a program of its own");

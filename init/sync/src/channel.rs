@@ -45,7 +45,7 @@ pub(crate) fn invalid(why: &str) -> Error {
     Error::new(ErrorKind::InvalidData, why)
 }
 
-/// The nonce of the next message in one direction.
+/// The nonce of message `number` in one direction.
 fn nonce(from_caller: bool, number: u64) -> [u8; 12] {
     let mut nonce = [u8::from(from_caller); 12];
     nonce[4..].copy_from_slice(&number.to_le_bytes());
@@ -53,7 +53,9 @@ fn nonce(from_caller: bool, number: u64) -> [u8; 12] {
 }
 
 impl Channel {
-    /// The caller sends the first message, by its first secret.
+    /// Exchanges greetings, and derives a key from each secret. The caller must send the first
+    /// message, which uses its first secret; the other side adopts the key that decrypts that
+    /// message.
     pub fn open(mut stream: TcpStream, side: Side, secrets: &[String]) -> Result<Channel> {
         stream.set_read_timeout(Some(limits::SILENCE))?;
         stream.set_write_timeout(Some(limits::SILENCE))?;
@@ -74,7 +76,7 @@ impl Channel {
         Ok(Channel { stream, side, keys, sent: 0, received: 0 })
     }
 
-    /// Sends up to 64 kB.
+    /// Encrypts and sends a message of up to 64 kB.
     pub fn send(&mut self, message: &impl Serialize) -> Result<()> {
         let mut bytes = postcard::to_allocvec(message).map_err(Error::other)?;
         let key = self.keys.first().ok_or_else(|| invalid("there is no key"))?;
@@ -85,7 +87,8 @@ impl Channel {
         self.stream.write_all(&[&length.to_le_bytes(), &bytes[..]].concat())
     }
 
-    /// Waits for the next message.
+    /// Waits for the next message and decrypts it. Only the key that fits is kept for later
+    /// messages.
     pub fn receive<T: DeserializeOwned>(&mut self) -> Result<T> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;

@@ -121,6 +121,7 @@ impl Search {
         self.restart(now, in_use, jitter);
     }
 
+    /// Treats the newly added addresses as free of conflicts, without searching.
     pub(super) fn trust_added(&mut self) {
         self.added = Selection::NONE;
     }

@@ -47,6 +47,7 @@ fn take_commands(session: &Session, stay: bool) {
     }
 }
 
+/// Prints the lab's events, and the console of the watched node, until the session ends.
 fn print_news(session: &Session) {
     let journal = session.lab().journal();
     let mut seen = 0;

@@ -62,7 +62,7 @@ pub(super) fn run(session: &Arc<Session>) -> Result<()> {
     let (report, said) = channel();
     // Nothing waits for this thread. A command that still waits ends with the process.
     let (worker, told) = (Arc::clone(session), report.clone());
-    thread("commands", move || work(&worker, &queue, &told))?;
+    thread("commands", move || run_commands(&worker, &queue, &told))?;
     let starter = Arc::clone(session);
     thread("power", move || {
         if let Err(error) = starter.lab().power_on_all() {
@@ -85,7 +85,9 @@ pub(super) fn run(session: &Arc<Session>) -> Result<()> {
     shown.and(cleared).context("the terminal failed")
 }
 
-fn work(session: &Session, queue: &Receiver<String>, report: &Sender<Said>) {
+/// Runs the command lines from `queue` in turn and sends each result to `report`, until the user
+/// quits or a channel closes.
+fn run_commands(session: &Session, queue: &Receiver<String>, report: &Sender<Said>) {
     while let Ok(line) = queue.recv() {
         let said = match session.run(&line) {
             Ok(Outcome::Said(text)) => Ok(text),

@@ -114,7 +114,8 @@ impl Lab {
         self.machine_of(node)?.command(command, arguments)
     }
 
-    /// Sends a command to a machine's QEMU. The timeline shows it as `word`.
+    /// Sends a command to a machine's QEMU, and notes it in the timeline as `word` and the node's
+    /// name.
     pub(crate) fn send_to_qemu(&self, node: &str, word: &str, command: &'static str) -> Result<()> {
         let machine = self.machine_of(node)?;
         self.note(format!("{word} {node}"));

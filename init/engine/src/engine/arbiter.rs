@@ -159,7 +159,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Logs the witness's answer if it matters and is new.
+    /// Logs the witness's newest answer if it grants, refuses or delays a vote. An unchanged answer
+    /// is logged again only after `REJECT_LOG`.
     fn log_witness_answer(&mut self, now: Now) {
         let Some(witness) = &mut self.witness else {
             return;

@@ -124,8 +124,10 @@ impl Engine {
         true
     }
 
-    /// Whether an answer may stand for this node's next heartbeat. That heartbeat would repeat a lost
-    /// answer, which matters where nothing else renews the holder's lease.
+    /// Whether an answer that this node has just sent may replace its next regular heartbeat. That
+    /// is allowed only for the standby of a pair. The regular heartbeat would make up for a lost
+    /// answer, so it is still sent after recent losses, and where only members can renew the active
+    /// node's lease.
     fn may_replace(&self, now: Now) -> bool {
         let is_lossy = self.beats.lossy.as_ref().is_some_and(|lossy| now < lossy.end);
         let by_members_alone = matches!(

@@ -46,6 +46,8 @@ impl Engine {
         result
     }
 
+    /// Decodes and authenticates a heartbeat, and checks its path and sender. A peer's heartbeat
+    /// then goes to `hear_peer`.
     fn hear(&mut self, now: Now, path: PathId, bytes: &[u8]) -> Result<Heard, Reject> {
         let mut place = None;
         let opened = self.codec.open_in(bytes, &mut place);
@@ -99,6 +101,8 @@ impl Engine {
         }
     }
 
+    /// Checks that an authentic heartbeat of a peer is fresh, and neither replayed nor from a
+    /// second machine with that name. Accepts its content if it is new.
     fn hear_peer(&mut self, now: Now, path: PathId, beat: &Beat) -> Result<Heard, Reject> {
         let sender = beat.core.sender;
         let arrival = Arrival {

@@ -232,7 +232,8 @@ impl Engine {
         })
     }
 
-    /// Until when some member renews the lease if nothing more arrives. Earlier pings do not extend it.
+    /// The time until which at least one other member counts as renewing the lease, if no further
+    /// heartbeat arrives. Pings sent before that time do not extend the lease.
     pub fn renewed_until(&self) -> Now {
         self.fellows().iter().filter_map(|node| self.renews_until(node)).max().unwrap_or_default()
     }

@@ -178,7 +178,7 @@ impl Engine {
         self.decide(now);
     }
 
-    /// Takes the news whether routers accept this node's routes.
+    /// Records whether the routers accept this node's routes, and runs the stages.
     pub fn handle_peering(&mut self, now: Now, yes: bool) {
         self.enter(now);
         self.peered = yes;

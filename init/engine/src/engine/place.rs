@@ -123,7 +123,8 @@ impl Engine {
         }
     }
 
-    /// Logs where a group goes, and why not elsewhere, if that is new.
+    /// Logs a group's new placement with its reasons, or that no node can take the group. Only
+    /// changes are logged. `line` is the group's entry in the new plan.
     fn log_placement(
         &mut self,
         now: Now,

@@ -36,7 +36,7 @@ impl Engine {
         match self.data(id) {
             Some(_) => Some(self.copy_word(id)),
             None if self.config.promoted(id).is_some() => self.own_fitness(id),
-            None => self.servers_word(id),
+            None => self.server_report(id),
         }
     }
 

@@ -41,12 +41,13 @@ impl Size {
         }
     }
 
-    /// The terms in this node's heartbeats.
+    /// The [`Config::terms`] hash that this node sends in its heartbeats: the smaller cluster's
+    /// while it counts small.
     pub(super) fn terms(self) -> u32 {
         self.small.filter(|_| self.count == Count::Small).unwrap_or(self.full)
     }
 
-    /// Whether this node can be in a view with one that has these terms.
+    /// Whether this node can share a view with a peer that sends this [`Config::terms`] hash.
     pub(super) fn accepts(self, terms: u32) -> bool {
         terms == self.full || Some(terms) == self.small
     }
@@ -58,11 +59,12 @@ impl Engine {
         self.config.nodes.len() - usize::from(self.size.count == Count::Small)
     }
 
+    /// The nodes whose votes count.
     pub(super) fn counted(&self) -> NodeSet {
         NodeSet::first(self.node_count())
     }
 
-    /// The policy in force.
+    /// The split-brain policy in force: the smaller cluster's while this node counts small.
     pub(super) fn rule(&self) -> SplitBrain {
         self.config
             .smaller
@@ -75,7 +77,9 @@ impl Engine {
         self.config.smaller.map(|_| NodeId::from_index(self.config.nodes.len() - 1))
     }
 
-    /// Whether this is that node, and it is in nobody's view. It is then silent, and is not listened to.
+    /// Whether `node` is being added or removed and takes no part at present: this node counts
+    /// small, or no known view contains `node`. Such a node sends no heartbeats, and any from it
+    /// are ignored.
     pub(super) fn is_kept_out(&self, node: NodeId) -> bool {
         self.in_transit() == Some(node) && {
             let theirs = self
@@ -87,12 +91,14 @@ impl Engine {
         }
     }
 
-    /// Whether the view has all nodes that must agree to leave a transitional file.
+    /// Whether the view contains every node except the one that is being added or removed. Leaving
+    /// a transitional file needs all of them. Always true with any other file.
     pub(super) fn has_all_that_stay(&self) -> bool {
         self.in_transit().is_none_or(|last| NodeSet::first(last.index()).is_subset(self.members()))
     }
 
-    /// Follows a peer that counts small.
+    /// Switches to small counting if a peer's `terms` show that it counts small, unless the last
+    /// node is this node or a member.
     pub(super) fn hear_terms(&mut self, terms: u32) {
         if self.size.count == Count::Full
             && self.size.small == Some(terms)
@@ -103,7 +109,8 @@ impl Engine {
         }
     }
 
-    /// Ends small counting, because this node gets ready for a file that admits the last node.
+    /// Switches to full counting, and keeps heartbeats from undoing that. Called when this node
+    /// prepares for a file that admits the last node.
     pub(super) fn pledge_full_count(&mut self) {
         if self.in_transit().is_some()
             && core::mem::replace(&mut self.size.count, Count::Pledged) == Count::Small
@@ -112,7 +119,9 @@ impl Engine {
         }
     }
 
-    /// Begins small counting, by order. The operator has seen that all other nodes have stored this file.
+    /// Switches to small counting on the operator's command. Refused until the last node is gone
+    /// and its leases have expired, and while a change of file is under way. The operator must have
+    /// checked that all other nodes have stored the transitional file.
     pub(super) fn shrink(&mut self, now: Now) -> Result<(), Refusal> {
         let last = self.in_transit().ok_or(Refusal::NotNow)?;
         let is_clear = |node| {

@@ -34,13 +34,15 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    /// The value for heartbeats.
-    fn word(&self) -> Option<i16> {
+    /// Encodes this node's report for heartbeats: bit 0 is `gives_way`, and the higher bits count
+    /// the balancers and routes that it possibly cannot serve. `None` if the group has none.
+    fn encode_report(&self) -> Option<i16> {
         let count = self.own?.possibly.min(i16::MAX.cast_unsigned() / 2).cast_signed();
         Some(count << 1 | i16::from(self.gives_way))
     }
 
-    /// `best` is the lowest number of the other nodes that do not give way.
+    /// Updates whether this node gives way. `best` is the lowest count of unserved balancers and
+    /// routes among the other nodes that do not give way.
     fn compare(&mut self, now: Now, best: Option<u16>) {
         if best.unwrap_or(u16::MAX) < core::mem::replace(&mut self.best, best).unwrap_or(u16::MAX) {
             self.improved_at = now;
@@ -80,33 +82,38 @@ impl Engine {
         }
     }
 
-    /// The group in whose line heartbeats carry the word about a group's servers, if there is one.
-    fn line_for_servers(&self, id: GroupId) -> Option<GroupId> {
+    /// The group whose heartbeat entry carries the server report of group `id`: the clone that `id`
+    /// promotes, or else `id` itself. `None` if that entry is needed for something else.
+    fn group_carrying_server_report(&self, id: GroupId) -> Option<GroupId> {
         match self.config.promoted(id) {
             Some((clone, _)) => self.groups[clone.index()].servers.own.is_none().then_some(clone),
             None => self.data(id).is_none().then_some(id),
         }
     }
 
-    /// This node's word in the line of a group that has neither data nor a role.
-    pub(super) fn servers_word(&self, line: GroupId) -> Option<i16> {
-        let word = |id: GroupId| self.groups[id.index()].servers.word();
-        word(line).or_else(|| {
-            self.config.group_ids().filter(|id| self.promotes(*id, line)).find_map(word)
+    /// The server report that this node sends in the heartbeat entry of group `carrier`: that
+    /// group's own, or that of a group which promotes it. Only for groups without mirrored data or
+    /// a role.
+    pub(super) fn server_report(&self, carrier: GroupId) -> Option<i16> {
+        let report = |id: GroupId| self.groups[id.index()].servers.encode_report();
+        report(carrier).or_else(|| {
+            self.config.group_ids().filter(|id| self.promotes(*id, carrier)).find_map(report)
         })
     }
 
-    /// A node's number, and whether it gives way, as far as heard.
+    /// A node's latest report for a group: how many balancers and routes it possibly cannot serve,
+    /// and whether it gives way. `None` without a report.
     fn unserved_on(&self, node: NodeId, id: GroupId) -> Option<(u16, bool)> {
-        let line = self.line_for_servers(id)?;
-        let word = match node == self.config.me {
-            true => self.groups[id.index()].servers.word(),
-            false => self.reported(node)?.groups[line.index()]?.fit,
+        let carrier = self.group_carrying_server_report(id)?;
+        let report = match node == self.config.me {
+            true => self.groups[id.index()].servers.encode_report(),
+            false => self.reported(node)?.groups[carrier.index()]?.fit,
         };
-        word.map(|word| ((word >> 1).cast_unsigned(), word & 1 != 0))
+        report.map(|bits| ((bits >> 1).cast_unsigned(), bits & 1 != 0))
     }
 
-    /// The other members that may run a group and do not give way, each with its number.
+    /// The other members that may run a group and do not give way, each with its count of unserved
+    /// balancers and routes.
     fn serving_fellows(&self, id: GroupId) -> impl Iterator<Item = (NodeId, u16)> {
         let group = &self.config.groups[id.index()];
         self.fellows().iter().filter(|node| group.may_run(*node)).filter_map(move |node| {
@@ -115,7 +122,8 @@ impl Engine {
         })
     }
 
-    /// Decides whether this node gives way.
+    /// Decides whether this node gives way for a group because another node reaches more of its
+    /// servers, and logs a change.
     pub(super) fn watch_servers(&mut self, now: Now, id: GroupId) {
         let compares = self.groups[id.index()].servers.own.is_some()
             && self.config.groups[id.index()].may_run(self.config.me);
@@ -133,7 +141,7 @@ impl Engine {
         }
     }
 
-    /// The members that give way.
+    /// Those of `members` that give way for a group, because they are cut off from its servers.
     pub(super) fn cut_off(&self, id: GroupId, members: NodeSet) -> NodeSet {
         members
             .iter()
@@ -141,7 +149,8 @@ impl Engine {
             .collect()
     }
 
-    /// Whether this node leaves the clients of a clone to other nodes, which do serve them.
+    /// Whether this node should stop attracting the clients of a clone: it gives way, the clone is
+    /// not pinned, and a reachable member that does not give way runs it.
     pub fn leaves_clients_to_others(&self, id: GroupId) -> bool {
         let serves = |node: NodeId| {
             let is_reachable = self

@@ -235,9 +235,9 @@ impl Engine {
         members.iter().filter(|node| !ready(*node)).collect()
     }
 
-    /// Whether the groups that the staged file changes must stop now. Either the view already runs
-    /// the file, or operators ordered it and every member has it. If a member lacked it, the stops
-    /// would be in vain.
+    /// Whether the switch to the staged file is due, so that the groups that it changes must stop
+    /// now. Either the view already runs the file, or an operator has requested it and every member
+    /// has it. If a member lacked the file, the stops would be in vain.
     pub(super) fn is_called_for(&self) -> bool {
         let (Some(staged), Some(view)) = (&self.update.staged, self.view()) else {
             return false;

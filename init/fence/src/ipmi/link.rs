@@ -74,7 +74,7 @@ impl Link {
         Ok(None)
     }
 
-    /// Sends a packet once, without an answer.
+    /// Sends a packet once. Does not wait for an answer, and ignores errors.
     pub(super) fn send_once(&self, packet: &[u8]) {
         let _ = self.socket.send(packet);
     }

@@ -14,6 +14,7 @@ use super::reload::Asked;
 use super::{OWN_TOKEN, Pid1};
 
 impl Pid1 {
+    /// Receives and handles one message from the admin process.
     pub(super) fn admin_event(&mut self) {
         let Some((message, memory)) = self.hear(Process::Admin) else {
             return;
@@ -58,7 +59,8 @@ impl Pid1 {
         }
     }
 
-    /// Gives the channel of a stream to its process. After a failure, the admin process tries again.
+    /// Passes a stream's channel to the process that writes the stream, which is started if
+    /// necessary. After a failure, the admin process tries again.
     fn pass_stream(&mut self, process: Process, channel: Option<&OwnedFd>) {
         if process.spec().start != Start::ForStreams {
             return;

@@ -66,8 +66,9 @@ impl Pid1 {
         }
     }
 
-    /// A port works, with this link index.
-    pub(super) fn balancer_port(&mut self, port: Port, index: u32) {
+    /// Sends the link index of a port that has come up to the balancer helper, if the port is the
+    /// crossover and there are peers.
+    pub(super) fn report_port_to_balancer(&mut self, port: Port, index: u32) {
         if self.plan.crossover == Some(port) && !self.plan.duties.balancers.peers.is_empty() {
             self.balancers.iter_mut().for_each(|balancers| balancers.crossover = Some(index));
             self.send_to_balancer(&ToBalancer::Crossover(index));
@@ -104,20 +105,22 @@ impl Pid1 {
         }
     }
 
+    /// Whether a balancer listens on one of the VIP's addresses.
     fn is_balanced(&self, vip: VipIndex) -> bool {
         let all = &self.plan.duties.balancers.balancers;
         let mut addresses = self.plan.duties.vips.get(usize::from(vip.0)).into_iter().flatten();
         addresses.any(|(address, _)| all.iter().any(|known| known.address == *address))
     }
 
-    /// A VIP is about to be bound.
-    pub(super) fn balancer_binds(&self, vip: VipIndex) {
+    /// Notifies the balancer helper that a VIP is about to be bound, if the VIP has a balancer.
+    pub(super) fn prepare_balancer_takeover(&self, vip: VipIndex) {
         if self.is_balanced(vip) {
             self.send_to_balancer(&ToBalancer::Takeover);
         }
     }
 
-    /// Has the newest connections of a VIP sent to the other nodes, if it has any.
+    /// Asks the balancer helper to send its newest connections to the other nodes. Completes
+    /// `token` at once if the VIP has no balancer, or if the request cannot be sent.
     pub(super) fn flush_table(&mut self, token: Token, vip: VipIndex) {
         if !self.is_balanced(vip) || !self.send_to_balancer(&ToBalancer::Flush(token)) {
             self.node.handle(clock::boottime(), Input::Done(token, Ok(())));
@@ -149,7 +152,7 @@ impl Pid1 {
         if let Some(index) = crossover {
             self.send_to_balancer(&ToBalancer::Crossover(*index));
         }
-        self.show_to(Process::Admin, Process::Balancer);
+        self.connect_observer(Process::Admin, Process::Balancer);
         self.restart(Process::Checker);
     }
 

@@ -10,7 +10,7 @@ use kodo_processes::bgp::{FromBgp, ToBgp};
 use super::{Level, Pid1};
 
 impl Pid1 {
-    /// Gives the helper the node's routes.
+    /// Sends the routes that the node should announce to the bgp helper.
     pub(super) fn announce_routes(&self) {
         let Some(speaker) = self.plan.duties.settings.get(&Process::Bgp) else { return };
         let routes = self.node.routes().flat_map(|(vip, preference)| {
@@ -23,6 +23,7 @@ impl Pid1 {
         );
     }
 
+    /// The IP addresses of a VIP.
     pub(super) fn addresses(&self, vip: VipIndex) -> impl Iterator<Item = std::net::IpAddr> {
         self.plan
             .duties
@@ -33,6 +34,7 @@ impl Pid1 {
             .map(|(address, _)| *address)
     }
 
+    /// Sends the state of the BGP sessions to the admin process, if there are any.
     pub(super) fn publish_peerings(&self) {
         if !self.bgp.peerings.is_empty() {
             self.processes.try_send(
@@ -42,6 +44,7 @@ impl Pid1 {
         }
     }
 
+    /// Logs each of these BGP sessions that has come up or gone down since the last report.
     fn log_peerings(&mut self, peerings: &[Peering]) {
         for new in peerings {
             let was_up = self
@@ -65,6 +68,7 @@ impl Pid1 {
         }
     }
 
+    /// Receives and handles one message from the bgp helper.
     pub(super) fn bgp_event(&mut self) {
         match self.hear(Process::Bgp) {
             Some((FromBgp::Done, _)) => self.give(Input::Speaker(Speaker::Done)),

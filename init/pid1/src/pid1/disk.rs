@@ -66,7 +66,8 @@ impl Pid1 {
         }
     }
 
-    /// Whether an update may be about to come from the state partition.
+    /// Whether a stored update may still be loaded: the state partition is being read, or the
+    /// search for it has not ended.
     pub(super) fn awaits_stored_update(&self) -> bool {
         let Partition { found, overdue, .. } = self.reload.partition;
         self.reload.reads_disk() || (self.plan.state_partition.is_some() && !found && !overdue)
@@ -109,12 +110,13 @@ impl Pid1 {
                 self.give(Input::StateWritten(serial, result));
             }
             FromDisk::Journal => self.journal_found(kept),
-            FromDisk::Gone => self.partition_gone(),
+            FromDisk::Gone => self.handle_partition_loss(),
             FromDisk::Trouble(text) => self.note(Level::Alert, &text),
         }
     }
 
-    pub(super) fn partition_gone(&mut self) {
+    /// Reports to the node and the files helper that the state partition is no longer usable.
+    pub(super) fn handle_partition_loss(&mut self) {
         // The engine reports by itself that a required partition was never found.
         if self.reload.partition.device.take().is_some() {
             self.give(Input::StateGone);

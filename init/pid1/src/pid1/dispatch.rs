@@ -22,7 +22,8 @@ use super::supervise::BACKOFF_MIN;
 use super::{Level, Pid1};
 
 impl Pid1 {
-    /// Sends the first message to a process that is about to start. `None` if it is not needed.
+    /// Sends its settings to a process that is about to start. Returns `None` if this node does not
+    /// need the process, which must then not be started.
     pub(super) fn send_settings(&self, process: Process, to: &Channel) -> Option<Result<()>> {
         let duties = &self.plan.duties;
         let boots_others =
@@ -73,7 +74,7 @@ impl Pid1 {
         })
     }
 
-    /// Gives a process all that it must know, which a predecessor may have known.
+    /// Sends the current state to a process that has just started or restarted.
     pub(super) fn after_start(&mut self, process: Process) {
         match process {
             Process::Balancer => self.resume_balancer(),
@@ -83,10 +84,10 @@ impl Pid1 {
             Process::Proxy => self.resume_proxies(),
             Process::Filter => self.resume_filter(),
             Process::Bgp => self.give(Input::Speaker(Speaker::Started)),
-            Process::Console => self.show_to(Process::Console, Process::Svc),
+            Process::Console => self.connect_observer(Process::Console, Process::Svc),
             Process::Admin => {
                 for helper in [Process::Svc, Process::Balancer, Process::Proxy, Process::Filter] {
-                    self.show_to(Process::Admin, helper);
+                    self.connect_observer(Process::Admin, helper);
                 }
                 if self.processes.runs(Process::Filter) {
                     self.publish_forwarded();
@@ -109,8 +110,9 @@ impl Pid1 {
         }
     }
 
-    /// Lets a helper send its reports directly to an observer, if both run.
-    pub(super) fn show_to(&self, observer: Process, helper: Process) {
+    /// Passes the observer's channel to a helper, so that the helper can send its reports there
+    /// directly. Does nothing unless both run.
+    pub(super) fn connect_observer(&self, observer: Process, helper: Process) {
         let Some(end) = self.processes.channel(observer).map(AsFd::as_fd) else { return };
         let (processes, end) = (&self.processes, Some(end));
         match helper {
@@ -155,21 +157,22 @@ impl Pid1 {
         }
     }
 
+    /// Receives and handles one message from the probe process.
     fn probe_event(&mut self) {
         let Some((message, _)) = self.hear(Process::Probe) else { return };
         let files = &mut self.reload.files;
         match message {
             FromProbe::Result(probed) => self.give(Input::Probed(probed.token, probed.result)),
             FromProbe::Certificate { service, days } => files.certificate_expires(service, days),
-            FromProbe::Routes { service, routes } => files.routes_seen(service, routes),
+            FromProbe::Routes { service, routes } => files.record_routes(service, routes),
         }
     }
 
-    /// Gives up what depended on a process that has ended. Its channel may still have messages.
+    /// Cleans up after a process has exited. Its `channel` may still hold unread messages.
     pub(super) fn after_end(&mut self, process: Process, channel: Option<Channel>, why: &str) {
         match process {
-            Process::Disk => self.partition_gone(),
-            Process::Files => self.files_lost(),
+            Process::Disk => self.handle_partition_loss(),
+            Process::Files => self.handle_files_exit(),
             Process::Bgp => self.give(Input::Speaker(Speaker::Ended)),
             Process::Reader => {
                 if let Some(channel) = channel {

@@ -57,7 +57,7 @@ impl Pid1 {
                     self.note(Level::Alert, &format!("{role} port: {detail}"));
                 }
                 self.port_ready(port, index, mac, carrier);
-                self.balancer_port(port, index);
+                self.report_port_to_balancer(port, index);
             }
             FromNet::Unusable(why) => {
                 self.note(Level::Alert, &format!("{why}: it cannot be used"));
@@ -96,19 +96,21 @@ impl Pid1 {
             FromSvc::Done(token, result) => self.give(Input::Done(token, result)),
             FromSvc::Probed(token, result) => self.give(Input::Probed(token, result)),
             FromSvc::Examined(service, finding) => self.give(Input::Examined(service, finding)),
-            FromSvc::Late { child, starved } => self.examined(child, starved),
+            FromSvc::Late { child, starved } => self.handle_overdue(child, starved),
             FromSvc::Exited(service, exit) => self.give(Input::Exited(service, exit)),
             // Its channel shows the end of a helper, whoever has started it.
             FromSvc::ChildEnded(child, why) if child.spec().is_helper() => {
                 self.note(Level::Info, &format!("{} process: {why}", child.name()));
             }
-            FromSvc::ChildEnded(child, why) => self.ended(child, &why),
+            FromSvc::ChildEnded(child, why) => self.handle_exit(child, &why),
             FromSvc::LastOutput(lines) => {
                 if let Some(disk) = &mut self.slots {
                     disk.output = lines;
                 }
             }
-            FromSvc::Certificate(service, days) => self.reload.files.file_expires(service, days),
+            FromSvc::Certificate(service, days) => {
+                self.reload.files.record_file_expiry(service, days);
+            }
             FromSvc::Trouble(text) => self.note(Level::Alert, &text),
         }
     }

@@ -75,8 +75,8 @@ impl Files {
         self.watching
     }
 
-    /// The health check under way has seen a proxy's routes.
-    pub(super) fn routes_seen(&mut self, id: ServiceId, routes: Routes) {
+    /// Records the routes of a proxy, as its current health check has found them.
+    pub(super) fn record_routes(&mut self, id: ServiceId, routes: Routes) {
         self.service(id).routes = routes;
     }
 
@@ -85,8 +85,9 @@ impl Files {
         self.service(id).days = Some(days);
     }
 
-    /// The svc helper has read a service's certificates. The status follows with the next health check.
-    pub(super) fn file_expires(&mut self, id: ServiceId, days: Option<i64>) {
+    /// Records the days until the certificates in a service's files expire, as the svc helper has
+    /// read them. The status shows this after the next health check.
+    pub(super) fn record_file_expiry(&mut self, id: ServiceId, days: Option<i64>) {
         self.service(id).days_of_files = days;
     }
 }
@@ -156,11 +157,12 @@ impl Pid1 {
         }
     }
 
-    pub(super) fn files_lost(&mut self) {
+    /// Notes that the files helper has exited, and so no longer watches the files.
+    pub(super) fn handle_files_exit(&mut self) {
         self.reload.files.watching = false;
     }
 
-    /// Gives a restarted helper the active update. It has undone any trial by then.
+    /// Sends the active update to a restarted files helper, which has undone any trial by then.
     pub(super) fn resume_files(&mut self) {
         let Some((plan, read_from)) = &self.reload.files.plan else { return };
         let is_stored = self.reload.active.applied.storage == Storage::Stored;

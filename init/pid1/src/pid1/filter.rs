@@ -37,7 +37,8 @@ impl Filter {
 }
 
 impl Pid1 {
-    /// Gives the helper its rules, unless a stored file may have stricter ones.
+    /// Sends the active file's rules to the filter helper if it lacks them. This is put off while a
+    /// stored update, which may have stricter rules, can still be loaded.
     pub(super) fn renew_filter(&mut self) {
         if self.filter.is_behind
             && !self.awaits_stored_update()
@@ -53,10 +54,11 @@ impl Pid1 {
     pub(super) fn resume_filter(&mut self) {
         self.filter.is_behind = true;
         self.renew_filter();
-        self.show_to(Process::Admin, Process::Filter);
+        self.connect_observer(Process::Admin, Process::Filter);
     }
 
-    /// Called regularly.
+    /// Periodic work: retries sending the rules, ends an overdue wait for the forwarded connections
+    /// at boot, and clears their status once the conntrack process is no longer configured.
     pub(super) fn watch_filter(&mut self, now: Duration) {
         self.renew_filter();
         if self.filter.joins_at.take_if(|at| now >= *at).is_some() {
@@ -70,18 +72,21 @@ impl Pid1 {
         }
     }
 
+    /// Receives one message from the filter helper, and logs an alert if it reports a failure.
     pub(super) fn filter_event(&mut self) {
         if let Some((Some(why), _)) = self.hear::<Option<String>>(Process::Filter) {
             self.note(Level::Alert, &why);
         }
     }
 
+    /// Whether this node has bound a VIP of the group whose forwarded connections are replicated.
     pub(super) fn is_gateway(&self) -> bool {
         self.filter.bound & self.plan.duties.gateway != 0
     }
 
-    /// A VIP is about to be bound or removed.
-    pub(super) fn gateway_binds(&mut self, vip: VipIndex, is_bound: bool) {
+    /// Records that a VIP is about to be bound or removed. If this node thereby becomes the gateway
+    /// or ceases to be, notifies the conntrack process, or restarts it if that fails.
+    pub(super) fn update_gateway_role(&mut self, vip: VipIndex, is_bound: bool) {
         let was = self.is_gateway();
         self.filter.bound = self.filter.bound & !(1 << vip.0) | u128::from(is_bound) << vip.0;
         if was != self.is_gateway()
@@ -91,7 +96,8 @@ impl Pid1 {
         }
     }
 
-    /// Has the newest connections of a VIP sent to the other nodes: the forwarded ones, then the balancers'.
+    /// Starts copying a VIP's newest connections to the other nodes: first the forwarded ones, then
+    /// the balancers'. `token` is completed after both.
     pub(super) fn flush(&mut self, token: Token, vip: VipIndex) {
         if !self.is_gateway()
             || !self.processes.try_send(Process::Conntrack, &ToConntrack::Flush(token, vip))
@@ -100,12 +106,14 @@ impl Pid1 {
         }
     }
 
+    /// Sends the state of the table of forwarded connections to the admin process.
     pub(super) fn publish_forwarded(&self) {
         self.processes.try_send(Process::Admin, &FromNode::Forwarded(self.filter.table.clone()));
     }
 
+    /// Receives and handles one message from the conntrack process.
     pub(super) fn conntrack_event(&mut self) {
-        match self.hear(Process::Conntrack).map(|received| received.0) {
+        match self.hear(Process::Conntrack).map(|(message, _)| message) {
             Some(FromConntrack::Loading) => {
                 self.filter.joins_at = self.filter.joins_at.map(|_| clock::boottime() + JOIN);
             }

@@ -34,7 +34,7 @@ impl Gate {
         }
     }
 
-    /// Lets BGP and BFD pass until then.
+    /// Lets BGP and BFD packets pass the gate until the given time.
     pub(super) fn pass_peerings(&self, until: std::time::Duration) {
         const _: () = assert!(VIPS <= PEERINGS as usize, "the slot is no VIP's");
         self.slots.iter().for_each(|slot| slot.set(PEERINGS.into(), until));
@@ -55,7 +55,8 @@ impl Gate {
     }
 }
 
-/// Writes a value. Sharing has to begin before the gate closes.
+/// Writes a VIP's passage to its slot. The deadline comes last, because sharing has to begin before
+/// the gate closes.
 fn write_passage(slots: &Slots, slot: usize, passage: Passage) {
     slots.set_balanced(slot, passage.balanced);
     slots.share(slot, passage.neighbour, passage.shared);

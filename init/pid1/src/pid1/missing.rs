@@ -17,8 +17,9 @@ use super::{Level, Pid1};
 const PROOF: Duration = Duration::from_secs(2);
 
 impl Pid1 {
-    /// Logs that a process has died or hangs. Only the first such line is an alert.
-    pub(super) fn lose(&mut self, process: Process, level: Level, text: &str) {
+    /// Logs that a process has died or hangs, and marks it as missing. Raises an event only if it
+    /// was not already missing.
+    pub(super) fn report_missing(&mut self, process: Process, level: Level, text: &str) {
         if self.missing.contains(&process) {
             return self.note(level, text);
         }
@@ -27,7 +28,8 @@ impl Pid1 {
         self.publish_missing();
     }
 
-    /// Finds the processes that are back, or no longer needed. Called regularly.
+    /// Clears and logs the missing processes that work again or are no longer needed. Called
+    /// regularly.
     pub(super) fn watch_missing(&mut self, now: Duration) {
         for process in self.missing.clone() {
             let state = self.processes.state(process);
@@ -44,6 +46,7 @@ impl Pid1 {
         }
     }
 
+    /// Sends the list of missing processes to the admin process.
     pub(super) fn publish_missing(&self) {
         self.processes.try_send(Process::Admin, &FromNode::Missing(self.missing.clone()));
     }

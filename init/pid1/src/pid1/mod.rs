@@ -272,7 +272,8 @@ impl Pid1 {
         self.give(Input::Note(level, text));
     }
 
-    /// Takes a helper's report on its real servers.
+    /// Stores the balancer or proxy helper's report on its real servers, and passes the reports of
+    /// both helpers to the node.
     fn take_servers(&mut self, helper: Process, report: Vec<(Name, Unserved)>) {
         self.servers[usize::from(helper == Process::Proxy)] = report;
         self.give(Input::Servers(&self.servers.concat()));

@@ -91,7 +91,8 @@ impl Pid1 {
         }
     }
 
-    /// Has a NIC's packets steered again. The answer goes on to the admin child.
+    /// Asks the net helper to spread a NIC's packets over the processors again. Its answer is
+    /// forwarded to the admin process.
     pub(super) fn steer(&self, nic: u32) {
         self.processes.try_send(Process::Net, &ToNet::Steer(nic));
     }

@@ -50,7 +50,8 @@ impl Pid1 {
         Some(config)
     }
 
-    /// Sends the admin child its present settings. False if it does not take them.
+    /// Sends the current settings to the admin process, with the engine's keys removed. Returns
+    /// whether they were sent.
     pub(super) fn send_admin_settings(&self) -> bool {
         let mut engine = Box::new(self.node.engine_config().clone());
         (engine.keys, engine.witness_key, engine.witness_id) = Default::default();
@@ -68,6 +69,7 @@ impl Pid1 {
         self.send_journal();
     }
 
+    /// Sends the stored events to the admin process, once the state partition has been read.
     pub(super) fn send_journal(&self) {
         if let Some(events) = &self.observers.journal {
             self.processes.try_send_with(
@@ -114,6 +116,7 @@ impl Pid1 {
         self.publish_clock();
     }
 
+    /// Asks the dev helper to slew or step the clock. Returns whether a request was sent.
     fn correct_clock(&mut self, correction: Correction) -> bool {
         let (micros, step) = match correction {
             Correction::Slew(micros) => (micros, false),
@@ -128,6 +131,7 @@ impl Pid1 {
         is_sent
     }
 
+    /// Sends the state of time synchronization to the admin process, if NTP is configured.
     pub(super) fn publish_clock(&self) {
         let (synchronized_at, problem) =
             (self.observers.synchronized_at, self.observers.clock_problem.clone());
@@ -141,7 +145,7 @@ impl Pid1 {
         let (level, fact, text) = match self.hear(Process::Notify) {
             Some((FromNotify::Log(level, fact, text), _)) => (level, fact, text),
             Some((FromNotify::Delivery(Delivery { channel, outcome, text }), _)) => {
-                self.delivered(&channel, outcome, &text);
+                self.record_delivery(&channel, outcome, &text);
                 match outcome {
                     Outcome::Sent => (Level::Info, Fact::of(EventKind::AlertSent, &channel), text),
                     _ => (Level::Warn, Fact::of(EventKind::AlertFailed, &channel), text),
@@ -153,7 +157,9 @@ impl Pid1 {
         self.give(Input::Event(level, &fact, &text.replace(char::is_control, " ")));
     }
 
-    fn delivered(&mut self, channel: &str, outcome: Outcome, text: &str) {
+    /// Updates the list of failed alert channels with the outcome of one delivery, and publishes
+    /// it.
+    fn record_delivery(&mut self, channel: &str, outcome: Outcome, text: &str) {
         if outcome == Outcome::Retried {
             return;
         }
@@ -171,6 +177,7 @@ impl Pid1 {
         }
     }
 
+    /// Sends the list of failed alert channels to the admin process, unless it is empty.
     pub(super) fn publish_failed_channels(&self) {
         let failed = &self.observers.failed_channels;
         if !failed.is_empty() {
@@ -178,7 +185,8 @@ impl Pid1 {
         }
     }
 
-    /// Starts the notify process with other channels. Their failures are not known yet.
+    /// Restarts the notify process after the alert channels have changed, and forgets their
+    /// failures.
     pub(super) fn renew_channels(&mut self) {
         if !core::mem::take(&mut self.observers.failed_channels).is_empty() {
             self.processes.try_send(Process::Admin, &FromNode::FailedChannels(Vec::new()));

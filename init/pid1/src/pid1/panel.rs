@@ -19,8 +19,9 @@ pub(super) struct Panel {
 }
 
 impl Panel {
-    /// Whether to draw a status with these nodes and this maintenance mode.
-    pub(super) fn takes(&mut self, now: Duration, new: (Nodes, bool)) -> bool {
+    /// Returns whether the panel is due for a redraw, and if so records it as drawn. `new` is the
+    /// set of visible nodes, and whether maintenance mode is on.
+    pub(super) fn claim_redraw(&mut self, now: Duration, new: (Nodes, bool)) -> bool {
         let is_due =
             new != self.shown || now < self.event_at + AFTERMATH || now >= self.drawn_at + QUIET;
         if is_due {
@@ -38,7 +39,7 @@ mod tests {
     fn the_panel_is_drawn_after_events_and_changes_and_rarely_otherwise() {
         let mut panel = Panel { event_at: Duration::from_secs(100), ..Panel::default() };
         let is_drawn = |second: &u64| {
-            panel.takes(Duration::from_secs(*second), (Nodes::default(), *second >= 150))
+            panel.claim_redraw(Duration::from_secs(*second), (Nodes::default(), *second >= 150))
         };
         assert_eq!(Vec::from_iter((103..200).filter(is_drawn)), [103, 104, 134, 150, 180]);
     }

@@ -144,8 +144,8 @@ impl Pid1 {
         matches!(target, Some(Some(Target { kind: ProbeKind::Exec(_) | ProbeKind::Agent, .. })))
     }
 
-    /// Whether the probe process has ended during a service's last health check, which then says
-    /// nothing about that service.
+    /// Whether the probe process may have exited during a service's last health check. A missing
+    /// result is then no evidence against the service.
     fn may_have_lost_check(&self, service: ServiceId) -> bool {
         let target = self.plan.duties.probe.services.get(usize::from(service.0));
         let timeout = target.and_then(Option::as_ref).map_or(Duration::ZERO, |probe| probe.timeout);
@@ -161,8 +161,8 @@ impl Pid1 {
                 let addresses = self.plan.duties.vips.get(usize::from(vip.0));
                 let addresses = selection.of(addresses.ok_or(ActError::Absent)?).collect();
                 self.binding = Some(token);
-                self.balancer_binds(vip);
-                self.gateway_binds(vip, true);
+                self.prepare_balancer_takeover(vip);
+                self.update_gateway_role(vip, true);
                 self.processes.send(Process::Net, &ToNet::Bind(token, vip, link, addresses))
             }
             Action::Flush(vip) => {
@@ -171,7 +171,7 @@ impl Pid1 {
             }
             // The helper knows where the addresses are.
             Action::Unbind(vip) => {
-                self.gateway_binds(vip, false);
+                self.update_gateway_role(vip, false);
                 self.processes.send(Process::Net, &ToNet::Bind(token, vip, 0, Vec::new()))
             }
             action @ (Action::Mount(..) | Action::Unmount(_)) => {
@@ -193,7 +193,7 @@ impl Pid1 {
                 self.watch_balancers(&status);
                 self.watch_proxies(&status);
                 self.watch_journal(&status);
-                if self.panel.takes(status.uptime, (status.sees, status.maintenance)) {
+                if self.panel.claim_redraw(status.uptime, (status.sees, status.maintenance)) {
                     self.processes.try_send(
                         Process::Console,
                         &ToConsole::Status(status.into(), self.machine().into()),

@@ -113,10 +113,12 @@ impl Ports {
     }
 }
 
-/// The sockets that may send a frame of the netstack, the better one first.
+/// The sockets that can send an Ethernet frame from the netstack, in order of preference.
 fn sockets_for(frame: &[u8]) -> [Socket; 2] {
+    // The EtherType, the IPv6 next header, and the ICMPv6 type.
     match (frame.get(12..14), frame.get(20), frame.get(54)) {
         (Some([0x08, 0x06]), ..) => [Socket::Arp; 2],
+        // A neighbour solicitation or advertisement.
         (Some([0x86, 0xdd]), Some(58), Some(135 | 136)) => [Socket::Ndp; 2],
         _ => [Socket::Heartbeats, Socket::Replies],
     }

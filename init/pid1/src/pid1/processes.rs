@@ -88,8 +88,8 @@ impl Processes {
         self.all[process as usize].channel.as_ref()
     }
 
-    /// Registers a process that was started.
-    pub(crate) fn began(&mut self, process: Process, channel: Channel) {
+    /// Records a process that has just been started, with its channel and any deadline.
+    pub(crate) fn register(&mut self, process: Process, channel: Channel) {
         let (state, now) = (self.state(process), clock::boottime());
         let deadline = process.spec().deadline();
         state.phase = deadline.map_or(Phase::Runs, |time| Phase::Ending(Some(now + time)));
@@ -102,7 +102,7 @@ impl Processes {
         due.flatten().min().unwrap_or(Duration::MAX)
     }
 
-    /// Whether a process has its channel.
+    /// Whether a process is running, judged by whether PID 1 has a channel to it.
     pub(crate) fn runs(&self, process: Process) -> bool {
         self.channel(process).is_some()
     }
@@ -111,7 +111,8 @@ impl Processes {
         self.runs(process) && clock::boottime() >= self.all[process as usize].started_at + time
     }
 
-    /// Whether a process has taken all requests. Optional ones must not pile up before it.
+    /// Whether a process runs and has read all its requests. Optional requests are sent only then,
+    /// so that they do not pile up.
     pub(super) fn is_idle(&self, process: Process) -> bool {
         self.channel(process).is_some_and(Channel::is_drained)
     }
@@ -187,6 +188,7 @@ pub(super) fn send(
     BUFFER.with_borrow_mut(|buffer| channel.send(kodo_channel::encode(message, buffer)?, attached))
 }
 
+/// Receives and decodes one datagram, without blocking.
 pub(super) fn receive<T: DeserializeOwned>(channel: &Channel) -> Heard<T> {
     BUFFER.with_borrow_mut(|buffer| match channel.receive(buffer) {
         Ok(received) => match &buffer[..received.len] {

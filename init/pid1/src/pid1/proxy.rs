@@ -9,17 +9,18 @@ use kodo_processes::svc::ToSvc;
 use super::Pid1;
 
 impl Pid1 {
-    /// Gives the helper the proxies of the active file.
+    /// Sends the proxy settings of the active cluster file to the proxy helper.
     pub(super) fn set_up_proxies(&self) {
         let settings = self.plan.duties.settings.get(&Process::Proxy).cloned();
         self.processes.try_send(Process::Proxy, &ToProxy::Setup(settings.unwrap_or_default()));
     }
 
-    /// Sets up a restarted helper. The acme process has ended with its predecessor.
+    /// Sets up a restarted proxy helper. Also restarts the acme process, which exited with the
+    /// previous helper.
     pub(super) fn resume_proxies(&mut self) {
         self.told_proxies = None;
         self.set_up_proxies();
-        self.show_to(Process::Admin, Process::Proxy);
+        self.connect_observer(Process::Admin, Process::Proxy);
         self.restart(Process::Acme);
     }
 
@@ -31,7 +32,8 @@ impl Pid1 {
         self.answer_done(token, is_sent.then_some(()).ok_or_else(refusal));
     }
 
-    /// Passes on changes of the cluster's state. Called regularly.
+    /// Sends the running groups, the live peers and the state partition to the proxy helper, if
+    /// they have changed. Called regularly.
     pub(super) fn watch_proxies(&mut self, status: &Status) {
         if !self.processes.runs(Process::Proxy) {
             return;
@@ -56,12 +58,13 @@ impl Pid1 {
         }
     }
 
+    /// Receives and handles one message from the proxy helper.
     pub(super) fn proxy_event(&mut self) {
         match self.hear(Process::Proxy) {
             Some((FromProxy::Reload(name), _)) => {
                 let mut services = (0..).map(ServiceId).zip(&self.plan.duties.services);
                 if let Some((id, _)) = services.find(|(_, service)| {
-                    service.as_ref().is_some_and(|running| running.name == name)
+                    service.as_ref().is_some_and(|setup| setup.name == name)
                 }) {
                     // The helper asks again if the service has not reloaded.
                     self.processes.try_send(Process::Svc, &ToSvc::Reload(id));

@@ -108,7 +108,8 @@ impl Asked {
         Asked::Question(Question::new(token, by, false, Step::Announce))
     }
 
-    /// By an operator who is about to install an image with this configuration.
+    /// An operator's request to compare the running configuration with that of an image which is
+    /// about to be installed.
     pub(super) fn of_image(token: Token, by: Name) -> Asked {
         Asked::Question(Question::new(token, by, false, Step::CompareImage))
     }
@@ -208,6 +209,8 @@ impl Pid1 {
         }
     }
 
+    /// Starts the reader process, and sends it the image's configuration, the running one and the
+    /// `sealed` update. Its answer arrives later, as a message.
     fn ask_reader(&mut self, source: Source, sealed: &OwnedFd) -> Result<(), String> {
         let image = self.reload.image.as_ref().map_err(Clone::clone)?;
         let running = self.reload.running.as_ref().map_err(Clone::clone)?;
@@ -474,7 +477,8 @@ impl Pid1 {
         self.activate_files(staged.parts.files, files, staged.stored_on);
     }
 
-    /// Tells the admin child what is active, because other nodes ask for it over the API.
+    /// Sends the active configuration to the admin process, because other nodes fetch it over the
+    /// API.
     pub(super) fn publish_active(&self) {
         let active = FromNode::Active(self.reload.active.clone());
         let update = self.reload.for_nodes.as_ref().map(AsFd::as_fd);

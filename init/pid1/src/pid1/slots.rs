@@ -126,6 +126,7 @@ impl Pid1 {
         })
     }
 
+    /// The ID for which image uploads must be sealed. It differs at each boot.
     fn upload_id(&self) -> String {
         kodo_api::hash(self.node.boot())
     }

@@ -33,6 +33,7 @@ pub(super) const STARTING: Duration = Duration::from_secs(10);
 const EXIT: Duration = Duration::from_secs(1);
 
 impl Pid1 {
+    /// Starts each `Start::WithSettings` process for which this node has settings.
     pub(super) fn start_processes(&mut self) {
         for process in
             Process::ALL.into_iter().filter(|process| process.spec().start == Start::WithSettings)
@@ -50,11 +51,11 @@ impl Pid1 {
                 None => Ok(()),
             });
         if let Err(error) = started {
-            self.ended(process, &format!("not started: {error}"));
+            self.handle_exit(process, &format!("not started: {error}"));
         }
     }
 
-    /// Has the svc helper start a process, with the second end of this channel.
+    /// Asks the svc helper to start a process with `theirs` as its channel, and listens on `ours`.
     pub(super) fn launch(
         &mut self,
         process: Process,
@@ -62,7 +63,7 @@ impl Pid1 {
     ) -> Result<()> {
         self.listen(&ours, Key::Process(process))?;
         self.processes.send_with(Process::Svc, &ToSvc::Start(process), Some(theirs.as_fd()))?;
-        self.processes.began(process, ours);
+        self.processes.register(process, ours);
         self.after_start(process);
         Ok(())
     }
@@ -79,6 +80,7 @@ impl Pid1 {
         }
     }
 
+    /// Stops polling a process's channel, and takes the channel out of its state.
     fn disconnect(&mut self, process: Process) -> Option<Channel> {
         let channel = self.processes.state(process).channel.take()?;
         // Closing is not enough, because helpers may have this end too.
@@ -120,7 +122,8 @@ impl Pid1 {
         }
     }
 
-    /// Carries out the actions that are due.
+    /// Handles the processes' expired timers: listens again after a rate-limit pause, and ends
+    /// phases whose deadline has passed.
     pub(super) fn supervise(&mut self, now: Duration) {
         for process in Process::ALL {
             if self.processes.state(process).listens_at.take_if(|at| now >= *at).is_some() {
@@ -132,7 +135,9 @@ impl Pid1 {
         }
     }
 
-    /// If the svc helper takes no requests, its own hang is reported.
+    /// Acts on a process whose phase has timed out: starts it after a backoff, kills it at its
+    /// deadline, or handles an unanswered ping. Failed requests to the svc helper are ignored,
+    /// because a hang of that helper is reported separately.
     fn end_phase(&mut self, process: Process) {
         let (spec @ Spec { name, job, .. }, phase) =
             (process.spec(), &mut self.processes.state(process).phase);
@@ -151,13 +156,14 @@ impl Pid1 {
                 let text = format!(
                     "the {name} helper hangs: this node cannot {job}. If that lasts, reboot it"
                 );
-                self.lose(process, Level::Alert, &text);
+                self.report_missing(process, Level::Alert, &text);
             }
         }
     }
 
-    /// Kills a process whose answer is overdue, unless it is only waiting for a busy processor.
-    pub(super) fn examined(&mut self, process: Process, starved: bool) {
+    /// Kills a process whose answer to a ping is overdue. If the svc helper found it `starved` of
+    /// processor time, it gets more time instead.
+    pub(super) fn handle_overdue(&mut self, process: Process, starved: bool) {
         let phase = &mut self.processes.state(process).phase;
         let (Phase::Late(_), Hang::Ping { patience, .. }) = (&phase, process.spec().hang) else {
             return;
@@ -170,8 +176,9 @@ impl Pid1 {
         }
     }
 
-    /// A process has ended.
-    pub(super) fn ended(&mut self, process: Process, why: &str) {
+    /// Handles a process's exit as its row of the table declares: resets the node, fails the task,
+    /// or schedules a restart with backoff.
+    pub(super) fn handle_exit(&mut self, process: Process, why: &str) {
         let (spec, channel, now) = (process.spec(), self.disconnect(process), clock::boottime());
         let state = self.processes.state(process);
         match (spec.death, core::mem::replace(&mut state.phase, Phase::Dead)) {
@@ -195,7 +202,7 @@ impl Pid1 {
                     spec.name,
                     pause.as_millis()
                 );
-                self.lose(process, Level::Warn, &text);
+                self.report_missing(process, Level::Warn, &text);
             }
         }
         self.after_end(process, channel, why);
@@ -209,7 +216,7 @@ impl Pid1 {
         let is_helper = process.spec().is_helper();
         match processes::receive(self.processes.channel(process)?) {
             Heard::Message(message, attached) => {
-                self.heard(process, is_helper);
+                self.record_sign_of_life(process, is_helper);
                 return Some((message, attached));
             }
             Heard::Nonsense if is_helper => {
@@ -218,9 +225,9 @@ impl Pid1 {
                     &format!("the {} helper sent an invalid message", process.name()),
                 );
             }
-            Heard::Ping | Heard::Nonsense => self.heard(process, is_helper),
+            Heard::Ping | Heard::Nonsense => self.record_sign_of_life(process, is_helper),
             Heard::Nothing => {}
-            Heard::Gone if is_helper => self.ended(process, "it has died"),
+            Heard::Gone if is_helper => self.handle_exit(process, "it has died"),
             // It is probably exiting, and the svc helper reports why.
             Heard::Gone => {
                 self.disconnect(process);
@@ -230,7 +237,9 @@ impl Pid1 {
         None
     }
 
-    fn heard(&mut self, process: Process, is_helper: bool) {
+    /// Notes that a process has sent something, which settles any pending ping. Unless it is a
+    /// helper, its channel is then ignored for `PAUSE`, as a rate limit.
+    fn record_sign_of_life(&mut self, process: Process, is_helper: bool) {
         let state = self.processes.state(process);
         if matches!(state.phase, Phase::Late(_) | Phase::Pinged { .. }) {
             state.phase = Phase::Runs;

@@ -101,10 +101,10 @@ impl Bench {
         let [net_end, svc_end, dev_end] =
             [Process::Net, Process::Svc, Process::Dev].map(|process| {
                 let (ours, theirs) = seqpacket::pair().unwrap();
-                processes.began(process, ours);
+                processes.register(process, ours);
                 theirs
             });
-        disk.into_iter().for_each(|disk| processes.began(Process::Disk, disk));
+        disk.into_iter().for_each(|disk| processes.register(Process::Disk, disk));
         let parts = Parts {
             start: clock::boottime(),
             plan,
@@ -391,8 +391,8 @@ fn process_that_dies_again_and_again_stays_missing() {
         Vec::from_iter(all)
     };
     for _ in 0..7 {
-        bench.pid1.ended(Process::Probe, "exit status 1");
-        bench.pid1.processes.began(Process::Probe, seqpacket::pair().unwrap().0);
+        bench.pid1.handle_exit(Process::Probe, "exit status 1");
+        bench.pid1.processes.register(Process::Probe, seqpacket::pair().unwrap().0);
     }
     assert_eq!(missing(&mut bench, 3), [[Process::Probe]]);
     assert_eq!(missing(&mut bench, 30), [[]]);
@@ -530,12 +530,12 @@ fn a_child_that_owes_an_answer_and_says_nothing_is_killed() {
     bench.pid1.supervise(late);
     let asked = next(&bench.svc);
     assert!(matches!(asked, Some((ToSvc::Overdue { child: Process::Probe, first: true }, None))));
-    bench.pid1.examined(Process::Probe, true);
+    bench.pid1.handle_overdue(Process::Probe, true);
     assert!(next::<ToSvc>(&bench.svc).is_none(), "it waits for a busy processor");
     bench.pid1.supervise(clock::boottime() + CHILD);
     let asked = next(&bench.svc);
     assert!(matches!(asked, Some((ToSvc::Overdue { child: Process::Probe, first: false }, None))));
-    bench.pid1.examined(Process::Probe, false);
+    bench.pid1.handle_overdue(Process::Probe, false);
     let killed = next(&bench.svc);
     assert!(matches!(killed, Some((ToSvc::Kill(Process::Probe), None))));
     assert!(next::<ToSvc>(&bench.svc).is_none(), "who answers lives");

@@ -41,7 +41,8 @@ impl Pid1 {
         }
     }
 
-    /// Sends a request to the helper. False if it takes none at present.
+    /// Sends a request to the volume helper. Returns false if the helper is not set up yet, or the
+    /// request could not be sent.
     fn send_to_volumes(&self, request: &ToVolume) -> bool {
         self.volumes.as_ref().is_some_and(|volume| volume.begun)
             && self.processes.try_send(Process::Volume, request)

@@ -245,7 +245,9 @@ pub struct Balancing {
 }
 
 impl Balancing {
-    /// Adds it to a status.
+    /// Fills in the balancer's parts of `status`: the nodes' connection tables, the real servers
+    /// behind address conflicts, and the balancers. After a failure, all servers are shown as
+    /// unknown.
     pub fn complete(self, status: &mut kodo_api::Status) {
         for node in &mut status.nodes {
             node.table = self.tables.get(&node.name).copied();

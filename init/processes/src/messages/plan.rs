@@ -72,11 +72,12 @@ pub struct Duties {
 }
 
 impl Duties {
-    /// Whether another node has a controller.
+    /// Whether this node has a BMC configured through which it can fence another node.
     pub fn can_fence(&self) -> bool {
         self.fences.iter().any(|node| !node.devices.is_empty())
     }
 
+    /// The settings of a service. `None` if this node has none for it.
     pub fn service(&self, id: ServiceId) -> Option<&ServiceSetup> {
         self.services.get(usize::from(id.0))?.as_ref()
     }
@@ -97,7 +98,8 @@ impl WirePlan {
     }
 }
 
-/// Whether a NIC is the one that the file means. It was the `nth` to appear, counted from 1.
+/// Whether `nic` is the NIC that the cluster file names as `id`. `nth` is its position in the order
+/// in which NICs appeared, counted from 1.
 pub fn is(id: &NicId, nic: &dev::Nic, nth: usize) -> bool {
     match id {
         NicId::Mac(mac) => mac.0 == nic.mac,

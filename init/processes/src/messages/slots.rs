@@ -60,7 +60,7 @@ pub struct Failed {
 }
 
 impl Failed {
-    /// The defect, and the services' output that follows it in parentheses on the disk.
+    /// Splits the stored reason, `defect (output)`, into the defect and the services' output.
     pub fn parts(&self) -> (&str, &str) {
         let (defect, output) = self.reason.split_once(" (").unwrap_or((&self.reason, ""));
         (defect, output.strip_suffix(')').unwrap_or(output))

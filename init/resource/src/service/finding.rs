@@ -39,13 +39,14 @@ pub enum Finding {
 }
 
 impl Finding {
-    /// Whether load is not the reason.
+    /// Whether the service has failed, as opposed to being busy.
     #[must_use]
     pub fn is_failure(self) -> bool {
         matches!(self, Finding::Stopped | Finding::Spinning | Finding::Stuck)
     }
 
-    /// Whether a service that has failed cannot look like this.
+    /// Whether this finding proves that the service is only busy: a failed service cannot look like
+    /// this.
     #[must_use]
     pub fn is_certain(self) -> bool {
         matches!(self, Finding::Serving { .. } | Finding::Starved)

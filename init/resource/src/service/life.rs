@@ -323,6 +323,7 @@ impl Service {
         }
     }
 
+    /// Handles the result of a probe. Ignored unless the service is starting or ready.
     pub(crate) fn probed(&mut self, now: Now, result: Probed) {
         let verdict = match &mut self.phase {
             Phase::Starting { prober, .. } => prober.answered(now, result, true),
@@ -332,6 +333,7 @@ impl Service {
         self.judge(now, verdict);
     }
 
+    /// Handles the result of an examination. Ignored unless the service is starting or ready.
     pub(crate) fn examined(&mut self, now: Now, finding: Finding) {
         if let Phase::Starting { prober, .. } | Phase::Ready { prober: Some(prober), .. } =
             &mut self.phase
@@ -341,6 +343,7 @@ impl Service {
         }
     }
 
+    /// Why the service counts as busy. `None` if it does not, or is not ready.
     pub(crate) fn busy(&self) -> Option<Finding> {
         match &self.phase {
             Phase::Ready { prober, .. } => prober.as_ref()?.busy(),

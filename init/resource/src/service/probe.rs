@@ -95,11 +95,12 @@ impl Prober {
         }
     }
 
-    /// The reason to examine the service now, once for each unclear failure.
+    /// Takes the symptom for which an examination is due. Each unclear failure yields it once.
     pub(crate) fn take_symptom(&mut self) -> Option<Symptom> {
         self.examine.take()
     }
 
+    /// Why the service counts as busy, if it does.
     pub(crate) fn busy(&self) -> Option<Finding> {
         self.busy.map(|(finding, _)| finding)
     }
@@ -107,12 +108,13 @@ impl Prober {
     /// Handles the answer to the probe in flight.
     pub(crate) fn answered(&mut self, now: Now, result: Probed, starting: bool) -> Verdict {
         match self.next {
-            Next::InFlight { since } => self.count(now, since, result, starting),
+            Next::InFlight { since } => self.record_result(now, since, result, starting),
             Next::At(_) | Next::Due { .. } => Verdict::Open,
         }
     }
 
-    /// Handles the result of an examination.
+    /// Handles the result of an examination. A finding of failure lets the failed probes count; any
+    /// other finding clears them, and marks the service as busy.
     pub(crate) fn examined(&mut self, now: Now, finding: Finding) -> Verdict {
         if finding.is_failure() {
             return if self.bad >= self.config.fall { Verdict::Ill } else { Verdict::Open };
@@ -142,7 +144,7 @@ impl Prober {
             Next::Due { since } | Next::InFlight { since }
                 if since.saturating_add(self.config.timeout) <= now =>
             {
-                self.count(now, since, Probed::Unclear(Symptom::Silent), starting)
+                self.record_result(now, since, Probed::Unclear(Symptom::Silent), starting)
             }
             Next::At(_) | Next::Due { .. } | Next::InFlight { .. } => Verdict::Open,
         }
@@ -157,7 +159,9 @@ impl Prober {
         }
     }
 
-    fn count(&mut self, now: Now, since: Now, result: Probed, starting: bool) -> Verdict {
+    /// Schedules the next probe, counts the result of the probe that was due at `since`, and
+    /// returns the verdict. An unclear failure also requests an examination.
+    fn record_result(&mut self, now: Now, since: Now, result: Probed, starting: bool) -> Verdict {
         let interval = match starting {
             true => self.config.interval.min(limits::START_PROBE),
             false => self.config.interval,
@@ -209,10 +213,10 @@ mod tests {
             [(Symptom::Silent, 15), (Symptom::Closed, 60), (Symptom::Unavailable, 60)]
         {
             let mut prober = Prober::new(config, Now::ZERO);
-            prober.count(Now::ZERO, Now::ZERO, Probed::Unclear(symptom), false);
+            prober.record_result(Now::ZERO, Now::ZERO, Probed::Unclear(symptom), false);
             prober.examined(Now::ZERO, Finding::Full { connections: 1000 });
             let calm = (1..100).find(|n| {
-                prober.count(*n * second, *n * second, Probed::Good, false);
+                prober.record_result(*n * second, *n * second, Probed::Good, false);
                 prober.busy().is_none()
             });
             assert_eq!(calm, Some(seconds), "{symptom:?}");
