@@ -212,6 +212,8 @@ impl<'a> Sink<'a> {
         self.add(Severity::Note, place.span(), message.into())
     }
 
+    /// Adds a message, and returns it so that the caller can add details. If the sink is full, the
+    /// message is still returned, but never shown.
     fn add(&mut self, severity: Severity, span: Range<usize>, message: String) -> &mut Diagnostic {
         let item = Diagnostic {
             severity,

@@ -46,7 +46,8 @@ impl Cluster {
         Ok((bundle, cluster))
     }
 
-    /// Checks the cluster file like any other, with the secrets from the bundle.
+    /// Parses the bundle's cluster file, with the secrets from the bundle. `file` is the file's
+    /// name in messages.
     ///
     /// # Errors
     /// As [`Cluster::parse`].

@@ -21,8 +21,9 @@ impl Cluster {
         list.0
     }
 
-    /// The same for nodes that run `old` on the image of another file. Only what that image lacks
-    /// needs a new one, so whatever `kodo apply` has removed, it can add again.
+    /// Like [`Cluster::changes`], for nodes that run the file `old` on an image that was built from
+    /// the file `image`. A change needs a new image only if the present image lacks something, so
+    /// `kodo apply` can add again whatever it has removed.
     #[must_use]
     pub fn changes_on(&self, image: &Cluster, old: &Cluster) -> Vec<Change> {
         let lacking = Vec::from_iter(fixed(&self.changes(image)).cloned());
@@ -100,6 +101,7 @@ fn fixed(changes: &[Change]) -> impl Iterator<Item = &Change> {
     changes.iter().filter(|change| change.takes == Takes::Images)
 }
 
+/// Whether a change adds kernel modules or a program to the image.
 fn is_part_of_an_image(change: &Change) -> bool {
     [MODULES, PROGRAM].contains(&change.place.as_str())
 }

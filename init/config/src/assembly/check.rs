@@ -152,13 +152,13 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
         network::validate(sink, range, &cluster);
     }
     if !sink.failed() {
-        vip::bare_vips(sink, &cluster, &vips);
+        vip::warn_of_unserved_vips(sink, &cluster, &vips);
         filter::read(sink, file.filter, file.nat, implied, &mut cluster);
         if let Some(at) = cluster.gateway().filter(|at| cluster.groups[*at].clones.is_some()) {
             sink.error(&names[at], "NAT and filtered forwarding need one active node")
                 .help("remove `clones`");
         }
-        warnings::fragile_gateways(sink, &cluster, &names);
+        warnings::warn_of_fragile_gateways(sink, &cluster, &names);
     }
     Some(cluster)
 }
@@ -167,6 +167,8 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
 pub(crate) type ResourceTables =
     (Vec<ServiceEntry>, Vec<Entry<vip::Table>>, Vec<Entry<volume::Table>>, Vec<Entry<sync::Table>>);
 
+/// Checks the tables of all volumes, services and VIPs. `readable` is false if a table of the file
+/// could not be parsed.
 pub(crate) fn resources(
     sink: &mut Sink<'_>,
     (services, vips, volumes, synced): ResourceTables,

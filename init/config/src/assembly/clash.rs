@@ -91,6 +91,7 @@ fn homeless(config: &Config, members: NodeSet, whole: bool) -> Vec<usize> {
         .collect()
 }
 
+/// Reports that the rules in `clash` leave the groups in `homeless` without a placement.
 fn report(sink: &mut Sink<'_>, cluster: &Cluster, clash: &[Rule], homeless: &[usize]) {
     let name = |group: &usize| format!("`{}`", cluster.groups[*group].name);
     let groups = words::and(&homeless.iter().map(name).collect::<Vec<_>>());

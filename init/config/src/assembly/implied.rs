@@ -10,6 +10,8 @@ use crate::shared::spelling::Networks;
 use crate::shared::value::{Name, Text};
 
 impl Lines {
+    /// Finds the line number of each table that causes filter rules. A missing table gets the line
+    /// of `[filter]`, or else of the first `[[nat]]`. Without either, the result is the default.
     pub(crate) fn of(sink: &Sink<'_>, file: &File) -> Lines {
         let filter = file.filter.as_ref().map(|tables| &tables.own);
         let Some(own) = filter.map(|filter| &filter.span).or(file.nat.first().map(|nat| &nat.span))
@@ -23,7 +25,7 @@ impl Lines {
             admin: or_own(
                 filter
                     .and_then(|filter| filter.place("admin_from"))
-                    .or(file.admin.as_ref().map(|admin| admin.0.span.clone())),
+                    .or(file.admin.as_ref().map(|(table, _)| table.span.clone())),
             ),
             snmp: or_own(filter.and_then(|filter| filter.place("snmp_from"))),
             boot: or_own(file.general.as_ref().and_then(|general| general.place("boot_range"))),
@@ -40,7 +42,7 @@ impl Lines {
 }
 
 impl Clients {
-    /// Takes them out of the file's tables.
+    /// Removes the `from` key from the table of each service, proxy and balancer, and parses it.
     pub(crate) fn take(sink: &mut Sink<'_>, file: &mut File) -> Clients {
         let mut clients = Clients::default();
         let mut add = |kind: &str, name: &Text<Name>, from: &mut Networks| {

@@ -60,7 +60,7 @@ pub(crate) struct File {
 /// The only version of the file format so far.
 const SCHEMA: i64 = 1;
 
-/// Passes the struct of every table to `tables`.
+/// Adds the header and the keys of every table of a cluster file to `tables`.
 pub(crate) fn visit(tables: &mut impl Catalogue) {
     tables.add::<general::Table>("[cluster]");
     tables.add::<witness::Table>("[witness]");
@@ -100,6 +100,7 @@ pub(crate) fn visit(tables: &mut impl Catalogue) {
     monitoring::visit(tables);
 }
 
+/// The header of every table, with the keys that the table allows.
 fn vocabulary() -> diagnostic::Vocabulary {
     let mut vocabulary = Vec::new();
     visit(&mut vocabulary);

@@ -13,8 +13,10 @@ const RULES: [(&str, Rule); 4] = [
     ("first", Rule::Votes(Tie::First)),
 ];
 
+/// Parses the value of `resizing` into a split-brain rule; `None` if the value is unknown. Also
+/// reports an error if the cluster cannot be resized.
 pub(crate) fn read(sink: &mut Sink<'_>, word: &Spanned<String>, cluster: &Cluster) -> Option<Rule> {
-    let rule = RULES.iter().find(|rule| rule.0 == word.get_ref()).map(|rule| rule.1);
+    let rule = RULES.iter().find(|(name, _)| *name == word.get_ref()).map(|(_, rule)| *rule);
     if let Some(why) = obstacle(cluster).or(rule.is_none().then_some("this is no policy")) {
         sink.error(word, why)
             .help("remove the line: `kodo resize` writes it into a file of its own");
@@ -22,7 +24,7 @@ pub(crate) fn read(sink: &mut Sink<'_>, word: &Spanned<String>, cluster: &Cluste
     rule
 }
 
-/// Why this cannot be the larger cluster.
+/// Why `large` cannot be the larger of the two clusters in a resize; `None` if it can.
 fn obstacle(large: &Cluster) -> Option<&'static str> {
     if !large.volumes.is_empty() {
         Some("a cluster with volumes or synced directories cannot be resized while it runs")
@@ -36,10 +38,11 @@ fn obstacle(large: &Cluster) -> Option<&'static str> {
 }
 
 impl Cluster {
-    /// The value of `resizing` by which this cluster becomes `small`, or the other way round.
+    /// The value of `resizing` for a change between this cluster and `small`, which has one node
+    /// fewer. The value is the same in both directions.
     ///
     /// # Errors
-    /// Why that is impossible while it runs.
+    /// The reason why running nodes cannot make that change.
     pub fn resizing_with(&self, small: &Cluster) -> Result<&'static str, &'static str> {
         let [large, less] = [self, small].map(|cluster| cluster.engine(0));
         let stay = large.nodes.len() - 1;
@@ -51,7 +54,7 @@ impl Cluster {
                 Vec::from_iter(path.ends.iter().map(|end| end.node).filter(|node| *node < stay)),
             )
         };
-        let rules = [
+        let requirements = [
             (
                 large.nodes[..stay] == less.nodes[..],
                 "the files must have the same nodes in the same order, and one of them one more at the end",
@@ -81,10 +84,11 @@ impl Cluster {
                 "the files must have the same resources and groups",
             ),
         ];
-        if let Some(why) = rules.iter().find(|rule| !rule.0).map(|rule| rule.1).or(obstacle(self)) {
+        let unmet = requirements.iter().find(|(is_met, _)| !*is_met).map(|(_, why)| *why);
+        if let Some(why) = unmet.or(obstacle(self)) {
             return Err(why);
         }
-        RULES.iter().find(|rule| rule.1 == less.split_brain).map(|rule| rule.0).ok_or(
+        RULES.iter().find(|(_, rule)| *rule == less.split_brain).map(|(name, _)| *name).ok_or(
             "a cluster that decides by a witness or by fencing cannot be resized while it runs",
         )
     }

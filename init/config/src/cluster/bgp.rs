@@ -37,7 +37,7 @@ pub struct Announcement {
 }
 
 impl Announcement {
-    /// Whether a router gets the route to this address of the VIP.
+    /// Whether the route to `address`, an address of the VIP, is announced to the router `peer`.
     #[must_use]
     pub fn goes_to(&self, address: IpAddr, peer: IpAddr) -> bool {
         address.is_ipv4() == peer.is_ipv4() && (self.peers.is_empty() || self.peers.contains(&peer))
@@ -79,7 +79,7 @@ pub struct Peer {
 }
 
 impl Speaker {
-    /// Whether these routers get every address of its VIPs.
+    /// Whether every address of this node's routed VIPs is announced to at least one of `routers`.
     #[must_use]
     pub fn is_heard_by(&self, routers: &[IpAddr]) -> bool {
         self.vips.iter().all(|(addresses, announcement)| {
@@ -109,7 +109,9 @@ impl fmt::Display for Community {
 }
 
 impl Cluster {
-    /// The settings for the file's hash: those that release 0.3.0 has, and the others if any is used.
+    /// The BGP settings that enter the file's hash, in two parts: the settings that release 0.3.0
+    /// has, and the newer ones. The second part is `None` if all newer settings have their
+    /// defaults.
     pub(super) fn hashed_bgp(&self) -> (impl Serialize, Option<impl Serialize>) {
         let speakers =
             Vec::from_iter(self.bgp.iter().map(|Speaker { id, asn, bfd, peers, .. }| {

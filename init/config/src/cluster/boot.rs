@@ -79,7 +79,7 @@ impl Suite {
     /// The suite of new cluster files, and of every image's loaders for UEFI.
     pub const NEWEST: Suite = Suite::Trixie;
 
-    /// What users of a suite without regular support must know.
+    /// The warning to show if this Debian release no longer has regular support.
     #[must_use]
     pub fn end_of_support(self) -> Option<&'static str> {
         (self == Suite::Bookworm).then_some(

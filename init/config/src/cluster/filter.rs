@@ -32,11 +32,12 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
+    /// The name of each listener that has a `from` key, with the networks in that key.
     pub(crate) fn named(&self) -> impl Iterator<Item = (&String, &Vec<Network>)> {
         self.networks.iter()
     }
 
-    /// Those of one listener. Empty for all.
+    /// The networks from which a listener accepts clients. An empty list means any network.
     pub(crate) fn of(&self, listener: &str) -> Vec<Network> {
         self.networks.get(listener).cloned().unwrap_or_default()
     }
@@ -121,7 +122,7 @@ impl Network {
         Network(Cidr { address, prefix })
     }
 
-    /// Whether it has all addresses of another network.
+    /// Whether this network contains every address of `other`.
     pub(crate) fn covers(self, other: Network) -> bool {
         self.0.prefix <= other.0.prefix && self.0.contains(other.0.address)
     }
@@ -146,12 +147,15 @@ pub(crate) struct Ports(pub(crate) u16, pub(crate) u16);
 impl Ports {
     pub(crate) const ALL: Ports = Ports(1, u16::MAX);
 
+    /// Makes a range of one port from each port.
     pub(crate) fn each(all: impl IntoIterator<Item = u16>) -> Vec<Ports> {
         all.into_iter().map(|port| Ports(port, port)).collect()
     }
 
-    pub(crate) fn meet(self, others: &[Ports]) -> bool {
-        others.iter().any(|other| other.0 <= self.1 && self.0 <= other.1)
+    /// Whether this range has a port in common with one of `others`.
+    pub(crate) fn overlaps_any(self, others: &[Ports]) -> bool {
+        let Ports(first, last) = self;
+        others.iter().any(|&Ports(start, end)| start <= last && first <= end)
     }
 }
 

@@ -67,7 +67,7 @@ impl Proxy {
         !self.certificates.is_empty() || !self.acme.is_empty()
     }
 
-    /// What its clients speak.
+    /// The protocol that the proxy's clients use, as a URL scheme.
     #[must_use]
     pub fn scheme(&self) -> &'static str {
         match (self.tcp, self.has_tls()) {
@@ -155,6 +155,7 @@ pub(crate) enum Affinity {
 }
 
 impl ProxyRoute {
+    /// Whether the route has no condition, and so matches every request.
     pub(crate) fn matches_all(&self) -> bool {
         self.hosts.is_empty() && self.path.is_none() && self.regexes().next().is_none()
     }

@@ -69,7 +69,8 @@ impl Service {
         self.other_ports.iter().copied().chain([self.port])
     }
 
-    /// Whether it needs the right to bind ports below 1024.
+    /// Whether the service needs the right to bind ports below 1024. A generated HAProxy always
+    /// does.
     #[must_use]
     pub fn has_low_port(&self) -> bool {
         self.proxies_of.is_some() || self.ports().any(|port| port < 1024)

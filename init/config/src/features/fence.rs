@@ -31,6 +31,7 @@ pub(crate) struct Table {
     pub(crate) timeout: Option<Text<Duration>>,
 }
 
+/// Describes a BMC in one line, without its password.
 pub(super) fn summary(fence: &Fence) -> String {
     let Fence { kind, address, port, user, password: _, system, level, timeout } = fence;
     let system = system.as_ref().map_or(String::new(), |system| format!(", system {system}"));
@@ -71,10 +72,11 @@ pub(super) fn read(
         sink.error(&first.span, format!("there are {} BMCs for one node", tables.len()))
             .help(format!("keep {DEVICES} of them"));
     }
-    tables.into_iter().take(DEVICES).filter_map(|table| one(sink, table, load)).collect()
+    tables.into_iter().take(DEVICES).filter_map(|table| read_one(sink, table, load)).collect()
 }
 
-fn one(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> Option<Spanned<Fence>> {
+/// Checks one `[[node.fence]]` table. `None` if a required value is missing or invalid.
+fn read_one(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> Option<Spanned<Fence>> {
     let (span, raw) = (table.span.clone(), table.value);
     let kind = take(sink, raw.kind);
     let address = take(sink, raw.address).filter(|address| is_host(sink, address));
@@ -99,13 +101,13 @@ fn one(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> Option<Spa
     let is_text = |text: &str| {
         (1..=TEXT).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
     };
-    let (longest, odd) = match kind {
+    let (longest, forbidden) = match kind {
         FenceKind::Ipmi => (IPMI_USER, None),
-        // It separates the name from the password.
+        // A colon separates the name from the password.
         FenceKind::Redfish => (TEXT, Some(':')),
     };
     let name = user.get_ref();
-    if !is_text(name) || name.len() > longest || odd.is_some_and(|odd| name.contains(odd)) {
+    if !is_text(name) || name.len() > longest || forbidden.is_some_and(|c| name.contains(c)) {
         sink.error(&user, format!("{name:?} is not a valid BMC user name"))
             .help(format!("write up to {longest} printable ASCII characters, without spaces"));
     }

@@ -97,7 +97,8 @@ pub(crate) fn read(
 }
 
 impl Cluster {
-    /// The file's sysctls, and the one that keeps outgoing connections from taking a listener's port.
+    /// The sysctls to set on a node: those from the file, and `ip_local_reserved_ports`, which
+    /// keeps outgoing connections from taking a listener's port.
     #[must_use]
     pub fn sysctls(&self) -> Sysctls {
         let services = self.services.iter().flat_map(Service::ports);
@@ -117,6 +118,7 @@ impl Cluster {
     }
 }
 
+/// Adds the differences in `[sysctl]` to `list`.
 pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
     let rows = |file: &Cluster| {
         KNOWN.map(|(name, ..)| (name, Takes::Nothing, or_none(&file.sysctl.get(name)))).into()

@@ -71,6 +71,8 @@ pub(crate) trait Named {
 pub(crate) struct List(pub(crate) Vec<Change>);
 
 impl List {
+    /// Records a change at `place`, unless `was` and `becomes` are equal. `None` means that the
+    /// setting is absent from that file.
     pub(crate) fn push(
         &mut self,
         place: String,

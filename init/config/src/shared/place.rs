@@ -246,7 +246,8 @@ fn id(number: i64) -> Result<User, ParseError> {
     }
 }
 
-/// Whether a service may have this user number, which can come from `/etc/passwd` of its root.
+/// Checks that a service may run with this UID, which can come from `/etc/passwd` of its root. The
+/// error says why it may not.
 pub fn may_be(number: u32) -> Result<(), String> {
     id(i64::from(number)).map(drop).map_err(|error| error.message)
 }

@@ -39,7 +39,7 @@ pub(crate) struct Resources {
 }
 
 impl Resources {
-    /// Adds a resource by its name, which must be unique.
+    /// Registers a resource's name, and reports an error if the name is already in use.
     pub(crate) fn enter(&mut self, sink: &mut Sink<'_>, name: &Spanned<Name>, member: Member) {
         let place = name.span();
         let name = &name.get_ref().0;

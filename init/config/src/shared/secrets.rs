@@ -53,10 +53,11 @@ pub fn beside(cluster_file: &Path) -> impl Fn(Secret, &str) -> Result<String, St
 /// A loader's answer for a [`Secret::Sealed`] that it does not read on purpose. That is not an error.
 pub(crate) const LEFT_OUT: &str = "it was left out";
 
-/// A loader's answer in the place of a file with secrets. Files with different paths get different stand-ins.
+/// Placeholder content that a loader can return instead of reading the secret file at `path`.
+/// Different paths get different placeholders.
 ///
 /// # Errors
-/// For the kinds of files that have no stand-in. The parser then skips their checks.
+/// For the kinds of files that have no placeholder. The parser then skips their checks.
 pub fn stand_in(secret: Secret, path: &str) -> Result<String, String> {
     let digits = hex(&sha256(path));
     match secret {
@@ -67,7 +68,8 @@ pub fn stand_in(secret: Secret, path: &str) -> Result<String, String> {
     }
 }
 
-/// The name in an image's `/etc/kodo` of a file that the cluster file names by `path`.
+/// The file name under which an image stores, in `/etc/kodo`, the secret that the cluster file
+/// refers to as `path`.
 #[must_use]
 pub fn carried(secret: Secret, path: &str) -> String {
     let digest = &hex(&sha256(path))[..16];

@@ -38,10 +38,10 @@ impl Parse for Size {
     }
 }
 
-/// Reads a size from a command line.
+/// Parses a size such as `64M` from a command line, and returns it in bytes.
 ///
 /// # Errors
-/// How to write one.
+/// A text that explains how to write a size.
 pub fn parse_size(text: &str) -> Result<u64, String> {
     Size::parse(text).map(|size| size.0).map_err(|error| error.help.unwrap_or(error.message))
 }

@@ -78,7 +78,7 @@ fn line(before: &[u8]) -> usize {
     before.iter().filter(|byte| **byte == b'\n').count() + 1
 }
 
-/// The line, from 1, on which a table of a cluster file begins: the one at `position` in this array.
+/// The line number, counted from 1, of the `[[array]]` table at `position` in a cluster file.
 #[must_use]
 pub fn line_of_table(text: &str, array: &str, position: usize) -> Option<usize> {
     let file = toml::de::DeTable::parse(text).ok()?;

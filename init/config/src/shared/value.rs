@@ -78,13 +78,13 @@ pub(crate) trait Parse: Sized {
     fn number(_number: i64) -> Option<Result<Self, ParseError>> {
         None
     }
-    /// Its values, if there is a fixed set.
+    /// The values that the type allows; empty if it has no fixed set.
     fn choices() -> Vec<&'static str> {
         Vec::new()
     }
 }
 
-/// What a value of a wrong type should have been.
+/// The text after "expected" in a type error: `what`, followed by any `choices`.
 fn expected(what: &str, choices: Vec<&str>) -> String {
     if choices.is_empty() { what.to_owned() } else { format!("{what}: {}", one_of(choices)) }
 }
@@ -234,7 +234,8 @@ impl Parse for Name {
     }
 }
 
-/// Small numbers usually mean seconds, as in the files of Heartbeat, keepalived and routers.
+/// Appends the unit that the author of a bare number probably meant. Small numbers usually mean
+/// seconds, as in the files of Heartbeat, keepalived and routers.
 fn with_likely_unit(number: u64) -> String {
     format!("{number}{}", if number < 100 { "s" } else { "ms" })
 }

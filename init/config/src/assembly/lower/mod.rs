@@ -82,12 +82,14 @@ impl Cluster {
             has_peers: self.speaker(&self.nodes[position]).is_some(),
             drills: self.drills,
             balanced: self.groups_with(|_| true) | self.gateway().map_or(0, |at| 1 << at),
-            port_shared: self.groups_with(|group| self.listener_on_port_of(group).is_some())
+            port_shared: self.groups_with(|balancer| self.listener_on_port_of(balancer).is_some())
                 | self.translator().map_or(0, |at| 1 << at),
             proxy_notice: self.proxy_notice(position),
         })
     }
 
+    /// The longest time in which a proxy's health checks notice that a server on the node at
+    /// `position` has stopped. Zero if no proxy has a server on that node.
     fn proxy_notice(&self, position: usize) -> core::time::Duration {
         let own = || self.nodes[position].nics.iter().flat_map(|nic| &nic.addresses);
         let routes = self.proxies.iter().flat_map(|proxy| &proxy.routes);
@@ -100,7 +102,7 @@ impl Cluster {
             .unwrap_or_default()
     }
 
-    /// One bit for each group that has such a balancer.
+    /// A mask with one bit for each group that has a balancer for which `selected` is true.
     fn groups_with(&self, selected: impl Fn(&kodo_settings::balancer::Balancer) -> bool) -> u64 {
         let has = |name: &str| {
             self.balancers.iter().any(|balancer| balancer.group == name && selected(balancer))

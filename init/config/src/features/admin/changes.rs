@@ -3,6 +3,7 @@
 use crate::cluster::{Admin, Token};
 use crate::shared::changes::{List, Named, Row, Takes, secret, word};
 
+/// Adds the differences in `[admin]` to `list`: the port, the tokens and the TLS settings.
 pub(crate) fn compare(list: &mut List, old: Option<&Admin>, new: Option<&Admin>) {
     let port = |admin: &Admin| {
         let Admin { port, tokens: _, tls: _ } = admin;

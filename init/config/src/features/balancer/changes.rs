@@ -7,9 +7,10 @@ use crate::cluster::Cluster;
 use crate::shared::changes::{List, MODULES};
 use crate::shared::changes::{Named, Row, Takes, each, or_none, time};
 
+/// Adds the differences in `[[balancer]]` and `[balancing]` to `list`.
 pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
     list.named("balancer", &old.balancers, &new.balancers);
-    let modules = lacking(&old.balancers, &new.balancers);
+    let modules = missing_kernel_support(&old.balancers, &new.balancers);
     list.push(MODULES.to_owned(), None, modules.map(str::to_owned), Takes::Images);
     let timeouts = |file: &Cluster| {
         file.balancing.all().map(|(key, timeout)| (key, Takes::Nothing, time(timeout))).into()
@@ -57,8 +58,8 @@ impl Named for Balancer {
     }
 }
 
-/// The kernel support that only the new balancers need.
-fn lacking(old: &[Balancer], new: &[Balancer]) -> Option<&'static str> {
+/// Names a kernel feature that the `new` balancers need and the `old` ones do not.
+fn missing_kernel_support(old: &[Balancer], new: &[Balancer]) -> Option<&'static str> {
     let known = modules(old);
     if old.is_empty() && !new.is_empty() {
         Some("IPVS")

@@ -39,6 +39,8 @@ enum Status {
     Class(String),
 }
 
+/// Checks the HTTP status that a health check expects. Returns `ANY_SUCCESS` for `"2xx"`, and also
+/// after reporting any other text.
 fn status(sink: &mut Sink<'_>, written: &Spanned<Status>) -> u16 {
     match written.get_ref() {
         Status::One(status) => return sound_status(sink, &Spanned::new(written.span(), *status)),

@@ -133,7 +133,8 @@ pub fn method(balancer: &Balancer) -> String {
 }
 
 impl Cluster {
-    /// The name of a service that listens on a TCP port of this balancer, on every address.
+    /// The name of a service whose port is also a TCP port of this balancer. Services listen on
+    /// every address, so that includes the balancer's.
     #[must_use]
     pub fn listener_on_port_of(&self, balancer: &Balancer) -> Option<&str> {
         let is_tcp = balancer.protocol != Protocol::Udp;

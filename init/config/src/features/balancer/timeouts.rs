@@ -22,6 +22,7 @@ pub(crate) struct Table {
     udp_timeout: Option<Text<Duration>>,
 }
 
+/// Checks `[balancing]`. A timeout that is not set gets its default.
 pub(crate) fn read(sink: &mut Sink<'_>, table: Option<Entry<Table>>) -> Balancing {
     let Some(Entry { value: raw, .. }) = table else { return Balancing::default() };
     let mut written = [raw.tcp_timeout, raw.tcp_fin_timeout, raw.udp_timeout].into_iter();

@@ -19,16 +19,19 @@ fn family(address: IpAddr) -> &'static str {
     if address.is_ipv4() { "ipv4" } else { "ipv6" }
 }
 
+/// The host prefix of an address, such as `192.0.2.1/32`.
 fn prefix(address: IpAddr) -> String {
     format!("{address}/{}", if address.is_ipv4() { 32 } else { 128 })
 }
 
-/// A session keeps its name, and so stays up, when another one is removed.
+/// The name of the BIRD protocol for the session with `peer`. It depends only on the peer's
+/// address, so the session stays up when another session is removed.
 #[must_use]
 pub fn name(peer: &Peer) -> String {
     format!("peer_{}", peer.address).replace(['.', ':'], "_")
 }
 
+/// The `route` statement that announces one address, with its metric and its VIP's communities.
 fn route(speaker: &Speaker, &(address, preference): &(IpAddr, Preference)) -> String {
     let metric = match preference {
         Preference::Leaving => LEAVING,
@@ -51,8 +54,10 @@ fn route(speaker: &Speaker, &(address, preference): &(IpAddr, Preference)) -> St
     )
 }
 
-/// The statements that select and rank the routes for a peer. A MED does not leave the router's AS, so a
-/// leaving route also gets GRACEFUL_SHUTDOWN (RFC 8326), and the lowest local preference or a longer path.
+/// The body of the export filter for a peer, which selects and ranks the routes.
+///
+/// A MED does not leave the router's AS, so a route that is about to be withdrawn also gets
+/// GRACEFUL_SHUTDOWN (RFC 8326), and either the lowest local preference or a longer AS path.
 fn export(Speaker { asn, vips, .. }: &Speaker, peer: &Peer) -> String {
     let others = vips.iter().flat_map(|(addresses, announcement)| {
         addresses.iter().filter(|address| {
@@ -76,6 +81,7 @@ fn export(Speaker { asn, vips, .. }: &Speaker, peer: &Peer) -> String {
     )
 }
 
+/// The `protocol bgp` block for one peer.
 fn session(speaker: &Speaker, peer: &Peer) -> String {
     let Peer {
         address,
@@ -100,7 +106,7 @@ fn session(speaker: &Speaker, peer: &Peer) -> String {
     )
 }
 
-/// The configuration of a node that announces these addresses.
+/// The whole BIRD configuration of a node that announces the addresses in `routes`.
 #[must_use]
 pub fn configuration(
     speaker @ Speaker { id, bfd, peers, .. }: &Speaker,

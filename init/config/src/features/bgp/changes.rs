@@ -5,6 +5,7 @@ use crate::cluster::{Cluster, Session, Speaker};
 use crate::shared::changes::{List, Takes};
 use crate::shared::time::Show;
 
+/// Adds one change to `list` for each node whose BGP settings differ.
 pub(crate) fn compare(list: &mut List, both @ [_, new_file]: [&Cluster; 2]) {
     for node in &new_file.nodes {
         let [old, new] = both.map(|file| file.speaker(node));
@@ -17,16 +18,17 @@ pub(crate) fn compare(list: &mut List, both @ [_, new_file]: [&Cluster; 2]) {
 }
 
 impl Speaker {
-    /// One line for a list of changes.
+    /// Describes these settings in one line, for a list of changes. Passwords are not shown: the
+    /// line only notes a password that differs from the one in `old`.
     fn summary(&self, old: Option<&Speaker>) -> String {
         let peers = self.peers.iter().map(|peer| {
-            let is_other = old
+            let has_new_password = old
                 .iter()
                 .flat_map(|old| &old.peers)
                 .any(|old| old.address == peer.address && old.password != peer.password);
             let Session { bfd, hold_time, ttl_security, multihop } = peer.session;
             let settings = [
-                is_other.then(|| " with another password".to_owned()),
+                has_new_password.then(|| " with another password".to_owned()),
                 (!bfd).then(|| " without BFD".to_owned()),
                 (hold_time != HOLD_TIME)
                     .then(|| format!(" with a hold time of {}", Show(hold_time))),

@@ -50,6 +50,7 @@ pub(crate) struct PeerTable {
     multihop: Option<Spanned<u8>>,
 }
 
+/// Returns an AS number, and reports an error if it is reserved.
 fn asn(sink: &mut Sink<'_>, number: &Spanned<u32>) -> u32 {
     if [0, 23_456, 65_535, u32::MAX].contains(number.get_ref()) {
         sink.error(number, "this AS number is reserved").help("private ones are 64512 to 65534");
@@ -57,10 +58,11 @@ fn asn(sink: &mut Sink<'_>, number: &Spanned<u32>) -> u32 {
     *number.get_ref()
 }
 
-/// The address from which a node reaches a router.
+/// The node's own address in the network of `peer`. For a multihop peer in no such network, the
+/// address in the network of the next hop. `None` if the node cannot reach the peer.
 fn local_address(node: &Node, peer: IpAddr, is_multihop: bool) -> Option<IpAddr> {
     let ports = || Cluster::ports(node, NicRole::Lan).map(|(_, nic)| nic);
-    let beside = |router: IpAddr| {
+    let address_near = |router: IpAddr| {
         ports()
             .flat_map(|nic| &nic.addresses)
             .find(|own| own.contains(router) && own.address != router)
@@ -71,11 +73,12 @@ fn local_address(node: &Node, peer: IpAddr, is_multihop: bool) -> Option<IpAddr>
         .flat_map(|nic| &nic.gateways)
         .copied()
         .find(|gateway| gateway.is_ipv4() == peer.is_ipv4());
-    beside(peer)
-        .or_else(|| beside(route.or(gateway).filter(|_| is_multihop)?))
+    address_near(peer)
+        .or_else(|| address_near(route.or(gateway).filter(|_| is_multihop)?))
         .map(|own| own.address)
 }
 
+/// Checks one `[[node.bgp]]` table. `None` if the peer's address is invalid or unreachable.
 fn peer(
     sink: &mut Sink<'_>,
     table: PeerTable,

@@ -11,13 +11,15 @@ use crate::diagnostic::Sink;
 /// A mistake and its remedy.
 type Fault = (String, &'static str);
 
+/// Reports each routed VIP that cannot work, and warns of those whose nodes lack a gateway.
+/// `places` has the position of each VIP in the file.
 pub(super) fn validate(sink: &mut Sink<'_>, cluster: &Cluster, places: &[Range<usize>]) {
     for (at, group) in cluster.groups.iter().enumerate() {
         for member in &group.members {
             if let Member::Vip(vip) = *member
                 && cluster.vips[vip].routed
-                && let Some((what, help)) = unannounced(cluster, group, &cluster.vips[vip])
-                    .or_else(|| group.clones.and_then(|_| unshared(cluster, at)))
+                && let Some((what, help)) = announcement_fault(cluster, group, &cluster.vips[vip])
+                    .or_else(|| group.clones.and_then(|_| sharing_fault(cluster, at)))
             {
                 sink.error(&places[vip], what).help(help);
             } else if let Member::Vip(vip) = *member
@@ -31,7 +33,8 @@ pub(super) fn validate(sink: &mut Sink<'_>, cluster: &Cluster, places: &[Range<u
     }
 }
 
-/// A node that may announce a routed VIP and lacks a default route, with the IP version of that route.
+/// Finds a node that may announce this routed VIP but has no default route for one of its
+/// addresses. Returns the node's name and the IP version, 4 or 6.
 fn without_gateway<'c>(cluster: &'c Cluster, group: &Group, vip: &Vip) -> Option<(&'c str, u8)> {
     let mut nodes =
         cluster.nodes.iter().enumerate().filter(|(at, _)| vip.routed && group.may_run(*at));
@@ -44,7 +47,8 @@ fn without_gateway<'c>(cluster: &'c Cluster, group: &Group, vip: &Vip) -> Option
     })
 }
 
-fn unannounced(cluster: &Cluster, group: &Group, vip: &Vip) -> Option<Fault> {
+/// Why a node that may run `group` cannot announce this routed VIP; `None` if all of them can.
+fn announcement_fault(cluster: &Cluster, group: &Group, vip: &Vip) -> Option<Fault> {
     let is_known = |address: &&IpAddr| {
         cluster.bgp.iter().flat_map(|speaker| &speaker.peers).any(|peer| peer.address == **address)
     };
@@ -54,7 +58,7 @@ fn unannounced(cluster: &Cluster, group: &Group, vip: &Vip) -> Option<Fault> {
             "write addresses from the nodes' `bgp`",
         ));
     }
-    let nodes = cluster.nodes.iter().enumerate().filter(|node| group.may_run(node.0));
+    let nodes = cluster.nodes.iter().enumerate().filter(|(at, _)| group.may_run(*at));
     nodes.flat_map(|node| vip.addresses.iter().map(move |address| (node, address))).find_map(
         |((at, node), cidr)| {
             let (name, address) = (&node.name, cidr.address);
@@ -81,7 +85,9 @@ fn unannounced(cluster: &Cluster, group: &Group, vip: &Vip) -> Option<Fault> {
     )
 }
 
-fn unshared(cluster: &Cluster, at: usize) -> Option<Fault> {
+/// Why several nodes cannot announce the VIPs of the group at position `at` at the same time;
+/// `None` if they can.
+fn sharing_fault(cluster: &Cluster, at: usize) -> Option<Fault> {
     let group = &cluster.groups[at].name;
     let mut balancers = cluster.balancers.iter().filter(|balancer| balancer.group == *group);
     if let Some(balancer) = balancers

@@ -3,7 +3,10 @@
 use crate::cluster::{Cluster, Filter};
 use crate::shared::changes::{List, Takes};
 
-/// The image has nftables only where it is used, and its helper starts with the node.
+/// Adds the removed, added and reordered rules to `list`.
+///
+/// Turning the filter on or off needs a new image: an image has nftables only if the file uses it,
+/// and the filter's helper starts at boot.
 pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
     let [was, is] =
         both.map(|file| file.filter.as_ref().map(Filter::summaries).unwrap_or_default());

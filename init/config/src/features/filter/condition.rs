@@ -100,13 +100,13 @@ pub(super) fn by_version<T: Copy>(all: &[T], address: impl Fn(T) -> IpAddr) -> [
     [ipv4, ipv6]
 }
 
-/// The packets from or to one of these sockets.
+/// Selects the packets whose source or destination, as `side` says, is one of these sockets.
 pub(super) fn sockets(protocol: IpProtocol, side: Side, all: &[SocketAddr]) -> Selection {
     any_of(by_version(all, |socket| socket.ip()).map(|all| Condition::Socket(protocol, side, all)))
 }
 
 impl Condition {
-    /// Whether its list is empty, so that it never holds.
+    /// Whether the condition has an empty list, and so matches no packet.
     pub(super) fn is_impossible(&self) -> bool {
         match self {
             Condition::Link(_, links) | Condition::ChangesLink(links) => links.is_empty(),
@@ -119,7 +119,7 @@ impl Condition {
         }
     }
 
-    /// Whether it excludes nothing.
+    /// Whether the condition excludes an empty list of networks, and so matches every packet.
     pub(super) fn is_trivial(&self) -> bool {
         matches!(self, Condition::NotAddress(_, networks) if networks.is_empty())
     }
@@ -129,7 +129,7 @@ fn family(address: IpAddr) -> &'static str {
     if address.is_ipv4() { "ip" } else { "ip6" }
 }
 
-/// A value, or a set of several.
+/// Formats values for `nft`: a single value as it is, several as a sorted set in braces.
 fn set(values: impl IntoIterator<Item = impl Display>) -> String {
     let mut all = Vec::from_iter(values.into_iter().map(|value| value.to_string()));
     all.sort();
@@ -140,7 +140,8 @@ fn set(values: impl IntoIterator<Item = impl Display>) -> String {
     }
 }
 
-/// `nft` knows other names only from `/etc/protocols`, which a node lacks.
+/// A protocol's name for `nft`. Most protocols are written as numbers, because `nft` would look
+/// their names up in `/etc/protocols`, which a node lacks.
 fn protocol_name(protocol: &IpProtocol) -> String {
     match *protocol {
         IpProtocol::TCP => "tcp".to_owned(),
@@ -156,20 +157,27 @@ impl Side {
         self.choose(Side::Destination, Side::Source)
     }
 
+    /// Returns the argument that belongs to this side.
     pub(super) fn choose<T>(self, source: T, destination: T) -> T {
         if self == Side::Source { source } else { destination }
     }
 
+    /// The `nft` field for this side's address, such as `ip saddr`. `example` sets the IP version.
     fn address_field(self, example: IpAddr) -> String {
         format!("{} {}", family(example), self.choose("saddr", "daddr"))
     }
 
+    /// The `nft` field for this side's port, such as `tcp dport`.
     fn port_field(self, protocol: IpProtocol) -> String {
         format!("{} {}", protocol_name(&protocol), self.choose("sport", "dport"))
     }
 }
 
-/// The quoted destination lies 16 or 24 bytes after the error's header.
+/// The `nft` match for ICMP errors about packets that were sent to one of `addresses`. The list
+/// must not be empty, and must have one IP version.
+///
+/// An error quotes the packet after its own header of 8 bytes. The destination is at byte 16 of the
+/// quoted IPv4 header, or at byte 24 for IPv6.
 fn error_about(addresses: &[IpAddr]) -> String {
     let bits = set(addresses.iter().map(|address| match address {
         IpAddr::V4(address) => format!("{:#x}", address.to_bits()),

@@ -14,7 +14,8 @@ use crate::cluster::{Cluster, Network, Nic, NicRole};
 
 const OPEN: &str = "open connections";
 
-/// The networks on a port, and those behind its routers.
+/// Returns the networks that a port is attached to, and the networks of its static routes other
+/// than default routes.
 fn networks(nic: &Nic) -> [Vec<Network>; 2] {
     let routed =
         nic.routes.iter().map(|route| Network(route.to)).filter(|network| network.0.prefix > 0);
@@ -22,7 +23,8 @@ fn networks(nic: &Nic) -> [Vec<Network>; 2] {
 }
 
 impl Rules<'_> {
-    pub(super) fn forward(&mut self) {
+    /// Adds the rules of the forward chain, if the node forwards on any port.
+    pub(super) fn add_forward_rules(&mut self) {
         let (filter, node, own) = (self.filter, self.node, self.filter.lines.own);
         if !node.nics.iter().any(|nic| nic.forward) {
             return;
@@ -31,7 +33,7 @@ impl Rules<'_> {
         if let Some(mss) = filter.clamp_mss {
             self.clamp_mss(vec![Vec::new()], mss);
         }
-        let [first, rest] = self.written();
+        let [first, rest] = self.written_rules();
         let open: &[_] = match first.is_empty() {
             true => &[Tracking::EstablishedOrRelated],
             // The packets of clients go on, so that a new rule also denies their open connections.
@@ -70,7 +72,7 @@ impl Rules<'_> {
         self.drop_the_rest();
     }
 
-    /// Lowers the segment size that these packets announce.
+    /// Adds rules that lower the maximum segment size in the SYNs among `packets`.
     fn clamp_mss(&mut self, packets: Selection, mss: Mss) {
         self.add(
             self.filter.lines.own,
@@ -80,7 +82,8 @@ impl Rules<'_> {
         );
     }
 
-    /// The packets of a balancer's clients are input, where nftables does not know a route's MTU.
+    /// Adds MSS clamping for the clients of balancers. Their packets pass the input chain, where
+    /// nftables does not know a route's MTU, so the smallest MTU of the LAN ports is used instead.
     pub(super) fn clamp_mss_of_balancers(&mut self) {
         let Some(mss) = self.filter.clamp_mss else { return };
         let mtus =
@@ -98,8 +101,8 @@ impl Rules<'_> {
         }
     }
 
-    /// The networks of all LANs but this one.
-    fn networks_beside(&self, lan: usize) -> Vec<Network> {
+    /// The networks of all LANs except `lan`, including those of their routes and VIPs.
+    fn other_lans_networks(&self, lan: usize) -> Vec<Network> {
         let ports =
             Cluster::ports(self.node, NicRole::Lan).enumerate().filter(|(other, _)| *other != lan);
         let vips = self
@@ -117,7 +120,7 @@ impl Rules<'_> {
     /// Drops packets whose source belongs to another port.
     fn drop_forged_sources(&mut self) {
         for (lan, (link, nic)) in Cluster::ports(self.node, NicRole::Lan).enumerate() {
-            let ([near, routed], others) = (networks(nic), self.networks_beside(lan));
+            let ([near, routed], others) = (networks(nic), self.other_lans_networks(lan));
             let from = Traffic { from: near, ..Traffic::default() };
             let mut sources =
                 if from.from.is_empty() { Vec::new() } else { from.matches(self.node) };
@@ -139,8 +142,10 @@ impl Rules<'_> {
         }
     }
 
+    /// Adds rules that forward the replies of a balancer's real servers, and with NAT also the ICMP
+    /// errors about those servers. `line` is the balancer's line in the cluster file.
     fn admit_answers(&mut self, balancer: &Balancer, line: u32) {
-        let servers = implied::answerers(balancer);
+        let servers = implied::reply_sources(balancer);
         if servers.is_empty() {
             return;
         }
@@ -176,22 +181,27 @@ impl Rules<'_> {
         self.add(line, &format!("answers of balancer {}", balancer.name), matches, Action::Accept);
     }
 
-    /// An invalid packet is not translated, and would leave with its private address. But between a host and
-    /// a router on one LAN, the node sees only one direction, and so takes most of TCP for invalid.
+    /// Adds rules that drop the packets that connection tracking finds invalid. NAT skips such a
+    /// packet, so it would leave with its private source address.
+    ///
+    /// A packet that leaves on the LAN on which it arrived is dropped only if NAT applies to it.
+    /// Between a host and a router on one LAN the node sees only one direction, so most TCP packets
+    /// look invalid.
     fn drop_invalid(&mut self) {
         let (own, node) = (self.filter.lines.own, self.node);
         let routed = any_of([Condition::ChangesLink(links(node, NicRole::Lan).collect())]);
-        let may_turn = |nat: &&Nat| {
-            !covers(&self.networks_beside(nat.lan), &nat.inside())
-                || self.networks_beside(nat.lan).is_empty()
+        let may_stay_on_lan = |nat: &&Nat| {
+            !covers(&self.other_lans_networks(nat.lan), &nat.inside())
+                || self.other_lans_networks(nat.lan).is_empty()
         };
-        let translated = self.filter.nat.iter().filter(may_turn).flat_map(|nat| nat.leaving(node));
+        let translated = self.filter.nat.iter().filter(may_stay_on_lan).flat_map(|nat| nat.leaving(node));
         let invalid = |packets| [vec![Condition::Tracked(Tracking::Invalid)], packets].concat();
         let matches = routed.into_iter().chain(translated).map(invalid).collect();
         self.add(own, "invalid", matches, Action::Drop);
     }
 
-    /// One-to-one NAT opens nothing.
+    /// Adds rules that accept the connections to forwarded ports. One-to-one NAT gets no such rule:
+    /// its traffic needs a `[[filter.allow]]`.
     fn admit_forwarded_ports(&mut self) {
         let tables = self.filter.nat.iter().filter(|nat| nat.to.is_some() && !nat.is_one_to_one);
         let Some(first) = tables.clone().next() else { return };

@@ -16,6 +16,7 @@ pub(super) struct Listener {
     pub(super) traffic: Traffic,
 }
 
+/// The static addresses of all nodes, each as a network of one host.
 pub(super) fn addresses(nodes: &[Node]) -> Vec<Network> {
     nodes
         .iter()
@@ -25,11 +26,13 @@ pub(super) fn addresses(nodes: &[Node]) -> Vec<Network> {
         .collect()
 }
 
-/// A file without a filter has no [`Lines`].
-fn or_zero(lines: &[u32]) -> impl Iterator<Item = &u32> {
+/// The line numbers, followed by endless zeros: a file without a filter has empty [`Lines`].
+fn padded_with_zeros(lines: &[u32]) -> impl Iterator<Item = &u32> {
     lines.iter().chain(core::iter::repeat(&0))
 }
 
+/// Everything that accepts traffic on a node, with the traffic that it accepts: balancers, proxies,
+/// services, the API, SNMP, BGP and network boot.
 pub(super) fn listeners(
     cluster: &Cluster,
     Filter { lines, admin_from, snmp_from, clients, .. }: &Filter,
@@ -39,7 +42,7 @@ pub(super) fn listeners(
         traffic.from.extend(clients.of(&name));
         all.push(Listener { line: *line, name, traffic });
     };
-    for (balancer, line) in cluster.balancers.iter().zip(or_zero(&lines.balancers)) {
+    for (balancer, line) in cluster.balancers.iter().zip(padded_with_zeros(&lines.balancers)) {
         let mut traffic = Traffic { to: vec![balancer.address.into()], ..none() };
         *(if balancer.protocol == Protocol::Udp { &mut traffic.udp } else { &mut traffic.tcp }) =
             if has_all_ports(balancer) {
@@ -49,7 +52,7 @@ pub(super) fn listeners(
             };
         add(line, format!("balancer {}", balancer.name), traffic);
     }
-    for (proxy, line) in cluster.proxies.iter().zip(or_zero(&lines.proxies)) {
+    for (proxy, line) in cluster.proxies.iter().zip(padded_with_zeros(&lines.proxies)) {
         let at = |port| Traffic {
             to: proxy.addresses.iter().map(|address| (*address).into()).collect(),
             tcp: Ports::each([port]),
@@ -75,7 +78,7 @@ pub(super) fn listeners(
                 && (server.ip().is_loopback() || nodes.contains(&server.ip().into()))
         })
     };
-    for (service, line) in cluster.services.iter().zip(or_zero(&lines.services)) {
+    for (service, line) in cluster.services.iter().zip(padded_with_zeros(&lines.services)) {
         let tcp = Ports::each(service.ports().filter(|port| !is_proxied(*port)));
         let udp =
             if matches!(service.probe.kind, ProbeKind::Dns(_)) { tcp.clone() } else { Vec::new() };
@@ -120,7 +123,7 @@ pub(super) const PEERINGS: &str = "BGP and BFD";
 /// The ports of BFD over one hop and over several.
 pub(super) const BFD: [u16; 2] = [3784, 4784];
 
-/// What the routers send, if there are any.
+/// The BGP and BFD traffic from the routers to the nodes; `None` if no node has a peer.
 pub(super) fn peerings(cluster: &Cluster) -> Option<Traffic> {
     let from = Vec::from_iter(
         cluster.bgp.iter().flat_map(|speaker| &speaker.peers).map(|peer| peer.address.into()),
@@ -133,12 +136,14 @@ pub(super) fn peerings(cluster: &Cluster) -> Option<Traffic> {
     })
 }
 
+/// Whether a balancer serves every port, which is written as port 0.
 pub(super) fn has_all_ports(balancer: &Balancer) -> bool {
     balancer.ports.iter().all(|port| *port == 0)
 }
 
-/// Where a balancer's answers come from, if they pass this node.
-pub(super) fn answerers(balancer: &Balancer) -> Vec<SocketAddr> {
+/// The source addresses of the replies from a balancer's servers: the servers' own with NAT, and
+/// otherwise the balancer's. Port 0 stands for any port.
+pub(super) fn reply_sources(balancer: &Balancer) -> Vec<SocketAddr> {
     let servers = match balancer.forward {
         Forward::Nat => balancer
             .servers

@@ -64,10 +64,12 @@ pub(crate) struct Tables {
     pub(crate) deny: Vec<Entry<RuleTable>>,
 }
 
+/// The number of the line on which `span` begins, counted from 1.
 pub(crate) fn line(sink: &Sink<'_>, span: &Range<usize>) -> u32 {
     u32::try_from(sink.text(0..span.start).matches('\n').count() + 1).unwrap_or(0)
 }
 
+/// Returns the valid values of an optional list, and reports an error if the list is empty.
 fn list<T>(sink: &mut Sink<'_>, written: List<T>) -> Vec<T> {
     if let Some(empty) = written.as_ref().filter(|list| list.get_ref().is_empty()) {
         sink.error(empty, "this list is empty")
@@ -76,6 +78,7 @@ fn list<T>(sink: &mut Sink<'_>, written: List<T>) -> Vec<T> {
     plain(take_all(sink, written.map(Spanned::into_inner)))
 }
 
+/// Parses a key that has one network or a list of them. Empty if the key is missing.
 pub(crate) fn networks(sink: &mut Sink<'_>, written: Networks) -> Vec<Network> {
     list(sink, written.map(|list| Spanned::new(list.span(), items(list))))
 }
@@ -84,9 +87,10 @@ pub(crate) fn networks(sink: &mut Sink<'_>, written: Networks) -> Vec<Network> {
 fn forwards(cluster: &Cluster, lan: usize) -> bool {
     cluster
         .runners()
-        .all(|node| Cluster::ports(node, NicRole::Lan).nth(lan).is_some_and(|port| port.1.forward))
+        .all(|node| Cluster::ports(node, NicRole::Lan).nth(lan).is_some_and(|(_, nic)| nic.forward))
 }
 
+/// Checks one `[[filter.allow]]` table, or one `[[filter.deny]]` table if `denies` is set.
 fn rule(
     sink: &mut Sink<'_>,
     (denies, Entry { span, keys, value: raw }): (bool, Entry<RuleTable>),
@@ -224,6 +228,7 @@ pub(crate) fn read(
 }
 
 impl Filter {
+    /// The rules from `[[filter.allow]]`.
     fn allowed(&self) -> impl Iterator<Item = &WrittenRule> {
         self.rules.iter().filter(|rule| !rule.denies)
     }
@@ -240,7 +245,7 @@ impl Filter {
         is_used.then_some((denies, one_to_one, clients, self.clamp_mss))
     }
 
-    /// Its settings in words, to compare two files.
+    /// Describes each setting and rule in one line, so that two files can be compared.
     pub(crate) fn summaries(&self) -> Vec<String> {
         let from = |what, all: &[Network]| {
             format!(
@@ -284,7 +289,7 @@ impl Cluster {
         group.members.iter().any(is_router)
     }
 
-    /// The position of the gateway's group, if it translates.
+    /// The position of the group whose VIPs are used for NAT; `None` if the file has no `[[nat]]`.
     pub(crate) fn translator(&self) -> Option<usize> {
         self.filter.as_ref().filter(|filter| !filter.nat.is_empty())?.gateway
     }

@@ -49,7 +49,7 @@ impl fmt::Display for Nat {
     }
 }
 
-/// Checks one table, and adds it.
+/// Checks one `[[nat]]` table, and adds it to `filter`. `None` if an error prevented that.
 pub(super) fn add(
     sink: &mut Sink<'_>,
     Entry { span, value: raw, .. }: Entry<Table>,
@@ -111,7 +111,7 @@ pub(super) fn add(
     Some(())
 }
 
-/// What is wrong with a table, and the remedy.
+/// The first error in a `[[nat]]` table, as a message and a help text; `None` if it is valid.
 fn mistake(
     Nat { address, traffic, except, to, is_one_to_one, lan, .. }: &Nat,
     cluster: &Cluster,
@@ -121,13 +121,13 @@ fn mistake(
         (!traffic.has_all_protocols(), to.is_some_and(|host| host.port.is_some()));
     let inside = to.map_or(traffic.from.clone(), |target| vec![target.address.into()]);
     let lans = Cluster::ports(cluster.runners().next()?, NicRole::Lan).enumerate();
-    let mut lans = lans.filter(|(at, (_, nic))| {
+    let lans = lans.filter(|(at, (_, nic))| {
         at == lan || inside.iter().any(|network| nic.is_on_link(network.0.address))
     });
     let clashes = |other: &Traffic| {
         to.is_some()
             && other.to.contains(&(*address).into())
-            && (traffic.has_port_of(other)
+            && (traffic.shares_port_with(other)
                 || traffic.protocols.iter().any(|protocol| other.protocols.contains(protocol)))
     };
     let shares_whole =
@@ -137,7 +137,7 @@ fn mistake(
         .iter()
         .filter(|nat| shares_whole(nat) || (nat.traffic.from.is_empty() && clashes(&nat.traffic)))
         .map(|nat| nat.line);
-    let user = implied::listeners(cluster, filter)
+    let clashing_line = implied::listeners(cluster, filter)
         .into_iter()
         .filter(|listener| clashes(&listener.traffic))
         .map(|listener| listener.line)
@@ -170,14 +170,14 @@ fn mistake(
                 "use a `[[proxy]]` with `protocol = \"tcp\"`",
             )
         }
-        _ if let Some(line) = user => (
+        _ if let Some(line) = clashing_line => (
             format!("the table at line {line} uses this address or one of these ports already"),
             "use another port or another address",
         ),
         _ => (
             format!(
                 "the nodes do not forward from LAN {}",
-                lans.find(|port| !forwards(cluster, port.0))?.0 + 1
+                lans.map(|(at, _)| at).find(|at| !forwards(cluster, *at))? + 1
             ),
             "write `forward = true` in that port of each node",
         ),

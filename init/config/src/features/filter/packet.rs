@@ -64,13 +64,14 @@ struct Walk {
 }
 
 impl Walk {
+    /// Whether the packet, at this point of its way, meets a rule's condition.
     fn holds(&self, condition: &Condition) -> bool {
         let Packet { protocol, from, to } = self.packet;
         let protocol = IpProtocol(protocol);
         let is_in = |side: &Side, networks: &[Network]| {
             networks.iter().any(|network| network.0.contains(side.choose(from, to).ip()))
         };
-        let has_port = |end: SocketAddr, ports: &[Ports]| Ports(end.port(), end.port()).meet(ports);
+        let has_port = |end: SocketAddr, ports: &[Ports]| Ports(end.port(), end.port()).overlaps_any(ports);
         match condition {
             Condition::Link(side, links) => side
                 .choose(Some(self.arrives_on), self.leaves_on)
@@ -105,13 +106,15 @@ impl Walk {
         }
     }
 
+    /// Whether the packet is addressed to the node itself, and so is not routed.
     fn is_local(&self) -> bool {
         let to = self.packet.to.ip();
         to.is_multicast() || self.own_addresses.contains(&to)
     }
 
-    /// Passes a chain, and returns the action that ends it. The error is the sentence for a drop.
-    fn pass(&mut self, rules: &[TypedRule], chain: Chain) -> Result<Action, String> {
+    /// Runs the packet through a chain, and records each rule that matches. Returns the action that
+    /// ends the chain, or as the error a sentence that names the rule that drops the packet.
+    fn run_chain(&mut self, rules: &[TypedRule], chain: Chain) -> Result<Action, String> {
         for rule in rules.iter().filter(|rule| rule.chain == chain) {
             if rule.conditions.iter().all(|condition| self.holds(condition)) {
                 self.met.push(rule.printed());
@@ -127,23 +130,24 @@ impl Walk {
         Ok(Action::Accept)
     }
 
-    /// The error is the sentence for a drop.
+    /// Runs the packet through all chains in the kernel's order. Returns its fate with a sentence
+    /// that describes it, or as the error a sentence that says why the packet is dropped.
     fn follow(&mut self, cluster: &Cluster, node: &Node) -> Result<(Fate, String), String> {
         let rules = cluster
             .filter
             .as_ref()
             .map(|filter| Rules::of(cluster, filter, node))
             .unwrap_or_default();
-        self.is_tracked = self.pass(&rules, Chain::RawInput)? != Action::SkipTracking;
+        self.is_tracked = self.run_chain(&rules, Chain::RawInput)? != Action::SkipTracking;
         if self.is_tracked
-            && let Action::Dnat(host) = self.pass(&rules, Chain::DestinationNat)?
+            && let Action::Dnat(host) = self.run_chain(&rules, Chain::DestinationNat)?
         {
             self.packet.to = (host.address, host.port.unwrap_or(self.sent_to.port())).into();
         }
         if self.is_local() {
-            self.is_offered = self.pass(&rules, Chain::Input)? == Action::OfferToBalancers;
+            self.is_offered = self.run_chain(&rules, Chain::Input)? == Action::OfferToBalancers;
             let Some(receiver) = self.receiver(cluster, node) else {
-                self.pass(&rules, Chain::AfterBalancers)?;
+                self.run_chain(&rules, Chain::AfterBalancers)?;
                 return Ok((
                     Fate::Unclaimed,
                     "reaches the node, but the cluster file has nothing that listens there".into(),
@@ -162,10 +166,10 @@ impl Walk {
         let exit = route(cluster, node, to.ip())
             .ok_or_else(|| format!("dropped: {} has no route to {}", node.name, to.ip()))?;
         self.leaves_on = Some(exit + 1);
-        self.pass(&rules, Chain::Forward)?;
+        self.run_chain(&rules, Chain::Forward)?;
         let mut source = self.packet.from.ip();
         if self.is_tracked
-            && let Action::Snat(address, _) = self.pass(&rules, Chain::SourceNat)?
+            && let Action::Snat(address, _) = self.run_chain(&rules, Chain::SourceNat)?
         {
             source = address;
         }
@@ -179,7 +183,8 @@ impl Walk {
         ))
     }
 
-    /// The sentence for what takes a packet to the node.
+    /// A sentence that names the listener that receives this local packet; `None` if nothing
+    /// listens.
     fn receiver(&self, cluster: &Cluster, node: &Node) -> Option<String> {
         if [IpProtocol::ICMP, IpProtocol::ICMPV6].contains(&IpProtocol(self.packet.protocol)) {
             return Some("answered by the node".into());
@@ -231,10 +236,11 @@ fn route(cluster: &Cluster, node: &Node, address: IpAddr) -> Option<usize> {
         .map(|(_, position)| *position)
 }
 
-/// Follows a packet that arrives on the port with this name, or else where the route to its source leads.
+/// Traces a packet through a node's rules. The packet arrives on the port named `port`, or by
+/// default on the port that has the route to its source.
 ///
 /// # Errors
-/// If the port is unknown.
+/// If the port is unknown, or if no port is named and the node has no route to the source.
 pub fn follow(
     cluster: &Cluster,
     node: &Node,

@@ -27,6 +27,7 @@ pub(super) struct TypedRule {
 }
 
 impl TypedRule {
+    /// Converts the rule's conditions and action to `nft` syntax.
     pub(super) fn printed(&self) -> Rule {
         Rule {
             chain: self.chain,
@@ -68,14 +69,16 @@ impl<'a> Rules<'a> {
         let listeners = implied::listeners(cluster, filter);
         let mut rules =
             Rules { cluster, filter, node, listeners, chain: Chain::Input, all: Vec::new() };
-        rules.input();
-        rules.forward();
-        rules.translate();
+        rules.add_input_rules();
+        rules.add_forward_rules();
+        rules.add_nat_rules();
         rules.exempt_from_tracking();
         rules.all.sort_by_key(|rule| rule.chain);
         rules.all
     }
 
+    /// Adds one rule to the current chain for each alternative in `packets`, except for those that
+    /// can never match. `line` is the line of the cluster file that causes the rules.
     pub(super) fn add(&mut self, line: u32, reason: &str, packets: Selection, action: Action) {
         for mut conditions in packets {
             conditions.retain(|condition| !condition.is_trivial());
@@ -93,15 +96,17 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// Adds a rule that admits other hosts than the nodes.
+    /// Adds rules that accept `packets`, and marks them as public: they admit hosts other than the
+    /// nodes.
     fn admit(&mut self, line: u32, reason: &str, packets: Selection) {
         let first = self.all.len();
         self.add(line, reason, packets, Action::Accept);
         self.all[first..].iter_mut().for_each(|rule| rule.is_public = true);
     }
 
-    /// The file's rules for the present chain: up to the last one that denies, and the rest.
-    pub(super) fn written(&self) -> [Vec<&'a WrittenRule>; 2] {
+    /// The cluster file's rules for the current chain, in two parts: all rules up to and including
+    /// the last deny rule, and the allow rules after it.
+    pub(super) fn written_rules(&self) -> [Vec<&'a WrittenRule>; 2] {
         let is_forward = self.chain == Chain::Forward;
         let mut first =
             Vec::from_iter(self.filter.rules.iter().filter(|rule| rule.forward == is_forward));
@@ -110,6 +115,7 @@ impl<'a> Rules<'a> {
         [first, rest]
     }
 
+    /// Adds rules from `[[filter.allow]]` and `[[filter.deny]]` to the current chain.
     pub(super) fn add_written(&mut self, rules: &[&WrittenRule]) {
         for WrittenRule { line, denies, traffic, .. } in rules {
             match denies {
@@ -119,6 +125,7 @@ impl<'a> Rules<'a> {
         }
     }
 
+    /// Ends the current chain with a rule that drops everything, if the file has `[filter]`.
     pub(super) fn drop_the_rest(&mut self) {
         self.add(
             self.filter.lines.own,
@@ -128,14 +135,16 @@ impl<'a> Rules<'a> {
         );
     }
 
-    /// Only IPVS knows the ports of data connections. It is offered all, and what it leaves is dropped.
-    fn passive_ftp(&mut self) {
+    /// Adds the rules for the data connections of FTP balancers. Only IPVS knows their ports, so
+    /// all ports from 1024 on are passed to IPVS, and a later chain drops the packets that IPVS
+    /// leaves.
+    fn admit_passive_ftp(&mut self) {
         for (balancer, line) in self
             .cluster
             .balancers
             .iter()
             .zip(&self.filter.lines.balancers)
-            .filter(|balancer| balancer.0.protocol == Protocol::Ftp)
+            .filter(|(balancer, _)| balancer.protocol == Protocol::Ftp)
         {
             self.chain = Chain::AfterBalancers;
             self.add(*line, "not passive FTP", any_of([Condition::Offered]), Action::Drop);
@@ -155,7 +164,8 @@ impl<'a> Rules<'a> {
         }
     }
 
-    fn input(&mut self) {
+    /// Adds the rules for packets that are addressed to the node itself.
+    fn add_input_rules(&mut self) {
         let (cluster, filter, node, own) =
             (self.cluster, self.filter, self.node, self.filter.lines.own);
         // The kernel would reset a connection whose entry is late. FTP's are picked up after a failover.
@@ -228,22 +238,23 @@ impl<'a> Rules<'a> {
         let (routers, clients): (Vec<_>, Vec<_>) = implied::listeners(cluster, filter)
             .into_iter()
             .partition(|listener| listener.name == implied::PEERINGS);
-        let [first, rest] = self.written();
+        let [first, rest] = self.written_rules();
         self.admit_listeners(&routers);
         self.add_written(&first);
         self.add(own, "ping", any_of(ICMP.map(Condition::Ping)), Action::Accept);
         self.admit_listeners(&clients);
         self.add_written(&rest);
-        self.passive_ftp();
+        self.admit_passive_ftp();
         self.drop_the_rest();
     }
 
+    /// Adds rules that accept the clients of each listener.
     fn admit_listeners(&mut self, listeners: &[Listener]) {
         for Listener { line, name, traffic } in listeners {
             self.admit(*line, name, traffic.matches(self.node));
             // A service's rule would open its port on this VIP too.
             let shares_port = |other: &Listener| {
-                other.traffic.to.is_empty() && other.traffic.has_port_of(traffic)
+                other.traffic.to.is_empty() && other.traffic.shares_port_with(traffic)
             };
             if !traffic.from.is_empty()
                 && !traffic.to.is_empty()

@@ -18,7 +18,7 @@ const LOG: &str = "limit rate 10/second burst 30 packets log snaplen 64";
 /// Packets and bytes, by the name of their counter.
 pub type Counts = BTreeMap<String, [u64; 2]>;
 
-/// A chain's name, and its place in the kernel.
+/// A chain's name, and its type, hook and priority in `nft` syntax.
 #[must_use]
 pub fn hook(chain: Chain) -> (&'static str, &'static str) {
     match chain {
@@ -32,7 +32,7 @@ pub fn hook(chain: Chain) -> (&'static str, &'static str) {
     }
 }
 
-/// The commands that replace a table. Only one that exists can be deleted.
+/// The commands that replace a table. They first create it, because deleting a missing table fails.
 fn table(name: &str, content: &str) -> String {
     format!("table inet {name}\ndelete table inet {name}\ntable inet {name} {{\n{content}}}\n")
 }
@@ -53,13 +53,13 @@ pub fn counters(rules: &[Rule]) -> Vec<String> {
     names
 }
 
-/// The script that loads these rules, and ends a trial.
+/// The `nft` script that loads these rules, and removes the rules of any [`trial`].
 #[must_use]
 pub fn script(rules: &[Rule]) -> String {
     script_with_counts(rules, &Counts::new())
 }
 
-/// The same with counters that go on from these values.
+/// Like [`script`], but the counters start at the values in `counts`.
 #[must_use]
 pub fn script_with_counts(rules: &[Rule], counts: &Counts) -> String {
     let (names, mut text, mut chains) =
@@ -88,8 +88,8 @@ pub fn script_with_counts(rules: &[Rule], counts: &Counts) -> String {
     table("kodo-filter", &text) + &table(TRIAL, "")
 }
 
-/// Applies these rules to the API's port too. The kernel ends that after `time`, whatever happens to
-/// the process that runs the script.
+/// The `nft` script that tries new input rules on the API's TCP `port`, in addition to the active
+/// rules. The kernel ends the trial after `time`, even if the process that ran the script dies.
 #[must_use]
 pub fn trial(rules: &[Rule], port: u16, time: Duration) -> String {
     let lines = String::from_iter(

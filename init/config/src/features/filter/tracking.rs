@@ -17,16 +17,17 @@ use crate::features::balancer;
 const IPVS: Ports = Ports(8848, 8850);
 
 impl Rules<'_> {
-    /// The TCP and UDP ports that are not tracked on an address whose other ports are.
-    pub(super) fn served(&self, address: IpAddr) -> [Vec<Ports>; 2] {
+    /// The TCP ports and the UDP ports of the listeners on `address` that skip connection tracking.
+    /// Ports that FTP or port forwarding uses stay tracked, and are left out.
+    pub(super) fn untracked_ports(&self, address: IpAddr) -> [Vec<Ports>; 2] {
         let ftp = Ports::each(balancer::ftp_ports(&self.cluster.balancers));
         [0, 1].map(|protocol| {
             let is_tracked = |own: &Ports| {
-                own.meet(&ftp)
+                own.overlaps_any(&ftp)
                     || self.filter.nat.iter().any(|nat| {
                         nat.address == address
                             && nat.to.is_some()
-                            && own.meet(nat.traffic.ports()[protocol])
+                            && own.overlaps_any(nat.traffic.ports()[protocol])
                     })
             };
             self.listeners
@@ -39,18 +40,22 @@ impl Rules<'_> {
         })
     }
 
-    /// The largest range from 1024 on without those: answers to them would not be translated.
+    /// The largest range of ports from 1024 on that source NAT may use on `address`. It avoids the
+    /// untracked ports, because replies to those would not be translated.
     pub(super) fn free_ports(&self, address: IpAddr) -> Option<Ports> {
         let mut taken =
-            [self.served(address).concat(), vec![Ports(0, 1023), Ports(u16::MAX, u16::MAX)]]
+            [self.untracked_ports(address).concat(), vec![Ports(0, 1023), Ports(u16::MAX, u16::MAX)]]
                 .concat();
         taken.sort();
-        let gaps = taken
-            .windows(2)
-            .map(|pair| Ports(pair[0].1.saturating_add(1).max(1024), pair[1].0 - 1));
-        gaps.filter(|gap| gap.0 < gap.1).max_by_key(|gap| gap.1 - gap.0)
+        let gaps = taken.windows(2).map(|pair| {
+            let (Ports(_, end), Ports(next, _)) = (pair[0], pair[1]);
+            Ports(end.saturating_add(1).max(1024), next - 1)
+        });
+        gaps.filter(|&Ports(first, last)| first < last)
+            .max_by_key(|&Ports(first, last)| last - first)
     }
 
+    /// Adds the rules of the raw chains, which decide which packets skip connection tracking.
     pub(super) fn exempt_from_tracking(&mut self) {
         let (cluster, filter, line) = (self.cluster, self.filter, self.filter.lines.own);
         let ftp = cluster
@@ -83,7 +88,7 @@ impl Rules<'_> {
             self.chain = chain;
             for address in &tracked {
                 let (vip, [tcp, udp]) =
-                    (Condition::Address(own, vec![(*address).into()]), self.served(*address));
+                    (Condition::Address(own, vec![(*address).into()]), self.untracked_ports(*address));
                 let listeners =
                     [(IpProtocol::TCP, tcp), (IpProtocol::UDP, udp)].map(|(protocol, ports)| {
                         vec![vip.clone(), Condition::Port(protocol, own, ports)]
@@ -116,7 +121,7 @@ impl Rules<'_> {
                     .balancers
                     .iter()
                     .filter(|balancer| balancer.protocol == protocol)
-                    .flat_map(implied::answerers),
+                    .flat_map(implied::reply_sources),
             );
             all.retain(|server| {
                 !filter.nat.iter().filter_map(|nat| nat.to).any(|target| {

@@ -8,20 +8,22 @@ use crate::cluster::filter::{IpProtocol, Ports, Traffic};
 use crate::cluster::{Cluster, Network, NicRole, Node};
 use crate::shared::changes::each;
 
-/// Whether these networks have all addresses of the others. An empty list means all addresses.
+/// Whether `own` contains every network in `others`. An empty list means all addresses.
 pub(super) fn covers(own: &[Network], others: &[Network]) -> bool {
     own.is_empty()
         || (!others.is_empty()
             && others.iter().all(|other| own.iter().any(|own| own.covers(*other))))
 }
 
-/// The groups of a node's links with this role. The net helper numbers each port's link, from 1.
+/// The interface group numbers of a node's ports with this role. The net helper puts each port's
+/// link in a group whose number is the port's position, counted from 1.
 pub(super) fn links(node: &Node, role: NicRole) -> impl Iterator<Item = usize> {
-    Cluster::ports(node, role).map(|port| port.0 + 1)
+    Cluster::ports(node, role).map(|(position, _)| position + 1)
 }
 
 impl Traffic {
-    /// The conditions of the rules that select it on a node: one for each family and protocol.
+    /// The conditions that select this traffic on a node: one alternative for each IP version and
+    /// protocol.
     pub(super) fn matches(&self, node: &Node) -> Selection {
         let mut on_links = Vec::new();
         for (side, lan) in [Side::Source, Side::Destination].into_iter().zip(self.lans) {
@@ -53,7 +55,7 @@ impl Traffic {
         self.tcp.is_empty() && self.udp.is_empty() && self.protocols.is_empty()
     }
 
-    /// The ports that it selects of TCP and of UDP.
+    /// The selected TCP ports, and the selected UDP ports.
     pub(super) fn ports(&self) -> [&[Ports]; 2] {
         [(IpProtocol::TCP, &self.tcp), (IpProtocol::UDP, &self.udp)].map(|(protocol, ports)| {
             match self.has_all_protocols() || self.protocols.contains(&protocol) {
@@ -63,15 +65,15 @@ impl Traffic {
         })
     }
 
-    /// Whether both select some port.
-    pub(super) fn has_port_of(&self, other: &Traffic) -> bool {
+    /// Whether a TCP or UDP port is selected by both `self` and `other`.
+    pub(super) fn shares_port_with(&self, other: &Traffic) -> bool {
         self.ports()
             .into_iter()
             .zip(other.ports())
-            .any(|(own, theirs)| own.iter().any(|ports| ports.meet(theirs)))
+            .any(|(own, theirs)| own.iter().any(|ports| ports.overlaps_any(theirs)))
     }
 
-    /// Whether it selects all that another one does.
+    /// Whether `self` selects every packet that `other` selects.
     pub(super) fn covers(&self, other: &Traffic) -> bool {
         let has_ports = |(own, theirs): (&[Ports], &[Ports])| {
             theirs.iter().all(|ports| own.iter().any(|own| own.0 <= ports.0 && ports.1 <= own.1))
@@ -86,6 +88,7 @@ impl Traffic {
             && has_protocols
     }
 
+    /// Whether `address` is among the selected destinations.
     pub(super) fn reaches(&self, address: IpAddr) -> bool {
         self.to.is_empty() || self.to.iter().any(|network| network.0.contains(address))
     }

@@ -4,11 +4,11 @@ use kodo_settings::filter::{Chain, Forwarding, SourceNat, Translations};
 
 use super::condition::{Action, Condition, Selection, Side, and};
 use super::rules::Rules;
-use crate::cluster::filter::{IpProtocol, Nat, Traffic};
+use crate::cluster::filter::{IpProtocol, Nat, Ports, Traffic};
 use crate::cluster::{Filter, Network, Node};
 
 impl Nat {
-    /// The hosts that appear as the VIP. Empty for port forwarding.
+    /// The inside hosts whose source address is translated to the VIP. Empty for port forwarding.
     pub(super) fn inside(&self) -> Vec<Network> {
         match self.to {
             Some(host) => Vec::from_iter(self.is_one_to_one.then(|| host.address.into())),
@@ -16,7 +16,8 @@ impl Nat {
         }
     }
 
-    /// The conditions for the packets of these hosts that are translated.
+    /// Selects the packets whose source is translated: those from the inside hosts that leave on
+    /// the VIP's LAN, unless their destination is in `except`.
     pub(super) fn leaving(&self, node: &Node) -> Selection {
         let traffic =
             Traffic { from: self.inside(), lans: [None, Some(self.lan)], ..Traffic::default() };
@@ -36,12 +37,14 @@ impl Nat {
 }
 
 impl Filter {
-    /// The tables in the order in which they are tried: a host's own address before that of its network.
+    /// The `[[nat]]` tables in the order in which they are tried. One-to-one NAT comes first, so
+    /// that a host's own mapping wins over that of its network.
     fn ordered_nat(&self) -> impl Iterator<Item = &Nat> {
         let (whole, others): (Vec<_>, Vec<_>) = self.nat.iter().partition(|nat| nat.is_one_to_one);
         whole.into_iter().chain(others)
     }
 
+    /// The NAT tables as plain data, from which a node can tell how a new flow would be translated.
     pub(super) fn translations(&self) -> Translations {
         let cidrs = |networks: &[Network]| networks.iter().map(|network| network.0).collect();
         let mut all = Translations::default();
@@ -50,7 +53,7 @@ impl Filter {
                 Forwarding {
                     from: cidrs(&traffic.from),
                     address: *address,
-                    udp: traffic.udp.iter().map(|ports| (ports.0, ports.1)).collect(),
+                    udp: traffic.udp.iter().map(|&Ports(first, last)| (first, last)).collect(),
                     protocols: (!nat.is_one_to_one)
                         .then(|| traffic.protocols.iter().map(|protocol| protocol.0).collect()),
                     to,
@@ -67,7 +70,8 @@ impl Filter {
 }
 
 impl Rules<'_> {
-    pub(super) fn translate(&mut self) {
+    /// Adds the source NAT and destination NAT rules of all `[[nat]]` tables.
+    pub(super) fn add_nat_rules(&mut self) {
         for nat in self.filter.ordered_nat() {
             let node = self.node;
             self.translate_source(nat, nat.leaving(node), true);
@@ -92,6 +96,9 @@ impl Rules<'_> {
         }
     }
 
+    /// Adds rules that replace the source of `packets` by the VIP, unless an earlier rule has the
+    /// same conditions. With `keeps_ports`, source ports outside the listeners' ports and the free
+    /// range are kept where possible.
     fn translate_source(
         &mut self,
         Nat { line, address, is_one_to_one, .. }: &Nat,
@@ -110,7 +117,7 @@ impl Rules<'_> {
         }
         if let Some(free) = self.free_ports(*address).filter(|_| !is_one_to_one) {
             // The range's own ports stay in it, and those of listeners must go there.
-            let replaceable = self.served(*address).concat().into_iter().chain([free]);
+            let replaceable = self.untracked_ports(*address).concat().into_iter().chain([free]);
             let mut with_ports = vec![Condition::Protocol(vec![IpProtocol::TCP, IpProtocol::UDP])];
             with_ports.extend(keeps_ports.then(|| Condition::SourcePort(replaceable.collect())));
             self.add(

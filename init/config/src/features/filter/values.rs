@@ -120,7 +120,7 @@ impl Parse for Mss {
 }
 
 impl Network {
-    /// Reads one as it is written in a cluster file.
+    /// Parses a network or a single address, as it is written in a cluster file.
     #[must_use]
     pub fn read(text: &str) -> Option<Network> {
         Network::parse(text).ok()

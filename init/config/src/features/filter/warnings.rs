@@ -6,9 +6,9 @@ use crate::cluster::filter::{Nat, Ports, Traffic, WrittenRule};
 use crate::cluster::{Cluster, Filter, Network, Nic, NicRole};
 use crate::diagnostic::Sink;
 
-/// Warns of each group that routes or translates, and stops with one of its services. `places` are
-/// those of all groups.
-pub(crate) fn fragile_gateways(
+/// Warns of each group that routes or does NAT, but would stop if one of its services could not
+/// start. `places` has the position of each group in the file.
+pub(crate) fn warn_of_fragile_gateways(
     sink: &mut Sink<'_>,
     cluster: &Cluster,
     places: &[core::ops::Range<usize>],
@@ -49,7 +49,8 @@ pub(crate) fn fragile_gateways(
 /// What is doubtful, and the remedy.
 type Warning = (String, &'static str);
 
-/// The doubt about a rule, given the earlier ones in `filter`.
+/// The warning for a rule that never matches, or that lifts a restriction. `filter` has the rules
+/// that come before it.
 pub(super) fn of_rule(rule: &WrittenRule, cluster: &Cluster, filter: &Filter) -> Option<Warning> {
     let WrittenRule { denies, forward, traffic, .. } = rule;
     let mut own = implied::addresses(&cluster.nodes);
@@ -83,7 +84,7 @@ pub(super) fn of_rule(rule: &WrittenRule, cluster: &Cluster, filter: &Filter) ->
     } else if !forward
         && !denies
         && let Some(key) =
-            undone(traffic, cluster, filter).filter(|_| !earlier.any(|other| other.denies))
+            lifted_restriction(traffic, cluster, filter).filter(|_| !earlier.any(|other| other.denies))
     {
         Some((
             format!("this rule opens the port that `{key}` restricts"),
@@ -94,8 +95,9 @@ pub(super) fn of_rule(rule: &WrittenRule, cluster: &Cluster, filter: &Filter) ->
     }
 }
 
-/// The key whose restriction a rule for input lifts.
-fn undone(traffic: &Traffic, cluster: &Cluster, filter: &Filter) -> Option<&'static str> {
+/// The key, `admin_from` or `snmp_from`, whose restriction is lifted if `traffic` is allowed as
+/// input.
+fn lifted_restriction(traffic: &Traffic, cluster: &Cluster, filter: &Filter) -> Option<&'static str> {
     let [tcp, udp] = traffic.ports();
     let api =
         cluster.admin.as_ref().map(|admin| ("admin_from", &filter.admin_from, admin.port, tcp));
@@ -106,11 +108,12 @@ fn undone(traffic: &Traffic, cluster: &Cluster, filter: &Filter) -> Option<&'sta
         .map(|snmp| ("snmp_from", &filter.snmp_from, snmp.port, udp));
     let mut restricted = api.into_iter().chain(snmp);
     restricted.find_map(|(key, from, port, ports)| {
-        (Ports(port, port).meet(ports) && !covers(from, &traffic.from)).then_some(key)
+        (Ports(port, port).overlaps_any(ports) && !covers(from, &traffic.from)).then_some(key)
     })
 }
 
-/// The doubt about a `[[nat]]`, given the earlier ones in `filter`.
+/// The warning for a `[[nat]]` table that is valid, but is unlikely to have an effect. `filter` has
+/// the tables that come before it.
 pub(super) fn of_nat(nat: &Nat, cluster: &Cluster, filter: &Filter) -> Option<Warning> {
     let ports =
         Vec::from_iter(Cluster::ports(cluster.runners().next()?, NicRole::Lan).map(|(_, nic)| nic));

@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, Quarantine};
 use crate::shared::changes::{List, Takes, each, or_none, word};
 use crate::shared::time::Show;
 
-/// Compares the name and the keys.
+/// Compares the cluster's name and its secret keys.
 pub(crate) fn compare_identity(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
     list.rows("cluster", both.map(|file| vec![("name", Takes::Images, file.name.clone())]));
     if old.keys != new.keys {
@@ -15,7 +15,7 @@ pub(crate) fn compare_identity(list: &mut List, both @ [old, new]: [&Cluster; 2]
     }
 }
 
-/// Compares the other settings, except for the split-brain policy.
+/// Compares the settings of `[cluster]` other than the name, the keys and the split-brain policy.
 pub(crate) fn compare_settings(list: &mut List, both: [&Cluster; 2]) {
     let (live, images) = (Takes::Nothing, Takes::Images);
     let [was, becomes] = both.map(|file| {

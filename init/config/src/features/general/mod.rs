@@ -93,6 +93,7 @@ pub(crate) struct General {
     pub(crate) key: Option<Range<usize>>,
 }
 
+/// Checks the `[cluster]` table, and loads the cluster's keys.
 pub(crate) fn general(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> General {
     let (span, raw) = (table.span, table.value);
     let name = take(sink, raw.name).map(|name| Spanned::new(name.span(), name.into_inner().0));

@@ -33,6 +33,7 @@ pub(crate) fn announce_rate(sink: &mut Sink<'_>, written: Option<Spanned<u32>>) 
 /// Name servers that the C library uses, and time servers.
 const SERVERS: usize = 3;
 
+/// Checks the `dns` key, and returns the valid addresses of name servers.
 pub(crate) fn dns(sink: &mut Sink<'_>, list: Option<Vec<value::Text<IpAddr>>>) -> Vec<IpAddr> {
     let all = check::take_all(sink, list);
     lists::too_many(sink, "name servers", &all, SERVERS);

@@ -9,6 +9,7 @@ use crate::cluster::{Cluster, Group, Member, Order, Worth};
 use crate::shared::changes::{List, Named, Row, Takes, each, or_none, time, word};
 use crate::shared::words::and;
 
+/// Adds the differences in the groups, their order, and the rules between them to `list`.
 pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
     list.named("group", &InFile::all(old), &InFile::all(new));
     let order = both.map(|file| Vec::from_iter(file.groups.iter().map(|group| &group.name)));
@@ -27,6 +28,7 @@ struct InFile<'c> {
 }
 
 impl<'c> InFile<'c> {
+    /// Pairs each group with the file that it is in.
     fn all(file: &'c Cluster) -> Vec<Self> {
         let groups = file.groups.iter();
         groups.map(|group| Self { file, group }).collect()
@@ -114,7 +116,7 @@ impl Named for InFile<'_> {
     }
 }
 
-/// Compares the rules between groups: lists those that only one of the files has.
+/// Adds the colocations and orders that were added, removed or changed to `list`.
 fn rules(list: &mut List, old: &Cluster, new: &Cluster) {
     for [was, becomes] in [[old, new].map(colocations), [old, new].map(orders)] {
         let find = |rules: &[(String, String)], place: &str| {

@@ -69,6 +69,8 @@ fn way<'a>(edges: &[&'a Edge], from: usize, to: usize) -> Option<Vec<&'a Edge>> 
     None
 }
 
+/// Reports a cycle as one error with a label at each of its rules. The message is the groups' names
+/// followed by `what`, and `verb` joins the two groups in each label.
 fn report<'s>(
     sink: &'s mut Sink<'_>,
     groups: &Groups,

@@ -24,7 +24,7 @@ impl Choice for OnStopFailure {
         &[("fence", Self::Fence), ("block", Self::Block)];
 }
 
-/// Reads these settings of a group; `None` if one of them is invalid.
+/// Copies the failure settings from `table` to `group`; `None` if one of them is invalid.
 pub(crate) fn read(sink: &mut Sink<'_>, table: &super::Table, group: &mut Group) -> Option<()> {
     let health = table.health.clone().map(|text| take(sink, text));
     if let Some(stop) = &table.on_stop_failure {

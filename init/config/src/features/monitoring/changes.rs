@@ -9,6 +9,8 @@ use crate::cluster::Cluster;
 use crate::shared::changes::{List, PROGRAM, time};
 use crate::shared::changes::{Row, Takes, each, word};
 
+/// Adds the differences in SNMP, syslog, webhooks and mail to `list`. The first use of any of them
+/// needs a new image, which then has their program.
 pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
     let [old, new] = both.map(|file| &file.monitoring);
     list.rows("monitoring", [rows(old, None), rows(new, Some(old))]);
@@ -17,6 +19,7 @@ pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
     list.push(PROGRAM.to_owned(), None, program, Takes::Images);
 }
 
+/// Adds a change to `list` if the channels' `all_well_interval` settings differ.
 pub(crate) fn compare_all_well(list: &mut List, both: [&Cluster; 2]) {
     let rows = |file: &Cluster| {
         let channels = file.all_well.iter();
@@ -27,7 +30,8 @@ pub(crate) fn compare_all_well(list: &mut List, both: [&Cluster; 2]) {
     list.rows("monitoring", both.map(rows));
 }
 
-/// All settings, one row for each kind of table. `old` are those of the running file.
+/// The settings in `new`, with one row for each kind of table. `old` has the settings of the
+/// running file, if `new` is to replace it.
 fn rows(new: &Monitoring, old: Option<&Monitoring>) -> Vec<Row> {
     fn users(monitoring: &Monitoring) -> &[SnmpUser] {
         monitoring.snmp.as_ref().map_or(&[], |snmp| &snmp.users)

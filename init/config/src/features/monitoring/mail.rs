@@ -63,7 +63,7 @@ impl Parse for Address {
 pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<Mail> {
     let table = &entry.value;
     let name = reader.channel(&entry.span, &table.name);
-    reader.all_well(&name, &table.all_well_interval);
+    reader.add_all_well_interval(&name, &table.all_well_interval);
     let tls = value(reader.sink, table.tls.clone()).unwrap_or(MailTls::StartTls);
     let standard = match tls {
         MailTls::StartTls => 587,

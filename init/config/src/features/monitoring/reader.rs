@@ -94,7 +94,8 @@ impl<'r, 's> Reader<'r, 's> {
         name.into_inner()
     }
 
-    pub(super) fn all_well(&mut self, channel: &str, interval: &Option<Text<Duration>>) {
+    /// Checks and records a channel's `all_well_interval`, if it has one.
+    pub(super) fn add_all_well_interval(&mut self, channel: &str, interval: &Option<Text<Duration>>) {
         let Some(interval) = interval.clone().and_then(|interval| take(self.sink, interval)) else {
             return;
         };
@@ -140,7 +141,8 @@ impl<'r, 's> Reader<'r, 's> {
         text.ok()
     }
 
-    /// The one line of a file. `what` is its content in words.
+    /// Reads a secret from a file of one line, whose length must be within `bytes`. Otherwise
+    /// reports an error, in which `what` names the secret.
     pub(crate) fn secret(
         &mut self,
         file: &Spanned<String>,

@@ -59,7 +59,7 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<
             .error(&entry.span, "PagerDuty needs an integration key")
             .help("write the key into a file, and name that in `token_file`");
     }
-    reader.all_well(&name, &table.all_well_interval);
+    reader.add_all_well_interval(&name, &table.all_well_interval);
     if let Some(key) =
         table.all_well_interval.as_ref().filter(|_| format == WebhookFormat::PagerDuty)
     {
@@ -99,7 +99,8 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<
     Some(Webhook { name, server, tls: has_tls.then_some(trust), path, token, format })
 }
 
-/// Checks an HTTPS URL in the cluster file. Returns who may certify its server.
+/// Checks an HTTPS URL in the cluster file. Returns the certificate authorities to trust for its
+/// server.
 pub(crate) fn https_server(
     sink: &mut diagnostic::Sink<'_>,
     cluster: &Cluster,
@@ -135,8 +136,9 @@ struct Url {
     path: Hidden,
 }
 
-/// Turns the `USER:PASSWORD` of a URL into a header's value (RFC 7617).
-fn basic(login: &str) -> Option<Hidden> {
+/// Turns the percent-encoded `USER:PASSWORD` of a URL into the value of an `Authorization` header
+/// (RFC 7617). `None` if it is malformed.
+fn basic_authorization(login: &str) -> Option<Hidden> {
     let mut parts = login.split('%');
     let mut bytes = Vec::from(parts.next()?);
     for part in parts {
@@ -164,7 +166,7 @@ fn parse(text: &str) -> Result<Url, &'static str> {
     let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
     let (login, authority) = match authority.rsplit_once('@') {
         Some((login, server)) => (
-            Some(basic(login).ok_or("its user must be written as USER:PASSWORD, with %25 for %")?),
+            Some(basic_authorization(login).ok_or("its user must be written as USER:PASSWORD, with %25 for %")?),
             server,
         ),
         None => (None, authority),

@@ -22,6 +22,8 @@ pub(crate) fn paths(list: &mut List, old: &[Path], new: &[Path]) {
     }
 }
 
+/// Adds the differences between the nodes to `list`. A node's settings are compared only if it has
+/// the same name and position in both files.
 pub(crate) fn compare(list: &mut List, old: &[Node], new: &[Node]) {
     let images = Takes::Images;
     let order = |nodes: &[Node]| {
@@ -83,6 +85,7 @@ fn machine(node: &Node) -> Vec<Row> {
     ]
 }
 
+/// Describes a port's settings in one line, for a list of changes.
 pub(crate) fn port(nic: &Nic) -> String {
     let Nic {
         role,

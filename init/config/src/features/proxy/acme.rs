@@ -51,7 +51,8 @@ pub(crate) struct Table {
     eab_key_file: Option<Spanned<String>>,
 }
 
-/// The names of one certificate. Their order and spelling cause no new order.
+/// Checks the host names of one certificate. Returns them sorted, in lower case and without
+/// duplicates, so that rearranging them in the file does not request a new certificate.
 pub(super) fn names(sink: &mut Sink<'_>, written: Vec<Spanned<String>>) -> Vec<String> {
     too_many(sink, "names in this certificate", &written, LIST);
     if let Some(address) = written.iter().find(|name| name.get_ref().parse::<IpAddr>().is_ok()) {
@@ -132,6 +133,7 @@ pub(crate) fn read(
     Some((Authority { directory: directory.into_inner(), trust }, account))
 }
 
+/// Warns if one of `names` is a name for which Let's Encrypt issues no certificate.
 fn check_public(sink: &mut Sink<'_>, names: &[String], place: &Range<usize>) {
     let is_private = |name: &&String| {
         name.contains('_') || name.rsplit_once('.').is_none_or(|(_, top)| PRIVATE.contains(&top))
@@ -145,6 +147,8 @@ fn check_public(sink: &mut Sink<'_>, names: &[String], place: &Range<usize>) {
     }
 }
 
+/// Checks the external account binding. Returns the key id and the HMAC key in URL-safe base64;
+/// `None` if either is missing, or the key cannot be read.
 fn binding(
     sink: &mut Sink<'_>,
     cluster: &Cluster,

@@ -6,6 +6,7 @@ use crate::cluster::{Proxy, ProxyRoute};
 use crate::shared::changes::List;
 use crate::shared::changes::{Named, Row, Takes, each, or_none, time};
 
+/// Adds the differences in `[[proxy]]` and `[acme]` to `list`.
 pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
     list.named("proxy", &old.proxies, &new.proxies);
     let [was, becomes] = both.map(|file| {

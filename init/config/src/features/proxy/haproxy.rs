@@ -59,7 +59,7 @@ pub fn certificate(proxy: &Proxy, n: usize) -> String {
     format!("{}.{n}.pem", proxy.name)
 }
 
-/// The name of a server's `ca_file` among the generated files.
+/// The name of the generated file that holds a copy of the `ca_file` at `path`.
 #[must_use]
 pub fn authority(path: &str) -> String {
     format!("authority-{:08x}.crt", identity::spec_hash(&path))
@@ -116,14 +116,14 @@ pub fn configuration(cluster: &Cluster, service: &Service) -> String {
     }
     add_challenge_listeners(&mut out, &proxies);
     for proxy in &proxies {
-        listener(&mut out, proxy);
+        write_frontend(&mut out, proxy);
         if proxy.port == CHALLENGES {
             answer_challenges(&mut out, proxy, &proxies);
         }
         if proxy.tcp {
-            tcp_rules(&mut out, proxy);
+            write_tcp_rules(&mut out, proxy);
         } else {
-            http_rules(&mut out, proxy);
+            write_http_rules(&mut out, proxy);
         }
         let secure = proxies.iter().filter(|proxy| proxy.scheme() == "https");
         let mut secure =
@@ -141,14 +141,14 @@ pub fn configuration(cluster: &Cluster, service: &Service) -> String {
             }
             match &route.redirect {
                 Some((url, status)) => redirect(&mut out, url, *status, https),
-                None => backend(&mut out, proxy, n, route),
+                None => write_backend(&mut out, proxy, n, route),
             }
         }
     }
     out
 }
 
-/// The name of the proxy for which a line of a configuration was generated, counted from 1.
+/// The name of the proxy for which a line of `configuration` was generated. `line` counts from 1.
 #[must_use]
 pub fn proxy_of_line(configuration: &str, line: usize) -> Option<&str> {
     fn section(text: &str) -> Option<&str> {
@@ -158,13 +158,14 @@ pub fn proxy_of_line(configuration: &str, line: usize) -> Option<&str> {
     name.rsplit(':').next()?.split('.').next()
 }
 
-/// Adds the digest of all generated files to a configuration. A worker reports it once it runs.
+/// Returns `configuration` with `digest`, the digest of all generated files, as its `description`.
+/// A running worker reports the description, which shows which files it has loaded.
 #[must_use]
 pub fn described(configuration: &str, digest: u64) -> String {
     configuration.replacen("\nglobal\n", &format!("\nglobal\n{DESCRIPTION}{digest:016x}\n"), 1)
 }
 
-/// The digest in such a configuration.
+/// The digest that [`described`] has added to a configuration.
 #[must_use]
 pub fn description(configuration: &str) -> Option<&str> {
     configuration.lines().find_map(|line| line.strip_prefix(DESCRIPTION))
@@ -195,7 +196,8 @@ fn socket(address: IpAddr, port: u16) -> String {
     format!("{}@{address}:{port}", if address.is_ipv4() { "ipv4" } else { "ipv6" })
 }
 
-/// Adds a listener to the addresses that must answer ACME's challenges, and have no proxy on that port.
+/// Writes a frontend for ACME's HTTP-01 challenges on each address that needs one, and has no proxy
+/// on that port.
 fn add_challenge_listeners(out: &mut String, proxies: &[&Proxy]) {
     let mut all = Vec::new();
     for proxy in proxies.iter().filter(|proxy| !proxy.acme.is_empty()) {
@@ -227,8 +229,11 @@ fn add_challenge_listeners(out: &mut String, proxies: &[&Proxy]) {
     }
 }
 
-/// The answer to HTTP-01 is the token and the account's thumbprint, so it needs no state of the order.
-/// Challenges for other names, and all of them while no order is under way, belong to other clients.
+/// Writes the rules that answer HTTP-01 challenges on the addresses of `listener`.
+///
+/// The answer is the token and the account's thumbprint, so HAProxy needs no other state.
+/// Challenges for other names, and all challenges while no order is under way, are left to other
+/// ACME clients.
 fn answer_challenges(out: &mut String, listener: &Proxy, proxies: &[&Proxy]) {
     let beside = proxies
         .iter()
@@ -252,7 +257,8 @@ fn answer_challenges(out: &mut String, listener: &Proxy, proxies: &[&Proxy]) {
     );
 }
 
-fn listener(out: &mut String, proxy: &Proxy) {
+/// Writes the start of a proxy's frontend: its addresses, certificates and client timeout.
+fn write_frontend(out: &mut String, proxy: &Proxy) {
     let name = &proxy.name;
     // With a log, HAProxy formats a line for each request, even if its level is then dropped.
     line!(out, "frontend {name}\n  no log");
@@ -295,7 +301,8 @@ fn listener(out: &mut String, proxy: &Proxy) {
     }
 }
 
-fn tcp_rules(out: &mut String, proxy: &Proxy) {
+/// Writes the rules by which a TCP proxy chooses a route, from the server name in TLS.
+fn write_tcp_rules(out: &mut String, proxy: &Proxy) {
     line!(out, "  mode tcp");
     let sni = if proxy.has_tls() { "ssl_fc_sni" } else { "req.ssl_sni" };
     // The wait would stall a protocol in which the server speaks first.
@@ -314,7 +321,8 @@ fn tcp_rules(out: &mut String, proxy: &Proxy) {
     }
 }
 
-fn http_rules(out: &mut String, proxy: &Proxy) {
+/// Writes the rules by which an HTTP proxy limits requests, chooses a route and edits headers.
+fn write_http_rules(out: &mut String, proxy: &Proxy) {
     let (name, port, timeout) = (&proxy.name, proxy.port, proxy.client_timeout.as_millis());
     line!(out, "  timeout http-request {timeout}ms");
     line!(out, "  http-request deny deny_status 400 if !{{ req.hdr_cnt(host) eq 1 }} !HTTP_1.0");
@@ -396,7 +404,8 @@ fn redirect(out: &mut String, url: &str, status: u16, https: u16) {
     line!(out, "  http-request redirect location {location} code {status}");
 }
 
-fn backend(out: &mut String, proxy: &Proxy, n: u32, route: &ProxyRoute) {
+/// Writes the body of the backend for a proxy's route number `n`, counted from 1.
+fn write_backend(out: &mut String, proxy: &Proxy, n: u32, route: &ProxyRoute) {
     line!(
         out,
         "  balance {}",
@@ -540,7 +549,7 @@ fn health(out: &mut String, check: &Check) -> String {
 }
 
 impl Proxy {
-    /// What happens to the open connections of one of its routes when that changes its server.
+    /// What happens to the open connections of `route` when it switches to or from a backup server.
     #[must_use]
     pub fn failover(&self, route: &ProxyRoute) -> Failover {
         match self.tcp && route.servers.iter().any(|server| server.backup) {

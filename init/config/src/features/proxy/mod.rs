@@ -78,7 +78,7 @@ impl Choice for Mode {
 /// How long a TCP connection may be silent by default, in milliseconds.
 const TCP_TIMEOUT: u64 = 3_600_000;
 
-/// Refuses these keys in a table of a TCP proxy.
+/// Reports an error for each of the HTTP-only `keys` that a TCP proxy's table has.
 fn refuse_http<T>(sink: &mut Sink<'_>, table: &Entry<T>, keys: &[&str]) {
     for (key, place) in keys.iter().filter_map(|key| Some((key, table.place(key)?))) {
         sink.error(place, format!("`{key}` does not apply to a TCP proxy"))
@@ -122,6 +122,8 @@ pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) 
     all
 }
 
+/// Names the service, balancer or API that already uses this TCP port on one of `addresses`, as a
+/// phrase for an error message.
 pub(crate) fn user_of_port(cluster: &Cluster, addresses: &[IpAddr], port: u16) -> Option<String> {
     let service = cluster.services.iter().find(|service| service.ports().any(|own| own == port));
     let balancer = cluster.balancers.iter().find(|balancer| {

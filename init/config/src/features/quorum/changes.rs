@@ -3,6 +3,7 @@
 use crate::cluster::{Cluster, Witness};
 use crate::shared::changes::{List, Takes, secret, word};
 
+/// Adds the differences in the split-brain policy and the witness to `list`.
 pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
     let rows = |file: &Cluster| {
         vec![

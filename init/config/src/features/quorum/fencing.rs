@@ -33,7 +33,7 @@ pub(crate) fn validate(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
                 .help("write the BMC's address, which the firmware setup shows");
             continue;
         }
-        unreachable_from(sink, nodes, node, fence);
+        check_bmc_reachable(sink, nodes, node, fence);
     }
     let policy = general.split_brain.as_ref().map(|policy| *policy.get_ref());
     let mut bare = nodes.list.iter().filter(|node| node.fences.is_empty());
@@ -47,8 +47,9 @@ pub(crate) fn validate(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
     }
 }
 
-/// Reports the first other node that has no way to this controller.
-fn unreachable_from(sink: &mut Sink<'_>, nodes: &Nodes, of: &node::Node, fence: &Spanned<Fence>) {
+/// Reports the first other node that has no route to `fence`, a BMC of the node `of`. Only warns if
+/// the BMC has a loopback address.
+fn check_bmc_reachable(sink: &mut Sink<'_>, nodes: &Nodes, of: &node::Node, fence: &Spanned<Fence>) {
     let address = fence.get_ref().address;
     if address.is_loopback() {
         sink.warning(
@@ -58,10 +59,10 @@ fn unreachable_from(sink: &mut Sink<'_>, nodes: &Nodes, of: &node::Node, fence: 
         .help("write the BMC's own IP address");
         return;
     }
-    let leads =
+    let has_route =
         |node: &node::Node| node.nics.iter().any(|nic| nic.reaches(address) || nic.dhcp.is_some());
     let mut others = nodes.list.iter().filter(|node| node.span != of.span);
-    if let Some(lost) = others.find(|node| !leads(node)) {
+    if let Some(lost) = others.find(|node| !has_route(node)) {
         sink.error(fence, format!("{} has no route to {address}", lost.title()))
             .see(&lost.span, "none of its NICs is in that network, and it has no gateway")
             .because(format!("it must reach the BMC to fence {}", of.title()))

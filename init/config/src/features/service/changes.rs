@@ -77,7 +77,7 @@ impl Named for Service {
             ("stop_signal", live, word(*stop_signal)),
             ("reload_signal", live, or_none(&reload_signal.map(word))),
         ]);
-        rows.extend(asked(probe));
+        rows.extend(probe_rows(probe));
         rows.extend([
             ("start_timeout", live, time(*start_timeout)),
             ("stop_timeout", live, time(*stop_timeout)),
@@ -95,7 +95,8 @@ fn kind(kind: &ServiceKind) -> &'static str {
     }
 }
 
-fn asked(probe: &Probe) -> [Row; 6] {
+/// The settings of a health check, as rows to compare.
+fn probe_rows(probe: &Probe) -> [Row; 6] {
     let Probe { kind, interval, timeout, rise, fall, busy_timeout } = probe;
     let asks = match kind {
         ProbeKind::Tcp => "a connection".to_owned(),

@@ -191,7 +191,8 @@ pub(crate) fn follow(
 /// The settings of a recipe, and its `[probe]`.
 pub(crate) type RecipeEntry = (Entry<words::Table>, Option<Entry<probe::Table>>);
 
-/// Reads a recipe. It has the tables of a service, without the service's header.
+/// Parses the sink's text as a recipe: the keys of a `[[service]]` without that header, and an
+/// optional `[probe]`.
 pub(crate) fn read_tables(sink: &mut Sink<'_>) -> Option<RecipeEntry> {
     let mut root = Table::root(sink, "the recipe")?;
     let probe = root.one(sink, "probe", "[probe]");

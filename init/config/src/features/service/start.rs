@@ -18,8 +18,9 @@ pub use kodo_settings::service::Identity;
 
 pub use crate::shared::place::may_be;
 
-/// Adds what a node needs to the command of the HAProxy service with this port: its own configuration, which
-/// is read first, and the master's command sockets. They do not enter the file's hash.
+/// Adds arguments to the command of the HAProxy service on `port`: the node's local configuration,
+/// which is read first, and the master's command sockets. These arguments are not in the file's
+/// hash.
 pub(crate) fn complete_haproxy_command(command: &mut Vec<String>, port: u16) {
     command.splice(1..1, ["-f".to_owned(), format!("{LOCAL}/{LOCAL_CONFIGURATION}")]);
     command.extend(["-S".to_owned(), format!("ipv4@{MASTER}:{port},level,user")]);
@@ -177,8 +178,9 @@ impl Service {
         Ok(launch)
     }
 
-    /// The command that tests its files, if it has one: its own, with `check_arguments` appended.
-    /// `kodo image` runs it on the build host, and `kodo apply` on a node.
+    /// The command that tests the service's files: its start command with `check_arguments`
+    /// appended. `None` if the service has no such test. `kodo image` runs the command on the build
+    /// host, and `kodo apply` on a node.
     ///
     /// # Errors
     /// As [`Service::launch`].

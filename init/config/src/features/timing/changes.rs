@@ -5,10 +5,12 @@ use crate::cluster::Timing;
 use crate::shared::changes::List;
 use crate::shared::changes::{Row, Takes, time};
 
+/// Adds the differences in `[timing]` to `list`.
 pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
     list.rows("timing", both.map(|file| rows(&file.timing)));
 }
 
+/// Each time as a row to compare. A change to any of them needs new images.
 fn rows(timing: &Timing) -> Vec<Row> {
     let Timing {
         profile: _,

@@ -77,7 +77,8 @@ impl Profile {
         }
     }
 
-    /// Whether its times need real machines, and leave only the gate enough time for a release.
+    /// Whether the profile's times are so short that they need physical machines, and that only the
+    /// gate can complete a release in time.
     pub(crate) fn is_tight(self) -> bool {
         matches!(self, Self::Prompt | Self::Instant)
     }
@@ -90,8 +91,10 @@ impl Profile {
 }
 
 impl Timing {
-    /// The time between two pings while a reply is missing, or no member renews the lease. An answer renews the lease as a heartbeat does, but has to pass a
-    /// lossy LAN both ways. More than 100 a second are sent only if the lease needs them.
+    /// The time between two pings while a reply is missing, or while no member renews the lease.
+    ///
+    /// A reply renews the lease as a heartbeat does, but needs both directions of a lossy LAN, so
+    /// pings are sent twice as often. More than 100 a second are sent only if the lease needs them.
     pub(crate) fn ping_interval(&self) -> Duration {
         let half = self.keepalive / 2;
         if self.lease >= self.keepalive * 4 { half.max(KEEPALIVE_MIN) } else { half }

@@ -79,6 +79,7 @@ pub(crate) fn read(
     Some(checked(value))
 }
 
+/// Adds the differences in `[watchdog]` to `list`.
 pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
     let rows = |file: &Cluster| {
         let Watchdog { timeout, softdog } = file.watchdog;

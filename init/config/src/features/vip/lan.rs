@@ -29,7 +29,7 @@ pub(super) fn find(
     let mut lan = match written {
         Some(written) => Some((
             numbered(sink, written, nodes)
-                .and_then(|at| flat(sink, name, written, at, &runners))?,
+                .and_then(|at| require_one_network(sink, name, written, at, &runners))?,
             written.span(),
         )),
         None => None,
@@ -60,7 +60,8 @@ fn ports<'n>(nodes: &[&'n Node], lan: usize) -> impl Iterator<Item = (&'n Node, 
     nodes.iter().filter_map(move |node| Some((*node, node.ports(NicRole::Lan).nth(lan)?)))
 }
 
-/// The LAN that `lan` names.
+/// Converts the `lan` key, counted from 1, to a position from 0. Reports an error and returns
+/// `None` if a node lacks that LAN.
 pub(super) fn numbered(sink: &mut Sink<'_>, lan: &Spanned<u8>, nodes: &Nodes) -> Option<usize> {
     let count = nodes
         .list
@@ -76,8 +77,9 @@ pub(super) fn numbered(sink: &mut Sink<'_>, lan: &Spanned<u8>, nodes: &Nodes) ->
     Some(at)
 }
 
-/// That LAN, if its ports are in one network.
-fn flat(
+/// Returns `at` if the ports of all nodes on that LAN are in one network. Otherwise reports that
+/// ARP cannot move the VIP `name`.
+fn require_one_network(
     sink: &mut Sink<'_>,
     name: &str,
     lan: &Spanned<u8>,

@@ -28,8 +28,9 @@ use crate::shared::resources::Resources;
 use crate::shared::spelling::{AddressRange, OneOrList, items, ranges};
 use crate::shared::value::{Name, Parsed, Text};
 
-/// Warns of each group whose VIPs lead nowhere. `places` are those of all VIPs.
-pub(crate) fn bare_vips(
+/// Warns of each group whose VIPs have no service, proxy, balancer or forwarding behind them.
+/// `places` has the position of each VIP in the file.
+pub(crate) fn warn_of_unserved_vips(
     sink: &mut Sink<'_>,
     cluster: &Cluster,
     places: &[core::ops::Range<usize>],
@@ -240,8 +241,8 @@ impl Vip {
         ranges(&self.addresses)
     }
 
-    /// The resource for the engine. `kodo_node::Config::assign_slots` decides whether other
-    /// addresses are another definition.
+    /// Describes this VIP, which is at position `at` in the cluster, as a resource for the engine.
+    /// `kodo_node::Config::assign_slots` decides whether changed addresses make it a new resource.
     pub(crate) fn resource(&self, at: usize, cluster: &Cluster) -> engine::Resource {
         let is_shared = cluster
             .groups
@@ -273,7 +274,7 @@ impl Cluster {
         self.vips.iter().flat_map(|vip| &vip.addresses)
     }
 
-    /// The number of addresses that are announced on a LAN.
+    /// The number of addresses of all VIPs that are announced on a LAN, and not by BGP.
     pub(crate) fn announced_addresses(&self) -> usize {
         self.vips.iter().filter(|vip| !vip.routed).map(|vip| vip.addresses.len()).sum()
     }

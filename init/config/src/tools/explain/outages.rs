@@ -20,7 +20,7 @@ pub struct Outages {
 }
 
 impl Outages {
-    /// Those of one group, which waits for the groups that start before it.
+    /// The outages of a group, including those of all groups that must start before it.
     #[must_use]
     pub fn of(cluster: &Cluster, group: &Group) -> Outages {
         let mut needed = vec![group];
@@ -38,7 +38,7 @@ impl Outages {
         needed.iter().map(|group| Outages::alone(cluster, group)).fold(own, Outages::worst)
     }
 
-    /// The longer one of each.
+    /// Combines two sets of outages, taking the longer time for each kind of failure.
     #[must_use]
     pub fn worst(self, other: Outages) -> Outages {
         Outages {
@@ -49,6 +49,7 @@ impl Outages {
         }
     }
 
+    /// The outages of a group, ignoring the groups that must start before it.
     fn alone(cluster: &Cluster, group: &Group) -> Outages {
         let promoted = group.promotes.map(|clone| &cluster.groups[clone]);
         let services = promoted
@@ -57,7 +58,7 @@ impl Outages {
             .flat_map(|group| &group.members)
             .filter_map(|member| member.service());
         let [_, takeover] = Bounds::new(cluster).takeover(group.guarded);
-        let withdrawal = routed::detection(cluster).filter(|_| routed::is_routed(cluster, group));
+        let withdrawal = routed::detection_time(cluster).filter(|_| routed::is_routed(cluster, group));
         let node =
             takeover.max(withdrawal.map_or(Duration::ZERO, |time| time + cluster.timing.deadtime));
         let has_other_path = cluster.paths.iter().any(|path| !path.public);

@@ -4,8 +4,8 @@ use super::bounds::Bounds;
 use super::page::{Page, ms};
 use crate::cluster::{Cluster, Group, Member};
 
-/// The longest time in which a router notices a silent node, if there are routers.
-pub(super) fn detection(cluster: &Cluster) -> Option<core::time::Duration> {
+/// The longest time that a router needs to notice a silent node; `None` without BGP peers.
+pub(super) fn detection_time(cluster: &Cluster) -> Option<core::time::Duration> {
     let timeouts = cluster.bgp.iter().flat_map(|speaker| {
         speaker
             .peers
@@ -15,12 +15,13 @@ pub(super) fn detection(cluster: &Cluster) -> Option<core::time::Duration> {
     timeouts.max()
 }
 
+/// Whether a group has a VIP that is announced by BGP.
 pub(super) fn is_routed(cluster: &Cluster, group: &Group) -> bool {
     group.members.iter().any(|member| matches!(member, Member::Vip(at) if cluster.vips[*at].routed))
 }
 
 pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
-    let Some(noticed) = detection(cluster) else { return };
+    let Some(noticed) = detection_time(cluster) else { return };
     let (clones, others): (Vec<_>, Vec<_>) = cluster
         .groups
         .iter()

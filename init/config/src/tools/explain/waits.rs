@@ -31,7 +31,7 @@ pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
         silent(page, cluster, bounds);
         moved(page, cluster, bounds);
         routed::failures(page, cluster, bounds);
-        cut_off(page, cluster);
+        explain_unreachable_servers(page, cluster);
     }
     for service in &cluster.services {
         crash(page, cluster, service);
@@ -55,7 +55,8 @@ pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
     }
 }
 
-/// Whether the old node of a group answers until the new one does.
+/// Whether a planned move of the group causes no outage, because the old node keeps serving until
+/// the new node does.
 pub(super) fn moves_unnoticed(cluster: &Cluster, group: &Group) -> bool {
     let promoted = group.promotes.map(|of| &cluster.groups[of].members);
     let mut services = promoted.into_iter().flatten().filter_map(|member| member.service());
@@ -122,8 +123,8 @@ fn moved(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
     networks(page, cluster, patience);
 }
 
-/// Explains a node that loses the way to its real servers.
-fn cut_off(page: &mut Page, cluster: &Cluster) {
+/// Adds the case of a node that cannot reach its real servers to the page, if the cluster has any.
+fn explain_unreachable_servers(page: &mut Page, cluster: &Cluster) {
     let routes = cluster.proxies.iter().flat_map(|proxy| &proxy.routes);
     let routes = routes
         .filter(|route| route.servers.iter().any(|server| !server.address.ip().is_loopback()));

@@ -105,6 +105,8 @@ impl Nic {
     }
 }
 
+/// Checks one `[[node.nic]]` table; `None` if its role is invalid. Clears `complete` if a value is
+/// invalid or a LAN port has no static address, so that later checks do not rely on this port.
 pub(crate) fn port(sink: &mut Sink<'_>, entry: Entry<Table>, complete: &mut bool) -> Option<Nic> {
     let (span, mut raw) = (entry.span, entry.value);
     let addressed = raw.address.is_some();
@@ -130,11 +132,11 @@ pub(crate) fn port(sink: &mut Sink<'_>, entry: Entry<Table>, complete: &mut bool
     let heartbeat = raw.heartbeat.and_then(|text| take(sink, text));
     let role = take(sink, raw.role);
     let is_lan = role.as_ref().is_some_and(|role| *role.get_ref() == NicRole::Lan);
-    let lost = is_lan && (!addressed || dhcp.is_some());
-    *complete &= role.is_some() && !ids.is_empty() && !lost && written == heartbeat.is_some();
+    let lacks_address = is_lan && (!addressed || dhcp.is_some());
+    *complete &= role.is_some() && !ids.is_empty() && !lacks_address && written == heartbeat.is_some();
     let role = role?;
     too_many(sink, "addresses on one NIC", &addresses, kodo_netstack::limits::ADDRESSES);
-    let odd = addresses.iter().filter(|address| !usable(sink, address)).count();
+    let unusable = addresses.iter().filter(|address| !usable(sink, address)).count();
     let nic = Nic {
         span,
         role,
@@ -143,7 +145,7 @@ pub(crate) fn port(sink: &mut Sink<'_>, entry: Entry<Table>, complete: &mut bool
         vlan: raw.vlan,
         mtu: raw.mtu,
         tuning,
-        sound: odd == 0 && !addresses.is_empty(),
+        sound: unusable == 0 && !addresses.is_empty(),
         addresses,
         dhcp,
         gateways,
@@ -155,6 +157,7 @@ pub(crate) fn port(sink: &mut Sink<'_>, entry: Entry<Table>, complete: &mut bool
     Some(nic)
 }
 
+/// Checks a port's `rx_ring`, `tx_ring` and `bond_hash`.
 fn tuning(sink: &mut Sink<'_>, raw: &mut Table, bond: Option<BondMode>) -> Tuning {
     let rings = [&raw.rx_ring, &raw.tx_ring].map(|entries| {
         in_range(sink, entries.as_ref(), "the size of a ring", RINGS);
