@@ -17,7 +17,9 @@ struct Advice {
     replace_at: i64,
 }
 
-async fn ask(node: &Node, client: &Client, issued: &Issued, last: Advice) -> Advice {
+/// Queries the authority for the time at which to replace `issued`, and sets the time of the next
+/// query. If the query fails, the replacement time of `last` is kept.
+async fn fetch_advice(node: &Node, client: &Client, issued: &Issued, last: Advice) -> Advice {
     // Without an answer, the certificate is renewed at its usual time.
     let Ok((window, pause)) = client.renewal_window(&node.setup, &issued.pem).await else {
         return Advice { ask_at: now() + LONGEST, ..last };
@@ -27,7 +29,8 @@ async fn ask(node: &Node, client: &Client, issued: &Issued, last: Advice) -> Adv
     Advice { ask_at: now() + pause.as_secs().cast_signed().clamp(FIRST_WAIT, LONGEST), replace_at }
 }
 
-/// Retires the certificates of this node's groups when the authority says so, for ever.
+/// Polls the authority for the certificates of the groups that are active on this node, and retires
+/// each certificate at the advised time. Runs forever.
 pub(crate) async fn follow(node: Arc<Node>) -> Result<()> {
     let client = Client::new(&node.setup.authority.trust)?;
     let mut known = BTreeMap::<&str, (String, Advice)>::new();
@@ -45,7 +48,7 @@ pub(crate) async fn follow(node: Arc<Node>) -> Result<()> {
                 None => Advice { ask_at: 0, replace_at: i64::MAX },
             };
             if !(1..=LONGEST).contains(&(advice.ask_at - now())) {
-                advice = ask(&node, &client, issued, advice).await;
+                advice = fetch_advice(&node, &client, issued, advice).await;
             }
             if now() >= advice.replace_at {
                 node.change(|known| known.state.origins.retire(issued.pem.as_bytes()));

@@ -43,7 +43,8 @@ pub(crate) struct Client {
     pub(crate) retry_at: Arc<AtomicI64>,
 }
 
-/// The words of an error, without what would push the cause out of a line of the log.
+/// A short text for an error. Prefers the authority's own detail, and cuts challenge URLs, so that
+/// the cause fits into one line of the log.
 pub(crate) fn describe(error: &(dyn std::error::Error + 'static)) -> String {
     const CHALLENGE: &str = "/.well-known/acme-challenge/";
     let text = problem(error).map_or_else(
@@ -59,7 +60,7 @@ pub(crate) fn describe(error: &(dyn std::error::Error + 'static)) -> String {
     parts.fold(head, |text, part| text + "/..." + part.trim_start_matches(is_token))
 }
 
-/// The authority's refusal, if that is the error.
+/// The problem document, if the error is a refusal by the authority.
 pub(crate) fn problem<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e Problem> {
     match error.downcast_ref()? {
         Error::Api(problem) => Some(problem),
@@ -67,7 +68,8 @@ pub(crate) fn problem<'e>(error: &'e (dyn std::error::Error + 'static)) -> Optio
     }
 }
 
-/// The first of a host's addresses that accepts. A network may drop all of IPv6.
+/// Connects to the first of a host's addresses that accepts. Each attempt has its own timeout,
+/// because a network may drop all IPv6 packets.
 async fn connect(host: &str, port: u16) -> std::io::Result<TcpStream> {
     let mut stream = Err(ErrorKind::AddrNotAvailable.into());
     for address in tokio::net::lookup_host((host, port)).await? {
@@ -79,8 +81,8 @@ async fn connect(host: &str, port: u16) -> std::io::Result<TcpStream> {
     stream
 }
 
-/// The seconds that a `Retry-After` asks for.
-fn wait(value: &str) -> Option<i64> {
+/// Parses a `Retry-After` header, a number or a date, into seconds from now, at most a week.
+fn parse_retry_after(value: &str) -> Option<i64> {
     let date = || {
         httpdate::parse_http_date(value)
             .ok()?
@@ -111,7 +113,8 @@ impl Client {
         Account::builder_with_http(Box::new(self.clone()))
     }
 
-    /// The account with this key, unless the authority does not know it, or has deactivated it.
+    /// Looks up the account with this PKCS #8 key. `None` if the authority does not know the
+    /// account, or has deactivated it.
     async fn find(&self, setup: &Setup, key: &[u8]) -> Result<Option<Account>> {
         let key = PrivatePkcs8KeyDer::from(key.to_vec());
         let key = (Key::from_pkcs8_der(key.clone_key())?, key.into());
@@ -124,7 +127,8 @@ impl Client {
         }
     }
 
-    /// Finds or creates the account. Also returns its key, if that is a new one.
+    /// Finds the account with `key`, or creates one. With `is_retired`, the key is replaced.
+    /// Returns the account, and its new key if the key has changed.
     pub(crate) async fn account(
         &self,
         setup: &Setup,
@@ -168,7 +172,8 @@ impl Client {
         Ok((account, Some(new.private_key().secret_pkcs8_der().to_vec())))
     }
 
-    /// When the authority wants a certificate replaced (RFC 9773), and when it wants to be asked again.
+    /// Queries the renewal information of a certificate (RFC 9773). Returns the window in which to
+    /// replace it, in seconds since 1970, and the time to wait before the next query.
     pub(crate) async fn renewal_window(
         &self,
         setup: &Setup,
@@ -183,6 +188,8 @@ impl Client {
         Ok((window.start.unix_timestamp()..window.end.unix_timestamp(), pause))
     }
 
+    /// Sends one request over a new TLS connection. Stores the `Retry-After` of a refusal in
+    /// `retry_at`.
     async fn send(self, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse> {
         let (mut head, body) = request.into_parts();
         let server = head.uri.authority().ok_or("a URL has no host")?.clone();
@@ -198,7 +205,7 @@ impl Client {
             .head
             .headers
             .get(header::RETRY_AFTER)
-            .and_then(|header| wait(header.to_str().ok()?));
+            .and_then(|header| parse_retry_after(header.to_str().ok()?));
         if let Some(seconds) = asked.filter(|_| !answer.head.status.is_success()) {
             self.retry_at.store(now() + seconds, Ordering::Relaxed);
         }
@@ -225,13 +232,14 @@ impl HttpClient for Client {
     }
 }
 
+/// The identifier by which RFC 9773 refers to the first certificate in `pem`.
 fn identifier(pem: &str) -> Option<CertificateIdentifier<'static>> {
     let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
     CertificateIdentifier::try_from(&certificate).ok().map(CertificateIdentifier::into_owned)
 }
 
-/// Orders a certificate with a new key, in place of `former`. The proxy must answer challenges for this
-/// account.
+/// Orders a certificate for `names`, with a new key. `former` is the PEM of the certificate that it
+/// replaces. The proxy must already answer challenges for this account.
 pub(crate) async fn order(
     account: &Account,
     names: &[String],
@@ -248,9 +256,10 @@ pub(crate) async fn order(
         None => account.new_order(&NewOrder::new(&names)).await?,
     };
     let mut all = order.authorizations();
-    while let Some(mut one) = all.next().await.transpose()? {
-        if one.status == AuthorizationStatus::Pending {
-            one.challenge(ChallengeType::Http01)
+    while let Some(mut authorization) = all.next().await.transpose()? {
+        if authorization.status == AuthorizationStatus::Pending {
+            authorization
+                .challenge(ChallengeType::Http01)
                 .ok_or("the authority does not offer HTTP-01")?
                 .set_ready()
                 .await?;
@@ -258,9 +267,13 @@ pub(crate) async fn order(
     }
     if order.poll_ready(&POLLING).await? != OrderStatus::Ready {
         let mut all = order.authorizations();
-        while let Some(mut one) = all.next().await.transpose()? {
-            if let Some(problem) =
-                one.refresh().await?.challenges.iter().find_map(|challenge| challenge.error.clone())
+        while let Some(mut authorization) = all.next().await.transpose()? {
+            if let Some(problem) = authorization
+                .refresh()
+                .await?
+                .challenges
+                .iter()
+                .find_map(|challenge| challenge.error.clone())
             {
                 return Err(Error::Api(problem).into());
             }

@@ -16,13 +16,15 @@ use crate::{Known, Node, Result, now};
 /// Interval at which the report follows the clock.
 const REPORT: Duration = Duration::from_secs(60);
 
-/// Exchanges messages for ever. The helper's first one has the state of the process before this one.
+/// Handles the helper's messages, and sends it a new [`Wish`] whenever that changes. Runs until the
+/// channel fails. Nothing is sent before the helper's first message, which has the state of the
+/// previous ACME process.
 pub(crate) async fn talk(node: Arc<Node>, helper: Channel) -> Result<()> {
     let (mut buffer, mut changes, mut sent) = (vec![0; DATAGRAM], node.known.subscribe(), None);
     loop {
         tokio::select! {
             received = helper.recv(&mut buffer) => {
-                take(&node, kodo_channel::decode(received?.ok_or("the proxy helper is gone")?.0).ok());
+                handle_message(&node, kodo_channel::decode(received?.ok_or("the proxy helper is gone")?.0).ok());
             }
             _ = tokio::time::timeout(REPORT, changes.changed()), if sent.is_some() => {}
         }
@@ -30,15 +32,16 @@ pub(crate) async fn talk(node: Arc<Node>, helper: Channel) -> Result<()> {
         let wish = wish(&node, &known);
         if sent.as_ref() != Some(&wish) {
             helper.send_with(&[0], &memory::encode(&wish)?).await?;
-            node.change(|node| node.wishes += 1);
+            node.change(|known| known.wishes += 1);
             sent = Some(wish);
         }
     }
 }
 
-fn take(node: &Node, message: Option<ToAcme>) {
+/// Applies a message from the helper. `None` is a message that could not be decoded.
+fn handle_message(node: &Node, message: Option<ToAcme>) {
     if let Some(ToAcme::Renew(proxy)) = &message {
-        node.force(proxy);
+        node.force_renewal(proxy);
     }
     node.change(|known| match message {
         Some(ToAcme::State(sealed)) => {
@@ -52,6 +55,7 @@ fn take(node: &Node, message: Option<ToAcme>) {
     });
 }
 
+/// What the helper is to store, install in HAProxy and report, given the current state.
 fn wish(node: &Node, known: &Known) -> Wish {
     let issued = known
         .state
@@ -71,6 +75,7 @@ fn wish(node: &Node, known: &Known) -> Wish {
     }
 }
 
+/// The status of one proxy's certificate, as the API shows it.
 fn report(node: &Node, known: &Known, wanted: &Wanted) -> AcmeCertificate {
     let (record, subject) = (known.state.record(&wanted.proxy), node.subject(wanted));
     let (issued, is_due) = (record.issued.as_ref(), node.due_at(known, wanted) <= now());
@@ -112,7 +117,7 @@ fn report(node: &Node, known: &Known, wanted: &Wanted) -> AcmeCertificate {
                 "it is being replaced, after a command, a key rotation or the authority's advice"
                     .to_owned(),
             ),
-            Some(issued) if issued.subject == subject => node.alive(known).find(lacks).map(|peer| {
+            Some(issued) if issued.subject == subject => node.live_peers(known).find(lacks).map(|peer| {
                 format!(
                     "{peer} lacks it; if that lasts, open TCP port {} between the nodes",
                     kodo_settings::acme::PORT

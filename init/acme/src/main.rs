@@ -34,6 +34,7 @@ const LOOK: Duration = Duration::from_secs(5);
 /// How long an order waits for another node, the disk or HAProxy. None of them may prevent a renewal.
 const PATIENCE: Duration = Duration::from_secs(40);
 
+/// The time of day in seconds since 1970.
 fn now() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed()
 }
@@ -57,6 +58,8 @@ struct Node {
 }
 
 impl Node {
+    /// Applies `change` to the shared state, updates what is derived from it, and wakes the other
+    /// tasks if anything has changed.
     fn change(&self, change: impl FnOnce(&mut Known)) {
         self.known.send_if_modified(|known| {
             let before = known.clone();
@@ -70,7 +73,8 @@ impl Node {
         });
     }
 
-    fn note(&self, wanted: &Wanted, change: impl FnOnce(&mut Record, Subject)) {
+    /// Applies `change` to the record of one certificate, which is created if it is missing.
+    fn change_record(&self, wanted: &Wanted, change: impl FnOnce(&mut Record, Subject)) {
         self.change(|known| {
             change(
                 known.state.records.entry(wanted.proxy.clone()).or_default(),
@@ -79,11 +83,13 @@ impl Node {
         });
     }
 
-    /// Waits until something holds, but no longer than `limit`.
-    async fn until(&self, limit: Duration, holds: impl FnMut(&Known) -> bool) {
+    /// Waits until `holds` is true of the shared state, but no longer than `limit`.
+    async fn wait_until(&self, limit: Duration, holds: impl FnMut(&Known) -> bool) {
         let _ = tokio::time::timeout(limit, self.known.subscribe().wait_for(holds)).await;
     }
 
+    /// A hash of the authority and the names of a certificate. If it changes, a new order is
+    /// needed.
     fn subject(&self, wanted: &Wanted) -> Subject {
         kodo_sealed::cipher::derive(
             &Key([0; 32]),
@@ -91,15 +97,17 @@ impl Node {
         )
     }
 
-    /// The other nodes that run this program, and are alive.
-    fn alive(&self, known: &Known) -> impl Iterator<Item = &String> {
-        self.setup.peers.iter().map(|peer| &peer.0).filter(|peer| known.facts.peers.contains(peer))
+    /// The names of the other nodes that run this program, and are alive.
+    fn live_peers(&self, known: &Known) -> impl Iterator<Item = &String> {
+        self.setup.peers.iter().map(|(name, _)| name).filter(|peer| known.facts.peers.contains(peer))
     }
 
+    /// Whether every live peer had this node's current state at the last exchange.
     fn is_shared(&self, known: &Known) -> bool {
-        self.alive(known).all(|peer| known.theirs.get(peer) == Some(&known.state))
+        self.live_peers(known).all(|peer| known.theirs.get(peer) == Some(&known.state))
     }
 
+    /// When a certificate must be replaced; `i64::MIN` if it is missing or retired.
     fn due_at(&self, known: &Known, wanted: &Wanted) -> i64 {
         known.state.due_at(&wanted.proxy, self.subject(wanted), &self.setup.keys)
     }
@@ -110,15 +118,16 @@ impl Node {
         self.due_at(known, wanted).max(wait.unwrap_or(0))
     }
 
-    /// A certificate that this node must order now.
-    fn due(&self, known: &Known) -> Option<&Wanted> {
+    /// A certificate that this node must order now, if there is one.
+    fn due_certificate(&self, known: &Known) -> Option<&Wanted> {
         let mut own =
             self.setup.wanted.iter().filter(|wanted| known.facts.groups.contains(&wanted.group));
         own.find(|wanted| self.next_order(known, wanted) <= now())
     }
 
-    /// Has a certificate replaced at once, by whichever node is active.
-    fn force(&self, proxy: &str) {
+    /// Retires a proxy's certificate and ends any wait, so that the active node replaces it at
+    /// once.
+    fn force_renewal(&self, proxy: &str) {
         let Some(wanted) = self.setup.wanted.iter().find(|wanted| wanted.proxy == proxy) else {
             return;
         };
@@ -129,13 +138,15 @@ impl Node {
         });
     }
 
+    /// Orders one certificate, and records it. First waits, for a limited time, until HAProxy can
+    /// answer the challenges and the other nodes know of the attempt.
     async fn order(&self, client: &Client, wanted: &Wanted) -> Result<()> {
         let state = self.known.borrow().state.clone();
         let is_retired = state.origins.is_retired(&state.account, &self.setup.keys);
         let found = client.account(&self.setup, &state.account, is_retired).await;
         // An authority that cannot be reached has counted nothing, so the wait does not grow.
         if found.as_ref().is_err_and(|error| authority::problem(&**error).is_some()) {
-            self.note(wanted, |record, subject| record.begin(now(), subject));
+            self.change_record(wanted, |record, subject| record.begin(now(), subject));
         }
         let (account, new_key) = found?;
         if let Some(key) = new_key {
@@ -143,8 +154,8 @@ impl Node {
         }
         let before = self.known.borrow().wishes;
         self.change(|known| account.key_thumbprint().clone_into(&mut known.thumbprint));
-        self.note(wanted, |record, subject| record.begin(now(), subject));
-        self.until(PATIENCE, |known| {
+        self.change_record(wanted, |record, subject| record.begin(now(), subject));
+        self.wait_until(PATIENCE, |known| {
             known.wishes > before && known.facts.fulfilled == known.wishes && self.is_shared(known)
         })
         .await;
@@ -152,26 +163,26 @@ impl Node {
         let former = record.issued_for(self.subject(wanted)).map(|issued| &*issued.pem);
         let identity = authority::order(&account, &wanted.names, former).await?;
         let life = (identity.validity().from, identity.validity().until);
-        self.note(wanted, |record, subject| record.succeed(now(), subject, life, identity.pem()));
+        self.change_record(wanted, |record, subject| record.succeed(now(), subject, life, identity.pem()));
         // Each change of the thumbprint reloads the proxy.
-        if self.due(&self.known.borrow()).is_none() {
+        if self.due_certificate(&self.known.borrow()).is_none() {
             self.change(|known| known.thumbprint.clear());
         }
         Ok(())
     }
 }
 
-/// Orders what is due, for ever.
+/// Orders each certificate when it is due, and records failed orders. Runs forever.
 async fn renew(node: Arc<Node>) -> Result<()> {
     let client = Client::new(&node.setup.authority.trust)?;
     loop {
-        node.until(LOOK, |known| node.due(known).is_some()).await;
+        node.wait_until(LOOK, |known| node.due_certificate(known).is_some()).await;
         // Another node may have the certificate, or know of a wait.
-        node.until(PATIENCE, |known| node.is_shared(known) || node.due(known).is_none()).await;
-        let Some(wanted) = node.due(&node.known.borrow()) else { continue };
+        node.wait_until(PATIENCE, |known| node.is_shared(known) || node.due_certificate(known).is_none()).await;
+        let Some(wanted) = node.due_certificate(&node.known.borrow()) else { continue };
         if let Err(why) = node.order(&client, wanted).await {
             let earliest = client.retry_at.swap(0, Ordering::Relaxed).max(now() + FIRST_WAIT);
-            node.note(wanted, |record, subject| {
+            node.change_record(wanted, |record, subject| {
                 record.fail(subject, &authority::describe(&*why), earliest);
             });
         }

@@ -18,12 +18,14 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_secs(2);
 const REFRESH: Duration = Duration::from_secs(60);
 
+/// Sends this node's sealed state, and closes the stream for writing.
 async fn send(node: &Node, stream: &mut TcpStream) -> Result<()> {
     let sealed = node.known.borrow().state.seal(&node.setup.keys[0]);
     stream.write_all(&sealed).await?;
     Ok(stream.shutdown().await?)
 }
 
+/// Reads a peer's sealed state, merges it into this node's, and records what the peer has.
 async fn receive(node: &Node, peer: &str, stream: &mut TcpStream) -> Result<()> {
     let mut sealed = Vec::new();
     stream.take(STATE as u64).read_to_end(&mut sealed).await?;
@@ -35,7 +37,7 @@ async fn receive(node: &Node, peer: &str, stream: &mut TcpStream) -> Result<()> 
     Ok(())
 }
 
-/// Answers the other nodes, one at a time.
+/// Accepts connections from the other nodes, one at a time, and exchanges states with each.
 pub(crate) async fn serve(node: Arc<Node>) -> Result<()> {
     let any: [SocketAddr; 2] =
         [(Ipv6Addr::UNSPECIFIED, PORT).into(), (Ipv4Addr::UNSPECIFIED, PORT).into()];
@@ -43,7 +45,7 @@ pub(crate) async fn serve(node: Arc<Node>) -> Result<()> {
     loop {
         let Ok((mut stream, from)) = listener.accept().await else { continue };
         if let Some((peer, _)) =
-            node.setup.peers.iter().find(|peer| peer.1.contains(&from.ip().to_canonical()))
+            node.setup.peers.iter().find(|(_, addresses)| addresses.contains(&from.ip().to_canonical()))
         {
             // After a failure, the other node tries again.
             let _ = timeout(PATIENCE, async {
@@ -55,14 +57,15 @@ pub(crate) async fn serve(node: Arc<Node>) -> Result<()> {
     }
 }
 
-/// Keeps one other node's state equal to this one's, while it is alive.
+/// Exchanges states with one peer while it is alive: whenever the states differ, and at regular
+/// intervals. After a failure, tries the peer's next address. Never returns.
 pub(crate) async fn follow(
     node: Arc<Node>,
     (peer, addresses): (String, Vec<IpAddr>),
 ) -> Result<()> {
     for address in addresses.iter().cycle() {
         loop {
-            node.until(Duration::MAX, |node| node.facts.peers.contains(&peer)).await;
+            node.wait_until(Duration::MAX, |known| known.facts.peers.contains(&peer)).await;
             let exchange = async {
                 let mut stream = TcpStream::connect((*address, PORT)).await?;
                 send(&node, &mut stream).await?;
@@ -73,7 +76,7 @@ pub(crate) async fn follow(
             if has_failed {
                 break;
             }
-            node.until(REFRESH, |node| node.theirs.get(&peer) != Some(&node.state)).await;
+            node.wait_until(REFRESH, |known| known.theirs.get(&peer) != Some(&known.state)).await;
         }
     }
     std::future::pending().await

@@ -75,12 +75,15 @@ pub(crate) struct Issued {
 }
 
 impl Issued {
-    /// When two fifths of its life are left, which is before the status warns of it.
+    /// When the certificate is due for renewal: with two fifths of its lifetime left, which is
+    /// before the status warns of its expiry.
     pub(crate) fn due_at(&self) -> i64 {
         self.until - (self.until - self.from) * 2 / 5
     }
 
-    /// Of two certificates for the same names, the later one, even if its node had begun to count anew.
+    /// Chooses the newer of two certificates, normally by `serial`. For the same subject, the later
+    /// start of validity wins even with a lower `serial`, because a node may have restarted its
+    /// count. The winner's `serial` is then raised above both.
     fn newer(self, other: Issued) -> Issued {
         let serial = self.serial.max(other.serial);
         match (self.subject == other.subject).then(|| self.from.cmp(&other.from)) {
@@ -96,13 +99,14 @@ impl Issued {
 }
 
 impl Record {
-    /// Its certificate, if that is for these names.
+    /// The record's certificate, if it was issued for `subject`.
     pub(crate) fn issued_for(&self, subject: Subject) -> Option<&Issued> {
         self.issued.as_ref().filter(|issued| issued.subject == subject)
     }
 
-    /// When the wait after the last order ends. One of more than a week was set by a wrong clock.
-    /// Corrected names need not wait.
+    /// When the wait after the last order ends; `None` if no wait applies. A wait for another
+    /// subject is ignored, so that corrected names are ordered at once. So is a wait of more than a
+    /// week, which only a wrong clock can have set.
     pub(crate) fn waits_until(&self, now: i64, subject: Subject) -> Option<i64> {
         let Attempt { next_at, .. } = self.attempt;
         (self.attempt.subject == subject && (1..=WEEK).contains(&(next_at - now)))
@@ -111,10 +115,12 @@ impl Record {
 
     /// Allows an order at once.
     pub(crate) fn end_wait(&mut self, subject: Subject) {
-        self.next(subject).next_at = 0;
+        self.advance_attempt(subject).next_at = 0;
     }
 
-    fn next(&mut self, subject: Subject) -> &mut Attempt {
+    /// Returns the attempt for editing, with a higher `serial` so that the edit wins a merge. An
+    /// attempt for another subject is reset first.
+    fn advance_attempt(&mut self, subject: Subject) -> &mut Attempt {
         if self.attempt.subject != subject {
             self.attempt = Attempt { serial: self.attempt.serial, subject, ..Attempt::default() };
         }
@@ -123,10 +129,11 @@ impl Record {
         &mut self.attempt
     }
 
-    /// Counts an order before it is placed, so that a crash or a failover during it causes a wait too.
+    /// Counts an order, and sets the wait before the next one. Called before the order is placed,
+    /// so that a crash or a failover during the order causes a wait too.
     pub(crate) fn begin(&mut self, now: i64, subject: Subject) {
         let is_served = self.issued_for(subject).is_some_and(|issued| now < issued.until);
-        let attempt = self.next(subject);
+        let attempt = self.advance_attempt(subject);
         let longest =
             if is_served || attempt.orders >= URGENT_ORDERS { LONGEST_WAIT } else { URGENT_WAIT };
         attempt.next_at = now + (FIRST_WAIT << (2 * attempt.orders.min(8))).min(longest);
@@ -135,7 +142,7 @@ impl Record {
 
     /// Notes a failure, and allows no attempt before `earliest`.
     pub(crate) fn fail(&mut self, subject: Subject, why: &str, earliest: i64) {
-        let attempt = self.next(subject);
+        let attempt = self.advance_attempt(subject);
         let kept = Some(attempt.next_at).filter(|at| *at <= earliest + WEEK);
         (attempt.next_at, attempt.failures) =
             (earliest.max(kept.unwrap_or(0)), attempt.failures + 1);
@@ -143,6 +150,9 @@ impl Record {
             Some(why.chars().filter(|letter| matches!(letter, ' '..='~')).take(300).collect());
     }
 
+    /// Stores a new certificate, valid from `from` to `until`, and clears the failures. A
+    /// certificate that is already due counts as a failure, so that a wrong clock cannot cause a
+    /// flood of orders.
     pub(crate) fn succeed(
         &mut self,
         now: i64,
@@ -152,7 +162,7 @@ impl Record {
     ) {
         // Otherwise a merge could bring the former certificate back, and cause order after order.
         let from = self.issued_for(subject).map_or(from, |former| from.max(former.from + 1));
-        let serial = self.next(subject).serial;
+        let serial = self.advance_attempt(subject).serial;
         if self.issued.insert(Issued { serial, until, from, subject, pem }).due_at() < now {
             self.fail(
                 subject,
@@ -166,11 +176,13 @@ impl Record {
 }
 
 impl State {
+    /// A copy of a proxy's record; an empty record if it has none.
     pub(crate) fn record(&self, proxy: &str) -> Record {
         self.records.get(proxy).cloned().unwrap_or_default()
     }
 
-    /// When a certificate must be replaced, whatever the wait after a failure. `keys` are the cluster's.
+    /// When a proxy's certificate must be replaced, ignoring any wait after a failure. `i64::MIN`
+    /// if the certificate is missing or retired. `keys` are the cluster keys.
     pub(crate) fn due_at(&self, proxy: &str, subject: Subject, keys: &[Key]) -> i64 {
         let issued = self.records.get(proxy).and_then(|record| record.issued_for(subject));
         issued
@@ -178,12 +190,13 @@ impl State {
             .map_or(i64::MIN, Issued::due_at)
     }
 
+    /// Stores a new account key, and counts it so that it wins a merge.
     pub(crate) fn replace_account(&mut self, key: Vec<u8>) {
         (self.account, self.origins.accounts) = (key, self.origins.accounts + 1);
     }
 
-    /// Gives a proxy the latest certificate for its names, if another proxy has that: it was renamed,
-    /// or both have the same names.
+    /// Copies the newest valid certificate for `subject` to `proxy`, if another proxy's record has
+    /// it. This saves an order when a proxy is renamed, or when two proxies have the same names.
     pub(crate) fn inherit(&mut self, now: i64, proxy: &str, subject: Subject) {
         let all = self.records.values().filter_map(|record| record.issued_for(subject));
         let Some(latest) =
@@ -193,7 +206,7 @@ impl State {
         };
         let record = self.records.entry(proxy.to_owned()).or_default();
         if record.issued_for(subject).is_none_or(|own| own.from < latest.from) {
-            let serial = record.next(subject).serial;
+            let serial = record.advance_attempt(subject).serial;
             *record = Record {
                 attempt: Attempt { serial, subject, ..Attempt::default() },
                 issued: Some(Issued { serial, ..latest }),
@@ -205,12 +218,13 @@ impl State {
     pub(crate) fn note_origins(&mut self, keys: &[Key]) {
         let certificates =
             self.records.values().filter_map(|record| Some(record.issued.as_ref()?.pem.as_bytes()));
-        self.origins.follow(
+        self.origins.track_only(
             certificates.chain([&self.account[..]]).filter(|secret| !secret.is_empty()),
             keys,
         );
     }
 
+    /// Merges another copy into this one, keeping the newer account key, attempts and certificates.
     pub(crate) fn merge(&mut self, other: State) {
         let ours = (self.origins.accounts, std::mem::take(&mut self.account));
         self.account = ours.max((other.origins.accounts, other.account)).1;
@@ -223,11 +237,12 @@ impl State {
         }
     }
 
+    /// The state in postcard, followed by `origins`, which its own encoding skips.
     fn encoded(&self) -> Vec<u8> {
         postcard::to_allocvec(&(self, &self.origins)).expect("it has no type that postcard refuses")
     }
 
-    /// Drops records of other proxies than the wanted ones, until it fits its place.
+    /// Drops the records of unwanted proxies until the state fits its size limit.
     pub(crate) fn trim(&mut self, is_wanted: impl Fn(&str) -> bool) {
         while self.encoded().len() > STATE - 1024
             && let Some(name) = self.records.keys().find(|key| !is_wanted(key)).cloned()
@@ -236,7 +251,8 @@ impl State {
         }
     }
 
-    /// Equal states give equal bytes, so a boot does not write the disk.
+    /// Encrypts the state. The nonce is derived from the content, so equal states give equal bytes,
+    /// and a boot does not cause a write to the disk.
     pub(crate) fn seal(&self, key: &Key) -> Vec<u8> {
         let plain = self.encoded();
         let unique = derive(key, &[b"nonce", &plain[..]].concat());
@@ -246,6 +262,7 @@ impl State {
         bytes
     }
 
+    /// Decrypts a sealed state; `None` if it is damaged, or if none of `keys` fits.
     pub(crate) fn open(keys: &[Key], sealed: &[u8]) -> Option<State> {
         let (nonce, rest) = sealed.strip_prefix(FORMAT)?.split_first_chunk()?;
         let mut bytes = rest.to_vec();

@@ -31,13 +31,14 @@ pub struct AcmeCertificate {
 }
 
 impl AcmeCertificate {
-    /// Whether there is none, or it is in its last days. `now` is in seconds since 1970.
+    /// Whether no certificate has been issued, or it expires within the critical number of days.
+    /// `now` is in seconds since 1970.
     #[must_use]
     pub fn is_critical(&self, now: i64) -> bool {
         self.expires.is_none_or(|expires| (expires - now).div_euclid(86_400) < crate::CRITICAL_DAYS)
     }
 
-    /// What is wrong with it, if anything.
+    /// A sentence about the certificate's problem or pending work; `None` if it has neither.
     #[must_use]
     pub fn concern(&self) -> Option<String> {
         Some(format!(

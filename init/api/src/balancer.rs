@@ -69,7 +69,7 @@ pub struct ConnectionTable {
 }
 
 impl Balancer {
-    /// The sentence for a balancer whose regular servers are all down or drained.
+    /// A sentence that reports the outage, if all regular servers are down or drained.
     #[must_use]
     pub fn outage(&self) -> Option<String> {
         let is_out =
@@ -83,7 +83,8 @@ impl Balancer {
         })
     }
 
-    /// What is wrong with it, if anything.
+    /// The balancer's problems: one if no regular server is known to be up, and one for each server
+    /// that is down.
     pub(crate) fn concerns(&self) -> impl Iterator<Item = crate::Problem> {
         let name = &self.name;
         let is_served =
@@ -107,7 +108,7 @@ impl Balancer {
 }
 
 impl Status {
-    /// The sentence for a node that lacks connections which the others have.
+    /// A warning if `node` has an incomplete copy of the balancers' connection table.
     #[must_use]
     pub fn table_gap(&self, node: &Node) -> Option<String> {
         let (name, has) = (&node.name, node.table.filter(|table| !table.complete)?.connections);

@@ -54,7 +54,7 @@ pub struct Peering {
 }
 
 impl Peering {
-    /// What is wrong, if anything.
+    /// A sentence with advice if the BGP session or its BFD is down.
     #[must_use]
     pub fn problem(&self) -> Option<String> {
         let Peering { peer, state, .. } = self;

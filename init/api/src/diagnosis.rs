@@ -72,7 +72,7 @@ impl Capture {
     /// The largest `snap_length`. Offloads make packets of up to 64 KiB.
     pub const WHOLE_PACKETS: u32 = 65_600;
 
-    /// Names the value that is beyond its limit, if there is one.
+    /// A sentence that states the first limit that this request violates; `None` if it is valid.
     #[must_use]
     pub fn excess(&self) -> Option<&'static str> {
         if !(1..=3_600_000).contains(&self.duration_ms) {

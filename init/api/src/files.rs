@@ -68,7 +68,8 @@ pub enum Storage {
 }
 
 impl Applied {
-    /// What is wrong on the node with this name.
+    /// The problems with installing and storing the applied files, and with expiring certificates.
+    /// `node` is the node's name for the messages.
     pub(crate) fn concerns(&self, node: &str) -> Vec<Problem> {
         let text = match self.install {
             Install::Done => None,
@@ -111,7 +112,8 @@ impl Applied {
 /// Stands for a service's name in events about the API's own certificate.
 pub const API_CERTIFICATE: &str = "the API";
 
-/// The sentence for a certificate that is due for renewal.
+/// The warning for a certificate that is due for renewal and has `days` left. `of` names its owner:
+/// a service, or the API.
 #[must_use]
 pub fn certificate_concern(of: &str, node: &str, days: i64) -> String {
     let advice = match of {

@@ -98,7 +98,8 @@ pub struct ForwardedTable {
 }
 
 impl Status {
-    /// The warning if a node could take over a gateway, but lacks its connections.
+    /// A warning if `node` is a live standby of the gateway group, but lacks copies of the
+    /// connections that the group forwards.
     #[must_use]
     pub fn forwarded_gap(&self, node: &str) -> Option<String> {
         let group = &self
@@ -106,6 +107,7 @@ impl Status {
             .as_ref()
             .filter(|forwarded| forwarded.lacking.iter().any(|name| name == node))?
             .group;
+        // No warning unless the group is active on another node, and this node is alive.
         self.groups
             .iter()
             .find(|known| known.name == *group)?

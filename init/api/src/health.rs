@@ -99,6 +99,8 @@ pub fn judge(status: &mut Status) {
     concerns.into_iter().for_each(|problem| status.add_problem(problem));
 }
 
+/// Adds a problem for each BGP session that is down, and for each node that is known to be cut off
+/// from the public network.
 fn check_network(status: &Status, concerns: &mut Vec<Problem>) {
     let own = &status.node;
     if !status.reachable {
@@ -127,6 +129,7 @@ fn check_network(status: &Status, concerns: &mut Vec<Problem>) {
     }
 }
 
+/// Adds the problems of the ACME certificates and of the API's certificate.
 fn check_certificates(status: &Status, concerns: &mut Vec<Problem>) {
     let now = status.clock.as_ref().map_or(0, |clock| (clock.time_ms / 1000).cast_signed());
     for certificate in &status.acme {
@@ -143,7 +146,8 @@ fn check_certificates(status: &Status, concerns: &mut Vec<Problem>) {
     }
 }
 
-/// The busy services of the node that answers, and the limits that it is near.
+/// One sentence for each busy service of the node that sent `status`, and for each limit that this
+/// node is near.
 pub fn load_concerns(status: &Status) -> impl Iterator<Item = String> {
     let own = &status.node;
     let members = status.groups.iter().flat_map(|group| &group.members);
@@ -186,7 +190,7 @@ fn check_group(
     concerns.extend(conflicts.map(|conflict| {
         Reason::AddressConflict.of(name, address_conflict(status, group, conflict))
     }));
-    concerns.extend(place(status, group).map(|(reason, text)| reason.of(name, text)));
+    concerns.extend(placement_problem(status, group).map(|(reason, text)| reason.of(name, text)));
     if group.state == GroupState::Started {
         for member in group.members.iter().filter(|member| member.state == GroupState::Starting) {
             let text = format!(
@@ -275,8 +279,8 @@ fn barred(status: &Status, group: &Group, node: &str) -> Option<String> {
     Some(format!("{name} may not run on {node} at present: {why}"))
 }
 
-/// Why a group does not run as it should, if so.
-fn place(status: &Status, group: &Group) -> Option<(Reason, String)> {
+/// The reason and the sentence if a group does not run where or as it should.
+fn placement_problem(status: &Status, group: &Group) -> Option<(Reason, String)> {
     let (name, own) = (&group.name, &status.node);
     let waits = group.waits_for.as_ref();
     let waits = waits.map_or(String::new(), |first| format!(": {own} waits for {first}"));
@@ -311,24 +315,25 @@ fn place(status: &Status, group: &Group) -> Option<(Reason, String)> {
     }
 }
 
+/// Adds the problems of one node: its membership, health, files and heartbeat paths.
 fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Problem>) {
     let (name, own) = (&node.name, &status.node);
-    let mut is = |reason: Reason, what: &str| {
+    let mut report = |reason: Reason, what: &str| {
         concerns.push(reason.of("", format!("{name} {what}")).at(name));
     };
     match (node.role, node.silent_ms) {
-        (ClusterRole::Dead, None) => is(Reason::NodeAbsent, "has sent no heartbeat yet"),
+        (ClusterRole::Dead, None) => report(Reason::NodeAbsent, "has sent no heartbeat yet"),
         (ClusterRole::Dead, Some(silent)) => {
-            is(Reason::NodeAbsent, &format!("is dead: silent for {}", seconds(silent)));
+            report(Reason::NodeAbsent, &format!("is dead: silent for {}", seconds(silent)));
         }
         (ClusterRole::Observer, _) => {
-            is(
+            report(
                 Reason::NodeAbsent,
                 "is not a member: it has just booted, or not every member receives its heartbeats",
             );
         }
         (ClusterRole::Refused, _) => {
-            is(Reason::NodeRefused, "is refused: another machine has the same identity");
+            report(Reason::NodeRefused, "is refused: another machine has the same identity");
         }
         (ClusterRole::Active | ClusterRole::Standby | ClusterRole::Unknown, _) => {}
     }
@@ -337,7 +342,7 @@ fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Problem>) {
             true => "runs groups only as long as no other node can,",
             false => "takes nothing",
         };
-        is(
+        report(
             Reason::Quarantine,
             &format!("is in quarantine: it failed too often, and {so} until `kodo online {name}`"),
         );
@@ -349,8 +354,8 @@ fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Problem>) {
     };
     match node.health {
         NodeHealth::Green | NodeHealth::Unknown => {}
-        NodeHealth::Yellow => is(Reason::Hardware, &format!("is degraded: {why}")),
-        NodeHealth::Red => is(Reason::Hardware, &format!("is unhealthy: {why}")),
+        NodeHealth::Yellow => report(Reason::Hardware, &format!("is degraded: {why}")),
+        NodeHealth::Red => report(Reason::Hardware, &format!("is unhealthy: {why}")),
     }
     let mut add =
         |reason: Reason, subject: &str, text| concerns.push(reason.of(subject, text).at(name));
@@ -414,7 +419,7 @@ pub(crate) fn seconds(ms: u64) -> String {
 }
 
 impl Group {
-    /// Whether this node holds it, or runs one of its clones.
+    /// Whether `node` is the group's active node, or runs one of its clones.
     #[must_use]
     pub fn is_on(&self, node: &str) -> bool {
         self.holder.iter().chain(&self.nodes).any(|name| name == node)

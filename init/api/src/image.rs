@@ -95,7 +95,7 @@ pub struct Rollback {
 }
 
 impl Slots {
-    /// One sentence for each rollback.
+    /// One problem for each rollback.
     pub fn concerns(&self) -> impl Iterator<Item = crate::Problem> {
         self.rollbacks.iter().map(|Rollback { node, image, reason, .. }| {
             let text = format!(

@@ -51,7 +51,7 @@ impl LimitKind {
         self.texts().0
     }
 
-    /// Its name, what it counts, and what happens at the limit.
+    /// Three texts for this kind: its name, what it counts, and what happens at the limit.
     fn texts(self) -> (&'static str, &'static str, &'static str) {
         match self {
             Self::Connections => {
@@ -101,13 +101,13 @@ impl Limit {
         Limit { kind, service: service.to_owned(), used, limit }
     }
 
-    /// Whether at least so many percent are used.
+    /// Whether at least `percent` of the limit is used.
     #[must_use]
     pub fn reaches(&self, percent: u64) -> bool {
         self.used.saturating_mul(100) >= self.limit.saturating_mul(percent)
     }
 
-    /// The warning on this node, if the limit is near.
+    /// A warning if the limit is nearly reached. `node` is the node's name for the message.
     #[must_use]
     pub fn concern(&self, node: &str) -> Option<String> {
         let (_, what, then) = self.kind.texts();

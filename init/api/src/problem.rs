@@ -20,7 +20,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// The same problem, at this node.
+    /// Returns the problem with `peer` set to `node`.
     #[must_use]
     pub fn at(self, node: &str) -> Problem {
         Problem { peer: node.to_owned(), ..self }
@@ -127,13 +127,13 @@ reasons! {
 }
 
 impl Reason {
-    /// A problem of this kind.
+    /// Makes a problem with this reason, and without a `peer`.
     #[must_use]
     pub fn of(self, subject: &str, text: String) -> Problem {
         Problem { reason: self, subject: subject.to_owned(), peer: String::new(), text }
     }
 
-    /// That of a certificate that is due for renewal, with so many days left.
+    /// The reason to report for a certificate that is due for renewal and has `days` left.
     #[must_use]
     pub fn of_certificate(days: i64) -> Reason {
         if days < CRITICAL_DAYS { Reason::CertificateEnding } else { Reason::Certificate }
@@ -141,7 +141,8 @@ impl Reason {
 }
 
 impl crate::Status {
-    /// Makes it degraded. This is the only way, so that each reason has its alert.
+    /// Adds a problem, and marks the status as degraded. Nothing else may mark it so, which ensures
+    /// that each cause has its alert.
     pub fn add_problem(&mut self, problem: Problem) {
         self.health = crate::Health::Degraded;
         self.concerns.push(problem.text.clone());

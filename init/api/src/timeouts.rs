@@ -15,7 +15,8 @@ pub fn transfer_time(bytes: usize) -> Duration {
     Duration::from_secs((bytes / BYTES_PER_SECOND) as u64).min(MOST_EXTRA_TIME)
 }
 
-/// The extra time for a request with a body of this length.
+/// The extra time for a request to `path` with a body of this length. The requests that apply,
+/// offer or compare files and images always get the maximum.
 #[must_use]
 pub fn extra_time(path: &str, bytes: usize) -> Duration {
     match [FILE, FILE_DIFF, FILES_OFFER, IMAGE_DIFF].contains(&path) {

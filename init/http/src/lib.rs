@@ -34,7 +34,7 @@ pub enum End {
 }
 
 impl Response {
-    /// The complete body of an answer with status 200.
+    /// The body, if the status is 200 and the body was read completely.
     #[must_use]
     pub fn content(self) -> Option<Vec<u8>> {
         (self.head.status == StatusCode::OK && self.end == End::Complete).then_some(self.body)
@@ -68,6 +68,8 @@ pub async fn send(
     }
 }
 
+/// Appends the incoming body to `body` until it ends or exceeds `limit` bytes. Returns why the
+/// reading stopped.
 async fn read(mut incoming: Incoming, body: &mut Vec<u8>, limit: usize) -> End {
     while limit > 0 && body.len() <= limit {
         match incoming.frame().await {

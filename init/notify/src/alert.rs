@@ -99,7 +99,8 @@ impl Alert {
         format!("{}-{}-{}", self.event.node, self.event.boot, self.event.seq)
     }
 
-    /// The same each time that a problem occurs, and for its end.
+    /// A key that identifies the alert's problem. It is the same for every occurrence of the
+    /// problem, and for the alert that reports its end.
     pub(crate) fn problem(&self) -> String {
         let Event { node, subject, peer, .. } = &self.event;
         format!("kodo/{}/{node}/{}/{subject}/{peer}", self.cluster, self.kind())

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use kodo_api::{Event, EventKind, Level, Problem, Reason, Status};
 
 use crate::alert::Alert;
-use crate::collect::speaker;
+use crate::collect::reporting_node;
 use crate::outbox::Outbox;
 use crate::text;
 
@@ -22,15 +22,16 @@ impl AllWell {
         AllWell { channel: channel.to_owned(), outbox, interval, due_at: Instant::now() }
     }
 
-    /// Sends the message if it is due and true. One that was held back leaves as soon as it is true.
-    pub(crate) fn follow(&mut self, status: &Status, now: Instant) {
+    /// Sends the message if it is due, the cluster is healthy, and this node is the one to send it.
+    /// An overdue message is sent as soon as the cluster is healthy again.
+    pub(crate) fn send_if_due(&mut self, status: &Status, now: Instant) {
         // Only a delivery can show that this channel works again, so each node that has failed tries.
         let is_about_channel = |problem: &Problem| {
             matches!(problem.reason, Reason::Channel | Reason::Reported)
                 && problem.subject == self.channel
         };
         let has_failed = status.problems.iter().any(|problem| problem.reason == Reason::Channel);
-        let is_ours = has_failed || *speaker(status) == status.node;
+        let is_ours = has_failed || *reporting_node(status) == status.node;
         if now < self.due_at || !is_ours || !status.problems.iter().all(is_about_channel) {
             return;
         }
@@ -55,6 +56,6 @@ impl AllWell {
         };
         Alert::new(&status.cluster, &event, &[])
             .into_iter()
-            .for_each(|alert| self.outbox.routine(alert));
+            .for_each(|alert| self.outbox.push_if_idle(alert));
     }
 }

@@ -42,6 +42,8 @@ impl Api {
         serde_json::from_slice(&body.ok()??).ok()
     }
 
+    /// Sends a GET over `stream`, and keeps the connection for the next request if it is reusable.
+    /// Returns the body; `None` unless it is complete and the status is 200.
     async fn fetch(&self, mut stream: TcpStream, path: &str) -> io::Result<Option<Vec<u8>>> {
         let request = Request::get(path)
             .header(header::HOST, format!("127.0.0.1:{}", self.port))

@@ -7,16 +7,17 @@ use serde_json::{Value, json};
 use crate::alert::Alert;
 use crate::{limits, text};
 
+/// The JSON body that reports `alert` in the webhook's format.
 pub(crate) fn of(hook: &Webhook, alert: &Alert) -> Value {
     match hook.format {
         WebhookFormat::Json => document(alert),
         WebhookFormat::Slack => slack(alert),
         WebhookFormat::Teams => teams(alert),
         WebhookFormat::Discord => {
-            json!({ "content": code(alert), "allowed_mentions": { "parse": [] } })
+            json!({ "content": summary_as_code(alert), "allowed_mentions": { "parse": [] } })
         }
         // `<` begins a link or a mention, and cannot be escaped.
-        WebhookFormat::GoogleChat => json!({ "text": code(alert).replace('<', "\u{2039}") }),
+        WebhookFormat::GoogleChat => json!({ "text": summary_as_code(alert).replace('<', "\u{2039}") }),
         WebhookFormat::PagerDuty => pager_duty(hook, alert),
         WebhookFormat::Alertmanager => alertmanager(alert),
     }
@@ -44,12 +45,13 @@ fn slack(alert: &Alert) -> Value {
     json!({ "text": text, "mrkdwn": false })
 }
 
-/// The summary as inline code of Markdown.
-fn code(alert: &Alert) -> String {
+/// The alert's summary as Markdown inline code, cut to the length of a chat message.
+fn summary_as_code(alert: &Alert) -> String {
     format!("`{}`", text::cut(&alert.summary(), limits::CHAT).replace('`', "'"))
 }
 
-/// An Adaptive Card. Unlike a `TextBlock`, a `TextRun` has no Markdown.
+/// The body for Microsoft Teams: an Adaptive Card. It uses a `TextRun`, which unlike a `TextBlock`
+/// does not interpret Markdown.
 fn teams(alert: &Alert) -> Value {
     json!({
         "type": "message",
@@ -68,7 +70,7 @@ fn teams(alert: &Alert) -> Value {
     })
 }
 
-/// An event of the Events API v2.
+/// The body for PagerDuty's Events API v2.
 fn pager_duty(hook: &Webhook, alert: &Alert) -> Value {
     json!({
         "routing_key": hook.token.as_ref().map(|token| &token.0),
@@ -85,7 +87,8 @@ fn pager_duty(hook: &Webhook, alert: &Alert) -> Value {
     })
 }
 
-/// For `/api/v2/alerts`. An open alert has no times, so that a wrong clock cannot suppress it.
+/// The body for Alertmanager's `/api/v2/alerts`. An open alert has no times, so that a wrong clock
+/// cannot suppress it.
 fn alertmanager(alert: &Alert) -> Value {
     let events: Vec<_> = alert.events.iter().map(|event| text::line(&event.text)).collect();
     let mut one = json!({

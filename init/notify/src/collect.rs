@@ -54,28 +54,32 @@ impl Collector {
         })
     }
 
-    /// Notes a problem that was sent by itself, so that its end is sent too.
-    pub(crate) fn sent(&mut self, event: &Event) {
+    /// Records that `event` was sent as an alert of its own, outside a batch, so that the end of
+    /// its problem is sent too.
+    pub(crate) fn note_sent(&mut self, event: &Event) {
         self.open.insert(problem(event));
     }
 
+    /// Whether the current batch has an event of this kind.
     fn has(&self, kind: EventKind) -> bool {
         self.batch.iter().any(|event| event.kind == kind)
     }
 
     /// Whether [`Collector::close`] needs the events of the other nodes.
-    pub(crate) fn concerns_others(&self) -> bool {
-        self.has(EventKind::SplitBrain) || self.has(EventKind::Failover) || self.gave_up().is_some()
+    pub(crate) fn needs_peer_events(&self) -> bool {
+        self.has(EventKind::SplitBrain) || self.has(EventKind::Failover) || self.stop_after_failure().is_some()
     }
 
-    /// The stop of a group after one of this node's services has failed.
-    fn gave_up(&self) -> Option<&Event> {
+    /// The batch's first event in which a group stopped after one of this node's services had
+    /// failed.
+    fn stop_after_failure(&self) -> Option<&Event> {
         let mut after =
             self.batch.iter().skip_while(|event| event.kind != EventKind::ServiceFailed);
         after.find(|event| event.kind == EventKind::GroupStopped)
     }
 
-    /// Whether a group has failed over between two live nodes, and the other one's events are missing.
+    /// Whether a group has failed over between this node and another live node, and `others` still
+    /// lacks that node's event about it.
     fn awaits_other_side(&self, status: &Status, others: &[Event]) -> bool {
         let has_moved = |stop: &&Event| {
             let holder = status.groups.iter().find(|group| group.name == stop.subject);
@@ -84,10 +88,10 @@ impl Collector {
                 .is_some_and(|holder| *holder != status.node)
         };
         let mut failovers = self.batch.iter().filter(|event| event.kind == EventKind::Failover);
-        self.gave_up().filter(has_moved).is_some_and(|stop| !was_taken_over(stop, others))
+        self.stop_after_failure().filter(has_moved).is_some_and(|stop| !was_taken_over(stop, others))
             || failovers.any(|failover| {
                 is_alive(status, &failover.peer)
-                    && of_former(failover, EventKind::GroupStopped, others).is_none()
+                    && event_of_former_node(failover, EventKind::GroupStopped, others).is_none()
             })
     }
 
@@ -106,10 +110,10 @@ impl Collector {
         if now - first < limits::OTHER_SIDE_WAIT && self.awaits_other_side(status, others) {
             return None;
         }
-        if now - first < limits::SERVER_WAIT && self.worst() == rank(EventKind::ServerDown) {
+        if now - first < limits::SERVER_WAIT && self.worst_rank() == rank(EventKind::ServerDown) {
             return None;
         }
-        let is_failover = self.gave_up().is_some_and(|stop| was_taken_over(stop, others));
+        let is_failover = self.stop_after_failure().is_some_and(|stop| was_taken_over(stop, others));
         self.arrived = None;
         let batch = std::mem::take(&mut self.batch);
         let mut causes = Vec::new();
@@ -152,7 +156,7 @@ impl Collector {
             causes.extend(sends.then_some(event));
         }
         let mut cause = causes.into_iter().min_by_key(|event| rank(event.kind))?.clone();
-        let failure = of_former(&cause, EventKind::ServiceFailed, others);
+        let failure = event_of_former_node(&cause, EventKind::ServiceFailed, others);
         let failure = failure.filter(|_| cause.kind == EventKind::Failover);
         if let Some(Event { node, text, .. }) = failure {
             cause.text = format!("{}, after {node}: {text}", cause.text);
@@ -164,22 +168,24 @@ impl Collector {
         )
     }
 
-    /// The rank of the most important event so far.
-    fn worst(&self) -> Option<usize> {
+    /// The rank of the most important event in the batch. A lower rank is more important.
+    fn worst_rank(&self) -> Option<usize> {
         self.batch.iter().filter_map(|event| rank(event.kind)).min()
     }
 
+    /// Whether an overload alert was sent, and has not ended yet.
     fn is_overloaded(&self) -> bool {
         self.open.iter().any(|(kind, ..)| *kind == rank(EventKind::Overloaded))
     }
 
-    /// Whether only paths have failed so far, to a peer that is silent but not yet declared dead. On a
-    /// busy node the status may have that verdict before its event has arrived.
+    /// Whether the batch should wait for a peer to be declared dead: its worst events are failed
+    /// paths, and that peer is silent. For a short time, this includes a peer that the status
+    /// already shows as dead, because on a busy node the event can arrive after the status.
     fn awaits_verdict(&self, status: &Status, waited: Duration) -> bool {
         let may_lag = waited < limits::BUSY_WAIT;
         let mut peers =
             status.nodes.iter().filter(|node| may_lag || node.role != ClusterRole::Dead);
-        self.worst() == rank(EventKind::PathDown)
+        self.worst_rank() == rank(EventKind::PathDown)
             && peers.any(|node| {
                 let cut_off = node.paths.iter().all(|path| path.state != PathState::Up);
                 self.batch.iter().any(|event| event.peer == node.name)
@@ -188,6 +194,7 @@ impl Collector {
     }
 }
 
+/// Whether two events are close enough in time to belong to one incident.
 fn is_near(a: &Event, b: &Event) -> bool {
     a.time_ms.abs_diff(b.time_ms) < limits::SAME_INCIDENT_MS
 }
@@ -206,7 +213,7 @@ fn was_taken_over(stop: &Event, others: &[Event]) -> bool {
 }
 
 /// The newest event of a kind that the formerly active node logged around a failover.
-fn of_former<'e>(failover: &Event, kind: EventKind, others: &'e [Event]) -> Option<&'e Event> {
+fn event_of_former_node<'e>(failover: &Event, kind: EventKind, others: &'e [Event]) -> Option<&'e Event> {
     others.iter().rfind(|other| {
         other.kind == kind && other.node == failover.peer && is_near(other, failover)
     })
@@ -233,39 +240,41 @@ fn ended_by(event: &Event) -> Option<Problem> {
     Some((rank(kind), event.subject.clone(), event.peer.clone()))
 }
 
-/// The node that sends what all observe.
-pub(crate) fn speaker(status: &Status) -> &String {
+/// The node that sends the alerts for events that every node observes: the first live member, or
+/// this node if there is none.
+pub(crate) fn reporting_node(status: &Status) -> &String {
     let mut members = status.view.iter().flat_map(|view| &view.members);
     members.find(|name| is_alive(status, name)).unwrap_or(&status.node)
 }
 
-/// Whether this node reports the servers of a balancer or route.
-pub(crate) fn speaks_for(balancer: &str, status: &Status) -> bool {
+/// Whether this node sends the alerts about the servers of a balancer or route. The group's active
+/// node does, or the [`reporting_node`] if the group has none.
+pub(crate) fn reports_servers_of(balancer: &str, status: &Status) -> bool {
     let balancer = status.balancers.iter().find(|known| known.name == balancer);
     let group = balancer
         .and_then(|balancer| status.groups.iter().find(|group| group.name == balancer.group));
-    *group.and_then(|group| group.holder.as_ref()).unwrap_or(speaker(status)) == status.node
+    *group.and_then(|group| group.holder.as_ref()).unwrap_or(reporting_node(status)) == status.node
 }
 
 /// Whether this node, and no other, sends an event that it has logged.
 fn is_sender(event: &Event, status: &Status, others: &[Event]) -> bool {
     let me = &status.node;
     let node = |name: &String| status.nodes.iter().find(|node| node.name == *name);
-    let speaker = speaker(status);
+    let reporter = reporting_node(status);
     match event.kind {
         EventKind::PathDown => {
-            // The speaker does not see a cable between two other nodes.
+            // The reporter does not see a cable between two other nodes.
             let shared =
                 |node: &kodo_api::Node| node.paths.iter().any(|path| path.name == event.subject);
-            speaker == me || (!node(speaker).is_some_and(shared) && *me < event.peer)
+            reporter == me || (!node(reporter).is_some_and(shared) && *me < event.peer)
         }
         // A node that has left may be off before its alert is sent.
         EventKind::NodeLeft if event.peer.is_empty() => {
             !status.nodes.iter().any(|node| node.name != *me && node.role != ClusterRole::Dead)
         }
-        EventKind::NodeLeft | EventKind::NodeDead | EventKind::GroupDown => speaker == me,
+        EventKind::NodeLeft | EventKind::NodeDead | EventKind::GroupDown => reporter == me,
         EventKind::NoServer if event.peer == *me => true,
-        EventKind::ServerDown | EventKind::NoServer => speaks_for(&event.subject, status),
+        EventKind::ServerDown | EventKind::NoServer => reports_servers_of(&event.subject, status),
         // Sometimes only one of the two nodes notices. Without proof of the other's report, send.
         EventKind::SplitBrain => !others.iter().any(|other| {
             (other.kind, &other.node, &other.subject) == (event.kind, &event.peer, &event.subject)

@@ -10,7 +10,7 @@ use tokio::runtime::{Builder, Runtime};
 static RUNTIME: LazyLock<io::Result<Runtime>> =
     LazyLock::new(|| Builder::new_current_thread().enable_all().build());
 
-/// Runs an exchange to its end, or until `limit`.
+/// Blocks the thread until `exchange` completes. Fails with a timeout error after `limit`.
 pub(crate) fn within<T>(
     limit: Duration,
     exchange: impl Future<Output = io::Result<T>>,

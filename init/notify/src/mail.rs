@@ -19,7 +19,8 @@ use crate::alert::Alert;
 use crate::outbox::{Failure, Retry, Sent};
 use crate::{limits, net, text};
 
-/// Sends the alert to the recipients that it has not `settled`.
+/// Mails the alert to the recipients that are not in `alert.settled`. If the server refuses some,
+/// sets `settled` to all but the deferred recipients, so that a retry goes only to those.
 pub(crate) fn send(mail: &Mail, alert: &mut Alert) -> Result<Sent, Failure> {
     let message = message(mail, alert).map_err(Failure::permanent)?;
     let tls = tls(mail).map_err(Failure::permanent)?;
@@ -33,7 +34,7 @@ pub(crate) fn send(mail: &Mail, alert: &mut Alert) -> Result<Sent, Failure> {
         retry: if error.is_permanent() { Retry::Never } else { Retry::InOrder },
     };
     // The long timeout also applies to the connection.
-    let address = net::reachable(&mail.server)
+    let address = net::reachable_address(&mail.server)
         .map_err(|why| Failure::temporary(net::describe(&mail.server, &why)))?;
     let mut connection =
         connect(mail, address, &alert.event.node, &tls, timeout).map_err(failed)?;
@@ -54,23 +55,24 @@ pub(crate) fn send(mail: &Mail, alert: &mut Alert) -> Result<Sent, Failure> {
     })
 }
 
-/// One mail transaction. Returns the recipients that were refused.
+/// Runs one mail transaction for the recipients that are not in `settled`. Returns those that the
+/// server refused, each with its error.
 fn transfer(
     connection: &mut SmtpConnection,
     message: &Message,
     settled: &[String],
     timeout: Duration,
 ) -> Result<Vec<(String, smtp::Error)>, smtp::Error> {
-    let (envelope, mut refused, mut is_wanted) = (message.envelope(), Vec::new(), false);
+    let (envelope, mut refused, mut has_recipient) = (message.envelope(), Vec::new(), false);
     connection.command(commands::Mail::new(envelope.from().cloned(), Vec::new()))?;
     for to in envelope.to().iter().filter(|to| !settled.contains(&to.to_string())) {
         match connection.command(commands::Rcpt::new(to.clone(), Vec::new())) {
-            Ok(_) => is_wanted = true,
+            Ok(_) => has_recipient = true,
             Err(error) if error.status().is_some() => refused.push((to.to_string(), error)),
             Err(error) => return Err(error),
         }
     }
-    if is_wanted {
+    if has_recipient {
         connection.command(commands::Data)?;
         // If this fails, the shorter time stays.
         let _ = connection.set_timeout(Some(2 * timeout));
@@ -106,6 +108,7 @@ fn message(mail: &Mail, alert: &Alert) -> Result<Message, Box<dyn Error>> {
     Ok(builder.body(body)?)
 }
 
+/// The TLS settings for the mail server: its name, and the authorities to trust.
 fn tls(mail: &Mail) -> Result<TlsParameters, smtp::Error> {
     let parameters = TlsParameters::builder(mail.server.host.clone());
     match &mail.trust {

@@ -20,15 +20,15 @@ pub(crate) fn resolve(server: &Server) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// A server's only address, or the first of several that accepts a connection.
-pub(crate) fn reachable(server: &Server) -> io::Result<SocketAddr> {
+pub(crate) fn reachable_address(server: &Server) -> io::Result<SocketAddr> {
     match resolve(server)?[..] {
         [only] => Ok(only),
         _ => connect(server)?.peer_addr(),
     }
 }
 
-/// A socket for datagrams to one address.
-pub(crate) fn datagrams(to: SocketAddr) -> io::Result<UdpSocket> {
+/// Opens a UDP socket that is connected to `to`.
+pub(crate) fn connect_udp(to: SocketAddr) -> io::Result<UdpSocket> {
     let socket = match to.is_ipv4() {
         true => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?,
         false => UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?,
@@ -78,7 +78,8 @@ impl Stream {
         self.socket().set_nonblocking(false).is_ok() && open
     }
 
-    /// Waits until the server's host has acknowledged all that was sent. The kernel ends the wait.
+    /// Waits until the server's host has acknowledged all bytes that were sent. There is no timeout
+    /// here: if the host stays silent, the kernel closes the connection, which is an error.
     pub(crate) fn confirm(&self) -> io::Result<()> {
         while !kodo_sys::tcp::is_acknowledged(self.socket())? {
             if let Err(closed) = self.socket().peer_addr() {
@@ -121,6 +122,7 @@ pub(crate) fn describe(server: &Server, error: &io::Error) -> String {
     }
 }
 
+/// The settings of a TLS client that verifies servers against the authorities in `trust`.
 pub(crate) fn config(trust: &Trust) -> io::Result<Arc<ClientConfig>> {
     let mut roots = RootCertStore::empty();
     match trust {

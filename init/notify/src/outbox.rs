@@ -99,20 +99,22 @@ impl<T> Clone for Outbox<T> {
 }
 
 impl Outbox<Alert> {
-    /// Sends a periodic message, unless others are still waiting.
-    pub(crate) fn routine(&self, alert: Alert) {
+    /// Queues a periodic message, unless other messages are still waiting.
+    pub(crate) fn push_if_idle(&self, alert: Alert) {
         if self.lock().waiting.is_empty() {
             self.push(ROUTINE, alert);
         }
     }
 
-    /// A test is sent ahead of the queue, once: an operator waits for the result.
+    /// Queues an alert. A test alert is sent ahead of the queue and only once, because an operator
+    /// waits for the result.
     pub(crate) fn alert(&self, alert: &Alert) {
         if alert.event.kind != EventKind::AlertTest {
             return self.push(&format!("{} alert", alert.kind()), alert.clone());
         }
         self.lock().test = Some(alert.clone());
-        self.0.1.notify_one();
+        let (_, wake) = &*self.0;
+        wake.notify_one();
     }
 }
 
@@ -135,13 +137,16 @@ impl<T: Send + 'static> Outbox<T> {
         self.add(Some(what.into()), message);
     }
 
-    /// Sends a message again without a report, unless that could displace another one.
+    /// Queues a repetition of a message, whose delivery is not reported. Does nothing if the queue
+    /// is half full, so that repetitions displace no other message.
     pub(crate) fn repeat(&self, message: T) {
         if self.lock().waiting.len() < limits::QUEUE / 2 {
             self.add(None, message);
         }
     }
 
+    /// Queues a message and wakes the delivery thread. A full queue drops its oldest message.
+    /// `what` names the message in delivery reports; with `None` there is no report and no retry.
     fn add(&self, what: Option<String>, message: T) {
         let (mut queue, now) = (self.lock(), Instant::now());
         if queue.waiting.len() >= limits::QUEUE {
@@ -157,7 +162,8 @@ impl<T: Send + 'static> Outbox<T> {
             due_at: now,
             retry,
         });
-        self.0.1.notify_one();
+        let (_, wake) = &*self.0;
+        wake.notify_one();
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue<T>> {

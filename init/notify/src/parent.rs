@@ -34,6 +34,7 @@ pub(crate) struct Reporter {
 }
 
 impl Reporter {
+    /// Reports the outcome of a delivery on this channel to PID 1. `what` is cut to one short line.
     pub(crate) fn report(&self, outcome: Outcome, what: &str) {
         let text = text::cut(&text::line(what), limits::REPORT).to_owned();
         self.parent.send(&FromNotify::Delivery(Delivery {

@@ -22,7 +22,8 @@ pub(crate) struct Problems {
 }
 
 impl Problems {
-    /// Sends an alert, unless it is only information.
+    /// Sends an alert to the receivers, and tracks its problem as open. Skips informational alerts
+    /// other than tests.
     pub(crate) fn report(&mut self, alert: &Alert) {
         let is_test = alert.event.kind == EventKind::AlertTest;
         if self.receivers.is_empty() || (alert.severity == Severity::Info && !is_test) {
@@ -32,7 +33,8 @@ impl Problems {
         self.open.insert(alert.problem(), (alert.clone(), Instant::now() + limits::REPEAT));
     }
 
-    /// Repeats and ends problems. Called regularly.
+    /// Sends the end of each open problem that the status no longer shows, and repeats the others
+    /// to the receivers that would forget them. Call this regularly.
     pub(crate) fn follow(&mut self, api: &Api) {
         let now = Instant::now();
         if self.open.is_empty() || self.looked_at.is_some_and(|at| now < at + limits::PROBLEM_LOOK)
@@ -46,7 +48,7 @@ impl Problems {
             // One alert stands for all problems of an incident.
             let mut parts = alert.events.iter().chain([&alert.event]);
             if is_old
-                && status.as_ref().is_some_and(|status| !parts.any(|part| lasts(part, status)))
+                && status.as_ref().is_some_and(|status| !parts.any(|part| is_ongoing(part, status)))
             {
                 alert.ended_ms = Some(now_ms);
                 let what = format!("end of the {} alert", alert.kind());
@@ -61,7 +63,8 @@ impl Problems {
     }
 }
 
-fn lasts(Event { kind, subject, peer, .. }: &Event, status: &Status) -> bool {
+/// Whether `status` still shows the problem that an event has reported.
+fn is_ongoing(Event { kind, subject, peer, .. }: &Event, status: &Status) -> bool {
     let mut facts = status.problems.iter().filter_map(crate::reasons::fact);
     if facts.any(|fact| (fact.kind, &*fact.subject, &*fact.peer) == (*kind, subject, peer)) {
         return true;

@@ -16,7 +16,8 @@ pub(crate) struct Rule {
     pub(crate) is_shared: bool,
 }
 
-/// `None` if the reason has no alert. docs/monitoring.md says why.
+/// The rule for alerting on a reason: the kind of event, the delay, and whether one node sends it
+/// for all. `None` if the reason has no alert; docs/monitoring.md explains why.
 pub(crate) fn rule(reason: Reason) -> Option<Rule> {
     use limits::{LATER, SOON};
     let (kind, after, is_shared) = match reason {

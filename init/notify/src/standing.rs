@@ -6,7 +6,7 @@ use std::time::Instant;
 use kodo_api::{Event, EventKind, Problem, Reason, Status};
 use kodo_processes::notify::{Fact, Level};
 
-use crate::collect::{speaker, speaks_for};
+use crate::collect::{reporting_node, reports_servers_of};
 use crate::{limits, reasons};
 
 /// The kinds that have no kind for their end.
@@ -32,6 +32,7 @@ struct Known {
 pub(crate) struct Standing(Vec<Known>);
 
 impl Standing {
+    /// The entry for a problem. A new problem gets an entry that begins at `now`.
     fn entry(&mut self, fact: Fact, now: Instant) -> &mut Known {
         let at = self.0.iter().position(|known| known.fact == fact).unwrap_or_else(|| {
             self.0.push(Known { fact, since: now, is_logged: false, text: None });
@@ -40,7 +41,7 @@ impl Standing {
         &mut self.0[at]
     }
 
-    /// Takes an event that this node has logged.
+    /// Records that this node has logged an event, so that its problem is not logged a second time.
     pub(crate) fn observe(&mut self, Event { kind, subject, peer, .. }: &Event, now: Instant) {
         if Reason::ALL
             .iter()
@@ -57,7 +58,9 @@ impl Standing {
         }
     }
 
-    /// Takes a status. Returns the events to log.
+    /// Compares a status with the known problems. Returns the events to log: problems that have
+    /// lasted long enough without an event, and the ends of problems that have no event for their
+    /// end.
     pub(crate) fn look(&mut self, status: &Status, now: Instant) -> Vec<(Level, Fact, String)> {
         let (mut events, mut present) = (Vec::new(), Vec::new());
         let lacks_node = status.problems.iter().any(|problem| problem.reason == Reason::NodeAbsent);
@@ -73,8 +76,8 @@ impl Standing {
             }
             let is_of_servers = matches!(reason, Reason::NoServer | Reason::ServerDown);
             let is_ours = match is_of_servers {
-                true => speaks_for(&problem.subject, status),
-                false => !rule.is_shared || *speaker(status) == status.node,
+                true => reports_servers_of(&problem.subject, status),
+                false => !rule.is_shared || *reporting_node(status) == status.node,
             };
             // A standby has logged it without an alert, and must send one if it becomes active.
             known.is_logged &= is_ours || !is_of_servers;

@@ -140,6 +140,8 @@ impl Sender {
         self.confirm()
     }
 
+    /// Checks, as far as the transport allows, that all messages so far have reached the server,
+    /// and records them as confirmed.
     fn confirm(&mut self) -> io::Result<()> {
         match &self.link {
             Some(Link::Stream(stream)) => stream.confirm()?,
@@ -172,7 +174,7 @@ impl Sender {
         }
         let server = &self.config.server;
         self.link = Some(match &self.config.transport {
-            SyslogTransport::Udp => Link::Datagrams(net::datagrams(net::resolve(server)?[0])?),
+            SyslogTransport::Udp => Link::Datagrams(net::connect_udp(net::resolve(server)?[0])?),
             SyslogTransport::Tcp => Link::Stream(Stream::connect(server, None)?),
             SyslogTransport::Tls(trust) => Link::Stream(Stream::connect(server, Some(trust))?),
         });

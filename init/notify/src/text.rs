@@ -19,7 +19,7 @@ pub(crate) fn cut(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
 }
 
-/// The API's word for a kind or a reason.
+/// The name of an enum variant, such as an event kind or a reason, as the API serializes it.
 pub(crate) fn word(kind: impl serde::Serialize) -> String {
     serde_json::to_value(kind)
         .ok()

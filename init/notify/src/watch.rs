@@ -35,6 +35,7 @@ impl Channels {
         !self.takes_alerts() && self.syslog.is_empty()
     }
 
+    /// Whether any channel receives alerts.
     fn takes_alerts(&self) -> bool {
         !self.alerts.is_empty() || !self.problems.receivers.is_empty()
     }
@@ -43,6 +44,7 @@ impl Channels {
         self.linux_ha.iter().for_each(|outbox| outbox.push("trap", trap.clone()));
     }
 
+    /// Queues the alert, if there is one, on every channel that receives alerts.
     fn alert(&mut self, alert: Option<Alert>) {
         if let Some(alert) = alert {
             self.alerts.iter().for_each(|outbox| outbox.alert(&alert));
@@ -79,7 +81,7 @@ pub(crate) fn run(api: &Api, setup: &Setup, parent: &Parent, mut channels: Chann
                     if event.kind == EventKind::AlertTest {
                         channels.syslog.iter().for_each(|test| test.store(true, Ordering::Relaxed));
                     } else {
-                        collector.sent(&event);
+                        collector.note_sent(&event);
                     }
                 }
                 _ if !channels.takes_alerts() => {}
@@ -94,7 +96,7 @@ pub(crate) fn run(api: &Api, setup: &Setup, parent: &Parent, mut channels: Chann
             for (level, fact, text) in standing.look(&status, now) {
                 parent.send(&FromNotify::Log(level, fact, text));
             }
-            channels.all_well.iter_mut().for_each(|channel| channel.follow(&status, now));
+            channels.all_well.iter_mut().for_each(|channel| channel.send_if_due(&status, now));
         }
         channels.alert(due(&mut collector, api));
         channels.problems.follow(api);
@@ -104,6 +106,6 @@ pub(crate) fn run(api: &Api, setup: &Setup, parent: &Parent, mut channels: Chann
 
 fn due(collector: &mut Collector, api: &Api) -> Option<Alert> {
     let status = collector.is_due(Instant::now()).then(|| api.status())??;
-    let others = collector.concerns_others().then(|| api.cluster_events());
+    let others = collector.needs_peer_events().then(|| api.cluster_events());
     collector.close(&status, &others.unwrap_or_default(), Instant::now())
 }

@@ -14,12 +14,14 @@ const SOON: i64 = 14;
 const FILE_MAX: u64 = 64 << 10;
 const ENDINGS: [&str; 4] = ["pem", "crt", "cer", "key"];
 
-/// Whole days until a certificate ends, if its renewal is overdue; below 0 when it has ended.
+/// The whole days until a certificate expires, negative once it has. `None` unless its renewal is
+/// overdue.
 pub(crate) fn overdue(validity: Validity) -> Option<i64> {
     validity.due().filter(|days| *days < SOON)
 }
 
-/// The fewest days that an overdue certificate below this directory has left.
+/// The fewest days left of any certificate below `root` whose renewal is overdue. A certificate
+/// counts only if its private key is there too.
 #[must_use]
 pub fn days_left(root: &Path) -> Option<i64> {
     let files = candidates(root);

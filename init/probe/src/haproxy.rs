@@ -14,6 +14,7 @@ pub const ANSWER: u64 = 4 << 20;
 /// The command for the table of [`Servers`].
 pub const SERVERS: &str = "show stat -1 4 -1";
 
+/// Sends one command to a command socket of HAProxy, and returns the reply.
 async fn ask(address: Ipv4Addr, port: u16, command: &str) -> io::Result<String> {
     let mut stream = TcpStream::connect(SocketAddr::from((address, port))).await?;
     stream.write_all(format!("{command}\n").as_bytes()).await?;
@@ -61,7 +62,7 @@ pub struct Row<'t> {
 }
 
 impl<'t> Row<'t> {
-    /// A column; empty if there is none.
+    /// The value in the column with this name; empty if there is no such column.
     #[must_use]
     pub fn get(self, column: &str) -> &'t str {
         let mut fields = self.head.split(',').zip(self.line.split(','));
@@ -106,7 +107,7 @@ impl From<String> for Servers {
 }
 
 impl Servers {
-    /// Those of the newest worker.
+    /// Queries the newest worker of the proxy service on `port` for the states of its servers.
     ///
     /// # Errors
     /// When HAProxy does not run.
@@ -114,7 +115,8 @@ impl Servers {
         ask(STATISTICS, port, SERVERS).await.map(Servers)
     }
 
-    /// Those of the workers that still finish their connections after a reload.
+    /// Queries the server states of each old worker that is still finishing its connections after a
+    /// reload.
     pub async fn of_old_workers(port: u16) -> Vec<Servers> {
         let processes = ask(MASTER, port, "show proc").await.unwrap_or_default();
         let mut all = Vec::new();
@@ -135,17 +137,19 @@ impl Servers {
         })
     }
 
-    /// Which routes could not serve a request.
+    /// Counts the routes that have no usable server, and notes whether a route has only servers
+    /// whose first health check is still running.
     pub(crate) fn routes(&self) -> Routes {
         // A backend with a colon in its name is no route.
         let rows: Vec<_> = self.rows().filter(|((route, _), _)| !route.contains(':')).collect();
         let mut routes = Routes::default();
-        for route in rows.chunk_by(|one, other| one.0.0 == other.0.0) {
+        for route in rows.chunk_by(|((one, _), _), ((other, _), _)| one == other) {
             let mut usable =
                 route.iter().filter(|(_, server)| !server.is_down() && !server.is_drained());
             if usable.clone().next().is_none() {
                 routes.unserved += 1;
-                route[0].0.0.clone_into(&mut routes.example);
+                let ((name, _), _) = route[0];
+                name.clone_into(&mut routes.example);
             } else {
                 routes.unchecked |= usable.all(|(_, server)| server.is_unchecked());
             }

@@ -133,8 +133,8 @@ async fn serve(fd: OwnedFd) -> Result<Infallible, Error> {
     }
 }
 
-/// Probes a service. A proxy at its limit of connections does not accept the probe's either, and is
-/// healthy if its worker answers on the command socket.
+/// Probes a service, with the result and `days` of [`exchange`]. A proxy near its connection limit
+/// may not accept the probe, so it also counts as healthy if its command socket reports that load.
 async fn check(
     target: &Target,
     tls: &tls::Client,

@@ -67,8 +67,10 @@ pub fn run(pid1: OwnedFd, helper: OwnedFd, balancers: &[Balancer]) -> Result<Inf
     })
 }
 
+/// Checks one server at its interval, forever. Calls `report` when the verdict changes, and when
+/// the checks begin or cease to contradict the verdict.
 async fn watch_over(target: &Target, tls: &tls::Client, report: impl Fn(Checked)) {
-    let check = &target.1;
+    let (_, check) = target;
     let mut ticks = interval(check.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut count = Count::default();
@@ -145,11 +147,13 @@ async fn ask((address, check): &Target, tls: &tls::Client) -> Result<(), Failure
     }
 }
 
-/// Queries a DNS server. Without a name, any answer shows that it works.
+/// Queries a DNS server for `name`. Without a name, any DNS response counts as success. The outer
+/// error is a network error, and the inner one a bad response.
 pub(crate) async fn look_up(
     address: SocketAddr,
     name: Option<&str>,
 ) -> io::Result<Result<(), Failure>> {
+    // The top bit of the third byte marks a response, and the fourth byte ends with its code.
     Ok(match exchange(address, &query(name)).await?[..] {
         [_, _, 0x80..=0xff, flags, ..] if flags & 0xf == 0 || name.is_none() => Ok(()),
         [_, _, 0x80..=0xff, flags, ..] => Err(Failure::Dns(flags & 0xf)),

@@ -40,6 +40,7 @@ impl Cipher {
     }
 }
 
+/// Starts an HMAC-SHA-256 with this key.
 pub(crate) fn keyed(key: &[u8]) -> Hmac<Sha256> {
     let mac = Hmac::new_from_slice(key);
     mac.unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"))

@@ -108,11 +108,11 @@ impl Update {
     }
 }
 
-/// The key that seals an update for other nodes. During a rotation it takes both cluster keys to
-/// derive it, so the old one can neither read nor forge such an update.
+/// The key that seals an update for other nodes: normally the cluster key. During a rotation it is
+/// derived from both cluster keys, so the old key alone can neither read nor forge an update.
 ///
 /// # Panics
-/// Without a key.
+/// If `keys` is empty.
 #[must_use]
 pub fn peer_key(keys: &[Key]) -> Key {
     let [one, other] = keys else { return keys[0].clone() };

@@ -43,8 +43,8 @@ pub fn signer(key: &Key) -> Signer {
     keyed(&key.0).chain_update(b"kodo image").finalize().into_bytes().into()
 }
 
-/// The key that seals parts for the node with this upload id. A recording of them opens nowhere else,
-/// and not after its reboot.
+/// Derives the key that seals an image's parts for the node with the upload id `id`. Recorded parts
+/// cannot be replayed to another node, or to the same node after a reboot.
 #[must_use]
 pub fn bind(signer: &Signer, id: &str) -> Signer {
     keyed(signer).chain_update(b"kodo upload ").chain_update(id).finalize().into_bytes().into()
@@ -58,7 +58,8 @@ pub fn seal(part: &[u8], at: u64, signer: &Signer, nonce: [u8; NONCE]) -> Vec<u8
     sealed
 }
 
-/// Opens a part in place.
+/// Decrypts in place the part of an uploaded image that begins at byte `at`, and returns its
+/// content. An unsealed part is returned as it is, if the node accepts those.
 ///
 /// # Errors
 /// If it is not sealed as this node requires, or for another offset.

@@ -103,7 +103,7 @@ pub struct Check {
 /// In place of a status: 200 to 299.
 pub const ANY_SUCCESS: u16 = 2;
 
-/// The healthy statuses of an HTTP check with this `status`.
+/// The HTTP statuses that count as healthy, given the `status` setting of a health check.
 #[must_use]
 pub fn healthy_statuses(status: Option<u16>) -> core::ops::RangeInclusive<u16> {
     match status {
@@ -238,7 +238,7 @@ impl Default for Balancing {
 }
 
 impl Balancing {
-    /// The keys and their values, in the order of `ipvsadm --set`.
+    /// Each timeout with the name of its key, in the order of `ipvsadm --set`.
     #[must_use]
     pub fn all(&self) -> [(&'static str, Duration); 3] {
         [

@@ -110,12 +110,12 @@ pub struct SourceNat {
     pub address: IpAddr,
 }
 
-fn has(networks: &[Cidr], address: IpAddr) -> bool {
+fn any_contains(networks: &[Cidr], address: IpAddr) -> bool {
     networks.iter().any(|network| network.contains(address))
 }
 
 impl Translations {
-    /// Where a new flow would go.
+    /// The destination of a new flow after port forwarding; `to` itself if no rule applies.
     #[must_use]
     pub fn destination(&self, protocol: u8, from: IpAddr, to: SocketAddr) -> SocketAddr {
         const UDP: u8 = 17;
@@ -124,17 +124,18 @@ impl Translations {
                 rule.udp.iter().any(|(first, last)| (*first..=*last).contains(&to.port()));
             let has_protocol = rule.protocols.as_ref().is_none_or(|all| all.contains(&protocol));
             rule.address == to.ip()
-                && (rule.from.is_empty() || has(&rule.from, from))
+                && (rule.from.is_empty() || any_contains(&rule.from, from))
                 && (has_protocol || (protocol == UDP && has_port))
         };
         let host = self.forwardings.iter().find(applies).map(|rule| rule.to);
         host.map_or(to, |host| (host.address, host.port.unwrap_or(to.port())).into())
     }
 
-    /// The sources that a new flow could get. The LAN on which it leaves decides between them.
+    /// The addresses that source NAT could give a new flow. Which one applies depends on the LAN on
+    /// which the flow leaves.
     #[must_use]
     pub fn sources(&self, from: IpAddr, to: IpAddr) -> Vec<IpAddr> {
-        let applies = |rule: &&SourceNat| has(&rule.from, from) && !has(&rule.except, to);
+        let applies = |rule: &&SourceNat| any_contains(&rule.from, from) && !any_contains(&rule.except, to);
         self.sources.iter().filter(applies).map(|rule| rule.address).collect()
     }
 }

@@ -28,20 +28,22 @@ pub const THUMBPRINT: &str = "KODO_ACME_THUMBPRINT";
 /// The beginning of each [`drain_variable`] and [`choice_variable`].
 pub const LIVE: &str = "KODO_SERVER_";
 
-/// The variable that is `disabled` while a server is drained.
+/// The name of the environment variable that is set to `disabled` while a server is drained.
 #[must_use]
 pub fn drain_variable(server: crate::balancer::Endpoint) -> String {
     format!("{LIVE}{:08x}", server.mark())
 }
 
-/// The variable with the name of the server on which a route stays.
+/// The name of the environment variable that holds the server on which a route stays after a
+/// failover.
 #[must_use]
 pub fn choice_variable(route: &str) -> String {
     format!("{LIVE}OF_{:08x}", kodo_engine::operator::tag(route))
 }
 
-/// The variables with the path of a proxy's certificate from ACME, once there is one. The second one
-/// stays the same when the proxy is renamed. Release 0.3.0 knows only the first.
+/// The names of the two environment variables that hold the path of a proxy's ACME certificate. The
+/// first is derived from the proxy's name, and is the only one that release 0.3.0 knows. The second
+/// is derived from the host names, so it stays the same when the proxy is renamed.
 #[must_use]
 pub fn certificate_variables(proxy: &str, names: &[String]) -> [String; 2] {
     [proxy, &format!(" {}", names.join(" "))]
@@ -90,8 +92,9 @@ impl LocalState {
         self.files.insert(format!("{proxy}.pem"), pem.to_owned());
     }
 
-    /// The text of [`LOCAL_CONFIGURATION`]. A worker reports the `digest`. `earlier` are variables that
-    /// were set before: the master process keeps its environment through a reload.
+    /// The text of [`LOCAL_CONFIGURATION`]. It sets `digest` as the node name, which a worker
+    /// reports. Variables in `earlier` that no longer apply are unset, because the master process
+    /// keeps its environment through a reload.
     #[must_use]
     pub fn configuration(&self, digest: &str, earlier: &BTreeSet<String>) -> String {
         let gone = earlier

@@ -54,7 +54,7 @@ impl Authority {
         self.roots.roots.iter().any(|root| root.subject_public_key_info.ends_with(public))
     }
 
-    /// The names and networks to which its certificates are constrained.
+    /// The names and networks that the name constraints of the authority's certificates permit.
     #[must_use]
     pub fn permitted(&self) -> Vec<Permitted> {
         const PERMITTED: u8 = 0xa0;
@@ -78,8 +78,9 @@ impl Authority {
         all
     }
 
-    /// Checks that it issued a chain for this name. A loopback address stands for any name, because
-    /// it is the end of a tunnel that the operator made.
+    /// Checks that this authority issued the chain `leaf` and `rest` for `name`, ignoring the
+    /// clock. For a loopback address the name is not checked, because it is the end of an
+    /// operator's tunnel.
     ///
     /// # Errors
     /// Why the chain is refused.
@@ -114,7 +115,8 @@ impl Authority {
         }
     }
 
-    /// Checks a server's identity as a client does that connects to this name or address.
+    /// Checks `identity` as a client would that trusts this authority and connects to `name`, which
+    /// is a host name or an address.
     ///
     /// # Errors
     /// Why the client would refuse it.

@@ -18,7 +18,8 @@ pub(crate) fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     Some((tag, content, rest))
 }
 
-/// Joined files may have a byte-order mark or indentation before any line.
+/// Removes byte-order marks and surrounding white space from each line. PEM that was joined from
+/// several files can have them on any line.
 pub(crate) fn clean(pem: &str) -> String {
     pem.lines().flat_map(|line| [line.trim_start_matches('\u{feff}').trim(), "\n"]).collect()
 }

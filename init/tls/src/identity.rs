@@ -19,6 +19,7 @@ pub struct Identity {
     validity: Validity,
 }
 
+/// Encodes DER as one PEM section with this label.
 fn section((label, der): (&str, &[u8])) -> String {
     let line = |part| base64::engine::general_purpose::STANDARD.encode(part) + "\n";
     let lines: String = der.chunks(48).map(line).collect();
@@ -57,7 +58,7 @@ impl Identity {
         Ok(Identity { certified: Arc::new(CertifiedKey::new(chain, signer)), key, validity })
     }
 
-    /// The dates of its own certificate.
+    /// The validity period of the server's own certificate, the first in the chain.
     #[must_use]
     pub fn validity(&self) -> Validity {
         self.validity

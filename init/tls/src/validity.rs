@@ -20,26 +20,29 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// Reads those of a certificate in DER.
+    /// Reads the validity period of a certificate in DER; `None` if it is malformed.
     #[must_use]
     pub fn of(certificate: &[u8]) -> Option<Validity> {
-        let mut fields = element(element(certificate)?.1)?.1;
+        let (_, content, _) = element(certificate)?;
+        let (_, mut fields, _) = element(content)?;
         // Serial number, signature algorithm and issuer come first.
         for _ in 0..3 + usize::from(fields.first() == Some(&VERSION)) {
-            fields = element(fields)?.2;
+            let (_, _, rest) = element(fields)?;
+            fields = rest;
         }
-        let (tag, from, rest) = element(element(fields)?.1)?;
+        let (_, dates, _) = element(fields)?;
+        let (tag, from, rest) = element(dates)?;
         let (second_tag, until, _) = element(rest)?;
         Some(Validity { from: seconds(tag, from)?, until: seconds(second_tag, until)? })
     }
 
-    /// Reads those of the first certificate in PEM.
+    /// Reads the validity period of the first certificate in PEM.
     #[must_use]
     pub fn of_pem(pem: &str) -> Option<Validity> {
         Validity::of(certificates(pem).first()?)
     }
 
-    fn left(self) -> i64 {
+    fn seconds_left(self) -> i64 {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         self.until - now.as_secs().cast_signed()
     }
@@ -47,14 +50,14 @@ impl Validity {
     /// Whole days until it expires; below 0 when it has.
     #[must_use]
     pub fn days_left(self) -> i64 {
-        self.left().div_euclid(DAY)
+        self.seconds_left().div_euclid(DAY)
     }
 
-    /// The days left, if it is due for renewal: in its last 30 days, or in the last third of a
-    /// shorter life.
+    /// The days left, if the certificate is due for renewal: in its last 30 days or in the last
+    /// third of its lifetime, whichever is shorter.
     #[must_use]
     pub fn due(self) -> Option<i64> {
-        (self.left() < RENEWAL.min((self.until - self.from) / 3)).then(|| self.days_left())
+        (self.seconds_left() < RENEWAL.min((self.until - self.from) / 3)).then(|| self.days_left())
     }
 }
 
@@ -81,7 +84,7 @@ mod tests {
 
     #[test]
     fn short_lived_certificate_is_due_only_in_its_last_third() {
-        let now = -Validity { from: 0, until: 0 }.left();
+        let now = -Validity { from: 0, until: 0 }.seconds_left();
         let due = |(life, left): (i64, i64)| {
             let until = now + left * DAY + DAY / 2;
             Validity { from: until - life * DAY, until }.due()

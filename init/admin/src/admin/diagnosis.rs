@@ -16,7 +16,7 @@ use kodo_processes::admin::ToNode;
 use kodo_processes::streams::{CaptureTask, ConnectionsTask};
 
 use super::app::App;
-use super::observe::{Parameters, bad};
+use super::observe::{Parameters, bad_request};
 use super::reply::Failure;
 use super::routes::Posted;
 use super::serve::Transport;
@@ -34,12 +34,15 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route(api::PROCESSES, get(processes::show))
 }
 
-async fn log(Reader { app, token, .. }: &Reader, command: String) {
+/// Writes an operator's command to the node's log, with the name of the operator's token.
+async fn log_command(Reader { app, token, .. }: &Reader, command: String) {
     let mut text = format!("operator {}: {command}", token.name).replace(char::is_control, " ");
     text.truncate(text.floor_char_boundary(kodo_node::limits::LOG_TEXT));
     app.node.note(Level::Info, Fact::of(EventKind::Command, ""), text.trim_end()).await;
 }
 
+/// Handles a request for a packet capture, and streams it as pcapng. Requires TLS. Without named
+/// ports, all LAN ports are captured.
 async fn capture(
     reader: Reader,
     Extension(transport): Extension<Transport>,
@@ -59,7 +62,7 @@ async fn capture(
         ));
     }
     if let Some(why) = request.excess() {
-        return Err(bad(why.to_owned()));
+        return Err(bad_request(why.to_owned()));
     }
     let mut links = net::blocking(net::ports).await?;
     let names = |links: &[(String, u32)]| {
@@ -81,21 +84,22 @@ async fn capture(
             request.ports.contains(name)
         }
     });
-    log(&reader, format!("capture on {} {}", names(&links), request.expression)).await;
+    log_command(&reader, format!("capture on {} {}", names(&links), request.expression)).await;
     let task = CaptureTask { request, links, api_port: reader.app.config().port };
     reader.answer(Process::Capture, &task, "application/x-pcapng").await
 }
 
-fn task(
+/// Checks a client's selection, and turns it into a task that lists those connections.
+fn connections_task(
     app: &App,
     Selection { address, port, protocol, kind, limit }: &Selection,
 ) -> Result<ConnectionsTask, Failure> {
     let network = address.as_ref().map(|text| {
         let wrong =
-            || bad(format!("{text:?} is neither an address nor a network such as 10.1.0.0/24"));
+            || bad_request(format!("{text:?} is neither an address nor a network such as 10.1.0.0/24"));
         Network::read(text).map(|network| network.0).ok_or_else(wrong)
     });
-    let protocol = protocol.as_deref().map(protocol_number).transpose().map_err(bad)?;
+    let protocol = protocol.as_deref().map(protocol_number).transpose().map_err(bad_request)?;
     let has_filter = app.node.told().filter.summary.is_some();
     let mut kinds = vec![ConnectionKind::Socket, ConnectionKind::Balanced];
     kinds.extend(has_filter.then_some(ConnectionKind::Flow));
@@ -110,13 +114,15 @@ fn task(
     })
 }
 
+/// Handles a request to list connections, and streams them as JSON lines.
 async fn connections(
     mut reader: Reader,
     Parameters(selection): Parameters<Selection>,
 ) -> Result<Response, Failure> {
-    let task = task(&reader.app, &selection)?;
+    let task = connections_task(&reader.app, &selection)?;
     let entries =
         reader.app.node.told().balancing.entries.as_ref().map_or(0, |entries| entries.used);
+    // The kernel lists a large table too slowly, so the balancer helper lists its copy instead.
     if entries > limits::KERNEL_LIST
         && task.kinds.contains(&ConnectionKind::Balanced)
         && let Ok((near, far)) = kodo_sys::seqpacket::pair()
@@ -127,6 +133,7 @@ async fn connections(
     reader.answer(Process::Connections, &task, JSON_LINES).await
 }
 
+/// Handles a request to delete tracked flows, which must be selected by address or port.
 async fn delete(reader: Reader, Posted(selection): Posted<Selection>) -> Result<Response, Failure> {
     let refused = |why, hint| Err(Failure::new(StatusCode::BAD_REQUEST, why, hint));
     if selection.kind.is_some_and(|kind| kind != ConnectionKind::Flow) {
@@ -139,10 +146,10 @@ async fn delete(reader: Reader, Posted(selection): Posted<Selection>) -> Result<
         return refused("this would delete all flows", "select them by address or port");
     }
     let task =
-        task(&reader.app, &Selection { kind: Some(ConnectionKind::Flow), ..selection.clone() })?;
+        connections_task(&reader.app, &Selection { kind: Some(ConnectionKind::Flow), ..selection.clone() })?;
     let words =
         [selection.protocol, selection.address, selection.port.map(|port| format!("port {port}"))];
-    log(
+    log_command(
         &reader,
         format!("delete the flows of {}", Vec::from_iter(words.into_iter().flatten()).join(" ")),
     )
@@ -152,15 +159,16 @@ async fn delete(reader: Reader, Posted(selection): Posted<Selection>) -> Result<
         .await
 }
 
+/// Handles a request for a ping, a test connection or a DNS lookup, and streams the results.
 async fn net_test(reader: Reader, Posted(test): Posted<NetTest>) -> Result<Response, Failure> {
     let command = match &test {
         NetTest::Ping { host, count: 1..=100, size: ..=9000, .. } => format!("ping {host}"),
         NetTest::Ping { .. } => {
-            return Err(bad("a ping has 1 to 100 requests, of at most 9,000 bytes".to_owned()));
+            return Err(bad_request("a ping has 1 to 100 requests, of at most 9,000 bytes".to_owned()));
         }
         NetTest::Connect { host, port, .. } => format!("connect to port {port} of {host}"),
         NetTest::Lookup { host } => format!("look up {host}"),
     };
-    log(&reader, command).await;
+    log_command(&reader, command).await;
     reader.answer(Process::NetTest, &test, JSON_LINES).await
 }

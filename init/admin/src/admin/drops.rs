@@ -59,7 +59,9 @@ fn parse(packet: &[u8]) -> Option<(u8, SocketAddr, SocketAddr)> {
 }
 
 impl Drops {
-    /// At the limit, the source with the most entries loses its oldest, so that a scan displaces only itself.
+    /// Records a dropped packet, or counts it in the entry for the same source, destination,
+    /// protocol and rule. If the list is full, the source with the most entries loses its oldest
+    /// entry, so that a port scan displaces only its own entries.
     pub(super) fn add(
         &mut self,
         time_ms: u64,
@@ -89,10 +91,11 @@ impl Drops {
             let mut sources =
                 Vec::from_iter(self.0.iter().map(|(_, drop)| drop.source.ip()).zip(0..));
             sources.sort_unstable();
-            let by_source = sources.chunk_by(|one, other| one.0 == other.0);
-            let crowd =
+            let by_source = sources.chunk_by(|(one, _), (other, _)| one == other);
+            // Each entry is a source and a position in the list, so a source's first is its oldest.
+            let busiest =
                 by_source.min_by_key(|entries| (std::cmp::Reverse(entries.len()), entries[0].1));
-            self.0.remove(crowd.map_or(0, |entries| entries[0].1));
+            self.0.remove(busiest.map_or(0, |entries| entries[0].1));
         }
     }
 }

@@ -11,7 +11,8 @@ use tokio::time::sleep;
 use super::app::App;
 use super::limits;
 
-/// Looks at the API's certificate, and at those that health checks have seen, for ever.
+/// Logs each certificate that is due for renewal whenever its days left change: the API's own, and
+/// those that health checks have seen. Runs forever.
 pub(super) async fn watch(app: Arc<App>) {
     let mut logged = BTreeMap::new();
     while app.config().boot != 0 {

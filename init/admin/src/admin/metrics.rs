@@ -56,7 +56,7 @@ pub(super) fn text(
     groups(&mut text, status, counts, failovers);
     volumes(&mut text, status);
     balancers(&mut text, status);
-    limits(&mut text, status);
+    write_load_metrics(&mut text, status);
     machine.inspect(|machine| self::machine(&mut text, machine));
     text.out
 }
@@ -237,7 +237,8 @@ fn balancers(text: &mut Text, status: &Status) {
     }
 }
 
-fn limits(text: &mut Text, status: &Status) {
+/// Writes the node's limits, their use, and which group members are busy.
+fn write_load_metrics(text: &mut Text, status: &Status) {
     let all = || {
         status
             .limits

@@ -20,6 +20,7 @@ use super::routes::{App, Operator};
 /// One thread at most waits for the kernel, whose lock a driver may hold for seconds.
 static READER: Semaphore = Semaphore::const_new(1);
 
+/// Handles `GET /v1/net`: the kernel's view, with each link's queues and the BGP sessions added.
 pub(super) async fn show(_: Operator, State(app): State<Arc<App>>) -> Result<Json<Net>, Failure> {
     let (mut net, indices) = blocking(read).await?;
     for (link, index) in net.links.iter_mut().zip(indices) {
@@ -28,6 +29,7 @@ pub(super) async fn show(_: Operator, State(app): State<Arc<App>>) -> Result<Jso
     Ok(Json(Net { bgp: app.node.told().bgp.clone(), ..net }))
 }
 
+/// Handles the request for the packet filter's state, and adds the newest dropped packets.
 pub(super) async fn filter(_: Operator, State(app): State<Arc<App>>) -> Json<kodo_api::Filter> {
     let (mut filter, drops) = ((*app.node.told().filter).clone(), lock(&app.node.drops).clone());
     // The drops are worth showing while a NIC resets, too.
@@ -60,7 +62,8 @@ pub(super) async fn blocking<T: Send + 'static>(read: fn() -> io::Result<T>) -> 
     })
 }
 
-/// Also returns the index of each link.
+/// Reads the links, routes and neighbours from the kernel. Also returns the kernel's index of each
+/// link, in the same order as the links.
 fn read() -> io::Result<(Net, Vec<u32>)> {
     let route = &mut Route::open(limits::FILE_TIMEOUT)?;
     let mut links = inventory::links(route)?;

@@ -71,7 +71,8 @@ pub(super) struct Told {
 }
 
 impl Told {
-    /// The problems of this node that only these facts show.
+    /// The problems of this node that PID 1 reports apart from the status: missing processes,
+    /// balancer rules that failed, and alert channels that failed.
     pub(super) fn problems(&self, node: &str) -> Vec<api::Problem> {
         let missing = self.missing.iter().map(|process| {
             let kodo_processes::spec::Spec { name, job, .. } = process.spec();
@@ -140,7 +141,8 @@ impl Node {
         }
     }
 
-    /// Has the far end of a channel passed to another process.
+    /// Sends `message` to PID 1 with one end of a channel attached, for PID 1 to pass on to another
+    /// process.
     pub(super) async fn pass(&self, message: &ToNode, channel: OwnedFd) -> io::Result<()> {
         self.channel.send_with(kodo_channel::encode(message, &mut [0; 8])?, &channel).await
     }

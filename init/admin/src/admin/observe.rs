@@ -49,11 +49,12 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Parameters<T> {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Failure> {
         Query::try_from_uri(&parts.uri)
             .map(|Query(all)| Parameters(all))
-            .map_err(|why| bad(why.body_text()))
+            .map_err(|why| bad_request(why.body_text()))
     }
 }
 
-pub(super) fn bad(why: String) -> Failure {
+/// A 400 response for an invalid parameter.
+pub(super) fn bad_request(why: String) -> Failure {
     Failure::new(StatusCode::BAD_REQUEST, why, "docs/openapi.json lists the parameters")
 }
 
@@ -169,7 +170,7 @@ async fn simulate(
         "standby" => Event::Standby,
         "online" => Event::Online,
         "maintenance" => Event::Maintenance,
-        other => return Err(bad(format!("{other:?} is not move, standby, online or maintenance"))),
+        other => return Err(bad_request(format!("{other:?} is not move, standby, online or maintenance"))),
     };
     let status = app.bare_status().await?;
     let engine =
@@ -177,7 +178,7 @@ async fn simulate(
     let future = engine.and_then(|engine| Future::running(*engine, &status));
     let mut future = future
         .map_err(|why| Failure::new(StatusCode::CONFLICT, why, "try again in a few seconds"))?;
-    let refused = future.happen(event, &command.value).map_err(bad)?;
+    let refused = future.happen(event, &command.value).map_err(bad_request)?;
     let actions = if refused.is_none() { future.settle() } else { Vec::new() };
     let config = future.config();
     let step = |one: Action| {

@@ -116,7 +116,8 @@ pub(super) async fn listen(app: Arc<App>) {
     }
 }
 
-/// Passes an update to PID 1, which reads its own disk first. Returns its refusal.
+/// Passes an update from the node `from` to PID 1, and retries while PID 1 is busy, as it is while
+/// it reads its own disk. Returns PID 1's refusal; `None` if it accepted or did not answer.
 async fn hand_over(app: &App, from: &Name, update: &[u8]) -> Option<FileRefused> {
     loop {
         let handed = |token| ToNode::Handed { token, node: from.clone() };

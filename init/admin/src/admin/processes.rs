@@ -16,7 +16,8 @@ const PAGE: u64 = 4096;
 /// `PF_KTHREAD`.
 const KERNEL_THREAD: u64 = 0x0020_0000;
 
-/// `None` for a process that has just ended, and for other entries.
+/// Reads one process from its directory in `/proc`. `now_ms` is the uptime. `None` if the process
+/// has just ended, or if the directory is not a process.
 fn read(directory: &Path, now_ms: u64) -> Option<Process> {
     let pid = directory.file_name()?.to_str()?.parse().ok()?;
     // A process chooses its own name.
@@ -61,10 +62,12 @@ fn all() -> std::io::Result<Processes> {
     Ok(Processes { uptime_ms, processes: processes.collect() })
 }
 
+/// Handles `GET /v1/processes`.
 pub(super) async fn show(_: Operator) -> Result<Json<Processes>, Failure> {
     /// One thread at most reads, because a process that is being replaced can hold it up.
     static READER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     let turn = READER.lock().await;
+    // The thread holds the lock until it has finished, even if the request is cancelled.
     let read = tokio::task::spawn_blocking(move || (all(), turn).0).await;
     read.unwrap_or_else(|error| Err(error.into())).map(Json).map_err(|error| {
         Failure::new(

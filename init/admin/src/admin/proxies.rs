@@ -19,7 +19,8 @@ pub(super) type Down = BTreeSet<(String, String)>;
 /// By route and server: its connections, and whether it takes new ones. For the other nodes.
 pub(super) type Used = BTreeMap<String, BTreeMap<String, (u64, bool)>>;
 
-/// Completes this node's view of a route by that of the node that has its clients.
+/// Adds another node's use of a route to this node's view of it: adds that node's connections, and
+/// shows a drained server as up if it takes new connections there.
 pub(super) fn add_use(route: &mut Balancer, used: &Used) {
     for server in &mut route.servers {
         let Some(&(connections, takes)) =
@@ -108,7 +109,7 @@ pub(super) async fn routes(proxy: &Proxies) -> Vec<Balancer> {
             let name = server.address.parse().map(server_name).unwrap_or_default();
             if let Some((row, connections)) = rows.get(&(&route.name, &name)) {
                 server.connections = *connections;
-                complete(server, *row);
+                set_server_state(server, *row);
                 if is_served && server.state == ServerState::Up && row.get("bck") == "1" {
                     server.state = ServerState::Spare;
                 }
@@ -122,7 +123,8 @@ pub(super) async fn routes(proxy: &Proxies) -> Vec<Balancer> {
     routes
 }
 
-fn complete(server: &mut Server, row: Row<'_>) {
+/// Sets a server's state from its row in `show stat`, with the reason if it is down.
+fn set_server_state(server: &mut Server, row: Row<'_>) {
     server.state = match () {
         () if row.is_down() => ServerState::Down,
         () if row.is_drained() => ServerState::Drained,

@@ -66,11 +66,13 @@ impl Reports {
         })
     }
 
-    /// The overload and the own problems of other nodes, and the troubles of volumes that they have mounted.
+    /// The problems in the other nodes' recent reports: overload, the usage of their volumes, and
+    /// the problems that each node has found itself.
     pub(super) fn concerns(&self) -> Vec<api::Problem> {
+        let Reports(newest, details) = self;
         let mut all = Vec::new();
         for (node, (report, ..)) in
-            self.0.iter().filter(|(_, (_, at, _))| uptime_ms() < at + limits::FRESH_MS)
+            newest.iter().filter(|(_, (_, at, _))| uptime_ms() < at + limits::FRESH_MS)
         {
             let volumes = report
                 .volumes
@@ -78,7 +80,8 @@ impl Reports {
                 .filter_map(|volume| Some(format!("{node} reports: {}", volume.usage_concern()?)));
             let texts = volumes.chain(report.overload.iter().cloned());
             all.extend(texts.map(|text| api::Reason::Reported.of("", text).at(node)));
-            let own = self.1[node].1.iter().cloned();
+            let (_, problems) = &details[node];
+            let own = problems.iter().cloned();
             all.extend(
                 own.map(|problem| {
                     api::Problem { reason: api::Reason::Reported, ..problem }.at(node)

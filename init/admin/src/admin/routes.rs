@@ -83,6 +83,8 @@ impl App {
         self.ask(Ask::Command { command, operator }, forgotten_by).await
     }
 
+    /// Logs an operator's command to renew a proxy's ACME certificate, and passes it to PID 1. Does
+    /// not wait for the new certificate.
     async fn renew(&self, proxy: Name, operator: &str) -> Answer<api::Done> {
         if self.node.told().acme.iter().all(|certificate| certificate.proxy != *proxy) {
             let text = format!("no proxy {proxy:?} has `acme` on this node");

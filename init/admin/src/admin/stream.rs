@@ -107,7 +107,8 @@ impl Reader {
         })
     }
 
-    /// Fails if the process is just ending.
+    /// Sends `task` to `process` over a new channel. Returns the process's first reply, which says
+    /// whether it accepts, and the channel. Fails if the process is just exiting.
     async fn offer(&self, process: Process, task: &impl Serialize) -> io::Result<(Begin, Channel)> {
         let ((near, far), mut buffer) = (kodo_sys::seqpacket::pair()?, vec![0; DATAGRAM]);
         let channel = Channel::new(near.into())?;
@@ -121,7 +122,8 @@ impl Reader {
         Ok((kodo_channel::decode(begin)?, channel))
     }
 
-    /// Ends with the stream, with the client's connection, or when the token is revoked.
+    /// Forwards each message from `channel` to `parts`, until the stream ends, the client
+    /// disconnects or its token is revoked. Always returns `None`: the type only allows `?`.
     async fn relay(mut self, channel: Channel, parts: mpsc::Sender<Bytes>) -> Option<()> {
         self.attached = None;
         let mut buffer = vec![0; PART];

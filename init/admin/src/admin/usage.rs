@@ -13,8 +13,8 @@ use super::{limits, proxies};
 /// Below this percentage a limit is no longer near. Use often hovers at the threshold.
 const EASED: u64 = 75;
 
-/// The kernel's own tables.
-fn tables() -> impl Iterator<Item = Limit> {
+/// The use and the size of the kernel's neighbour table and connection tracking table.
+fn kernel_table_limits() -> impl Iterator<Item = Limit> {
     let read = |path: &str| std::fs::read_to_string(format!("/proc/{path}")).ok();
     let setting = |name: &str| read(&format!("sys/net/{name}"))?.trim().parse::<u64>().ok();
     let entries = |table: &str| {
@@ -31,7 +31,8 @@ fn tables() -> impl Iterator<Item = Limit> {
     .filter_map(|(kind, used, limit)| Some(Limit::new(kind, "", used?, limit?)))
 }
 
-/// The connections to the proxies' busiest server. Several routes may have the same one.
+/// The use of local ports by the proxies' connections to their busiest server, summed over all
+/// routes that have that server. `None` if no server is known.
 fn local_ports(app: &App) -> Option<Limit> {
     let mut by_server = std::collections::BTreeMap::<String, u64>::new();
     for (server, (connections, _)) in lock(&app.used).values().flatten() {
@@ -41,7 +42,8 @@ fn local_ports(app: &App) -> Option<Limit> {
     Some(Limit::new(LimitKind::LocalPorts, "", by_server.into_values().max()?, ports))
 }
 
-/// Measures for ever.
+/// Measures the use of all limits at regular intervals, and logs when one becomes near and when it
+/// no longer is. Runs forever.
 pub(super) async fn watch(app: Arc<App>) {
     let mut near = Vec::new();
     while app.config().boot != 0 {
@@ -49,7 +51,7 @@ pub(super) async fn watch(app: Arc<App>) {
         let config = app.config();
         let mut all: Vec<Limit> = {
             let told = app.node.told();
-            told.limits.iter().chain(&told.balancing.entries).cloned().chain(tables()).collect()
+            told.limits.iter().chain(&told.balancing.entries).cloned().chain(kernel_table_limits()).collect()
         };
         for proxy in &config.proxies {
             let is_its = |limit: &&Limit| {

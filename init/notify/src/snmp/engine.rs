@@ -26,14 +26,14 @@ pub(super) type Engine = watch::Receiver<AuthoritativeEngine>;
 pub(super) fn start(setup: &Setup) -> Result<(impl Future<Output = ()> + use<>, Engine)> {
     let id = kodo_settings::monitoring::engine_id(&setup.cluster, &setup.node);
     let set_back = setup.clock_set_back;
-    let (sender, receiver) = watch::channel(engine(&id, seconds(set_back))?);
+    let (sender, receiver) = watch::channel(engine(&id, boots_from_clock(set_back))?);
     let renew = async move {
         let mut started = tokio::time::Instant::now();
         loop {
             tokio::time::sleep(Duration::from_secs(1)).await;
             let expected = u64::from(sender.borrow().engine_boots()) + started.elapsed().as_secs();
-            if u64::from(seconds(set_back).saturating_sub(limits::CLOCK_STEP)) > expected
-                && let Ok(engine) = engine(&id, seconds(set_back))
+            if u64::from(boots_from_clock(set_back).saturating_sub(limits::CLOCK_STEP)) > expected
+                && let Ok(engine) = engine(&id, boots_from_clock(set_back))
             {
                 sender.send_replace(engine);
                 started = tokio::time::Instant::now();
@@ -43,11 +43,14 @@ pub(super) fn start(setup: &Setup) -> Result<(impl Future<Output = ()> + use<>, 
     Ok((renew, receiver))
 }
 
-fn seconds(set_back: Duration) -> u32 {
+/// The engine's boot counter: the seconds since `EPOCH`. `set_back` is how far the clock was
+/// stepped back since the boot, and is added so that the counter does not fall.
+fn boots_from_clock(set_back: Duration) -> u32 {
     let seconds = (text::now_ms() / 1000 + set_back.as_secs()).saturating_sub(EPOCH);
     u32::try_from(seconds).unwrap_or(BOOTS_MAX).clamp(1, BOOTS_MAX)
 }
 
+/// Creates an engine as if it restarted after `boots` earlier boots. Nothing is stored.
 fn engine(id: &[u8], boots: u32) -> Result<AuthoritativeEngine> {
     let previous = PersistedAuthoritativeEngine::new(id.to_vec(), boots)?;
     AuthoritativeEngine::restart(previous, |_| Ok::<(), Infallible>(()))

@@ -55,7 +55,7 @@ impl Sender {
             client.send_inform(&oid, uptime, variables).await?;
             return Ok(Sent::Accepted(self.target.server.clone()));
         }
-        match (&self.target.security, net::datagrams(address)?.local_addr()?.ip()) {
+        match (&self.target.security, net::connect_udp(address)?.local_addr()?.ip()) {
             // The library would take the agent's address from its unbound socket.
             (TrapSecurity::V1(_), IpAddr::V4(own)) => {
                 let trap = NotificationPdu::trap_v2(Version::V2c, 0, uptime, &oid, variables)?;
