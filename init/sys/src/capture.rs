@@ -35,7 +35,8 @@ const VLAN_TYPE: usize = 36;
 const LINK: usize = 52;
 const DIRECTION: usize = 58;
 
-/// A packet socket that receives nothing yet. Only this step needs `CAP_NET_RAW`.
+/// Opens a packet socket that receives nothing until [`Ring::start`]. Only this step of a capture
+/// needs `CAP_NET_RAW`.
 pub fn socket() -> Result<OwnedFd> {
     Ok(rustix::net::socket_with(
         AddressFamily::PACKET,
@@ -83,29 +84,30 @@ pub struct Ring {
     next_block: u32,
 }
 
-fn word(bytes: &[u8], at: usize) -> u32 {
+fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_ne_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
 }
 
-fn half(bytes: &[u8], at: usize) -> u16 {
+fn u16_at(bytes: &[u8], at: usize) -> u16 {
     u16::from_ne_bytes([bytes[at], bytes[at + 1]])
 }
 
-fn packet(header: &[u8]) -> Packet<'_> {
-    let [tag, kind] = [VLAN_TAG, VLAN_TYPE].map(|at| half(header, at).to_be_bytes());
+/// Parses the packet whose `struct tpacket3_hdr` is at the start of `header`.
+fn parse_packet(header: &[u8]) -> Packet<'_> {
+    let [tag, kind] = [VLAN_TAG, VLAN_TYPE].map(|at| u16_at(header, at).to_be_bytes());
     Packet {
-        time: Duration::new(word(header, SECONDS).into(), word(header, NANOSECONDS)),
-        link: word(header, LINK),
+        time: Duration::new(u32_at(header, SECONDS).into(), u32_at(header, NANOSECONDS)),
+        link: u32_at(header, LINK),
         is_outgoing: header[DIRECTION] == libc::PACKET_OUTGOING,
-        length: word(header, LENGTH),
-        bytes: &header[half(header, FRAME).into()..][..word(header, KEPT) as usize],
-        vlan_tag: (word(header, STATUS) & libc::TP_STATUS_VLAN_VALID != 0)
+        length: u32_at(header, LENGTH),
+        bytes: &header[u16_at(header, FRAME).into()..][..u32_at(header, KEPT) as usize],
+        vlan_tag: (u32_at(header, STATUS) & libc::TP_STATUS_VLAN_VALID != 0)
             .then_some([kind[0], kind[1], tag[0], tag[1]]),
     }
 }
 
 impl Ring {
-    /// Begins to capture with a new [`socket`]. Fails with `EINVAL` for a faulty filter.
+    /// Starts a capture on an unused [`socket`]. Fails with `EINVAL` if the filter is invalid.
     pub fn start(socket: OwnedFd, wanted: &Wanted<'_>) -> Result<Ring> {
         let own = wanted.filter.iter().map(|&(code, jt, jf, k)| Instruction { code, jt, jf, k });
         attach(
@@ -173,24 +175,26 @@ impl Ring {
         }
         // SAFETY: the block lies in the mapping, and the kernel leaves it alone until its status is reset.
         let block = unsafe { std::slice::from_raw_parts(start, BLOCK as usize) };
-        let mut at = word(block, BLOCK_FIRST) as usize;
-        for _ in 0..word(block, BLOCK_PACKETS) {
-            each(packet(&block[at..]))?;
-            at += word(block, at + NEXT) as usize;
+        let mut at = u32_at(block, BLOCK_FIRST) as usize;
+        for _ in 0..u32_at(block, BLOCK_PACKETS) {
+            each(parse_packet(&block[at..]))?;
+            at += u32_at(block, at + NEXT) as usize;
         }
         status.store(libc::TP_STATUS_KERNEL, Ordering::Release);
         self.next_block = (self.next_block + 1) % BLOCKS;
         Ok(true)
     }
 
-    /// Lets no more packets in. Returns when all earlier ones can be read.
+    /// Stops capturing. Waits until the kernel has released the packets captured so far, which
+    /// [`Ring::read`] can still read.
     pub fn close(&mut self) -> Result<()> {
         attach(&self.socket, &mut filter::nothing())?;
         std::thread::sleep(Duration::from_millis((3 * RETIRE_MS).into()));
         Ok(())
     }
 
-    /// The number of wanted packets that found the ring full since the last call.
+    /// Returns how many packets the kernel has dropped since the last call because the ring was
+    /// full.
     pub fn lost(&self) -> Result<u32> {
         let mut counts = libc::tpacket_stats_v3 { tp_packets: 0, tp_drops: 0, tp_freeze_q_cnt: 0 };
         let mut length = libc::socklen_t::try_from(size_of_val(&counts)).unwrap_or(0);

@@ -66,7 +66,8 @@ impl Timer {
         Ok(())
     }
 
-    /// Takes note that the timer fired. The descriptor stays readable until the next [`Timer::arm`].
+    /// Records that the timer has fired, so that the next [`Timer::arm`] sets it even for the same
+    /// time. The descriptor stays readable until then.
     pub fn expired(&mut self) {
         self.armed = None;
     }

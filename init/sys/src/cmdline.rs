@@ -11,7 +11,7 @@ fn find_parameter(line: &str, name: &str) -> Option<String> {
     value(line.split_ascii_whitespace().rev(), name).map(str::to_owned)
 }
 
-/// The value of the first `NAME=VALUE`.
+/// Returns the value of the first item of `all` that has the form `NAME=VALUE` with this `name`.
 pub fn value<'a>(all: impl IntoIterator<Item = &'a str>, name: &str) -> Option<&'a str> {
     let value = |text: &'a str| text.strip_prefix(name)?.strip_prefix('=');
     all.into_iter().find_map(value)

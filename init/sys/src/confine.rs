@@ -144,7 +144,8 @@ fn drop_privileges(identity: &Identity, kept: CapabilitySet) -> Result<()> {
     keep_only(kept)
 }
 
-/// Gives up all other capabilities, and passes these on to the programs that the process executes.
+/// Drops all capabilities except `kept`. Programs that the process executes inherit `kept`, and
+/// cannot gain privileges.
 pub(crate) fn keep_only(kept: CapabilitySet) -> Result<()> {
     let sets = CapabilitySets { effective: kept, permitted: kept, inheritable: kept };
     rustix::thread::set_capabilities(None, sets)?;

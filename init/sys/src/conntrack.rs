@@ -65,6 +65,7 @@ struct Icmp {
 }
 
 impl Icmp {
+    /// Returns the layout for an IP protocol number, or `None` if it is neither ICMP nor ICMPv6.
     fn of(protocol: u8) -> Option<Icmp> {
         match protocol {
             1 => Some(Icmp { id: 4, echo: [8, 0] }),
@@ -109,13 +110,13 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Whether it is TCP whose handshake is complete.
+    /// Whether this is a TCP connection that has completed its handshake. It may be closing by now.
     #[must_use]
     pub fn is_open_tcp(&self) -> bool {
         self.reply.protocol == TCP && self.progress & ASSURED != 0
     }
 
-    /// Its state in a word.
+    /// The name of the connection's state, as the API shows it.
     #[must_use]
     pub fn state(&self) -> &'static str {
         match self.tcp {
@@ -127,7 +128,8 @@ impl Entry {
         }
     }
 
-    /// Whether neither side has closed it.
+    /// Whether the TCP state is `ESTABLISHED`. Also true for other protocols, which have no such
+    /// state.
     #[must_use]
     pub fn is_established(&self) -> bool {
         self.tcp == ESTABLISHED
@@ -144,13 +146,16 @@ fn octets(address: IpAddr) -> Vec<u8> {
     }
 }
 
-fn word(attributes: &[u8], kind: u16) -> Option<u32> {
+/// Finds the attribute of this kind, and reads it as a big-endian number.
+fn find_be_u32(attributes: &[u8], kind: u16) -> Option<u32> {
     crate::netlink::number(attributes, kind).map(u32::from_be)
 }
 
 impl Tuple {
-    /// `None` also for ICMP other than ping.
+    /// Parses the attributes of a tuple. Returns `None` if they are incomplete, or describe ICMP
+    /// other than ping.
     fn read(attributes: &[u8], direction: Direction) -> Option<Tuple> {
+        // The numbers are those of `enum ctattr_tuple`, `ctattr_ip` and `ctattr_l4proto`.
         let (addresses, header) = (find(attributes, 1)?, find(attributes, 2)?);
         let protocol = *find(header, 1)?.first()?;
         let port = |kind| Some(u16::from_be_bytes(*find(header, kind)?.first_chunk()?));
@@ -173,12 +178,15 @@ impl Tuple {
         })
     }
 
-    /// The other direction, without a translation.
+    /// Swaps source and destination, which gives the reply's tuple if there is no NAT.
     fn reversed(self) -> Tuple {
         Tuple { from: self.to, to: self.from, ..self }
     }
 
+    /// Encodes the tuple as a nested attribute of type `kind`. `direction` matters only for ping,
+    /// where it selects the echo request or the reply.
     fn encoded(self, kind: u16, direction: Direction) -> Vec<u8> {
+        // The numbers are those of `enum ctattr_tuple`, `ctattr_ip` and `ctattr_l4proto`.
         let first = if self.from.is_ipv4() { 1 } else { 3 };
         let addresses = [
             attribute(first, &octets(self.from.ip())),
@@ -197,8 +205,10 @@ impl Tuple {
         nested(kind, &[nested(1, &addresses), nested(2, &header)])
     }
 
-    /// A request about the entry that has this tuple in either direction.
+    /// Builds a request of type `kind`, with `more` attributes after this tuple. The kernel applies
+    /// it to the entry that has this tuple in either direction.
     fn request(self, kind: u16, direction: Direction, more: &[Vec<u8>]) -> Request {
+        // `struct nfgenmsg`, with `AF_INET` or `AF_INET6`.
         let header = vec![if self.from.is_ipv4() { 2 } else { 10 }, 0, 0, 0];
         Request {
             kind,
@@ -208,18 +218,23 @@ impl Tuple {
     }
 }
 
-/// The connection in a message, if its mark has these bits.
-fn read(kind: u16, payload: &[u8], bits: u32) -> Option<Change> {
+/// Parses a message of type `kind` about a connection. A deleted or closed connection has no
+/// [`Entry`]. Returns `None` if its mark lacks one of `bits`, if it is a spacer, or if it cannot be
+/// parsed.
+fn parse_change(kind: u16, payload: &[u8], bits: u32) -> Option<Change> {
     let all = payload.get(crate::netlink::NETFILTER_HEADER..)?;
-    let mark = Some(word(all, MARK).unwrap_or(0)).filter(|mark| mark & (bits | SPACER) == bits)?;
+    let mark = find_be_u32(all, MARK).unwrap_or(0);
+    if mark & (bits | SPACER) != bits {
+        return None;
+    }
     let of_tcp = |kind| find(find(find(all, PROTOCOL_INFO)?, 1)?, kind)?.first().copied();
     let tcp = of_tcp(TCP_STATE).unwrap_or(ESTABLISHED);
     let entry = || {
         Some(Entry {
             reply: Tuple::read(find(all, REPLY)?, Direction::Reply)?,
-            progress: word(all, STATUS)? & (SEEN_REPLY | ASSURED),
+            progress: find_be_u32(all, STATUS)? & (SEEN_REPLY | ASSURED),
             tcp,
-            timeout: word(all, TIMEOUT)?,
+            timeout: find_be_u32(all, TIMEOUT)?,
             mark,
             scales: of_tcp(TCP_SCALES[0]).zip(of_tcp(TCP_SCALES[1])).map(Into::into),
         })
@@ -230,8 +245,11 @@ fn read(kind: u16, payload: &[u8], bits: u32) -> Option<Change> {
     ))
 }
 
-/// The kernel sets up a translation only if it changes the reply's tuple itself.
-fn create(original: Tuple, entry: Entry) -> Request {
+/// Builds the request that adds a connection to the table.
+///
+/// The request has the untranslated reply tuple and separate NAT attributes, because the kernel
+/// sets up NAT only if it changes the reply tuple itself.
+fn create_request(original: Tuple, entry: Entry) -> Request {
     let plain = original.reversed();
     let (fixed, timeout) =
         if original.protocol == GRE { (FIXED_TIMEOUT, GRE_TIMEOUT) } else { (0, entry.timeout) };
@@ -262,7 +280,8 @@ fn create(original: Tuple, entry: Entry) -> Request {
     Request { flags: CREATE, ..original.request(NEW, Direction::Original, &all) }
 }
 
-fn marked(mark: u32, mask: u32) -> Vec<u8> {
+/// Builds the payload of a request for all entries whose mark, ANDed with `mask`, equals `mark`.
+fn mark_filter(mark: u32, mask: u32) -> Vec<u8> {
     [vec![0; 4], number(MARK, mark), number(MARK_MASK, mask)].concat()
 }
 
@@ -271,43 +290,46 @@ fn marked(mark: u32, mask: u32) -> Vec<u8> {
 pub struct Table(Route);
 
 impl Table {
-    /// Opens it.
+    /// Opens the socket. An answer of the kernel that takes longer than `patience` is an error.
     pub fn open(patience: Duration) -> Result<Table> {
         Route::of(Some(NETFILTER), patience).map(|socket| Table(socket.with_small_parts()))
     }
 
-    /// Lists the connections whose mark has these bits.
+    /// Calls `each` for every connection whose mark has all of `bits` set.
     pub fn dump(&mut self, bits: u32, mut each: impl FnMut(Change)) -> Result<()> {
-        self.0.dump(GET, &marked(bits, bits), |message| {
-            read(NEW, message, bits).into_iter().for_each(&mut each);
+        self.0.dump(GET, &mark_filter(bits, bits), |message| {
+            parse_change(NEW, message, bits).into_iter().for_each(&mut each);
         })
     }
 
-    /// Lists all connections, until `each` fails. It gets `None` for those that have ended.
+    /// Calls `each` for every entry of the table, and stops at its first error. The argument is
+    /// `None` for a closed connection, a spacer, or an entry that cannot be parsed.
     pub fn list(
         mut self,
         mut each: impl FnMut(Option<(Tuple, Entry)>) -> Result<()>,
     ) -> Result<()> {
         self.0.try_dump(GET, &[0; 4], |message| {
-            each(read(NEW, message, 0).and_then(|(tuple, entry)| Some((tuple, entry?))))
+            each(parse_change(NEW, message, 0).and_then(|(tuple, entry)| Some((tuple, entry?))))
         })
     }
 
-    /// Replaces all entries that have a tuple of these connections: a translation cannot be changed.
+    /// Writes changes to the kernel: deletes each connection, and creates it again if the change
+    /// has an [`Entry`]. Entries are not updated in place, because the kernel cannot change their
+    /// NAT.
     pub fn apply(&mut self, changes: &[Change]) -> Result<()> {
         let mut requests = Vec::new();
         for (original, entry) in changes {
             requests.push(original.request(DELETE, Direction::Original, &[]));
             if let Some(entry) = entry {
                 requests.push(entry.reply.request(DELETE, Direction::Reply, &[]));
-                requests.push(create(*original, *entry));
+                requests.push(create_request(*original, *entry));
             }
         }
         self.0.request_all(&requests, &[libc::ENOENT])
     }
 
-    /// Sets the timeouts of these entries. Adds those that are missing or have another translation, and
-    /// returns their number.
+    /// Sets the timeouts of these entries, and adds those that the kernel lacks or has with another
+    /// NAT. Returns how many were added.
     pub fn renew(&mut self, entries: &[(Tuple, Entry)]) -> Result<usize> {
         let update = |(_, entry): &(Tuple, Entry)| {
             entry.reply.request(NEW, Direction::Reply, &[number(TIMEOUT, entry.timeout)])
@@ -316,7 +338,7 @@ impl Table {
         self.0.request_each(&Vec::from_iter(entries.iter().map(update)), |position, errno| {
             let (original, entry) = entries[position];
             missing.extend((errno == libc::ENOENT).then_some((original, Some(entry))));
-            // The second error is that of a fixed timeout.
+            // `EPERM` means that the entry has a fixed timeout.
             [libc::ENOENT, libc::EPERM].contains(&errno)
         })?;
         self.apply(&missing).map(|()| missing.len())
@@ -339,9 +361,9 @@ impl Table {
         self.renew(&Vec::from_iter((1..=count).map(spacer))).map(drop)
     }
 
-    /// Removes the connections with this mark.
+    /// Removes the connections whose mark, ANDed with `mask`, equals `mark`.
     pub fn flush(&mut self, mark: u32, mask: u32) -> Result<()> {
-        self.0.request(DELETE, 0, &marked(mark, mask))
+        self.0.request(DELETE, 0, &mark_filter(mark, mask))
     }
 }
 
@@ -350,18 +372,19 @@ impl Table {
 pub struct Changes(Events);
 
 impl Changes {
-    /// Subscribes, with a queue of so many bytes.
+    /// Subscribes to new, updated and deleted connections, with a queue of `buffer` bytes.
     pub fn follow(buffer: usize) -> Result<Changes> {
-        Events::queued(NETFILTER, 0b111, buffer).map(Changes)
+        Events::subscribe(NETFILTER, 0b111, buffer).map(Changes)
     }
 
-    /// The next change of a connection whose mark has these bits. Sets `lost` if the queue was full.
+    /// Returns the next change of a connection whose mark has all of `bits` set, or `None` if the
+    /// queue is empty. Sets `lost` if the queue has overflowed.
     pub fn next(&self, bits: u32, lost: &mut bool) -> Result<Option<Change>> {
         let mut buffer = [0; 1024];
         loop {
             match self.0.receive(&mut buffer).map(|length| {
                 Messages::new(&buffer[..length])
-                    .find_map(|message| read(message.kind, message.payload, bits))
+                    .find_map(|message| parse_change(message.kind, message.payload, bits))
             }) {
                 Ok(None) => {}
                 Err(error) if errno(&error) == libc::ENOBUFS => *lost = true,

@@ -21,6 +21,8 @@ struct Request {
     padding: [u8; 16],
 }
 
+/// Runs an ethtool command on a NIC by `SIOCETHTOOL`. Returns `argument` as the kernel has filled
+/// it in.
 fn call(link: &str, command: u32, mut argument: Argument) -> Result<Argument> {
     let socket = std::net::UdpSocket::bind((std::net::Ipv4Addr::UNSPECIFIED, 0))?;
     argument[0] = command;
@@ -40,7 +42,7 @@ pub fn speed(link: &str) -> Option<u32> {
     Some(high << 16 | low & 0xffff).filter(|speed| *speed != u32::MAX)
 }
 
-/// Reduces a NIC's queues to this number, if it has more.
+/// Reduces each of a NIC's queue counts (receive, transmit, combined) to `most`, if it is higher.
 pub fn limit_queues(link: &str, most: u32) -> Result<()> {
     // In `struct ethtool_channels`: the numbers of queues that receive, send, or do both.
     const COUNTS: [usize; 3] = [5, 6, 8];
@@ -61,14 +63,15 @@ pub struct Rings {
     pub most: [u32; 2],
 }
 
-/// Reads `struct ethtool_ringparam`.
+/// Reads the current and the maximum sizes of a NIC's rings (`struct ethtool_ringparam`).
 pub fn rings(link: &str) -> Result<Rings> {
     let [_, most_in, _, _, most_out, size_in, _, _, size_out, ..] =
         call(link, GET_RINGS, Argument::default())?;
     Ok(Rings { sizes: [size_in, size_out], most: [most_in, most_out] })
 }
 
-/// Sets [`Rings::sizes`]. A driver may reset a NIC that is up.
+/// Sets the sizes of a NIC's receive and transmit rings, in that order. The driver may reset a NIC
+/// that is up.
 pub fn set_rings(link: &str, sizes: [u32; 2]) -> Result<()> {
     let mut rings = call(link, GET_RINGS, Argument::default())?;
     let [_, _, _, _, _, size_in, _, _, size_out, ..] = &mut rings;

@@ -140,7 +140,9 @@ pub(crate) fn program(link: u32, traffic: Traffic) -> [Instruction; 33] {
     ]
 }
 
-/// Narrows a program to some links, and leaves out the TCP of one port. No program accepts all.
+/// Builds the filter of a packet capture. It drops packets of other links than `links`, and TCP
+/// from or to `without_port`. The user's program `own` decides on the rest; if it is empty, all are
+/// accepted. At most `snap_length` bytes of a packet are kept.
 pub(crate) fn for_capture(
     links: &[u32],
     without_port: u16,

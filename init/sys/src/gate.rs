@@ -121,7 +121,7 @@ impl Gate {
             entries: entries(VIPS),
             flags: bpf::MAPPABLE,
         })?;
-        let shortcuts = shortcut::table()?;
+        let shortcuts = shortcut::create_table()?;
         let tables = program::Tables {
             addresses: addresses.as_fd(),
             shortcuts: shortcuts.as_fd(),
@@ -155,8 +155,9 @@ impl Gate {
         shortcut::resume(self.shortcuts.as_fd(), &changes)
     }
 
-    /// Lets BGP and BFD leave only until the deadline in the slot [`PEERINGS`], on NICs that get the gate later.
-    /// Also gives BFD the source ports that its standard demands.
+    /// Reloads the egress program so that it drops BGP and BFD after the deadline in the slot
+    /// [`PEERINGS`], and moves BFD's source port into the range of RFC 5881. Affects only NICs to
+    /// which the gate is attached later.
     pub fn guard_peerings(&mut self) -> Result<()> {
         let tables = program::Tables {
             addresses: self.addresses.as_fd(),

@@ -37,7 +37,8 @@ fn checksum(bytes: &[u8]) -> [u8; 2] {
 }
 
 impl Echo {
-    /// Needs a group in `net.ipv4.ping_group_range`, or `CAP_NET_RAW`.
+    /// Opens a socket for pinging `host`, from the address `source` if one is given. The process
+    /// needs a group in `net.ipv4.ping_group_range`, or `CAP_NET_RAW`.
     pub fn open(host: IpAddr, source: Option<IpAddr>) -> Result<Echo> {
         let is_ipv6 = host.is_ipv6();
         let (family, protocol, level, discovery) = match is_ipv6 {
@@ -61,12 +62,13 @@ impl Echo {
         Ok(Echo { socket: socket.into(), is_ipv6, is_raw })
     }
 
-    /// The source of its requests.
+    /// The local address from which the echo requests are sent.
     pub fn source(&self) -> Result<IpAddr> {
         Ok(self.socket.local_addr()?.ip())
     }
 
-    /// Sends a request with so many bytes of data, and waits for the reply with that sequence number.
+    /// Sends an echo request with `size` bytes of data, and waits for the reply with the same
+    /// sequence number. Fails with `TimedOut` after `patience`.
     pub fn ping(&self, sequence: u16, size: usize, patience: Duration) -> Result<()> {
         let (request, reply) = if self.is_ipv6 { (128, 129) } else { (8, 0) };
         let mut message =
@@ -84,6 +86,7 @@ impl Echo {
                 Err(error) if crate::would_block(&error) => break,
                 Err(error) => return Err(error),
             }
+            // A raw IPv4 socket also receives the IP header.
             let header =
                 if self.is_raw && !self.is_ipv6 { usize::from(buffer[0] & 0xf) * 4 } else { 0 };
             if buffer[header] == reply && buffer[header + 6..header + 8] == sequence.to_be_bytes() {

@@ -116,6 +116,7 @@ fn padded(address: IpAddr) -> [u8; 16] {
     }
 }
 
+/// Reads the address in a `union nf_inet_addr`. The inverse of [`padded`].
 fn unpadded(bytes: &[u8], ipv6: bool) -> Option<IpAddr> {
     Some(match ipv6 {
         true => IpAddr::from(*bytes.first_chunk::<16>()?),
@@ -258,14 +259,15 @@ impl Ipvs {
         Ok(all)
     }
 
-    /// Sets after how many seconds an idle TCP connection, a half-closed one and a UDP flow end.
+    /// Sets the idle timeouts in seconds, in this order: established TCP, half-closed TCP, UDP.
     pub fn set_timeouts(&mut self, seconds: [u32; 3]) -> Result<()> {
         let all =
             (4..).zip(seconds).flat_map(|(kind, timeout)| attribute(kind, &timeout.to_ne_bytes()));
         self.request(Command::SetTimeouts, &all.collect::<Vec<u8>>())
     }
 
-    /// Starts a sync daemon on a link and port, in place of the one that runs.
+    /// Starts the kernel's sending or receiving sync daemon on a link and UDP port, with the sync
+    /// ID `id`. A running daemon of that kind is stopped first.
     pub fn start_daemon(&mut self, daemon: Daemon, link: &str, port: u16, id: u8) -> Result<()> {
         let mut all = vec![
             attribute(1, &(daemon as u32).to_ne_bytes()),

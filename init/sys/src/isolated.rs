@@ -134,6 +134,8 @@ impl Isolated<'_> {
         Ok(Outcome { ended, output: String::from_utf8_lossy(&output).into_owned() })
     }
 
+    /// Allocates all strings that [`Self::enter`] needs, because the child must not allocate. Fails
+    /// with `EINVAL` if the user or the group is 0.
     fn prepare(&self) -> Result<Prepared> {
         let (user, group) = self.identity;
         if user == 0 || group == 0 {
@@ -157,7 +159,8 @@ impl Isolated<'_> {
         })
     }
 
-    /// Runs in the child, which has all capabilities in its new namespaces. Allocates nothing.
+    /// Builds the root in memory, switches to it, and drops privileges. Runs in the child, which
+    /// has all capabilities in its new namespaces, and must not allocate.
     fn enter(&self, prepared: &Prepared) -> Result<()> {
         write(c"/proc/self/setgroups", b"deny")?;
         write(c"/proc/self/uid_map", prepared.user_map.as_bytes())?;
@@ -171,7 +174,7 @@ impl Isolated<'_> {
             let mode = Mode::from_raw_mode(entry.mode);
             match entry.content {
                 Content::Directory => rustix::fs::mkdir(path, mode)?,
-                Content::File(bytes) => create(path, mode, bytes)?,
+                Content::File(bytes) => create_file(path, mode, bytes)?,
                 Content::Link(_) => rustix::fs::symlink(target, path)?,
             }
         }
@@ -202,11 +205,12 @@ impl Isolated<'_> {
     }
 }
 
-/// Makes `dev` in the working directory. A user namespace cannot create devices, so they are the host's.
+/// Mounts and fills `dev` in the working directory. A user namespace cannot create devices, so
+/// those of the host are bind-mounted.
 fn mount_devices(devices: &[(CString, CString)]) -> Result<()> {
     mount(c"tmpfs", c"dev", MountFlags::NOEXEC)?;
     for (host, own) in devices {
-        create(own, Mode::empty(), b"")?;
+        create_file(own, Mode::empty(), b"")?;
         rustix::mount::mount_bind(host, own)?;
         // Otherwise the host's root could change the owner and mode of the host's device.
         let kept = rustix::fs::statvfs(own)?.f_flag.bits();
@@ -221,17 +225,19 @@ fn mount_devices(devices: &[(CString, CString)]) -> Result<()> {
     Ok(rustix::fs::mkdir(c"dev/shm", Mode::from_raw_mode(0o1777))?)
 }
 
+/// Mounts a new file system of type `kind`, always with `nosuid` and `nodev`.
 fn mount(kind: &CStr, at: &CStr, flags: MountFlags) -> Result<()> {
     let flags = flags | MountFlags::NOSUID | MountFlags::NODEV;
     Ok(rustix::mount::mount(kind, at, kind, flags, None)?)
 }
 
+/// Writes to an existing file in a single call, as files in `/proc` require.
 fn write(path: &CStr, bytes: &[u8]) -> rustix::io::Result<()> {
     let file = rustix::fs::open(path, OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty())?;
     rustix::io::write(file, bytes).map(drop)
 }
 
-fn create(path: &CStr, mode: Mode, mut bytes: &[u8]) -> Result<()> {
+fn create_file(path: &CStr, mode: Mode, mut bytes: &[u8]) -> Result<()> {
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
     let file = rustix::fs::open(path, flags, mode)?;
     while !bytes.is_empty() {
@@ -247,7 +253,8 @@ fn is_readable(source: &crate::OwnedFd, deadline: Instant) -> Result<bool> {
     Ok(retry_on_intr(|| poll(&mut [PollFd::new(source, PollFlags::IN)], Some(&left)))? > 0)
 }
 
-/// Reads a pipe, and keeps its last bytes. Returns whether it ended before the deadline.
+/// Reads a pipe into `output`, which keeps only the last [`OUTPUT`] bytes. Returns true at the end
+/// of the pipe, and false if the deadline comes first.
 fn read_until(pipe: &crate::OwnedFd, deadline: Instant, output: &mut Vec<u8>) -> Result<bool> {
     let mut buffer = [0; 4096];
     while is_readable(pipe, deadline)? {

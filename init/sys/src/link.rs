@@ -70,7 +70,8 @@ pub fn alias(index: u32, alias: &str) -> Vec<u8> {
     [&of(index)[..], &attribute(IFLA_IFALIAS, alias.as_bytes())].concat()
 }
 
-/// The payload of a [`SET`] request that puts a link into a group, which rules can name before it exists.
+/// The payload of a [`SET`] request that puts a link into an interface group. Filter rules can
+/// match a group before its links exist.
 #[must_use]
 pub fn group(index: u32, group: u32) -> Vec<u8> {
     const IFLA_GROUP: u16 = 27;
@@ -90,8 +91,9 @@ pub fn vlan(name: &str, lower: u32, id: u16) -> Vec<u8> {
     [named(name), attribute(IFLA_LINK, &lower.to_ne_bytes()), info("vlan", &data)].concat()
 }
 
-/// The payload of a [`SET`] request that makes an active-backup or 802.3ad bond. It checks its
-/// members' carriers every `monitor`.
+/// The payload of a [`SET`] request that creates a bond: 802.3ad if `lacp`, else active-backup.
+/// `hashes_ports` adds TCP and UDP ports to the hash by which 802.3ad picks a member. The members'
+/// carriers are checked every `monitor`.
 #[must_use]
 pub fn bond(
     name: &str,

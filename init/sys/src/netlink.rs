@@ -147,12 +147,13 @@ impl Route {
         Ok(Route { fd, sequence: 0, datagram: vec![0; DATAGRAM] })
     }
 
-    /// For a socket that has subscribed to events by a request.
+    /// Converts a socket that has subscribed to events by a request into their receiver.
     pub(crate) fn into_events(self) -> Events {
         Events { fd: self.fd }
     }
 
-    /// Makes the kernel end each part of a dump after one page.
+    /// Shrinks the receive buffer to one page, which makes the kernel send a dump in parts of that
+    /// size.
     pub(crate) fn with_small_parts(mut self) -> Route {
         self.datagram.truncate(4096);
         self
@@ -170,7 +171,8 @@ impl Route {
         self.request_each(requests, |_, errno| tolerated.contains(&errno))
     }
 
-    /// The same, where `is_tolerated` gets the position of each failed request and its error.
+    /// Like [`Route::request_all`], but `is_tolerated` decides on each failure. Its arguments are
+    /// the request's index in `requests`, and the errno.
     pub(crate) fn request_each(
         &mut self,
         requests: &[Request],
@@ -180,13 +182,9 @@ impl Route {
             let before = self.sequence;
             let mut datagram = Vec::new();
             for (at, request) in batch.iter().enumerate() {
-                // The kernel reports errors anyway.
-                let last = if at + 1 == batch.len() { NLM_F_ACK } else { 0 };
-                datagram.extend(self.frame(
-                    request.kind,
-                    request.flags | last,
-                    &request.payload,
-                )?);
+                // Only the last request needs an acknowledgement: errors are always reported.
+                let ack = if at + 1 == batch.len() { NLM_F_ACK } else { 0 };
+                datagram.extend(self.frame(request.kind, request.flags | ack, &request.payload)?);
             }
             self.transmit(&datagram)?;
             let (last, count) = (self.sequence, self.sequence.wrapping_sub(before));
@@ -236,7 +234,8 @@ impl Route {
         })
     }
 
-    /// The same, until `each` fails. The socket is of no more use after that.
+    /// Like [`Route::dump`], but stops at the first error of `each`. The socket must not be used
+    /// after such an error.
     pub(crate) fn try_dump(
         &mut self,
         kind: u16,
@@ -350,10 +349,12 @@ impl Events {
     /// coldplug causes hundreds of events at once.
     pub fn devices(buffer: usize) -> Result<Events> {
         const KERNEL_EVENTS: u32 = 1;
-        Events::queued(netlink::KOBJECT_UEVENT, KERNEL_EVENTS, buffer)
+        Events::subscribe(netlink::KOBJECT_UEVENT, KERNEL_EVENTS, buffer)
     }
 
-    pub(crate) fn queued(
+    /// Subscribes to the multicast `groups` (a bit mask) of a protocol, with a receive queue of
+    /// `buffer` bytes.
+    pub(crate) fn subscribe(
         protocol: rustix::net::Protocol,
         groups: u32,
         buffer: usize,

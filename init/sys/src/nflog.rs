@@ -32,7 +32,8 @@ pub struct Logged {
 #[derive(Debug)]
 pub struct Group(Events);
 
-fn read(payload: &[u8]) -> Option<Logged> {
+/// Parses the payload of a `PACKET` message. Returns `None` if it lacks the prefix or the packet.
+fn parse_packet(payload: &[u8]) -> Option<Logged> {
     let all = payload.get(crate::netlink::NETFILTER_HEADER..)?;
     Some(Logged {
         prefix: str::from_utf8(find(all, PREFIX)?).ok()?.trim_end_matches('\0').to_owned(),
@@ -42,7 +43,7 @@ fn read(payload: &[u8]) -> Option<Logged> {
 }
 
 impl Group {
-    /// Becomes the receiver. The kernel collects packets for up to a second.
+    /// Subscribes to a log group. The kernel batches packets, so they arrive up to a second late.
     pub fn bind(group: u16, patience: Duration) -> Result<Group> {
         let mut socket = Route::of(Some(NETFILTER), patience)?;
         socket.request(
@@ -53,7 +54,8 @@ impl Group {
         Ok(Group(socket.into_events()))
     }
 
-    /// The packets that have arrived. It stops once it has `most`.
+    /// Returns the packets that have arrived, without waiting. Stops reading once it has `most`;
+    /// the last batch may exceed that number.
     #[must_use]
     pub fn take(&self, most: usize) -> Vec<Logged> {
         let (mut all, mut buffer) = (Vec::new(), [0; 16 << 10]);
@@ -62,7 +64,7 @@ impl Group {
                 Ok(length) => {
                     let packets =
                         Messages::new(&buffer[..length]).filter(|message| message.kind == PACKET);
-                    all.extend(packets.filter_map(|message| read(message.payload)));
+                    all.extend(packets.filter_map(|message| parse_packet(message.payload)));
                 }
                 Err(error) if crate::errno(&error) == libc::ENOBUFS => {}
                 Err(_) => break,

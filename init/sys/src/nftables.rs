@@ -34,10 +34,12 @@ pub struct Rule {
     pub is_for_errors: bool,
 }
 
+/// Encodes an attribute that holds a big-endian number, as netfilter expects.
 pub(crate) fn number(kind: u16, value: u32) -> Vec<u8> {
     attribute(kind, &value.to_be_bytes())
 }
 
+/// Encodes an attribute that contains other attributes.
 pub(crate) fn nested(kind: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
     attribute(kind | NESTED, &attributes.concat())
 }
@@ -53,6 +55,7 @@ fn request(command: u16, attributes: &[Vec<u8>]) -> Request {
     Request { kind: SUBSYSTEM << 8 | command, flags, payload }
 }
 
+/// Builds the request that adds a [`Rule`] to the chain.
 fn rule(&Rule { protocol, to, mark, is_for_errors }: &Rule) -> Request {
     const MARK: u32 = 3;
     const FAMILY: u32 = 15;
@@ -73,7 +76,8 @@ fn rule(&Rule { protocol, to, mark, is_for_errors }: &Rule) -> Request {
     };
     let mut expressions =
         vec![meta(FAMILY), equals(&[family]), destination, equals(&address), meta(PROTOCOL)];
-    // An error has 8 bytes, and quotes the packet's IP header with its protocol, and then its source port.
+    // An ICMP error has an 8-byte header, and then quotes the IP header and ports of the packet.
+    // These are the offsets of the quoted protocol and source port.
     let (icmp, quoted_protocol, quoted_port) =
         if to.is_ipv4() { (1, 8 + 9, 8 + 20) } else { (58, 8 + 6, 8 + 40) };
     if is_for_errors {
@@ -111,7 +115,7 @@ pub fn mark(rules: &[Rule], patience: Duration) -> Result<()> {
         .try_for_each(|batch| socket.transaction(&[&bracket(16), batch, &bracket(17)].concat()))
 }
 
-/// Calls `each` with the name of each named counter, and its packets and bytes.
+/// Calls `each` for every named counter, with its name and `[packets, bytes]`.
 pub fn counters(patience: Duration, mut each: impl FnMut(&str, [u64; 2])) -> Result<()> {
     const GET_OBJECT: u16 = 19;
     let mut read = |payload: &[u8]| {

@@ -46,7 +46,7 @@ pub(crate) fn raw_socket(flags: SocketFlags) -> Result<OwnedFd> {
     Ok(fd)
 }
 
-/// Binds such a socket to a NIC, for one EtherType or [`filter::ALL_TYPES`].
+/// Binds a packet socket to a NIC, for one EtherType or [`filter::ALL_TYPES`].
 pub(crate) fn bind(fd: &OwnedFd, nic: u32, ethertype: u16) -> Result<()> {
     // SAFETY: sockaddr_ll is plain data; all zero is a valid value.
     let mut address: libc::sockaddr_ll = unsafe { std::mem::zeroed() };

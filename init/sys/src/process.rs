@@ -88,14 +88,16 @@ impl First {
     const NAME: &CStr = c"pid-namespace";
     const LASTING: &CStr = c"lasting-root";
 
+    /// Starts the first process of a new PID namespace, in `cgroup` if one is given.
     fn start(cgroup: Option<BorrowedFd<'_>>, die_with_parent: bool) -> Result<First> {
         match clone_with(cgroup, libc::CLONE_NEWPID)? {
             Some(first) => Ok(First(first.pidfd)),
-            None => First::rest(die_with_parent),
+            None => First::wait_forever(die_with_parent),
         }
     }
 
-    fn rest(die_with_parent: bool) -> ! {
+    /// The whole life of the first process: closes all descriptors, and sleeps until it is killed.
+    fn wait_forever(die_with_parent: bool) -> ! {
         // SAFETY: this child uses no descriptor ever after.
         unsafe { libc::close_range(0, u32::MAX, 0) };
         // SAFETY: sets no function of this program. So the kernel reaps orphans by itself.
@@ -118,7 +120,9 @@ impl Drop for First {
     }
 }
 
-/// Kills all processes in roots of their own that were started without `die_with_parent`.
+/// Kills every process that was started in a root of its own without `die_with_parent`, also by an
+/// earlier parent. It finds the first process of each such PID namespace by its name, and killing
+/// that one ends the others.
 pub fn kill_lasting_roots() -> Result<()> {
     use std::os::unix::fs::MetadataExt as _;
     for entry in std::fs::read_dir("/proc")?.flatten() {
@@ -165,8 +169,8 @@ impl Spawn<'_> {
         self.start_in(0, &|| Ok(()))
     }
 
-    /// Like [`Spawn::start`], in these further namespaces. The child calls `enter` to set them up,
-    /// which must not allocate.
+    /// Like [`Spawn::start`], but with additional `CLONE_NEW*` flags in `namespaces`. A child with
+    /// [`Home::Ours`] calls `enter` to set them up, which must not allocate.
     pub(crate) fn start_in(
         &self,
         namespaces: libc::c_int,
@@ -387,6 +391,8 @@ pub fn reap_any() -> Option<(i32, Ended)> {
     ended(pid, status)
 }
 
+/// Waits until the child `pid` ends, and returns its id and exit status. Returns `None` if the wait
+/// fails.
 pub(crate) fn reap(pid: i32) -> Option<(i32, Ended)> {
     let pid = Pid::from_raw(pid)?;
     let (pid, status) = waitpid(Some(pid), WaitOptions::empty()).ok()??;

@@ -23,7 +23,8 @@ pub fn parse(list: &str) -> Processors {
     list.trim().split(',').filter_map(range).flatten().collect()
 }
 
-/// The processors that a file of the kernel lists; none if it cannot be read.
+/// Reads a list of processors from a file in `/sys` or `/proc`. The set is empty if the file cannot
+/// be read.
 #[must_use]
 pub fn listed(path: impl AsRef<Path>) -> Processors {
     parse(&std::fs::read_to_string(path).unwrap_or_default())
@@ -46,7 +47,7 @@ pub fn near(nic: &str) -> Option<Processors> {
     (!own.is_empty() && own != online()).then_some(own)
 }
 
-/// Writes a list that [`parse`] reads.
+/// Formats processors as a list such as `0-3,8`. The inverse of [`parse`].
 #[must_use]
 pub fn list(processors: &Processors) -> String {
     let all = Vec::from_iter(processors.iter().copied());
@@ -57,7 +58,8 @@ pub fn list(processors: &Processors) -> String {
     Vec::from_iter(ranges).join(",")
 }
 
-/// Writes the kernel's bit mask: words of 32 bits, the highest first.
+/// Formats processors as the kernel's hexadecimal bit mask: groups of 32 bits, separated by commas,
+/// the highest first.
 #[must_use]
 pub fn mask(processors: &Processors) -> String {
     let word = |number: usize| {

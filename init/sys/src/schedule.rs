@@ -19,7 +19,8 @@ pub fn yield_to_others() -> Result<()> {
     Ok(())
 }
 
-/// Raises the priority of this thread: it gets nine tenths of the processor if it needs it.
+/// Lowers this thread's nice value by 10, so that it gets nine tenths of a processor that it shares
+/// with a normal thread.
 pub fn go_before_others() -> Result<()> {
     rustix::process::nice(-10)?;
     Ok(())

@@ -96,6 +96,8 @@ fn parse(message: &[u8]) -> Option<Socket> {
     })
 }
 
+/// Calls `each` for every TCP socket of IPv4 and IPv6 whose state has its bit in `states`. The
+/// second argument is the kernel's raw message about the socket.
 fn dump(states: u32, patience: Duration, mut each: impl FnMut(Socket, &[u8])) -> Result<()> {
     let mut socket = Route::of(Some(SOCK_DIAG), patience)?;
     for family in [libc::AF_INET, libc::AF_INET6] {

@@ -25,7 +25,8 @@ pub fn is_acknowledged(socket: &TcpStream) -> Result<bool> {
     Ok(bytes == 0)
 }
 
-/// Connects, from a chosen address if there is one.
+/// Opens a TCP connection, from the address `source` if one is given. Fails with `TimedOut` after
+/// `patience`, which also stays the stream's write timeout.
 pub fn connect(to: SocketAddr, source: Option<IpAddr>, patience: Duration) -> Result<TcpStream> {
     let family = if to.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let socket = rustix::net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;

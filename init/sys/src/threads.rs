@@ -46,7 +46,8 @@ pub enum Doing {
     Sleeps,
 }
 
-/// All threads of the cgroup in this directory.
+/// Returns what each thread of the cgroup in this directory is doing. The list is empty if the
+/// cgroup cannot be read.
 #[must_use]
 pub fn of(cgroup: &Path) -> Vec<Doing> {
     let threads = fs::read_to_string(cgroup.join("cgroup.threads")).unwrap_or_default();
@@ -54,6 +55,7 @@ pub fn of(cgroup: &Path) -> Vec<Doing> {
     threads.lines().filter_map(doing).collect()
 }
 
+/// Reads what the thread with this id is doing. Returns `None` if it has ended.
 fn doing(thread: &str) -> Option<Doing> {
     let read = |name: &str| fs::read_to_string(format!("/proc/{thread}/task/{thread}/{name}")).ok();
     let stat = read("stat")?;
@@ -68,10 +70,12 @@ fn doing(thread: &str) -> Option<Doing> {
     })
 }
 
-/// Reads a system call's number and arguments, see proc_pid_syscall(5).
+/// Classifies a sleeping thread by its system call. `call` is the content of its file `syscall`:
+/// see proc_pid_syscall(5).
 fn waiting_in(call: &str) -> Doing {
     let mut words = call.split_ascii_whitespace();
     match words.next().and_then(|number| number.parse().ok()) {
+        // The fourth argument is the timeout, and null means none.
         Some(libc::SYS_futex) if words.nth(3) == Some("0x0") => Doing::Locked,
         Some(call) if ENDLESS.contains(&call) => Doing::Locked,
         Some(call) if ON_DESCRIPTORS.contains(&call) => Doing::Polls,

@@ -19,7 +19,9 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
     Err(why.into())
 }
 
-/// The setup for booting other machines. A machine gets the same address from every node.
+/// Builds this node's settings for the boot server. Returns `None` if the cluster file has no boot
+/// range, or no LAN address of the node is in its network. Every node offers a machine the same
+/// address.
 pub(crate) fn settings(cluster: &Cluster, node: &Node) -> Option<BootServer> {
     let range = cluster.boot_range?;
     let lan = |node| Cluster::ports(node, cluster::NicRole::Lan).map(|(_, nic)| nic);

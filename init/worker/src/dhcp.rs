@@ -82,12 +82,14 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
     }
 }
 
-/// The first four bytes of an option. smoltcp itself takes a router only if there is exactly one.
+/// Returns the first four bytes of a DHCP option, if the packet has it. The router is read this way
+/// because smoltcp ignores a list of several.
 fn option(packet: &DhcpPacket<&[u8]>, kind: u8) -> Option<[u8; 4]> {
     packet.options().find(|option| option.kind == kind)?.data.first_chunk().copied()
 }
 
-/// Gives the lease to smoltcp, which renews it from the leased address, and returns it.
+/// Applies a gained or lost lease to smoltcp's interface, which needs the address and route to
+/// renew it. Returns the lease with its end on the boot clock, or `None` if there is no lease.
 fn configure(interface: &mut Interface, event: &Event<'_>) -> News {
     const LEASE_TIME: u8 = 51;
     let lease = match event {

@@ -77,7 +77,8 @@ fn serve(link: Link, interval: Duration) -> Outcome {
     Err("PID 1 is gone".into())
 }
 
-/// Sends a message. If PID 1 is gone, the receiving side notices.
+/// Sends a message to PID 1. Errors are ignored: if PID 1 is gone, the loop that receives its
+/// requests ends.
 fn send_answer(answers: &Channel, message: &FromFence) {
     let mut buffer = [0; kodo_processes::fence::FENCE_TEXT * 2];
     if let Ok(bytes) = kodo_channel::encode(message, &mut buffer) {

@@ -45,7 +45,8 @@ macro_rules! implement {
             Err("only a node's PID 1 can start this program; see `kodo --help`".into())
         }
 
-        /// The first messages of the processes that have a function for their settings.
+        /// Encodes the settings of each process that has any on this node. A process receives them
+        /// as its first message.
         fn settings(cluster: &Cluster, node: &Node) -> Outcome<BTreeMap<Process, Vec<u8>>> {
             let mut all = BTreeMap::new();
             $($(if let Some(settings) = $settings(cluster, node) {
@@ -73,7 +74,7 @@ fn agent(role: agent::AgentProgram, program: &str, arguments: &[String]) -> Exit
     })
 }
 
-/// Runs what the arguments name.
+/// Runs the process or built-in program that the program's name or its first argument selects.
 #[must_use]
 pub fn main() -> ExitCode {
     let mut arguments = std::env::args();

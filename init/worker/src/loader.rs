@@ -45,13 +45,13 @@ struct Machine {
 }
 
 pub(crate) fn run(mut pid1: Link) -> Outcome {
-    let read = |secret, name| match text(&format!("{DIRECTORY}/{name}")) {
+    let read = |secret, name| match read_text(&format!("{DIRECTORY}/{name}")) {
         Err(_) if Path::new(ENROLLED).exists() => enrolled::read(secret),
         read => read,
     };
     let machine = Machine {
         name: cmdline::parameter("kodo.node"),
-        serial_number: text(SERIAL_NUMBER).unwrap_or_default(),
+        serial_number: read_text(SERIAL_NUMBER).unwrap_or_default(),
         has_kodo_img: cmdline::parameter(PARAMETER).is_some(),
         key: read(Secret::Key, "key"),
         witness: read(Secret::Witness, "witness"),
@@ -64,6 +64,8 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
     Ok(())
 }
 
+/// Reads the cluster file, finds out which node this machine is, and sends PID 1 the data for the
+/// next reader and then the boot settings.
 fn load(machine: &Machine, pid1: &mut Link) -> Outcome {
     let (bundle, cluster) = read_cluster(machine)?;
     let position = identify(&cluster, machine, pid1)?;
@@ -75,7 +77,9 @@ fn load(machine: &Machine, pid1: &mut Link) -> Outcome {
     Ok(pid1.send_with(&FromLoader::Boot, Some(memory::encode(&boot)?.as_fd()))?)
 }
 
-/// The settings of the node at `position`, and the memory that it keeps for the next reader.
+/// Builds the boot settings of the node at `position`. Also returns the shared memory with the
+/// running cluster file, which PID 1 keeps for the reader of the next update. The node can boot
+/// even if that second part is an error.
 pub fn settings(
     bundle: Bundle,
     cluster: &Cluster,
@@ -107,30 +111,33 @@ pub fn settings(
     Ok((boot, running))
 }
 
-/// A path of the image, as it is seen in the jail.
+/// Converts a path below [`DIRECTORY`] to the same file's path inside the jail.
 fn jailed(path: &str) -> &str {
     path.strip_prefix(DIRECTORY).unwrap_or(path)
 }
 
-fn text(path: &str) -> Result<String, String> {
+/// Reads a text file. The error message includes the path.
+fn read_text(path: &str) -> Result<String, String> {
     fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))
 }
 
 /// Reads the cluster file and its secrets. They were checked when the image was built.
 fn read_cluster(machine: &Machine) -> Result<(Bundle, Cluster), String> {
-    let file = text(jailed(CLUSTER_FILE))?;
+    let file = read_text(jailed(CLUSTER_FILE))?;
     let load = |secret: Secret, path: &str| match secret {
         Secret::Key => machine.key.clone(),
         Secret::Witness => machine.witness.clone(),
-        Secret::Tokens | Secret::Password | Secret::Recipe => text(&secrets::carried(secret, path)),
+        Secret::Tokens | Secret::Password | Secret::Recipe => {
+            read_text(&secrets::carried(secret, path))
+        }
         Secret::Sealed => {
             unseal(path, &secrets::inline_key(&file).map_or_else(|| machine.key.clone(), Ok)?)
         }
     };
-    Cluster::gather(CLUSTER_FILE, &file, &load).map_err(|items| reader::told(&items))
+    Cluster::gather(CLUSTER_FILE, &file, &load).map_err(|items| reader::error_text(&items))
 }
 
-/// Reads a secret that the image has sealed with a key of its cluster file.
+/// Reads and decrypts a sealed secret of the image, with the cluster keys in the text `key_file`.
 fn unseal(path: &str, key_file: &str) -> Result<String, String> {
     let sealed =
         fs::read(secrets::carried(Secret::Sealed, path)).map_err(|error| error.to_string())?;
@@ -138,8 +145,9 @@ fn unseal(path: &str, key_file: &str) -> Result<String, String> {
         .ok_or_else(|| "it is sealed with another cluster key than this machine has".to_owned())
 }
 
-/// Finds out which node this machine is: by the command line, else by its serial number, else by
-/// its MAC addresses.
+/// Returns this machine's position among the cluster's nodes: by the kernel's command line, else by
+/// its serial number, else by its MAC addresses. PID 1 sends those one by one, and this waits until
+/// one identifies a node.
 fn identify(cluster: &Cluster, machine: &Machine, pid1: &mut Link) -> Outcome<usize> {
     if let Some(name) = &machine.name {
         let why = "on the kernel's command line: the cluster file has no such node";

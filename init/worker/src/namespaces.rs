@@ -10,7 +10,8 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 pub(crate) struct Namespace(File);
 
-/// New namespaces. `None` if this machine cannot run such a test, which is then skipped.
+/// Creates `N` network namespaces with loopback up. Returns `None`, and marks the test as skipped,
+/// if this machine lacks the privileges or tools.
 pub(crate) fn several<const N: usize>() -> Option<[Namespace; N]> {
     let new = |_| {
         let enter = || {
@@ -28,7 +29,8 @@ pub(crate) fn several<const N: usize>() -> Option<[Namespace; N]> {
     all.try_into().ok()
 }
 
-/// The example of two directors as a gateway with these tables, and without its FTP balancer.
+/// Parses the example `directors.toml`, changed into a gateway and without its FTP balancer, with
+/// the TOML text `tables` appended.
 pub(crate) fn gateway(tables: &str) -> Cluster {
     let example = include_str!("../../../image/examples/directors.toml");
     let text = example[..example.rfind("[[balancer]]").unwrap()]
@@ -42,7 +44,8 @@ pub(crate) fn gateway(tables: &str) -> Cluster {
 }
 
 impl Namespace {
-    /// Runs a closure there. Its sockets, threads and child processes stay there.
+    /// Runs a closure in a thread inside this namespace. The sockets, threads and processes that it
+    /// creates stay in the namespace.
     pub(crate) fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         let inside = || {
             move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
@@ -63,10 +66,12 @@ impl Namespace {
         String::from_utf8(output.stdout).unwrap()
     }
 
+    /// Runs `ip` in this namespace with these space-separated arguments. Panics if it fails.
     pub(crate) fn ip(&self, words: &str) {
         self.run(&format!("ip {words}"), "");
     }
 
+    /// Loads an nftables script in this namespace. Panics if that fails.
     pub(crate) fn nft(&self, script: &str) {
         self.run("/usr/sbin/nft -f -", script);
     }
@@ -77,12 +82,13 @@ impl Namespace {
             .expect(path);
     }
 
-    /// The same for a file that not every kernel has.
+    /// Like [`Self::sysctl`], but ignores errors, for a file that not every kernel has.
     pub(crate) fn try_sysctl(&self, path: &str, value: u32) {
         let _ = self.enter(|| std::fs::write(format!("/proc/sys/net/{path}"), value.to_string()));
     }
 
-    /// Connects two namespaces by links of this name, with the addresses `NETWORK.1` here and `NETWORK.2` there.
+    /// Connects this namespace to `other` by a veth pair, whose ends are both called `name`. This
+    /// end gets the address `NETWORK.1/24`, and the other end `NETWORK.2/24`.
     pub(crate) fn join(&self, other: &Namespace, name: &str, network: &str) {
         let there = format!("/proc/{}/fd/{}", std::process::id(), other.0.as_raw_fd());
         self.ip(&format!("link add {name} type veth peer name {name} netns {there}"));

@@ -72,7 +72,9 @@ struct Made {
     update: AnyUpdate,
 }
 
-/// Reads one update over any channel.
+/// Serves one request on `link`: receives the image's configuration, the running one and a sealed
+/// update, and answers with the new configuration or the reason for refusing it. An update from an
+/// image is only compared with the running configuration.
 pub fn answer(link: &mut Link) -> Outcome {
     let image = match link.receive() {
         Ok(Some((ToReader::Image, Some(memory)))) => running(memory)?,
@@ -155,18 +157,20 @@ fn parts(known: &Known, made: &Made, send: &mut dyn FnMut(Part, Vec<u8>) -> Outc
     send(Part::Nodes, seal(update, &peer_key(image, &read.config.engine.keys))?)
 }
 
-/// The key of updates between nodes of one image. Only who has all `accepted` keys can derive it. If
-/// the image has those, a node that has just booted can.
+/// Derives the key that seals updates between nodes of one image. It comes from the `image` keys if
+/// they include all `accepted` keys, so that a node that has just booted can derive it too.
+/// Otherwise it comes from the `accepted` keys.
 fn peer_key(image: &[Key], accepted: &[Key]) -> Key {
     let has_all = accepted.iter().all(|key| image.contains(key));
     kodo_sealed::peer_key(if has_all { image } else { accepted })
 }
 
-/// Reads a sealed update. The error says what is wrong with it.
+/// Opens a sealed update with the keys for its `source`, validates it, and builds this node's new
+/// configuration. The error is the reason for refusing the update.
 fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     let Known { node, image, running, active } = known;
-    let old = Cluster::of_bundle(&running.bundle, NAME).map_err(|items| told(&items))?;
-    let booted = Cluster::of_bundle(&image.bundle, NAME).map_err(|items| told(&items))?;
+    let old = Cluster::of_bundle(&running.bundle, NAME).map_err(|items| error_text(&items))?;
+    let booted = Cluster::of_bundle(&image.bundle, NAME).map_err(|items| error_text(&items))?;
     let image = &image.config.engine.keys;
     let mut update = match source {
         Source::Operator => AnyUpdate::open(sealed, &old.keys, old.file_hash())?,
@@ -187,7 +191,7 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     if let AnyUpdate::Inline(update) = &mut update {
         update.number = Some(number);
     }
-    let new = Cluster::of_bundle(update.bundle(), NAME).map_err(|items| told(&items))?;
+    let new = Cluster::of_bundle(update.bundle(), NAME).map_err(|items| error_text(&items))?;
     let changes = new.changes_on(&booted, &old);
     // No node counts on a node that boots, so all of its keys may change.
     if source == Source::Operator {
@@ -225,8 +229,8 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     Ok(Made { services, read, keeps, update })
 }
 
-/// All errors of a refused file, as text.
-pub(crate) fn told(items: &[Diagnostic]) -> String {
+/// Formats the errors among the diagnostics, separated by newlines. Warnings are left out.
+pub(crate) fn error_text(items: &[Diagnostic]) -> String {
     let errors = items.iter().filter(|item| item.severity == Severity::Error);
     let errors: Vec<String> = errors.map(ToString::to_string).collect();
     errors.join("\n")
@@ -250,6 +254,7 @@ fn lines(changes: &[String]) -> Vec<String> {
     lines
 }
 
+/// Truncates a text to at most [`FILE_TEXT`] bytes, and marks a cut with an ellipsis.
 pub(crate) fn shortened(mut text: String) -> String {
     if text.len() > FILE_TEXT {
         let end = (0..=FILE_TEXT - 4).rev().find(|end| text.is_char_boundary(*end));

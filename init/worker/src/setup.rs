@@ -110,7 +110,7 @@ pub(crate) fn duties(
         known.map(|known| service(cluster, node, known, starts, id)).transpose()
     });
     Ok(Duties {
-        gateway: network::gateway(cluster, config),
+        gateway: network::gateway_vips(cluster, config),
         vips: network::vips(cluster, node, config),
         services: setups.collect::<Result<_, _>>()?,
         admin: admin::admin(cluster, position),

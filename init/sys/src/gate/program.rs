@@ -128,6 +128,7 @@ struct Ends {
     drop: Label,
 }
 
+/// Assembles the gate's program for one direction. With `peerings`, it also gates BGP and BFD.
 pub(super) fn program(hook: Hook, tables: Tables<'_>, peerings: bool) -> Vec<Instruction> {
     // The offsets of the destination or the source address.
     let (in_ipv4, in_ipv6): (i16, _) = match hook {
@@ -260,7 +261,8 @@ fn field(code: &mut Code, offset: i32, size: Size, short: Label) {
     read(code, offset, len, FIELD, short);
 }
 
-/// As [`find`], for an IPv4 address.
+/// Emits the same lookup as [`find`] for the IPv4 address on the stack. It tries the [`shortcut`]
+/// table first, and the hash table only if that cannot decide.
 fn find_ipv4(code: &mut Code, tables: Tables<'_>, stranger: Label) {
     let [hashed, found] = [code.label(), code.label()];
     code.load(R1, Size::Byte, R10, ADDRESS_IPV4 + 3);
@@ -303,12 +305,14 @@ fn find(code: &mut Code, tables: Tables<'_>, stranger: Label) {
     find_slot(code, tables, stranger);
 }
 
-/// Moves the source port of the node's own BFD to 49152 or above (RFC 5881, 4). BIRD takes any port of the
-/// kernel's range, which proxies need whole. Nothing is ever sent to that port.
+/// Emits code that moves the source port of the node's own BFD packets to 49152 or above (RFC 5881,
+/// 4). BIRD picks any ephemeral port, and that range cannot be narrowed because proxies need all of
+/// it. No reply is ever sent to the source port.
 fn raise_bfd_port(code: &mut Code, header: &Tcp) {
     /// Two bytes change, and a checksum of 0 means none (`BPF_F_MARK_MANGLED_0`).
     const PORT_OF_UDP: i32 = 2 | 0x20;
     let ([other, bfd], ports) = ([code.label(), code.label()], header.tuple + header.len - 4);
+    // A forwarded frame has arrived on a NIC. The node's own frames have index 0 here.
     code.load(R1, Size::Word, R6, ARRIVAL);
     code.go_if(R1, When::NotEqual, 0, other);
     // The destination port and the length.
@@ -327,6 +331,7 @@ fn raise_bfd_port(code: &mut Code, header: &Tcp) {
     field(code, header.protocol, Size::Byte, other);
     code.load(R1, Size::Byte, R10, FIELD);
     code.go_if(R1, When::NotEqual, UDP, other);
+    // R3 = the old source port, R4 = the new one. Correct the checksum, and then store the port.
     field(code, ports, Size::Half, other);
     code.load(R3, Size::Half, R10, FIELD);
     code.copy(R4, R3);
@@ -349,7 +354,8 @@ fn raise_bfd_port(code: &mut Code, header: &Tcp) {
     code.place(other);
 }
 
-/// Drops BGP and BFD after their deadline. Without BFD alone, BGP would announce the routes again.
+/// Emits code that drops BGP and BFD once the deadline of their slot has passed. If only BFD were
+/// dropped, BGP would announce the routes again.
 fn drop_peerings(code: &mut Code, tables: Tables<'_>, header: &Tcp, drop: Label) {
     let (other, ports) = (code.label(), header.tuple + header.len - 4);
     code.store_value(Size::Word, R10, SLOT, super::PEERINGS.into());
@@ -369,7 +375,8 @@ fn drop_peerings(code: &mut Code, tables: Tables<'_>, header: &Tcp, drop: Label)
     code.place(other);
 }
 
-/// R9 = the slot whose number is on the stack. The time is in R0, and on the stack.
+/// Emits the lookup of the slot whose number is on the stack, with a jump to `stranger` if there is
+/// none. Afterwards R9 points to the slot, and the current time is in R0 and on the stack.
 fn find_slot(code: &mut Code, tables: Tables<'_>, stranger: Label) {
     code.map(R1, tables.slots.as_raw_fd());
     code.copy(R2, R10);
@@ -381,7 +388,8 @@ fn find_slot(code: &mut Code, tables: Tables<'_>, stranger: Label) {
     code.store(Size::Double, R10, NOW, R0);
 }
 
-/// Jumps in the usual case: the VIP in R9 has no neighbour, so nothing is shared.
+/// Emits a jump to `to` if the VIP in R9 has no neighbour. That is the usual case, in which no
+/// connections are shared.
 fn go_if_alone(code: &mut Code, to: Label) {
     code.load(R1, Size::Double, R9, NEIGHBOUR);
     code.go_if(R1, When::Equal, 0, to);
@@ -393,7 +401,7 @@ fn drop_if_closed(code: &mut Code, drop: Label) {
     code.go_if_register(R0, When::AtLeast, R1, drop);
 }
 
-/// Jumps if the segment opens a connection.
+/// Emits a jump to `to` if the TCP segment has SYN without ACK. A truncated segment passes.
 fn go_if_syn(code: &mut Code, tcp: &Tcp, to: Label, ends: Ends) {
     field(code, tcp.flags, Size::Byte, ends.pass);
     code.load(R1, Size::Byte, R10, FIELD);

@@ -25,11 +25,11 @@ const IDLE: u32 = 5 * 86_400;
 /// Longer than the pause between two checks of the largest table.
 const TCP_MARGIN: Duration = Duration::from_secs(3 * 3600);
 
-/// The seconds for which a copied entry must last. The active node reports the end of each connection,
-/// so too long a time does no harm.
+/// Returns the timeout in seconds for the copy of an entry: that of the original, plus a margin. A
+/// long timeout does no harm, because the active node reports the end of each connection.
 fn lifetime(entry: &Entry, timers: Timers) -> u32 {
     let (own, margin) = match entry.is_open_tcp() {
-        // The acknowledgement will give it the long timeout, and that causes no event.
+        // Once its data is acknowledged, the original gets the long timeout without any event.
         true if entry.is_established() && entry.timeout <= BUSY => (IDLE, TCP_MARGIN),
         true => (entry.timeout, TCP_MARGIN),
         false => (entry.timeout, 2 * timers.refresh),
@@ -37,7 +37,8 @@ fn lifetime(entry: &Entry, timers: Timers) -> u32 {
     own.saturating_add(margin.as_secs().try_into().unwrap_or(u32::MAX))
 }
 
-/// The entries as this kernel gets them.
+/// Unpacks a batch for this node's kernel: extends each timeout, and marks each entry with `copy`,
+/// the bit of the current copy of the table.
 fn adapted(batch: Batch, copy: u32, timers: Timers) -> Vec<Change> {
     let mut changes = batch.into_changes();
     for entry in changes.iter_mut().filter_map(|(_, entry)| entry.as_mut()) {
@@ -59,11 +60,14 @@ pub(super) fn run(shared: &Shared, peer: &String, addresses: &[IpAddr]) {
     }
 }
 
+/// Connects to `peer` at one of its addresses, and applies its messages to this kernel's table
+/// while this node is not active. Answers each message with whether the copy is complete. Returns
+/// only on an error.
 fn follow(shared: &Shared, peer: &String, address: IpAddr) -> Result<()> {
     let mut channel = shared
         .secure(&TcpStream::connect_timeout(&(address, PORT).into(), CONNECT)?, Side::Caller)?;
     channel.send(&Hello { node: shared.setup.node.clone(), is_current: Appended(true) })?;
-    let (mut table, mut told_at) = (Table::open(PATIENCE)?, Instant::now());
+    let (mut table, mut reported_at) = (Table::open(PATIENCE)?, Instant::now());
     // Whether all messages since the last `Begin` were applied, and whether one was an `End`.
     let (mut is_sound, mut is_complete) = (false, false);
     loop {
@@ -79,17 +83,18 @@ fn follow(shared: &Shared, peer: &String, address: IpAddr) -> Result<()> {
                 let entries = adapted(batch, copy, shared.timers).into_iter();
                 let entries =
                     Vec::from_iter(entries.filter_map(|(tuple, entry)| Some((tuple, entry?))));
-                // A connection may end just while it is listed.
+                // A few missing entries are normal: a connection may end while it is listed.
                 is_sound &=
                     table.renew(&entries).is_ok_and(|missing| missing <= 1 + entries.len() / 50);
             }
             Message::Changes(batch) => {
                 is_sound &= table.apply(&adapted(batch, copy, shared.timers)).is_ok();
-                if is_sound && !is_complete && told_at.elapsed() > QUIET {
-                    told_at = Instant::now();
+                if is_sound && !is_complete && reported_at.elapsed() > QUIET {
+                    reported_at = Instant::now();
                     shared.send(&FromConntrack::Loading);
                 }
             }
+            // Remove the forwarded connections that are not part of the new copy.
             Message::End => is_complete = table.flush(FORWARDED, FORWARDED | copy).is_ok(),
         }
         is_complete &= is_sound;

@@ -29,6 +29,7 @@ pub(super) struct Batch(Vec<Change>, Appended<Vec<Option<[u8; 2]>>>);
 impl FromIterator<Change> for Batch {
     fn from_iter<T: IntoIterator<Item = (Tuple, Option<Entry>)>>(changes: T) -> Batch {
         let changes = Vec::from_iter(changes);
+        // `Entry` does not serialize its scales, so they are appended as a list of their own.
         let scales =
             changes.iter().map(|(_, entry)| entry.and_then(|entry| entry.scales)).collect();
         Batch(changes, Appended(scales))
@@ -36,6 +37,7 @@ impl FromIterator<Change> for Batch {
 }
 
 impl Batch {
+    /// Returns the changes, with each entry's window scales put back into it.
     pub(super) fn into_changes(self) -> Vec<Change> {
         let Batch(mut changes, Appended(scales)) = self;
         for ((_, entry), scales) in changes.iter_mut().zip(scales) {

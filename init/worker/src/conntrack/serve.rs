@@ -22,13 +22,16 @@ const REST: u32 = 20;
 /// The wait after a copy that was incomplete.
 const REPAIR: Duration = Duration::from_secs(5);
 
+/// Listens for followers in the background, and serves each in a thread of its own. Connections
+/// from other addresses than those of the peers are closed.
 pub(super) fn start(shared: &'static Shared) -> Result<()> {
     let any: [SocketAddr; 2] =
         [(Ipv6Addr::UNSPECIFIED, PORT).into(), (Ipv4Addr::UNSPECIFIED, PORT).into()];
     let listener = TcpListener::bind(&any[..])?;
     let is_peer = |stream: &TcpStream| {
         stream.peer_addr().is_ok_and(|from| {
-            shared.setup.peers.iter().any(|peer| peer.1.contains(&from.ip().to_canonical()))
+            let source = from.ip().to_canonical();
+            shared.setup.peers.iter().any(|(_, addresses)| addresses.contains(&source))
         })
     };
     std::thread::spawn(move || {
@@ -58,6 +61,9 @@ struct Sender {
     has_lost: bool,
 }
 
+/// Serves one follower until an error: replicates the table while this node is active, and sends
+/// `Idle` otherwise. `number` identifies the connection, which replaces any earlier one of the same
+/// node.
 fn serve(shared: &'static Shared, number: u64, stream: &TcpStream) -> Result<()> {
     let mut channel = shared.secure(stream, Side::Server)?;
     let Hello { node: name, is_current: Appended(is_current) } = channel.receive()?;
@@ -88,6 +94,8 @@ fn serve(shared: &'static Shared, number: u64, stream: &TcpStream) -> Result<()>
 }
 
 impl Sender {
+    /// Sends a message, and records the follower's answer: whether its copy is complete. Fails with
+    /// `Interrupted` for any message but `Idle` once this node is no longer active.
     fn send(&mut self, message: &Message) -> Result<()> {
         if !matches!(message, Message::Idle) && !self.shared.state().is_active {
             return Err(ErrorKind::Interrupted.into());
@@ -103,7 +111,8 @@ impl Sender {
         Ok(())
     }
 
-    /// Sends the batch, with the changes that fit. Returns whether those were all.
+    /// Fills the pending batch with the kernel's queued changes, and sends it. An empty batch is
+    /// sent only for a flush, or as a keepalive. Returns whether the kernel's queue is now empty.
     fn send_changes(&mut self, changes: &Changes) -> Result<bool> {
         let flushes = self.shared.state().flushes;
         let mut left = 8 * BATCH;
@@ -125,7 +134,8 @@ impl Sender {
         Ok(is_all)
     }
 
-    /// Sends the entries whose mark has these bits. Changes get half of each message.
+    /// Sends all entries whose mark has `bits` set. They fill half of each message, which leaves
+    /// room for the changes that happen meanwhile.
     fn send_table(&mut self, bits: u32, changes: &Changes) -> Result<()> {
         let mut result = Ok(true);
         Table::open(PATIENCE)?.dump(bits, |(tuple, entry)| {
@@ -139,7 +149,9 @@ impl Sender {
         result.and_then(|_| self.send_changes(changes)).map(drop)
     }
 
-    /// Has the follower check and renew the entries whose mark has these bits.
+    /// Sends all entries whose mark has `bits` set, for the follower to check and renew. A follower
+    /// of release 0.3.0 cannot check, and gets those that also have `DATAGRAMS` as ordinary
+    /// changes.
     fn check(&mut self, bits: u32, changes: &Changes) -> Result<()> {
         if !self.is_current {
             return self.send_table(bits | DATAGRAMS, changes);
@@ -149,16 +161,20 @@ impl Sender {
             if result.is_ok() {
                 part.push(change);
                 if part.len() >= BATCH / 2 {
-                    result = self.check_part(std::mem::take(&mut part), &mut earlier, changes);
+                    let full = std::mem::take(&mut part);
+                    result = self.send_check_batch(full, &mut earlier, changes);
                 }
             }
         })?;
-        result.and_then(|()| self.check_part(part, &mut earlier, changes))
+        result.and_then(|()| self.send_check_batch(part, &mut earlier, changes))
     }
 
-    /// Sends the changes first, and leaves their connections out. The kernel lists entries ahead, so the
-    /// changes that were sent `earlier`, with the last part, may be newer too.
-    fn check_part(
+    /// Sends the queued changes, and then the entries of `part` as one `Check`.
+    ///
+    /// Connections that have just changed are left out, because their listed state may be out of
+    /// date. The kernel lists entries in advance, so the same applies to `earlier`: the connections
+    /// that changed during the previous call. This call replaces that set.
+    fn send_check_batch(
         &mut self,
         mut part: Vec<Change>,
         earlier: &mut BTreeSet<Tuple>,
@@ -179,7 +195,9 @@ impl Sender {
         self.send(&Message::Check(part.into_iter().collect()))
     }
 
-    /// Ends when this node is no longer active.
+    /// Keeps the follower's table up to date until this node is no longer active. Each round does
+    /// the first of these that is due: copy the whole table, check all entries, check those that
+    /// are not TCP, or send the latest changes.
     fn replicate(&mut self) -> Result<()> {
         let changes = Changes::follow(
             usize::try_from(kodo_sys::memory::total() / 64).unwrap_or(0).min(64 << 20),

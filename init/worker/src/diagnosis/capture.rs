@@ -34,7 +34,8 @@ pub(crate) fn run(pid1: Link) -> Result<()> {
     serve(pid1, kodo_sys::process::inherited(DEVICE)?)
 }
 
-/// The socket serves one capture. A later task is dropped, and its repetition gets a new process.
+/// Runs the first capture that PID 1 requests. The socket can be used only once, so a later request
+/// is dropped; when it is repeated, it gets a new process.
 pub(super) fn serve(pid1: Link, socket: OwnedFd) -> Result<()> {
     let socket = Mutex::new(Some(socket));
     super::serve(pid1, 1, |task, stream| {
@@ -43,20 +44,23 @@ pub(super) fn serve(pid1: Link, socket: OwnedFd) -> Result<()> {
     })
 }
 
+/// The zero bytes that pad `length` bytes to a multiple of four.
 fn padding(length: usize) -> &'static [u8] {
     &[0; 3][..length.wrapping_neg() % 4]
 }
 
+/// Encodes an option of a block: code, length and padded value.
 fn option(code: u16, value: &[u8]) -> Vec<u8> {
     let length = u16::try_from(value.len()).unwrap_or(u16::MAX);
     [&code.to_le_bytes(), &length.to_le_bytes(), value, padding(value.len())].concat()
 }
 
+/// Encodes 32-bit numbers in little-endian byte order.
 fn words<const N: usize>(all: [u32; N]) -> Vec<u8> {
     all.map(u32::to_le_bytes).concat()
 }
 
-/// Microseconds, as two words with the high one first.
+/// Encodes a time as pcapng's count of microseconds: two 32-bit numbers, the high half first.
 fn timestamp(time: Duration) -> [u8; 8] {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX).rotate_left(32).to_le_bytes()
 }
@@ -70,8 +74,9 @@ struct File<'t, W> {
 }
 
 impl<W: Write> File<'_, W> {
-    /// The parts end with the block's options.
-    fn block(&mut self, kind: u32, parts: &[&[u8]]) -> Result<()> {
+    /// Writes a block whose body is `parts`, and adds the end-of-options marker. So any options
+    /// must be the last parts.
+    fn write_block(&mut self, kind: u32, parts: &[&[u8]]) -> Result<()> {
         let length = u32::try_from(16 + parts.iter().map(|part| part.len()).sum::<usize>())
             .map_err(std::io::Error::other)?;
         self.bytes += u64::from(length);
@@ -80,11 +85,12 @@ impl<W: Write> File<'_, W> {
         self.out.write_all(&words([0, length]))
     }
 
-    fn begin(&mut self) -> Result<()> {
+    /// Writes the section header, and an interface description for each link.
+    fn write_header(&mut self) -> Result<()> {
         // Version 1.0, and an unknown length.
-        self.block(SECTION, &[&words([BYTE_ORDER, 1, u32::MAX, u32::MAX])])?;
+        self.write_block(SECTION, &[&words([BYTE_ORDER, 1, u32::MAX, u32::MAX])])?;
         for (name, _) in &self.task.links {
-            self.block(
+            self.write_block(
                 INTERFACE,
                 &[
                     &words([ETHERNET, self.task.request.snap_length]),
@@ -95,7 +101,9 @@ impl<W: Write> File<'_, W> {
         Ok(())
     }
 
-    fn packet(&mut self, packet: &Packet<'_>) -> Result<()> {
+    /// Writes a packet, with its VLAN tag put back after the hardware addresses. Skips a packet of
+    /// an unknown link.
+    fn write_packet(&mut self, packet: &Packet<'_>) -> Result<()> {
         let mut interfaces = self.task.links.iter().zip(0..);
         let Some((_, interface)) = interfaces.find(|((_, link), _)| *link == packet.link) else {
             return Ok(());
@@ -110,7 +118,7 @@ impl<W: Write> File<'_, W> {
             .map(|length| u32::try_from(length).unwrap_or(u32::MAX));
         let direction = option(PACKET_FLAGS, &words([if packet.is_outgoing { 2 } else { 1 }]));
         self.packets += 1;
-        self.block(
+        self.write_block(
             PACKET,
             &[
                 &words([interface]),
@@ -125,30 +133,33 @@ impl<W: Write> File<'_, W> {
         )
     }
 
-    /// The packets lost on all ports count for the first one. Only the last block has a comment.
-    fn statistics(&mut self, end: Option<&str>) -> Result<()> {
+    /// Writes the number of lost packets, and flushes the output. The losses of all links are
+    /// attributed to the first one. `end` names the limit that has ended the capture, and becomes
+    /// the comment of the last block.
+    fn write_statistics(&mut self, end: Option<&str>) -> Result<()> {
         let now = timestamp(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
         let comment = end.map(|why| option(COMMENT, why.as_bytes())).unwrap_or_default();
-        self.block(
+        self.write_block(
             STATISTICS,
             &[&words([0]), &now, &option(DROPPED, &self.lost.to_le_bytes()), &comment],
         )?;
         self.out.flush()
     }
 
-    /// The limit that the file has reached.
-    fn limit(&self) -> Option<&'static str> {
+    /// Names the limit on packets or bytes that the file has reached, if any.
+    fn reached_limit(&self) -> Option<&'static str> {
         let has_all = self.task.request.packets.is_some_and(|most| self.packets >= most);
         has_all
             .then_some("its number of packets")
             .or((self.bytes >= self.task.request.bytes).then_some("its size limit"))
     }
 
-    /// Copies the next block of the ring at the allowed rate. False if there is none.
-    fn copy(&mut self, ring: &mut Ring, patience: Duration) -> Result<bool> {
+    /// Writes the packets of the ring's next block, and then sleeps to stay below [`RATE`]. Returns
+    /// false if no block has arrived within `patience`.
+    fn copy_block(&mut self, ring: &mut Ring, patience: Duration) -> Result<bool> {
         let (before, began) = (self.bytes, Instant::now());
         let has_read = ring.read(patience, |packet| {
-            if self.limit().is_none() { self.packet(&packet) } else { Ok(()) }
+            if self.reached_limit().is_none() { self.write_packet(&packet) } else { Ok(()) }
         })?;
         self.out.flush()?;
         std::thread::sleep(
@@ -159,6 +170,8 @@ impl<W: Write> File<'_, W> {
     }
 }
 
+/// Captures packets and writes them to `stream`, until the task's limit on time, packets or bytes
+/// is reached.
 fn capture(socket: OwnedFd, task: &CaptureTask, stream: Stream) -> Result<()> {
     let CaptureTask { request, links, api_port } = task;
     let links = Vec::from_iter(links.iter().map(|(_, index)| *index));
@@ -176,18 +189,19 @@ fn capture(socket: OwnedFd, task: &CaptureTask, stream: Stream) -> Result<()> {
         }
     };
     let mut file = File { out: stream.accept()?, task, bytes: 0, packets: 0, lost: 0 };
-    file.begin()?;
+    file.write_header()?;
     let (began, mut report_at) = (Instant::now(), PROGRESS);
-    while file.limit().is_none() && began.elapsed() < Duration::from_millis(request.duration_ms) {
-        file.copy(&mut ring, LOOK)?;
+    let duration = Duration::from_millis(request.duration_ms);
+    while file.reached_limit().is_none() && began.elapsed() < duration {
+        file.copy_block(&mut ring, LOOK)?;
         if began.elapsed() >= report_at {
             report_at = began.elapsed() + PROGRESS;
             file.lost += u64::from(ring.lost()?);
-            file.statistics(None)?;
+            file.write_statistics(None)?;
         }
     }
     ring.close()?;
-    while file.limit().is_none() && file.copy(&mut ring, Duration::ZERO)? {}
+    while file.reached_limit().is_none() && file.copy_block(&mut ring, Duration::ZERO)? {}
     file.lost += u64::from(ring.lost()?);
-    file.statistics(Some(file.limit().unwrap_or("its time limit")))
+    file.write_statistics(Some(file.reached_limit().unwrap_or("its time limit")))
 }

@@ -31,9 +31,9 @@ pub(crate) fn run(pid1: Link) -> Result<()> {
             task.kinds.iter().try_for_each(|kind| {
                 let mut list = List { task, lines, left: task.limit.unwrap_or(u64::MAX) };
                 let listed = match kind {
-                    ConnectionKind::Socket => list.sockets(),
-                    ConnectionKind::Balanced => list.balanced(helper.take()),
-                    ConnectionKind::Flow => list.flows(),
+                    ConnectionKind::Socket => list.write_sockets(),
+                    ConnectionKind::Balanced => list.write_balanced(helper.take()),
+                    ConnectionKind::Flow => list.write_flows(),
                 };
                 listed.or_else(|error| if error.kind() == ENOUGH { Ok(()) } else { Err(error) })
             })
@@ -48,6 +48,7 @@ struct List<'a> {
     left: u64,
 }
 
+/// Converts an entry of the kernel's connection tracking for the API.
 fn flow(tuple: Tuple, entry: &Entry) -> Connection {
     Connection {
         kind: ConnectionKind::Flow,
@@ -63,7 +64,8 @@ fn flow(tuple: Tuple, entry: &Entry) -> Connection {
     }
 }
 
-/// `None` for a connection that has ended, and for those of the balancer helper itself.
+/// Converts an IPVS connection for the API. Returns `None` if it has ended, or is one of the
+/// balancer helper's own on loopback.
 fn balanced(
     Listed { protocol, client, vip, server, state, expires }: Listed,
 ) -> Option<Connection> {
@@ -91,8 +93,9 @@ fn balanced(
 }
 
 impl List<'_> {
-    /// Writes a connection if it is selected, and returns whether it is.
-    fn offer(&mut self, connection: Option<Connection>) -> Result<bool> {
+    /// Writes a connection if it matches the task's network, port and protocol, and returns whether
+    /// it does. `None` only counts as examined. Fails with [`ENOUGH`] if the list is at its limit.
+    fn write_if_selected(&mut self, connection: Option<Connection>) -> Result<bool> {
         self.lines.examine()?;
         let Some(connection) = connection else { return Ok(false) };
         let ends = [
@@ -113,8 +116,9 @@ impl List<'_> {
         Ok(is_selected)
     }
 
-    /// A kernel without IPv6 or IPVS lacks their files.
-    fn file(
+    /// Lists the connections in a file of `/proc/net`, with `parse` for each line. A missing file
+    /// counts as empty, because the kernel may lack IPv6 or IPVS.
+    fn write_from_proc(
         &mut self,
         name: &str,
         mut parse: impl FnMut(&str) -> Option<Connection>,
@@ -123,18 +127,21 @@ impl List<'_> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             file => BufReader::new(file?)
                 .lines()
-                .try_for_each(|line| self.offer(parse(&line?)).map(drop)),
+                .try_for_each(|line| self.write_if_selected(parse(&line?)).map(drop)),
         }
     }
 
-    fn sockets(&mut self) -> Result<()> {
+    /// Lists the node's own TCP and UDP sockets.
+    fn write_sockets(&mut self) -> Result<()> {
         sockets::FILES.iter().try_for_each(|(name, protocol)| {
             let mut listening = BTreeSet::new();
-            self.file(name, |line| sockets::parse(line, *protocol, &mut listening))
+            self.write_from_proc(name, |line| sockets::parse(line, *protocol, &mut listening))
         })
     }
 
-    fn balanced(&mut self, mut helper: Option<Link>) -> Result<()> {
+    /// Lists the IPVS connections: page by page from the balancer helper if it has a copy of the
+    /// table, else from `/proc`.
+    fn write_balanced(&mut self, mut helper: Option<Link>) -> Result<()> {
         let mut page = |cursor: Key| {
             let helper = helper.as_mut().ok_or(io::ErrorKind::NotConnected)?;
             helper.send(&cursor).and_then(|()| helper.expect::<Page>()).map(|(page, _)| page)
@@ -142,21 +149,25 @@ impl List<'_> {
         // A helper without a table closes the channel.
         if let Ok(mut current) = page(Key::default()) {
             while let (listed, Some(cursor)) = current {
-                listed.into_iter().try_for_each(|listed| self.offer(balanced(listed)).map(drop))?;
+                for connection in listed {
+                    self.write_if_selected(balanced(connection))?;
+                }
                 current = page(cursor)?;
             }
             return Ok(());
         }
-        self.file("ip_vs_conn", |line| balanced(Listed::parse(line)?))
+        self.write_from_proc("ip_vs_conn", |line| balanced(Listed::parse(line)?))
     }
 
-    fn flows(&mut self) -> Result<()> {
+    /// Lists the kernel's tracked connections. If the task asks for it, also deletes those that it
+    /// lists.
+    fn write_flows(&mut self) -> Result<()> {
         let mut deletions = Table::open(PATIENCE)?;
-        // A node without a standby has none yet. That fails only while the table is full.
+        // A node without a standby has no spacers yet. Adding fails only while the table is full.
         let _ = crate::conntrack::add_spacers();
         Table::open(PATIENCE)?.list(|found| {
             let is_selected =
-                self.offer(found.as_ref().map(|(tuple, entry)| flow(*tuple, entry)))?;
+                self.write_if_selected(found.as_ref().map(|(tuple, entry)| flow(*tuple, entry)))?;
             match found.filter(|_| is_selected && self.task.deletes) {
                 Some((tuple, _)) => deletions.apply(&[(tuple, None)]),
                 None => Ok(()),

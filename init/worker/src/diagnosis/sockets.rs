@@ -11,8 +11,9 @@ use kodo_sys::conntrack::{TCP, UDP};
 pub(super) const FILES: [(&str, u8); 4] =
     [("tcp", TCP), ("tcp6", TCP), ("udp", UDP), ("udp6", UDP)];
 
-/// An address in words of the processor's byte order, and a port.
-fn socket(text: &str) -> Option<SocketAddr> {
+/// Parses `ADDRESS:PORT` as `/proc/net/tcp` prints it: in hexadecimal, with the address as 32-bit
+/// numbers in the processor's byte order.
+fn parse_address(text: &str) -> Option<SocketAddr> {
     let (address, port) = text.split_once(':')?;
     let address = match address.len() {
         8 => IpAddr::from(u32::from_str_radix(address, 16).ok()?.to_ne_bytes()),
@@ -29,7 +30,7 @@ fn socket(text: &str) -> Option<SocketAddr> {
 pub(super) fn parse(line: &str, protocol: u8, listening: &mut BTreeSet<u16>) -> Option<Connection> {
     let words = Vec::from_iter(line.split_ascii_whitespace());
     let [_, local, peer, state, _, _, _, user, _, inode, ..] = words[..] else { return None };
-    let (local, peer) = (socket(local)?, socket(peer)?);
+    let (local, peer) = (parse_address(local)?, parse_address(peer)?);
     let state = match state {
         _ if peer.port() == 0 => "listening",
         "01" => "established",

@@ -26,7 +26,8 @@ const SCRIPT: &str = "/run/filter.nft";
 /// The script whose rules are in force. A restarted helper leaves them and their counters alone.
 const IN_FORCE: &str = "/run/filter.in-force.nft";
 
-/// Runs a script with these options.
+/// Runs `nft` on a script. `options` must end with `f`, because the script's path follows. The
+/// error includes the start of the output.
 fn nft(options: &str, script: &str) -> std::result::Result<(), String> {
     let written = std::fs::write(SCRIPT, script).map_err(|error| error.to_string());
     match written
@@ -38,6 +39,7 @@ fn nft(options: &str, script: &str) -> std::result::Result<(), String> {
     }
 }
 
+/// Loads the filter's kernel modules, and sets the size and sysctls of connection tracking.
 fn prepare_kernel() -> Result<()> {
     let (mut index, entries) =
         (Index::of_this_kernel(), Sizes::of_this_machine().conntrack_entries());
@@ -45,19 +47,21 @@ fn prepare_kernel() -> Result<()> {
     for module in MODULES {
         index.load_with_dependencies(module)?;
     }
-    // By default, an entry has events only if somebody listened when it was made. After a move there and
-    // back, its sequence numbers are old.
+    // `events`: by default, an entry has events only if a listener existed when it was created.
+    // `tcp_be_liberal`: after a move to another node and back, an entry's sequence numbers are old.
     [("max", entries), ("events", 1), ("tcp_be_liberal", 1)].iter().try_for_each(|(name, value)| {
         std::fs::write(format!("/proc/sys/net/netfilter/nf_conntrack_{name}"), value.to_string())
     })
 }
 
-fn counts() -> Result<Counts> {
+/// Reads the packets and bytes of all named counters from the kernel.
+fn read_counters() -> Result<Counts> {
     let mut all = Counts::new();
     nftables::counters(TICK, |name, counts| _ = all.insert(name.to_owned(), counts)).map(|()| all)
 }
 
-fn shown(rule: Rule) -> FilterRule {
+/// Converts a rule to its form in the API, with counters of zero.
+fn api_rule(rule: Rule) -> FilterRule {
     FilterRule {
         chain: hook(rule.chain).0.to_owned(),
         line: rule.line,
@@ -109,6 +113,9 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
 }
 
 impl Helper {
+    /// Puts a ruleset in force, without its public rules unless `is_open`. Leaves the kernel alone
+    /// if an earlier helper has loaded the same rules. A failure is recorded in
+    /// `self.summary.problem`.
     fn load(&mut self, Ruleset { file, mut rules, translations, .. }: Ruleset, is_open: bool) {
         rules.retain(|rule| is_open || !rule.is_public);
         let script = script(&rules);
@@ -116,7 +123,7 @@ impl Helper {
             && std::fs::read_to_string(IN_FORCE).is_ok_and(|in_force| in_force == script);
         // Without that file, the next helper loads the rules again.
         let _ = std::fs::remove_file(IN_FORCE);
-        let load = || nft("-f", &script_with_counts(&rules, &counts().unwrap_or_default()));
+        let load = || nft("-f", &script_with_counts(&rules, &read_counters().unwrap_or_default()));
         match if is_adopted { Ok(()) } else { load() } {
             Err(why) => {
                 self.summary.problem =
@@ -134,18 +141,20 @@ impl Helper {
                         .spawn(move || stale::remove(&old, &translations));
                 }
                 self.counters = script::counters(&rules);
-                // Until then, no line of the cluster file is to blame for a drop.
+                // Until the filter is open, no line of the cluster file is to blame for a drop.
                 if is_open && self.drops.is_none() {
                     self.drops = nflog::Group::bind(script::LOG_GROUP, TICK).ok();
                 }
                 (self.summary, self.rules) = (
                     FilterSummary { file: kodo_api::hash(file), ..FilterSummary::default() },
-                    rules.into_iter().map(shown).collect(),
+                    rules.into_iter().map(api_rule).collect(),
                 );
             }
         }
     }
 
+    /// Checks a staged ruleset with `nft`, and applies it to the API's port for [`FILTER_TRIAL`]. A
+    /// failure is recorded in `self.summary.refusal`.
     fn try_out(&mut self, Ruleset { file, admin_port, rules, .. }: &Ruleset) {
         self.summary.refusal = nft("-cf", &script(rules))
             .and_then(|()| {
@@ -156,7 +165,8 @@ impl Helper {
             (Some(kodo_api::hash(*file)), clock::boottime() + FILTER_TRIAL / 2);
     }
 
-    /// Passes dropped packets on unread: the admin process parses them.
+    /// Sends the logged dropped packets to the admin process, each with the rule that dropped it.
+    /// This privileged process does not parse them.
     fn report_drops(&mut self) {
         let logged = self.drops.iter().flat_map(|group| group.take(DROPS));
         let dropped = Vec::from_iter(logged.filter_map(|nflog::Logged { prefix, link, head }| {
@@ -174,10 +184,12 @@ impl Helper {
         }
     }
 
+    /// Sends the admin process the dropped packets, and the rules with their current counters if
+    /// those have changed.
     fn report(&mut self) -> Result<()> {
         self.summary.trial.take_if(|_| clock::boottime() >= self.tries_until);
         self.report_drops();
-        let counts = counts()?;
+        let counts = read_counters()?;
         let of = |name: &str| counts.get(name).copied().unwrap_or_default();
         for (rule, name) in self.rules.iter_mut().zip(&self.counters) {
             [rule.packets, rule.bytes] = of(name);

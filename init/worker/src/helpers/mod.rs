@@ -37,7 +37,7 @@ fn children(directory: &Path) -> Vec<PathBuf> {
     entries.filter_map(|entry| Some(entry.ok()?.path())).collect()
 }
 
-/// Replaces a file at one instant.
+/// Replaces a file atomically, by writing `PATH.new` with this mode and renaming it.
 fn replace(path: &Path, content: &[u8], mode: u32) -> std::io::Result<()> {
     let new = path.with_added_extension("new");
     let mut file = File::options().write(true).create(true).truncate(true).mode(mode).open(&new)?;
@@ -57,7 +57,8 @@ pub(crate) fn exit(ended: Ended) -> Exit {
     }
 }
 
-/// The state of a balancer or route with this health check, while its servers may or may not be reached.
+/// The [`Unserved`](kodo_node::io::Unserved) value of one balancer or route whose servers have no
+/// known state: possibly unserved, but not certainly. Its timing comes from the health check.
 pub(crate) fn unknown_servers(check: &kodo_settings::balancer::Check) -> kodo_node::io::Unserved {
     kodo_node::io::Unserved {
         certainly: 0,

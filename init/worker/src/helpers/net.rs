@@ -144,6 +144,8 @@ impl Helper {
         Ok(())
     }
 
+    /// Assigns the packets of the NIC with this index to processors, and reports the result to
+    /// PID 1. Does nothing if the NIC is not in use or is gone.
     fn steer(&mut self, index: u32) -> Result<()> {
         let (Some(wire), Ok(nic)) =
             (self.nics.get(&index), wire::link(&mut self.route, &link::of(index)))

@@ -7,12 +7,13 @@ use kodo_config::Takes;
 use kodo_config::files::{Id, is_certificate};
 use kodo_sealed::manifest::AnyUpdate;
 
-use super::{Known, NAME, lines, told};
+use super::{Known, NAME, error_text, lines};
 use crate::Outcome;
 
 /// The certificates among each service's applied files, by their paths.
 pub(crate) type Certificates = BTreeMap<String, BTreeMap<String, Id>>;
 
+/// Collects the certificates among the files that an update has for each service.
 pub(super) fn certificates(cluster: &Cluster, update: &AnyUpdate) -> Certificates {
     let of_service = |name: &String| {
         let entries = update.listing(name)?.entries.into_iter();
@@ -22,9 +23,11 @@ pub(super) fn certificates(cluster: &Cluster, update: &AnyUpdate) -> Certificate
     cluster.services.iter().filter_map(|service| of_service(&service.name)).collect()
 }
 
-/// The hash of the image's cluster file, and the differences: certificates and tokens first.
+/// Lists what booting an image would replace of the running configuration. `sealed` is the image's
+/// configuration as an update. Returns the hash of its cluster file, and one line for each
+/// difference, with certificates and admin settings first.
 pub(super) fn by_image(known: &Known, sealed: Vec<u8>) -> Outcome<(u64, Vec<String>)> {
-    let parse = |bundle| Cluster::of_bundle(bundle, NAME).map_err(|items| told(&items));
+    let parse = |bundle| Cluster::of_bundle(bundle, NAME).map_err(|items| error_text(&items));
     let running = parse(&known.running.bundle)?;
     let update = AnyUpdate::open(sealed, &running.keys, running.file_hash())?;
     let image = parse(update.bundle())?;

@@ -10,6 +10,7 @@ use kodo_config::cluster::{Cluster, NicRole, Node, Proxy, Service};
 use kodo_config::{monitoring, secrets};
 use kodo_sealed::{local_token, member_token, report_key};
 
+/// The static addresses of a node's ports that have one of these roles.
 pub(crate) fn addresses(node: &Node, roles: &[NicRole]) -> Vec<IpAddr> {
     let ports = node.nics.iter().filter(|nic| roles.contains(&nic.role));
     ports.flat_map(|nic| &nic.addresses).map(|cidr| cidr.address).collect()
@@ -65,6 +66,8 @@ pub(super) fn admin(cluster: &Cluster, position: usize) -> Option<AdminConfig> {
     })
 }
 
+/// Builds the settings of the notify process. Returns `None` if the cluster file has no monitoring,
+/// no admin API or no key.
 pub(crate) fn notify(cluster: &Cluster, node: &Node) -> Option<monitoring::Setup> {
     let admin = cluster.admin.as_ref().filter(|_| !cluster.monitoring.is_empty())?;
     Some(monitoring::Setup {

@@ -69,8 +69,9 @@ fn port(cluster: &Cluster, node: &Node, at: usize) -> PortSetup {
     }
 }
 
-/// One bit for each VIP of the group whose forwarded connections are replicated.
-pub(super) fn gateway(cluster: &Cluster, config: &kodo_node::Config) -> u128 {
+/// Returns the VIPs of the gateway group, whose forwarded connections are replicated, as a bit mask
+/// by VIP index. It is 0 if the cluster has no gateway.
+pub(super) fn gateway_vips(cluster: &Cluster, config: &kodo_node::Config) -> u128 {
     let members = cluster.gateway().into_iter().flat_map(|at| &config.engine.groups[at].members);
     members
         .map(|member| match config.resources[member.index()] {

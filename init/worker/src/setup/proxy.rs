@@ -10,7 +10,8 @@ use kodo_processes::svc::ServiceSetup;
 use kodo_sealed::cipher::derive;
 use kodo_settings::acme::{Setup, Wanted};
 
-/// Adds what HAProxy needs to the setup of a group's proxies. None of it enters the file's hash.
+/// Adds HAProxy's limits on open files, threads and connections to the setup of a service that runs
+/// proxies. They do not affect the cluster file's hash.
 pub(super) fn service(mut setup: ServiceSetup) -> ServiceSetup {
     (setup.open_files, setup.bounds.pids) = (haproxy::OPEN_FILES, haproxy::THREADS);
     let limit = format!("{}={}", haproxy::NODE_LIMIT, Sizes::of_this_machine().proxy_connections());
@@ -18,6 +19,7 @@ pub(super) fn service(mut setup: ServiceSetup) -> ServiceSetup {
     setup
 }
 
+/// Builds the proxy helper's description of the HAProxy that runs as this service.
 fn instance(cluster: &Cluster, service: &Service) -> Instance {
     let mut instance = Instance {
         service: service.name.clone(),
@@ -38,7 +40,8 @@ fn instance(cluster: &Cluster, service: &Service) -> Instance {
                 };
             }
             let mut regular = route.servers.iter().filter(|server| !server.emergency).peekable();
-            // A service of the group runs only on the active node.
+            // A server on loopback is a service of the group, and runs only on the active node.
+            // So the nodes cannot compare their checks of such a route.
             if regular.peek().is_some() && regular.all(|server| !server.address.ip().is_loopback())
             {
                 instance.compared.insert(name.clone(), unknown_servers(&route.check));
@@ -51,6 +54,8 @@ fn instance(cluster: &Cluster, service: &Service) -> Instance {
     instance
 }
 
+/// Builds the settings of the proxy helper: one [`Instance`] for each HAProxy. Returns `None` on a
+/// voter, or if the cluster has no proxies.
 pub(crate) fn helper(cluster: &Cluster, node: &Node) -> Option<Vec<Instance>> {
     let instance = |service: &Service| instance(cluster, service);
     let all = Vec::from_iter(
@@ -59,6 +64,8 @@ pub(crate) fn helper(cluster: &Cluster, node: &Node) -> Option<Vec<Instance>> {
     (!node.voter && !all.is_empty()).then_some(all)
 }
 
+/// Builds the settings of the acme process. Returns `None` on a voter, or if the cluster has no
+/// ACME authority.
 pub(crate) fn acme(cluster: &Cluster, node: &Node) -> Option<Setup> {
     let proxies = cluster.proxies.iter().filter(|proxy| !proxy.acme.is_empty());
     let peers = cluster.runners().filter(|other| other.name != node.name);

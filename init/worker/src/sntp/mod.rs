@@ -22,7 +22,7 @@ const PORT: u16 = 123;
 const RETRY: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The servers, if the cluster file names any.
+/// The settings of the time process: the NTP servers, or `None` if the cluster file names none.
 pub(crate) fn settings(cluster: &Cluster, _: &Node) -> Option<Vec<String>> {
     (!cluster.ntp.is_empty()).then(|| cluster.ntp.clone())
 }
@@ -47,8 +47,9 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
     }
 }
 
-/// Queries up to two addresses of a server, but none that has denied access. `None` if no request
-/// could be sent.
+/// Queries up to two addresses of one server, until one answers. Skips the addresses in `denied`,
+/// and adds any that denies access now. Returns `None` if no request could be sent and no address
+/// is denied.
 fn ask(
     addresses: impl Iterator<Item = SocketAddr>,
     denied: &mut Vec<SocketAddr>,
@@ -67,6 +68,8 @@ fn ask(
     last
 }
 
+/// Sends one request to a server, and waits up to [`TIMEOUT`] for its answer. Fails only if the
+/// request cannot be sent.
 fn query(server: SocketAddr) -> io::Result<Answer> {
     let any =
         if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };

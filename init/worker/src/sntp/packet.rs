@@ -28,14 +28,19 @@ pub(super) enum Answer {
     None,
 }
 
-/// The server repeats the transmit time. A random one keeps others from forging the answer.
+/// Builds a client request with `nonce` as its transmit time. The server echoes that field, so a
+/// random value keeps others from forging the answer.
 pub(super) fn request(nonce: [u8; 8]) -> [u8; LENGTH] {
     let mut packet = [0; LENGTH];
+    // Version 4, mode 3 (client).
     packet[0] = 4 << 3 | 3;
     packet[TRANSMIT_TIME..].copy_from_slice(&nonce);
     packet
 }
 
+/// Validates a server's answer to the request with this `nonce`, and computes the clock offset.
+/// `sent` and `arrived` are this machine's times of the request and the answer, in microseconds
+/// since 1970.
 pub(super) fn read(packet: &[u8; LENGTH], nonce: [u8; 8], sent: i64, arrived: i64) -> Answer {
     let (leap, mode, stratum) = (packet[0] >> 6, packet[0] & 7, packet[1]);
     let word = |at: usize| u32::from_be_bytes(std::array::from_fn(|n| packet[at + n]));
@@ -51,6 +56,7 @@ pub(super) fn read(packet: &[u8; LENGTH], nonce: [u8; 8], sent: i64, arrived: i6
         _ if mode != 4 || packet[ORIGIN_TIME..RECEIVE_TIME] != nonce => Answer::None,
         (0, b"RATE") => Answer::SlowDown,
         (0, b"DENY" | b"RSTR") => Answer::Denied,
+        // Leap indicator 3 means that the server is not synchronized.
         (1..16, _) if leap != 3 && has_times && distance < DISTANCE => {
             Answer::Offset((time(RECEIVE_TIME) - sent + time(TRANSMIT_TIME) - arrived) / 2)
         }

@@ -40,10 +40,12 @@ pub(super) struct Selector {
     floor: Duration,
 }
 
+/// Whether two offsets differ by at most [`AGREEMENT`].
 fn agree(one: i64, other: i64) -> bool {
     (one - other).abs() <= AGREEMENT
 }
 
+/// Formats servers with their offsets in rounded seconds, such as `a +2 s, b -1 s`.
 fn describe(offsets: &[(i64, &str)]) -> String {
     let one = |(offset, name): &(i64, &str)| {
         format!("{name} {:+} s", (offset + SECOND / 2).div_euclid(SECOND))
@@ -52,10 +54,12 @@ fn describe(offsets: &[(i64, &str)]) -> String {
 }
 
 impl Selector {
-    /// Takes one answer for each server of the cluster file.
+    /// Evaluates one round, which has the name and answer of each server in the cluster file.
+    /// Returns the correction of the clock and any problems, and sets the pause until the next
+    /// round.
     pub(super) fn judge(&mut self, uptime: Duration, round: &[(&str, Answer)]) -> Report {
         let (mut offsets, mut problems) = (Vec::new(), Vec::new());
-        // A pool's name stands for other servers after a while.
+        // A rate limit fades, because a pool's name resolves to other servers after a while.
         self.floor -= self.floor / 16;
         for (name, answer) in round {
             match answer {
@@ -74,7 +78,7 @@ impl Selector {
         let correction = (!offsets.is_empty()).then(|| {
             let found = majority(&offsets, servers, &mut problems);
             found
-                .and_then(|answers| self.correct(uptime, answers, servers, pending))
+                .and_then(|offset| self.choose_correction(uptime, offset, servers, pending))
                 .unwrap_or_else(|why| {
                     problems.insert(0, why);
                     Correction::Unknown
@@ -94,6 +98,8 @@ impl Selector {
         Report { correction, problem: (!problems.is_empty()).then(|| problems.join("; ")) }
     }
 
+    /// Records which servers are silent in this round. Returns how many count for a majority: all
+    /// but those that have given no time for [`ABSENT`].
     fn count_present(&mut self, uptime: Duration, round: &[(&str, Answer)]) -> usize {
         self.silent_since.resize(round.len(), None);
         for (since, (_, answer)) in self.silent_since.iter_mut().zip(round) {
@@ -110,7 +116,10 @@ impl Selector {
         self.pause.max(self.floor)
     }
 
-    fn correct(
+    /// Decides whether to slew or step the clock by `offset`. `servers` is the number of servers
+    /// that count, and `pending` is the unconfirmed step of the last round. The error explains why
+    /// the clock is left alone for now.
+    fn choose_correction(
         &mut self,
         uptime: Duration,
         offset: i64,
@@ -120,7 +129,7 @@ impl Selector {
         let seconds = offset / SECOND;
         let rounds = 1 + pending
             .filter(|(earlier, _)| agree(*earlier, offset))
-            .map_or(0, |earlier| earlier.1);
+            .map_or(0, |(_, rounds)| rounds);
         match self.was_synchronized {
             false if uptime < BOOTING => Ok(Correction::Step(offset)),
             false if agree(offset, 0) => Ok(Correction::Slew(offset)),
@@ -139,15 +148,19 @@ impl Selector {
     }
 }
 
-/// The offset on which most of all `servers` agree. Fewer may only confirm the clock as it is.
-/// `offsets` is sorted.
+/// Returns the median of the largest group of agreeing `offsets`, which must be sorted. Adds the
+/// other servers to `problems`.
+///
+/// Fails unless the group outnumbers the other answers. A group that is not a majority of all
+/// `servers` may only confirm that the clock is right.
 fn majority(
     offsets: &[(i64, &str)],
     servers: usize,
     problems: &mut Vec<String>,
 ) -> Result<i64, String> {
     let group = |first: usize| {
-        first..first + offsets[first..].partition_point(|sample| agree(sample.0, offsets[first].0))
+        let (lowest, _) = offsets[first];
+        first..first + offsets[first..].partition_point(|(offset, _)| agree(*offset, lowest))
     };
     let largest =
         (0..offsets.len()).map(group).max_by_key(ExactSizeIterator::len).unwrap_or_default();
@@ -156,7 +169,8 @@ fn majority(
     if count <= others.len() {
         return Err(format!("the NTP servers disagree: {}", describe(offsets)));
     }
-    let median = agreeing[count / 2].0.midpoint(agreeing[(count - 1) / 2].0);
+    let ((upper, _), (lower, _)) = (agreeing[count / 2], agreeing[(count - 1) / 2]);
+    let median = upper.midpoint(lower);
     if count * 2 <= servers && !agree(median, 0) {
         return Err(format!("too few NTP servers answer to confirm {}", describe(agreeing)));
     }

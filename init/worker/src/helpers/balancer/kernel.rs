@@ -24,11 +24,12 @@ const SETTINGS: [(&str, &str); 8] = [
     ("run_estimation", "0"),
 ];
 
-fn set(name: &str, value: impl std::fmt::Display) -> Result<()> {
+/// Writes a file below `/proc/sys/net`.
+fn set_sysctl(name: &str, value: impl std::fmt::Display) -> Result<()> {
     std::fs::write(format!("/proc/sys/net/{name}"), value.to_string())
 }
 
-/// Loads the modules, and sets them up.
+/// Loads the kernel modules that these balancers need, and sets their table sizes and sysctls.
 pub(super) fn load(balancers: &[Balancer]) -> Result<()> {
     let (mut index, sizes) = (Index::of_this_kernel(), Sizes::of_this_machine());
     index.set_parameters("ip_vs", format!("conn_tab_bits={}", sizes.ipvs_bits()));
@@ -42,21 +43,23 @@ pub(super) fn load(balancers: &[Balancer]) -> Result<()> {
     for module in modules(balancers) {
         index.load_with_dependencies(&module)?;
     }
-    set("netfilter/nf_conntrack_max", sizes.conntrack_entries())?;
+    set_sysctl("netfilter/nf_conntrack_max", sizes.conntrack_entries())?;
     for name in ["core/rmem_max", "core/wmem_max", "ipv4/vs/sync_sock_size"] {
-        set(name, BUFFER)?;
+        set_sysctl(name, BUFFER)?;
     }
-    SETTINGS.iter().try_for_each(|(name, value)| set(&format!("ipv4/vs/{name}"), value))
+    SETTINGS.iter().try_for_each(|(name, value)| set_sysctl(&format!("ipv4/vs/{name}"), value))
 }
 
-/// Sets whether a TCP segment without SYN may begin an entry. A connection that this node did not
-/// know may then still find its server, but so may any stray segment fill the table.
+/// Sets whether IPVS creates an entry for a TCP segment without SYN (`sloppy_tcp`). If so, a
+/// connection that this node does not know may still reach its server, but stray segments can fill
+/// the table.
 pub(super) fn adopt_unknown(on: bool) -> Result<()> {
-    set("ipv4/vs/sloppy_tcp", u8::from(on))
+    set_sysctl("ipv4/vs/sloppy_tcp", u8::from(on))
 }
 
-/// Runs `work`, which removes servers only to add them again, so their connections must stay.
+/// Runs `work` while the kernel keeps the connections of removed servers. For work that removes a
+/// server only to add it again.
 pub(super) fn keeping_connections(work: impl FnOnce() -> Result<()>) -> Result<()> {
-    let result = set("ipv4/vs/expire_nodest_conn", 0).and_then(|()| work());
-    set("ipv4/vs/expire_nodest_conn", 1).and(result)
+    let result = set_sysctl("ipv4/vs/expire_nodest_conn", 0).and_then(|()| work());
+    set_sysctl("ipv4/vs/expire_nodest_conn", 1).and(result)
 }

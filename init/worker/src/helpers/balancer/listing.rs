@@ -22,7 +22,8 @@ impl Listing {
         Ok(Listing(BufReader::new(File::open("/proc/net/ip_vs_conn")?).lines()))
     }
 
-    /// Adds the next connections to the table. Returns whether those were the last.
+    /// Reads up to [`BATCH`] lines, and adds their connections to the table. Returns true when the
+    /// listing has ended.
     pub(super) fn advance(&mut self, now: u32, balancers: &[Balancer], table: &mut Table) -> bool {
         let lines = Vec::from_iter(self.0.by_ref().take(BATCH).map_while(Result::ok));
         for connection in lines.iter().filter_map(|line| parse(line, balancers)) {

@@ -55,7 +55,8 @@ fn seconds(time: Duration) -> u32 {
     time.as_secs().try_into().unwrap_or(u32::MAX)
 }
 
-/// Whether entries of the table belong to a balancer.
+/// Whether the table's entries for `service` belong to this balancer, by its VIP or its firewall
+/// mark.
 fn owns(balancer: &Balancer, service: table::Service) -> bool {
     balancer.address == service.address || balancer.mark() == Some(service.mark)
 }
@@ -160,7 +161,7 @@ impl Helper {
             let until = relay.into_iter().chain(self.flush_at).fold(due, Duration::min);
             self.poller.wait(&mut ready, Some(until.saturating_sub(now)))?;
             if ready.iter().any(|wake| wake.key == KEY_CHECKER) {
-                self.hear_checker()?;
+                self.receive_verdicts()?;
             }
             if ready.iter().any(|wake| wake.key == KEY_LISTS) {
                 self.answer_lists();
@@ -174,9 +175,9 @@ impl Helper {
                 }
             }
             let now = clock::boottime();
-            let ticks = now >= due;
-            due = if ticks { now + TICK } else { due };
-            if let Err(error) = self.turn(now, request, ticks) {
+            let is_tick = now >= due;
+            due = if is_tick { now + TICK } else { due };
+            if let Err(error) = self.run_turn(now, request, is_tick) {
                 let text = format!("balancer helper: {error}; it goes on");
                 if std::mem::replace(&mut logged, text.clone()) != text {
                     self.log(Level::Alert, Fact::default(), text)?;
@@ -185,15 +186,17 @@ impl Helper {
         }
     }
 
-    /// Takes the checker's results. After its end, the servers keep their states until the next one's.
-    fn hear_checker(&mut self) -> Result<()> {
+    /// Receives the checker's results, and updates the kernel's rules. If the checker has exited,
+    /// drops its channel; the servers keep their states until a new checker reports.
+    fn receive_verdicts(&mut self) -> Result<()> {
         match self.checker.as_mut().map(Link::take) {
-            Some(Ok(Some(verdicts))) => self.checked(verdicts).and_then(|()| self.update()),
+            Some(Ok(Some(verdicts))) => self.handle_verdicts(verdicts).and_then(|()| self.update()),
             _ => self.set_checker(None),
         }
     }
 
-    /// Sends one page to each list that has asked for one.
+    /// Answers each pending request of the connections process with a page of the table. Drops the
+    /// channels that are closed or fail.
     fn answer_lists(&mut self) {
         let (now, Some(relay)) = (seconds(clock::boottime()), &mut self.relay) else { return };
         self.lists.retain_mut(|list| match list.take() {
@@ -204,6 +207,7 @@ impl Helper {
         });
     }
 
+    /// Replaces the channel to the checker process, also in the poller. `None` only removes it.
     fn set_checker(&mut self, new: Option<OwnedFd>) -> Result<()> {
         let old = std::mem::replace(&mut self.checker, new.map(Link::from));
         old.map_or(Ok(()), |old| self.poller.remove(&old))?;
@@ -212,27 +216,30 @@ impl Helper {
             .map_or(Ok(()), |new| self.poller.add(new, KEY_CHECKER, Interest::Read))
     }
 
-    fn turn(
+    /// Does the work of one wake-up: PID 1's request if there is one, replication, and with
+    /// `is_tick` the work that is due every second. Reports `Ready` to PID 1 once, when
+    /// [`Self::has_everything`] first holds.
+    fn run_turn(
         &mut self,
         now: Duration,
         request: Option<(ToBalancer, Option<OwnedFd>)>,
-        ticks: bool,
+        is_tick: bool,
     ) -> Result<()> {
-        request.map_or(Ok(()), |(request, attached)| self.request(now, request, attached))?;
+        request.map_or(Ok(()), |(request, attached)| self.handle_request(now, request, attached))?;
         self.replicate(now)?;
-        let is_due = !self.is_ready && self.has_everything(now);
-        if ticks {
+        let becomes_ready = !self.is_ready && self.has_everything(now);
+        if is_tick {
             if self.failure.is_some() {
                 self.update()?;
             }
             self.relay.iter_mut().for_each(|relay| relay.table().sweep(seconds(now)));
             self.limit_adoption(now)?;
         }
-        if ticks || is_due {
+        if is_tick || becomes_ready {
             self.report(now)?;
             self.announce(now);
         }
-        if is_due {
+        if becomes_ready {
             self.is_ready = true;
             self.pid1.send(&FromBalancer::Ready)?;
         }
@@ -247,11 +254,14 @@ impl Helper {
             && self.peers.is_complete(now)
     }
 
-    /// Passes connections on, and goes on with transfers and planned moves.
+    /// Advances the replication of connections: reads the relay's sockets, sends the table to a
+    /// node that has requested it, requests it for this node if needed, and completes the flushes
+    /// of planned moves.
     fn replicate(&mut self, now: Duration) -> Result<()> {
         let Some(relay) = &mut self.relay else { return Ok(()) };
         let news = relay.exchange(now, self.peers.request);
         news.reports.into_iter().for_each(|report| self.peers.receive(now, &self.setup, report));
+        // Drop a transfer that no node waits for any more.
         relay
             .transfer
             .take_if(|transfer| self.peers.waiting(now).all(|wanted| wanted != transfer.request));
@@ -259,6 +269,7 @@ impl Helper {
             let is_done = listing.advance(seconds(now), &self.setup.balancers, relay.table());
             relay.listing = (!is_done).then_some(listing);
         }
+        // A transfer starts only when the table has all connections of the kernel.
         if relay.transfer.is_none() && relay.listing.is_none() {
             relay.transfer = self.peers.waiting(now).next().map(Transfer::new);
         }
@@ -268,9 +279,10 @@ impl Helper {
         };
         let answered =
             relay.send_part(now, selected).inspect(|request| self.peers.answered(*request));
-        // Before its servers are known, the kernel would not count their connections.
+        // Request the table only once the kernel has the servers, or it would not count their
+        // connections.
         let is_checked = self.is_ready || self.health.len() == self.targets.len();
-        if (is_checked && self.peers.renew(now)) || answered.is_some() {
+        if (is_checked && self.peers.renew_request(now)) || answered.is_some() {
             self.announce(now);
         }
         if news.loading && !self.is_ready {
@@ -293,10 +305,11 @@ impl Helper {
         };
         let is_active = self.situation.active.contains(&self.setup.node);
         let adopts = !is_active || (self.adopts && now < self.taken_over_at + time);
-        self.adopt(adopts)
+        self.set_adoption(adopts)
     }
 
-    fn adopt(&mut self, adopts: bool) -> Result<()> {
+    /// Sets whether the kernel adopts unknown connections, unless it has that setting already.
+    fn set_adoption(&mut self, adopts: bool) -> Result<()> {
         if adopts != self.adopts {
             kernel::adopt_unknown(adopts)?;
             self.adopts = adopts;
@@ -308,7 +321,7 @@ impl Helper {
         self.pid1.send(&FromBalancer::Log(level, fact, text))
     }
 
-    fn request(
+    fn handle_request(
         &mut self,
         now: Duration,
         request: ToBalancer,
@@ -317,7 +330,7 @@ impl Helper {
         match request {
             ToBalancer::Setup(setup) => {
                 if targets(&setup.balancers) != self.targets {
-                    // Its results are in the order of the old checks.
+                    // The running checker's results are in the order of the old checks.
                     self.set_checker(None)?;
                 }
                 // A server whose check has changed keeps its state until the new check has a result.
@@ -357,7 +370,7 @@ impl Helper {
             }
             ToBalancer::Takeover => {
                 self.taken_over_at = now;
-                return self.adopt(true);
+                return self.set_adoption(true);
             }
             ToBalancer::Flush(token) if !self.peers.hears_any(now) => {
                 return self.pid1.send(&FromBalancer::Flushed(token));
@@ -386,13 +399,16 @@ impl Helper {
         })
     }
 
-    fn checked(&mut self, verdicts: Vec<Checked>) -> Result<()> {
+    /// Records the checker's results, which are in the order of `self.targets`, and logs each
+    /// server that has gone down or come back.
+    fn handle_verdicts(&mut self, verdicts: Vec<Checked>) -> Result<()> {
         let mut lines = Vec::new();
         self.in_doubt.clear();
         for (checked, (verdict, is_in_doubt)) in self.targets.iter().zip(verdicts) {
             self.in_doubt.extend(is_in_doubt.then(|| checked.clone()));
             let Some(verdict) = verdict else { continue };
             let old = self.health.insert(checked.clone(), verdict);
+            // Only changes are logged. A server without an earlier result counts as up.
             if old.is_none_or(|old| old.is_ok()) == verdict.is_ok() {
                 continue;
             }
@@ -449,7 +465,8 @@ impl Helper {
         Ok(())
     }
 
-    /// Sends this node's report to the others. A lost one is repeated within a second.
+    /// Sends this node's report to the other nodes. It is sent every second, so a lost report does
+    /// no harm.
     fn announce(&self, now: Duration) {
         if let Some(relay) = &self.relay {
             relay.announce(&self.peers.report(now, &self.setup, self.connections));

@@ -55,9 +55,10 @@ impl Peers {
         self.is_stale = true;
     }
 
-    /// Makes a new request if one is needed and allowed: a transfer is never begun anew. Returns
-    /// whether it did.
-    pub(super) fn renew(&mut self, now: Duration) -> bool {
+    /// Makes a new request for the table if this node may lack connections, and returns whether it
+    /// did. Waits until the last request is answered and [`PAUSE`] old, so that no running transfer
+    /// is restarted.
+    pub(super) fn renew_request(&mut self, now: Duration) -> bool {
         let is_due = self.is_stale && now >= self.quiet_until && self.is_answered(now);
         if is_due {
             (self.request, self.is_stale) = (self.request.wrapping_add(1), false);
@@ -66,7 +67,9 @@ impl Peers {
         is_due
     }
 
-    /// Compares the connections of this node with those of the active nodes, unless it is one.
+    /// Compares this node's number of connections with that of the active nodes, and asks for the
+    /// table if it stays too low. `own` is this node's name and number. An active node is never
+    /// behind.
     pub(super) fn compare(&mut self, now: Duration, own: (&String, u64), active: &[String]) {
         let (name, ours) = own;
         let theirs = self
@@ -80,11 +83,14 @@ impl Peers {
         self.is_stale |= self.is_behind(now) && self.is_answered(now);
     }
 
+    /// Whether this node has had clearly fewer connections than an active node for at least
+    /// [`LAG`].
     fn is_behind(&self, now: Duration) -> bool {
         self.behind.is_some_and(|(since, _)| now >= since + LAG)
     }
 
-    /// Takes a report.
+    /// Records another node's report, unless it is from a foreign cluster or node. If that node had
+    /// been silent, this node may have missed connections, and needs the table again.
     pub(super) fn receive(&mut self, now: Duration, setup: &BalancerSetup, report: Report) {
         if report.cluster != setup.cluster || !setup.peers.contains(&report.node) {
             return;
@@ -95,7 +101,8 @@ impl Peers {
         self.known.insert(report.node.clone(), (report, now, answered));
     }
 
-    /// The requests of other nodes that this one has not answered.
+    /// The requests for the table that this node has not answered yet. Those of silent nodes are
+    /// left out.
     pub(super) fn waiting(&self, now: Duration) -> impl Iterator<Item = u64> {
         let heard = self.known.values().filter(move |(_, at, _)| now < *at + SILENCE);
         heard
@@ -112,6 +119,7 @@ impl Peers {
         }
     }
 
+    /// Whether any other node has sent a report within [`SILENCE`].
     pub(super) fn hears_any(&self, now: Duration) -> bool {
         self.heard(now).next().is_some()
     }
@@ -124,7 +132,7 @@ impl Peers {
         self.heard(now).count() == setup.peers.len()
     }
 
-    /// Whether every node that is heard has answered the newest request.
+    /// Whether every node that is not silent has answered this node's newest request.
     fn is_answered(&self, now: Duration) -> bool {
         self.heard(now).all(|report| report.answered.contains(&self.request))
     }
@@ -134,7 +142,8 @@ impl Peers {
         (!self.is_stale || !self.hears_any(now)) && self.is_answered(now) && !self.is_behind(now)
     }
 
-    /// Lets the next request be made at once, because no transfer can be under way.
+    /// Forgets all reports, and allows a new request at once. For a new crossover, on which no
+    /// transfer can be under way.
     pub(super) fn restart(&mut self) {
         *self = Peers::new(self.request);
     }
@@ -189,7 +198,7 @@ mod tests {
             for _ in 0..seconds {
                 self.now += Duration::from_secs(1);
                 self.standby.is_stale |= flaps;
-                self.standby.renew(self.now);
+                self.standby.renew_request(self.now);
                 let table = ConnectionTable { connections: 1000, complete: true };
                 let (node, answered) = ("active".to_owned(), vec![self.standby.request]);
                 let report = Report { cluster: 0, node, request: 0, answered, table };

@@ -36,16 +36,18 @@ impl Recent {
         Recent { slots: vec![Slot { since: None, bytes: [0; LONGEST] }; SLOTS], is_empty: true }
     }
 
-    /// Takes an entry in place of [`Table::enter`].
+    /// Buffers an entry of a sync message, instead of passing it to [`Table::enter`] at once. The
+    /// entry of a closed connection goes straight to the table, and cancels its buffered entry.
     pub(super) fn enter(&mut self, now: u32, entry: &[u8], table: &mut Table) {
         let length = FIXED + if entry[IS_IPV6] == 0 { 12 } else { 48 };
         let Some(entry) = entry.get(..length) else { return };
-        // The client's port, and the end of an IPv4 client's address.
+        // A hash of the client's port and of the last byte of an IPv4 client's address.
         let number = (usize::from(entry[PORTS]) << 8 | usize::from(entry[PORTS + 1]))
             + 251 * usize::from(entry[FIXED + 3]);
         let (slot, is_closed) = (&mut self.slots[number % SLOTS], table::is_closed(entry));
         match slot.since {
             Some(_) if is_same_connection(&slot.bytes, entry) => slot.since = None,
+            // Another connection has the slot, and moves to the table.
             Some(since) if !is_closed => _ = table.enter(since, &slot.bytes),
             _ => {}
         }

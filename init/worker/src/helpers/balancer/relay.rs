@@ -78,21 +78,24 @@ pub(super) struct News {
     pub(super) reports: Vec<Report>,
 }
 
-/// A datagram that cannot be sent is lost. Reports and parts are repeated.
+/// Sends a message to a port of the multicast group. Errors are ignored, because reports and parts
+/// are repeated.
 fn send(socket: &UdpSocket, port: u16, message: &impl Serialize) {
     if let Ok(bytes) = kodo_channel::encode(message, &mut [0; REPORT]) {
         let _ = socket.send_to(bytes, (GROUP, port));
     }
 }
 
-fn messages<T: DeserializeOwned>(socket: &UdpSocket) -> Vec<T> {
+/// Reads up to [`BATCH`] waiting datagrams, and returns the messages of those that decode.
+fn receive_messages<T: DeserializeOwned>(socket: &UdpSocket) -> Vec<T> {
     let mut buffer = [0; REPORT];
     let next =
         || socket.recv(&mut buffer).ok().map(|length| kodo_channel::decode(&buffer[..length]));
     std::iter::from_fn(next).take(BATCH).flatten().collect()
 }
 
-/// Bytes that wait in the receiving daemon's socket.
+/// The unread bytes in the sockets on the sync port, including that of the kernel's receiving
+/// daemon.
 fn backlog() -> usize {
     let text = std::fs::read_to_string("/proc/net/udp").unwrap_or_default();
     let port = format!(":{SYNC_PORT:04X}");
@@ -105,7 +108,8 @@ fn backlog() -> usize {
 }
 
 impl Relay {
-    /// Starts the sending daemon. `id` tells this cluster's messages from those of others.
+    /// Starts the kernel's sending daemon on loopback, and adds the service for [`Relay::flush`].
+    /// `id` is the sync ID, which distinguishes this cluster's messages from those of others.
     pub(super) fn start(ipvs: &mut Ipvs, poller: &Poller, id: u8) -> Result<Relay> {
         let own = multicast(LOOPBACK, OWN_PORT)?;
         poller.add(&own, KEY_PEERS, Interest::Read)?;
@@ -130,7 +134,8 @@ impl Relay {
         })
     }
 
-    /// Uses the link with this index as the crossover.
+    /// Uses the link with this index as the crossover: starts the kernel's receiving daemon on it,
+    /// and opens this process's sockets there.
     pub(super) fn connect(&mut self, ipvs: &mut Ipvs, poller: &Poller, link: u32) -> Result<()> {
         self.crossover = None;
         let links = inventory::links(&mut Route::open(PATIENCE)?)?;
@@ -146,24 +151,27 @@ impl Relay {
         Ok(())
     }
 
-    /// The table, with all entries so far.
+    /// Moves the buffered recent entries into the table, and returns the table.
     pub(super) fn table(&mut self) -> &mut Table {
         self.recent.flush(&mut self.table);
         &mut self.table
     }
 
+    /// Sends this node's report over the crossover, if there is one.
     pub(super) fn announce(&self, report: &Report) {
         self.crossover.iter().for_each(|crossover| send(&crossover.reports, REPORT_PORT, report));
     }
 
-    /// Makes the sending daemon give out all that it holds back.
+    /// Makes the sending daemon send the connections that it holds back, by opening enough filler
+    /// connections to fill its datagram. [`News::flushed`] reports the result.
     pub(super) fn flush() -> Result<()> {
         let clients = (0..FILLERS).map(|_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)));
         let clients = clients.collect::<Result<Vec<_>>>()?;
         clients.iter().try_for_each(|client| client.send_to(&[], (FILLER, OWN_PORT)).map(drop))
     }
 
-    /// When [`Relay::exchange`] or [`Relay::send_part`] has work, even without a datagram.
+    /// The time at which the relay has work even if no datagram arrives. `None` if it only waits
+    /// for datagrams.
     pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
         let reads = self.listing.as_ref().map(|_| now);
         self.transfer
@@ -174,7 +182,9 @@ impl Relay {
             .min()
     }
 
-    /// Reads all sockets. `request` is this node's request for the table.
+    /// Handles the waiting datagrams: forwards the local daemon's messages to the crossover,
+    /// records the connections of all nodes, and acknowledges the parts of a transfer. `request` is
+    /// the number of this node's request for the table.
     pub(super) fn exchange(&mut self, now: Duration, request: u64) -> News {
         let (mut news, second) = (News::default(), seconds(now));
         for _ in 0..BATCH {
@@ -182,7 +192,7 @@ impl Relay {
             table::prolong(&mut self.buffer[..length], self.id);
             let message = &self.buffer[..length];
             if let Some(crossover) = &self.crossover {
-                // A node that has missed some asks for the table.
+                // A node that misses messages requests the whole table.
                 let _ = crossover.sync.send_to(message, (GROUP, SYNC_PORT));
             }
             for entry in table::entries(message, self.id) {
@@ -192,8 +202,8 @@ impl Relay {
             }
         }
         let Some(crossover) = &self.crossover else { return news };
-        // First, so that the datagrams before these messages are read in the same turn.
-        let controls = messages(&crossover.control);
+        // Read these first, so that the datagrams that preceded them are counted in this call.
+        let controls = receive_messages(&crossover.control);
         for _ in 0..BATCH {
             let Ok(length) = crossover.sync.recv(&mut self.buffer) else { break };
             for entry in table::entries(&self.buffer[..length], self.id) {
@@ -215,19 +225,22 @@ impl Relay {
                 (Control::Got { request, tag, whole }, Some(transfer))
                     if transfer.request == request =>
                 {
-                    transfer.got(tag, whole);
+                    transfer.handle_ack(tag, whole);
                 }
                 (Control::Got { .. }, _) => {}
             }
         }
+        // Delaying the acknowledgement slows the sender down while the kernel is behind.
         if let Some(answer) = self.answer.take_if(|_| backlog() < ipvs::BUFFER / 4) {
             send(&crossover.control, CONTROL_PORT, &answer);
         }
-        news.reports = messages(&crossover.reports);
+        news.reports = receive_messages(&crossover.reports);
         news
     }
 
-    /// Sends the next part of the transfer, if that is due. Returns its request once it is complete.
+    /// Sends the next part of the running transfer, if one is due, with the entries of the
+    /// `selected` services. When the transfer is complete, returns the number of the request that
+    /// it has answered.
     pub(super) fn send_part(
         &mut self,
         now: Duration,
@@ -235,7 +248,7 @@ impl Relay {
     ) -> Option<u64> {
         let transfer = self.transfer.as_mut().filter(|transfer| now >= transfer.due)?;
         self.recent.flush(&mut self.table);
-        let Some((part, sent)) = transfer.next(now, &self.table, selected) else {
+        let Some((part, sent)) = transfer.next_part(now, &self.table, selected) else {
             return self.transfer.take().map(|transfer| transfer.request);
         };
         let crossover = self.crossover.as_ref()?;

@@ -21,7 +21,9 @@ use super::{Helper, PATIENCE, rules};
 use crate::helpers::unknown_servers;
 
 impl Helper {
-    /// Sends the servers' states and connections to the API.
+    /// Reads the connection counts from the kernel, and sends them with the servers' states to the
+    /// admin process if anything has changed. Also uses the counts to notice a lagging or full
+    /// table, and logs outages.
     pub(super) fn report(&mut self, now: Duration) -> Result<()> {
         let (mut balancers, mut entries) = (Vec::new(), 0);
         for balancer in &self.setup.balancers {
@@ -54,6 +56,7 @@ impl Helper {
             .sum();
         self.peers.compare(now, (&self.setup.node, self.connections), &self.situation.active);
         let most = Sizes::of_this_machine().ipvs_entries();
+        // A full table counts as full until it has shrunk to 98%.
         let is_full = entries >= if self.is_full { most / 100 * 98 } else { most };
         if std::mem::replace(&mut self.is_full, is_full) != is_full {
             self.update()?;
@@ -76,15 +79,18 @@ impl Helper {
         Ok(())
     }
 
-    /// Tells PID 1 how many balancers of each group have no regular server that this node reaches.
+    /// Reports to PID 1 how many balancers of each group have no regular server that this node
+    /// reaches, if that has changed.
     pub(super) fn report_servers(&mut self) -> Result<()> {
         let mut groups = BTreeMap::<Name, Unserved>::new();
         for balancer in &self.setup.balancers {
+            // Each count stays 1 only if its condition holds for every server.
             let mut own = Unserved { certainly: 1, possibly: 1, ..Unserved::default() };
             for server in balancer.servers.iter().filter(|server| {
                 server.weight > 0 && !server.endpoint.is_drained(&self.situation.marks)
             }) {
                 let checked = target(balancer, server);
+                let (_, check) = &checked;
                 let is_up = self
                     .health
                     .get(&checked)
@@ -93,7 +99,7 @@ impl Helper {
                 own = Unserved {
                     certainly: own.certainly & u16::from(is_up == Some(false)),
                     possibly: own.possibly & u16::from(is_up != Some(true)),
-                    ..own.and(unknown_servers(&checked.1))
+                    ..own.and(unknown_servers(check))
                 };
             }
             let sum = groups.entry(name(&balancer.group)).or_default();
@@ -107,6 +113,7 @@ impl Helper {
         Ok(())
     }
 
+    /// Logs an alert for each balancer that has an outage now, and had none at the last call.
     fn log_outages(&mut self, balancers: &[kodo_api::Balancer]) -> Result<()> {
         let before = std::mem::take(&mut self.unserved);
         for (name, text) in

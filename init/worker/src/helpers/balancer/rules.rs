@@ -36,7 +36,8 @@ pub(super) fn method(balancer: &Balancer, server: SocketAddr) -> Method {
     }
 }
 
-fn in_kernel(server: Endpoint) -> SocketAddr {
+/// A server's address as IPVS stores it. Port 0 keeps the port to which the client has connected.
+fn kernel_address(server: Endpoint) -> SocketAddr {
     SocketAddr::new(server.address, server.port.unwrap_or(0))
 }
 
@@ -49,7 +50,7 @@ pub(super) fn servers(
     let entry = |endpoint: Endpoint, state, weight: u16, reason| {
         let (address, weight) = (endpoint.to_string(), weight.into());
         let server = Server { address, state, emergency: false, weight, connections: 0, reason };
-        (in_kernel(endpoint), server)
+        (kernel_address(endpoint), server)
     };
     let mut all = Vec::new();
     for server in &balancer.servers {
@@ -87,7 +88,8 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    /// Takes over the rules of an earlier helper. Their servers count as healthy until they are checked.
+    /// Reads the rules that an earlier helper has left in the kernel. Also returns the initial
+    /// health, in which the servers found there count as healthy until they are checked.
     pub(super) fn adopt(ipvs: &mut Ipvs, balancers: &[Balancer]) -> Result<(Rules, Health)> {
         let (mut rules, mut health) = (Rules::default(), Health::new());
         // These differ from all real settings, so the next update sets or removes each.
@@ -102,7 +104,7 @@ impl Rules {
                 let servers = balancer
                     .servers
                     .iter()
-                    .filter(|server| present.contains_key(&in_kernel(server.endpoint)));
+                    .filter(|server| present.contains_key(&kernel_address(server.endpoint)));
                 health.extend(servers.map(|server| (target(balancer, server), Ok(()))));
             }
             rules.services.insert(service, (unknown.clone(), present));

@@ -113,8 +113,9 @@ impl<T: Copy + Ord> Numbered<T> {
         Numbered { values: Vec::new(), numbers: BTreeMap::new() }
     }
 
-    /// `None` if the numbers are used up.
-    fn number(&mut self, value: T) -> Option<u16> {
+    /// Returns the number of a value, and assigns one if the value is new. Returns `None` if all
+    /// numbers are in use.
+    fn intern(&mut self, value: T) -> Option<u16> {
         if let Some(known) = self.numbers.get(&value) {
             return Some(*known);
         }
@@ -137,7 +138,8 @@ pub(super) struct Table {
     swept: Key,
 }
 
-/// The entries of a message.
+/// Splits a sync message into its entries. Yields none unless the message has version 1 and the
+/// sync ID `id`.
 pub(super) fn entries(message: &[u8], id: u8) -> impl Iterator<Item = &[u8]> {
     let mut rest = match message.split_first_chunk::<HEADER>() {
         Some(([0, theirs, _, _, _, 1, _, _], rest)) if *theirs == id => rest,
@@ -151,6 +153,7 @@ pub(super) fn entries(message: &[u8], id: u8) -> impl Iterator<Item = &[u8]> {
     })
 }
 
+/// Whether an entry is a persistence template, which records a sticky client's server.
 fn is_template(entry: &[u8]) -> bool {
     u16::from_be_bytes([entry[LOW_FLAGS], entry[LOW_FLAGS + 1]]) & TEMPLATE != 0
 }
@@ -162,8 +165,9 @@ pub(super) fn is_closed(entry: &[u8]) -> bool {
         && !matches!(entry[STATE], ESTABLISHED | FIN_WAIT | CLOSE_WAIT)
 }
 
-/// Adds to the timeout of each open connection the time for which the kernel may renew it without a
-/// message (`ip_vs_sync_conn_needed`), so that no copy expires before its original.
+/// Extends the timeout of each open connection in a sync message, so that no copy expires before
+/// its original. The extension is the time for which the kernel may renew a connection without
+/// sending a message (`ip_vs_sync_conn_needed`).
 pub(super) fn prolong(message: &mut [u8], id: u8) {
     /// `sync_refresh_period`, and the kernel's own lower limit, in seconds.
     const UNREPORTED: [u32; 2] = [60, 10];
@@ -179,7 +183,8 @@ pub(super) fn prolong(message: &mut [u8], id: u8) {
     }
 }
 
-/// The n-th address of an entry: client, VIP or server.
+/// Returns an address of an entry: the client's for `n` = 0, the VIP for 1, the server's for 2.
+/// Returns `None` if the entry is too short.
 pub(super) fn address(entry: &[u8], n: usize) -> Option<IpAddr> {
     Some(match entry[IS_IPV6] {
         0 => IpAddr::from(*entry.get(FIXED + 4 * n..)?.first_chunk::<4>()?),
@@ -187,6 +192,7 @@ pub(super) fn address(entry: &[u8], n: usize) -> Option<IpAddr> {
     })
 }
 
+/// Converts an address to 16 bytes. IPv4 becomes `::ffff:a.b.c.d`.
 fn mapped(address: IpAddr) -> Address {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
@@ -194,7 +200,8 @@ fn mapped(address: IpAddr) -> Address {
     }
 }
 
-/// The number that [`Table::write`] gave a message. The kernel's own have one below [`FIRST_TAG`].
+/// Reads the tag that [`Table::write`] has put into a message. In the kernel's own messages, the
+/// value is below [`FIRST_TAG`].
 pub(super) fn tag(message: &[u8]) -> u16 {
     message.get(TAG..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u16::from_be_bytes(*bytes))
 }
@@ -205,31 +212,34 @@ impl Table {
         Table { entries: BTreeMap::new(), services, servers, limit, id, swept: Key::default() }
     }
 
-    /// Takes an entry of any node's message.
+    /// Applies one entry of a sync message: adds or updates its connection, or removes it if it is
+    /// closed. A full table ignores new connections. Returns `None` if the entry is truncated, or
+    /// its service or server cannot be numbered.
     pub(super) fn enter(&mut self, now: u32, bytes: &[u8]) -> Option<()> {
         let half = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
         let word = |at: usize| u32::from(half(at)) << 16 | u32::from(half(at + 2));
         let (protocol, flags, state, timeout) =
             (bytes[PROTOCOL], half(LOW_FLAGS) & FLAGS, bytes[STATE], word(TIMEOUT));
         let service = Service { address: address(bytes, 1)?, mark: word(MARK), protocol };
-        let (client, service) = (mapped(address(bytes, 0)?), self.services.number(service)?);
+        let (client, service) = (mapped(address(bytes, 0)?), self.services.intern(service)?);
         let key = Key { ports: word(PORTS), service, client };
         if is_closed(bytes) {
             self.entries.remove(&key);
         } else if self.entries.len() < self.limit || self.entries.contains_key(&key) {
-            let server = [self.servers.number(address(bytes, 2)?)?, half(SERVER_PORT)];
+            let server = [self.servers.intern(address(bytes, 2)?)?, half(SERVER_PORT)];
             let expires = now.saturating_add(timeout);
             self.entries.insert(key, Entry { expires, timeout, server, flags, state });
         }
         Some(())
     }
 
-    /// Adds a connection from before this table, unless a message about it has arrived since.
+    /// Adds a connection that the kernel had before this helper started, unless the table has it
+    /// already. Returns `None` if there is no room for it.
     pub(super) fn adopt(&mut self, now: u32, connection: &Connection) -> Option<()> {
         let Connection { service, client, port, server, flags, state, timeout } = *connection;
         let (ports, service) =
-            (u32::from(client.port()) << 16 | u32::from(port), self.services.number(service)?);
-        let server = [self.servers.number(server.ip())?, server.port()];
+            (u32::from(client.port()) << 16 | u32::from(port), self.services.intern(service)?);
+        let server = [self.servers.intern(server.ip())?, server.port()];
         let entry = Entry { expires: now.saturating_add(timeout), timeout, server, flags, state };
         (self.entries.len() < self.limit).then(|| {
             self.entries
@@ -238,7 +248,8 @@ impl Table {
         })
     }
 
-    /// Removes a part of the expired entries. Called every second.
+    /// Removes the expired entries from the next part of the table. It is called every second, and
+    /// covers the whole table in about [`SWEEPS`] calls.
     pub(super) fn sweep(&mut self, now: u32) {
         let part = self.entries.range((Excluded(self.swept), Unbounded));
         let mut expired = Vec::new();
@@ -252,17 +263,20 @@ impl Table {
         }
     }
 
-    /// Removes the entries of a server that has failed, as the kernel does. Port 0 means all.
+    /// Removes the entries of a failed server in the `selected` services, as the kernel does. Port
+    /// 0 matches every port.
     pub(super) fn forget(&mut self, selected: impl Fn(Service) -> bool, server: IpAddr, port: u16) {
         let Some(&number) = self.servers.numbers.get(&server) else { return };
         self.entries.retain(|key, entry| {
-            entry.server[0] != number
-                || ![0, entry.server[1]].contains(&port)
+            let [server_number, server_port] = entry.server;
+            server_number != number
+                || ![0, server_port].contains(&port)
                 || !selected(self.services.values[usize::from(key.service)])
         });
     }
 
-    /// The next entries after `cursor` as the kernel would list them, and the cursor for the rest.
+    /// Returns the next entries after `cursor`, in the form of `/proc/net/ip_vs_conn`, and the
+    /// cursor for the next page. After the table's end, the page is empty and has no cursor.
     pub(super) fn page(&self, now: u32, cursor: Key) -> Page {
         const ENTRIES: usize = 500;
         let part = self.entries.range((Excluded(cursor), Unbounded)).take(ENTRIES);
@@ -275,11 +289,12 @@ impl Table {
                 (TCP, _) => "FIN_WAIT",
                 _ => "UDP",
             };
+            let [server_number, server_port] = entry.server;
             Listed {
                 protocol,
                 client: (IpAddr::from(key.client).to_canonical(), client_port).into(),
                 vip: (address, port).into(),
-                server: (self.servers.values[usize::from(entry.server[0])], entry.server[1]).into(),
+                server: (self.servers.values[usize::from(server_number)], server_port).into(),
                 state: state.to_owned(),
                 expires: entry.expires - now,
             }
@@ -314,18 +329,21 @@ impl Table {
         Some(message)
     }
 
+    /// Appends an entry to a sync message, as `struct ip_vs_sync_v4` or `ip_vs_sync_v6`.
     fn encode(&self, out: &mut Vec<u8>, now: u32, service: Service, key: &Key, entry: &Entry) {
         let ipv6 = service.address.is_ipv6();
+        let [server_number, server_port] = entry.server;
+        // For IPv4, the first 12 bytes of each mapped address are left out.
         let (size, unused) = if ipv6 { (72, 0) } else { (36, 12) };
         // The kernel keeps a sticky client's timeout for all its later connections.
         let timeout = if entry.flags & TEMPLATE == 0 { entry.expires - now } else { entry.timeout };
         out.extend_from_slice(&[u8::from(ipv6), service.protocol]);
         out.extend([size, 0, entry.flags, entry.state.into()].map(u16::to_be_bytes).as_flattened());
         out.extend_from_slice(&key.ports.to_be_bytes());
-        out.extend_from_slice(&entry.server[1].to_be_bytes());
+        out.extend_from_slice(&server_port.to_be_bytes());
         out.extend_from_slice(&service.mark.to_be_bytes());
         out.extend_from_slice(&timeout.to_be_bytes());
-        let server = self.servers.values[usize::from(entry.server[0])];
+        let server = self.servers.values[usize::from(server_number)];
         for address in [key.client, mapped(service.address), mapped(server)] {
             out.extend_from_slice(&address[unused..]);
         }

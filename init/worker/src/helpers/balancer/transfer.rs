@@ -45,28 +45,32 @@ impl Transfer {
         Transfer { request, begin, end: begin, tag, unanswered: Some(0), due: Duration::ZERO }
     }
 
-    /// The datagrams to send now, and the message that follows them. `None` when all have arrived.
-    pub(super) fn next(
+    /// Returns the datagrams of the part to send now, and the `Sent` message that follows them. A
+    /// part is repeated until it is acknowledged, unless the receiver never answers. Returns `None`
+    /// when the whole table has been sent.
+    pub(super) fn next_part(
         &mut self,
         now: Duration,
         table: &Table,
         selected: impl Fn(Service) -> bool,
     ) -> Option<(Vec<Vec<u8>>, Control)> {
-        let is_deaf = self.unanswered == Some(TRIES);
-        if is_deaf {
+        let never_answers = self.unanswered == Some(TRIES);
+        if never_answers {
             self.begin = self.end;
         }
         self.unanswered = self.unanswered.map(|tries| (tries + 1).min(TRIES));
         (self.end, self.tag) = (self.begin, self.tag.wrapping_add(1).max(FIRST_TAG));
-        self.due = now + if is_deaf { PACE } else { AGAIN };
+        self.due = now + if never_answers { PACE } else { AGAIN };
         let write = || table.write(super::seconds(now), &mut self.end, &selected, self.tag);
         let part: Vec<Vec<u8>> = std::iter::from_fn(write).take(PART).collect();
         let sent = Control::Sent { request: self.request, tag: self.tag, datagrams: part.len() };
         (!part.is_empty()).then_some((part, sent))
     }
 
-    /// Takes an answer.
-    pub(super) fn got(&mut self, tag: u16, whole: bool) {
+    /// Handles the receiver's answer to the part with this tag. The next part is due at once if
+    /// this part arrived `whole`; otherwise its repetition is. An answer to an earlier try does not
+    /// move the transfer on.
+    pub(super) fn handle_ack(&mut self, tag: u16, whole: bool) {
         self.unanswered = None;
         if tag == self.tag {
             (self.begin, self.due) = (if whole { self.end } else { self.begin }, Duration::ZERO);
@@ -87,7 +91,7 @@ mod tests {
         }
         let (mut transfer, mut now) = (Transfer::new(9), Duration::ZERO);
         let (mut arrived, mut count) = (std::collections::BTreeSet::new(), 0);
-        while let Some((part, _)) = transfer.next(now, &table, |_| true) {
+        while let Some((part, _)) = transfer.next_part(now, &table, |_| true) {
             let mut whole = true;
             for datagram in part {
                 count += 1;
@@ -95,7 +99,7 @@ mod tests {
                 arrived.extend((count % lost != 0).then(|| datagram[32..36].to_vec()));
             }
             if acknowledges {
-                transfer.got(transfer.tag, whole);
+                transfer.handle_ack(transfer.tag, whole);
             }
             now = now.max(transfer.due);
         }

@@ -48,10 +48,12 @@ pub(super) struct Bird {
     control: BufReader<UnixStream>,
 }
 
-fn write(configuration: &str) -> Result<()> {
+fn write_configuration(configuration: &str) -> Result<()> {
     fs::write(FILE, configuration)
 }
 
+/// Starts BIRD in a confined root of its own, with its errors going to the kernel's log. It
+/// outlives this process.
 fn spawn() -> Result<Child> {
     let root = Root {
         directory: TOOLS.into(),
@@ -88,20 +90,22 @@ fn spawn() -> Result<Child> {
 }
 
 impl Bird {
-    /// Adopts the BIRD that runs, or starts one.
+    /// Connects to the BIRD of an earlier helper and reconfigures it, or else starts a new BIRD
+    /// with this configuration.
     pub(super) fn start(configuration: &str) -> Result<Bird> {
         let earlier = Process(None);
         if let Ok(control) = UnixStream::connect(SOCKET) {
             let mut bird = Bird::greet(earlier, control)?;
             return bird.configure(configuration).map(|()| bird);
         }
+        // This kills an earlier BIRD that no longer accepts connections.
         drop(earlier);
-        fs::create_dir_all(OWN).and_then(|()| write(""))?;
+        fs::create_dir_all(OWN).and_then(|()| write_configuration(""))?;
         for (path, mode) in [(HOME, 0o750), (FILE, 0o640), (OWN, 0o770)] {
             chown(path, None, Some(USER))
                 .and_then(|()| fs::set_permissions(path, PermissionsExt::from_mode(mode)))?;
         }
-        write(configuration)?;
+        write_configuration(configuration)?;
         let (process, until) = (Process(Some(spawn()?)), clock::boottime() + PATIENCE);
         let control = loop {
             match UnixStream::connect(SOCKET) {
@@ -113,26 +117,32 @@ impl Bird {
         Bird::greet(process, control)
     }
 
+    /// Takes over a new connection to the control socket, and reads BIRD's greeting.
     fn greet(process: Process, control: UnixStream) -> Result<Bird> {
         control.set_read_timeout(Some(PATIENCE))?;
         let mut bird = Bird { _process: process, control: BufReader::new(control) };
-        bird.answer().map(|_greeting| bird)
+        bird.read_reply().map(|_greeting| bird)
     }
 
+    /// Writes the configuration file, and makes BIRD load it.
     pub(super) fn configure(&mut self, configuration: &str) -> Result<()> {
-        write(configuration).and_then(|()| self.ask("configure")).map(drop)
+        write_configuration(configuration).and_then(|()| self.ask("configure")).map(drop)
     }
 
+    /// Sends a command to BIRD, and returns the text of its reply.
     pub(super) fn ask(&mut self, command: &str) -> Result<String> {
         self.control
             .get_mut()
             .write_all(format!("{command}\n").as_bytes())
             .map_err(|_| Error::other("it has exited"))?;
-        self.answer()
+        self.read_reply()
     }
 
-    /// A line begins with a blank, or with a code of four digits. A blank after the code ends the answer.
-    fn answer(&mut self) -> Result<String> {
+    /// Reads one reply, and returns its text without the reply codes.
+    ///
+    /// Each line begins with a space or a four-digit code. A code 0xxx followed by a space ends the
+    /// reply. Codes 8xxx and 9xxx are errors.
+    fn read_reply(&mut self) -> Result<String> {
         let mut text = String::new();
         for line in self.control.by_ref().take(ANSWER).split(b'\n') {
             let line = line.map_err(|_| Error::other("it does not answer"))?;

@@ -4,7 +4,8 @@ use kodo_api::Peering;
 use kodo_config::bgp::bird::name;
 use kodo_config::cluster::{Peer, Speaker};
 
-/// The further words of the row that begins with `key`.
+/// Returns the remaining columns of the first row whose first column is `key`, or none if there is
+/// no such row.
 fn row<'t>(table: &'t str, key: &str) -> impl Iterator<Item = &'t str> + use<'t> {
     table
         .lines()
@@ -14,12 +15,16 @@ fn row<'t>(table: &'t str, key: &str) -> impl Iterator<Item = &'t str> + use<'t>
         .flatten()
 }
 
-/// Reads `show protocols` and `show bfd sessions`.
+/// Returns the state of the session with each peer. `protocols` and `sessions` are BIRD's replies
+/// to `show protocols` and `show bfd sessions`.
 pub(super) fn peerings(speaker: &Speaker, protocols: &str, sessions: &str) -> Vec<Peering> {
-    let one = |peer: &Peer| {
+    let peering = |peer: &Peer| {
         let state =
             format!("{:.100}", Vec::from_iter(row(protocols, &name(peer)).skip(4)).join(" "));
-        let bfd = sessions.lines().any(|line| matches!(Vec::from_iter(line.split_whitespace())[..], [address, _, "Up", ..] if address.parse() == Ok(peer.address)));
+        let bfd = sessions.lines().any(|line| {
+            let columns = Vec::from_iter(line.split_whitespace());
+            matches!(columns[..], [address, _, "Up", ..] if address.parse() == Ok(peer.address))
+        });
         Peering {
             peer: peer.address,
             asn: peer.asn,
@@ -29,5 +34,5 @@ pub(super) fn peerings(speaker: &Speaker, protocols: &str, sessions: &str) -> Ve
             state,
         }
     };
-    speaker.peers.iter().map(one).collect()
+    speaker.peers.iter().map(peering).collect()
 }

@@ -45,6 +45,7 @@ impl Trial {
         }
     }
 
+    /// Whether this is the trial of the cluster file with the hash `file`, and has not been undone.
     pub(super) fn is_in_force_for(&self, file: u64) -> bool {
         self.report.file == kodo_api::hash(file) && self.report.state != TrialState::Undone
     }
@@ -53,7 +54,8 @@ impl Trial {
         now >= self.began_at + KEPT
     }
 
-    /// The settings for BIRD, unless the trial was undone.
+    /// The settings for BIRD during the trial: the staged peers, the active peers that the staged
+    /// file removes, and the active VIPs. Returns `None` if the trial was undone.
     pub(super) fn speaker(&self, active: &Speaker) -> Option<Speaker> {
         let removed = active
             .peers
@@ -67,7 +69,9 @@ impl Trial {
         })
     }
 
-    /// Takes the present sessions.
+    /// Updates the trial from the current sessions, and returns its report. It is decided when all
+    /// staged peers are up, or its time is over. It is undone if a router has lost its session, or
+    /// if the routers no longer get all VIPs; otherwise it has passed.
     pub(super) fn judge(&mut self, now: Duration, peerings: &[Peering]) -> PeeringTrial {
         if self.report.state == TrialState::Running && now >= self.began_at + RESTART {
             let staged = peerings.iter().filter(|peering| {

@@ -300,7 +300,8 @@ impl Helper {
         Ok(())
     }
 
-    /// Sends the list of devices, after all drivers are loaded and when it changes.
+    /// Sends PID 1 the list of PCI devices if it has changed. Sends nothing until the drivers of
+    /// the boot are loaded.
     fn publish_devices(&mut self) -> Result<()> {
         let devices = devices::of(Path::new("/sys/bus/pci/devices"));
         if self.settled.is_none() || devices == self.devices {

@@ -25,7 +25,8 @@ pub(crate) const EVENTS: Area = Area { magic: b"kodo log", headers: [4, 34] };
 pub(crate) const CERTIFICATES: Area = Area { magic: b"kodoacme", headers: [192, 224] };
 
 impl Area {
-    /// The number, the header's page and the length of the newest write.
+    /// Finds the newest valid header. Returns the number of its write, its page, and the length of
+    /// its content; or `None` if neither header is valid.
     fn newest(&self, disk: &Disk) -> Option<(u64, u32, usize)> {
         let header = |page| {
             let bytes = disk.read(page).ok()?.0;
@@ -36,11 +37,14 @@ impl Area {
         self.headers.into_iter().filter_map(header).max()
     }
 
+    /// Returns the content of the newest write, or `None` if there is none or it cannot be read.
     pub(crate) fn read(&self, disk: &Disk) -> Option<Vec<u8>> {
         let (_, header, length) = self.newest(disk)?;
         super::record::read(disk, header + 1, length).ok()
     }
 
+    /// Writes `content` to the older of the two places. The header comes last, so an interrupted
+    /// write leaves the previous content in force.
     pub(crate) fn write(&self, disk: &Disk, content: &[u8]) -> Result<()> {
         let (number, used, _) = self.newest(disk).unwrap_or_default();
         let header = self.headers[usize::from(used == self.headers[0])];

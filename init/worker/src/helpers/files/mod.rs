@@ -163,7 +163,7 @@ fn serve(pid1: Link, host: Host) -> Result<()> {
         match queue.recv_timeout(if has_deadline { TICK } else { Duration::MAX }) {
             Ok(Event::Pid1(None)) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
             Ok(event) => helper.handle(event)?,
-            Err(RecvTimeoutError::Timeout) => helper.watch(None),
+            Err(RecvTimeoutError::Timeout) => helper.advance_trials(None),
         }
         helper.watch_disk();
         helper.advance()?;
@@ -259,7 +259,7 @@ impl Helper {
                 self.advance()?;
                 self.pid1.send(&FromFiles::Done(token, result))?;
             }
-            ToFiles::Health(service, result) => self.watch(Some(&(service, result))),
+            ToFiles::Health(service, result) => self.advance_trials(Some(&(service, result))),
         }
         Ok(())
     }
@@ -282,6 +282,7 @@ impl Helper {
         Ok((Update { plan: Arc::new(plan), wanted }, opened))
     }
 
+    /// Creates the [`Site`] of a service from the image's files, unless the helper has one already.
     fn open_site(&mut self, delivery @ Delivery { service, .. }: &Delivery) -> Result<()> {
         if !self.sites.contains_key(service) {
             let image = fs::read(self.host.listings.join(service)).ok();
@@ -422,7 +423,8 @@ impl Helper {
         }
     }
 
-    /// Installs these files, or else those of the active update. Returns whether anything changed.
+    /// Installs the files of `listing` for a service, or with `None` those of the active update. If
+    /// anything has changed, asks PID 1 to reload the service and returns true.
     fn install(&mut self, service: &str, listing: Option<&Listing>) -> Result<bool> {
         let Some(site) = self.sites.get_mut(service) else { return Ok(false) };
         let listing = listing.unwrap_or(&site.active).clone();

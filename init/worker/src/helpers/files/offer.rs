@@ -136,8 +136,10 @@ impl Helper {
         self.enter(service, Phase::Ended(Trial::Failed(why)));
     }
 
-    /// Takes the result of a health check, if there is one, and the passing of time.
-    pub(super) fn watch(
+    /// Advances the offer's trials by the current time, and by the result of a service's health
+    /// check if `health` has one. If the operator has been silent for too long, rolls the trials
+    /// back, and later withdraws the offer.
+    pub(super) fn advance_trials(
         &mut self,
         health: Option<&(ServiceId, std::result::Result<Routes, String>)>,
     ) {
@@ -193,7 +195,7 @@ impl Helper {
         services.iter().for_each(|delivery| self.restore(&delivery.service));
     }
 
-    /// Gives a service the files of the active update again.
+    /// Reinstalls the files of the active update for a service, and logs a change or a failure.
     pub(super) fn restore(&mut self, service: &str) {
         match self.install(service, None) {
             Ok(false) => {}

@@ -72,7 +72,8 @@ impl Site {
         })
     }
 
-    /// The sites that an earlier helper has changed, by their services.
+    /// Loads the sites that an earlier helper has saved, by service name. Skips files that cannot
+    /// be decoded.
     pub(super) fn all_saved(work: &Path) -> BTreeMap<String, Site> {
         let read = |path: PathBuf| {
             let site: Site = kodo_channel::decode(&fs::read(&path).ok()?).ok()?;
@@ -81,6 +82,7 @@ impl Site {
         crate::helpers::children(&work.join("sites")).into_iter().filter_map(read).collect()
     }
 
+    /// Writes this site's state to its file, for a restarted helper.
     pub(super) fn save(&self) -> Result<()> {
         crate::helpers::replace(
             &self.saved,
@@ -97,11 +99,13 @@ impl Site {
             .installed
             .extend(listing.entries.iter().map(|entry| (entry.path.clone(), UNCERTAIN)));
         changing.save()?;
-        let changed = self.change(listing, store);
+        let changed = self.replace_files(listing, store);
         self.save().and(changed)
     }
 
-    fn change(&mut self, listing: &Listing, store: &Store) -> Result<bool> {
+    /// Makes the files in the root match `listing`, without saving the site's state. Returns
+    /// whether anything changed.
+    fn replace_files(&mut self, listing: &Listing, store: &Store) -> Result<bool> {
         let root = Beneath::open(&self.root)?;
         let new: BTreeMap<&str, Id> =
             listing.entries.iter().map(|entry| (&*entry.path, entry.id)).collect();
@@ -160,7 +164,7 @@ impl Site {
     pub(super) fn stage(&self, directory: &Path, listing: &Listing, store: &Store) -> Result<()> {
         discard(directory)?;
         mirror(&self.root, directory)?;
-        Site { root: directory.to_owned(), ..self.clone() }.change(listing, store).map(drop)
+        Site { root: directory.to_owned(), ..self.clone() }.replace_files(listing, store).map(drop)
     }
 }
 

@@ -31,7 +31,7 @@ impl Store {
         fs::create_dir_all(&directory)?;
         let mut store = Store { directory, complete: HashSet::new(), partial: HashMap::new() };
         for path in crate::helpers::children(&store.directory) {
-            match identify(&path).ok().filter(|id| store.path(id) == path) {
+            match hash_file(&path).ok().filter(|id| store.path(id) == path) {
                 Some(id) => _ = store.complete.insert(id),
                 None => fs::remove_file(path)?,
             }
@@ -120,7 +120,8 @@ impl Store {
     }
 }
 
-fn identify(path: &Path) -> Result<Id> {
+/// Computes a file's [`Id`] from its permissions and content.
+fn hash_file(path: &Path) -> Result<Id> {
     let (mut file, mut buffer) = (File::open(path)?, vec![0; 64 << 10]);
     let mut hash = IdHasher::new(file.metadata()?.permissions().mode() & 0o777);
     loop {

@@ -40,6 +40,9 @@ impl Watch {
         Watch { period, deadline: now + period + SLACK, installed: None, successes: 0, unserved: 0 }
     }
 
+    /// Judges the result of a health check. Before the new files are installed, a success allows
+    /// their installation. Afterwards, a failure or an additional route without servers rejects
+    /// them, and [`SUCCESSES`] successes accept them.
     pub(super) fn handle_health(
         &mut self,
         now: Duration,

@@ -11,6 +11,8 @@ use kodo_sys::conntrack::{Entry, TCP, Table, Tuple};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// Whether the new rules translate a flow's destination or source differently from the old ones,
+/// and its entry does not match them. `both` is `[old, new]`.
 fn is_stale(flow: Tuple, entry: &Entry, both: [&Translations; 2]) -> bool {
     let (client, server) = (flow.from.ip(), entry.reply.from);
     let [old_server, new_server] =
@@ -21,8 +23,10 @@ fn is_stale(flow: Tuple, entry: &Entry, both: [&Translations; 2]) -> bool {
         || (old_sources != new_sources && !has_new_source && entry.mark & FORWARDED != 0)
 }
 
+/// Deletes the tracked flows, except TCP, whose NAT has changed from `old` to `new`. The next
+/// packet of each flow is then translated by the new rules.
 pub(super) fn remove(old: &Translations, new: &Translations) -> Result<()> {
-    // A node without a standby has none yet. That fails only while the table is full.
+    // A node without a standby has no spacers yet. Adding fails only while the table is full.
     let _ = crate::conntrack::add_spacers();
     let (mut table, mut result) = (Table::open(PATIENCE)?, Ok(()));
     Table::open(PATIENCE)?.dump(0, |(flow, entry)| {

@@ -79,7 +79,7 @@ impl Site {
         send();
         let names = script::counters(&rules);
         loop {
-            let counts = self.node.enter(counts).unwrap();
+            let counts = self.node.enter(read_counters).unwrap();
             if rules
                 .iter()
                 .zip(&names)
@@ -307,7 +307,7 @@ fn drops_are_sampled_and_their_counters_survive_other_rules() {
     let name = &script::counters(&rules)[deciding];
     let (client, began, mut logged) =
         (socket(outside, "0.0.0.0:9"), std::time::Instant::now(), Vec::new());
-    while node.enter(counts).unwrap()[name][0] < 1000 || logged.is_empty() {
+    while node.enter(read_counters).unwrap()[name][0] < 1000 || logged.is_empty() {
         assert!(began.elapsed() < SOON);
         client.send_to(&[0; 1000], "192.168.0.1:8008").unwrap();
         logged.extend(group.take(DROPS));
@@ -320,9 +320,9 @@ fn drops_are_sampled_and_their_counters_survive_other_rules() {
 
     let cluster = namespaces::gateway(&format!("{FORWARD}[[filter.allow]]\nudp = [8080]\n"));
     let (before, new) =
-        (node.enter(counts).unwrap(), cluster.ruleset(&cluster.nodes[0]).unwrap().rules);
+        (node.enter(read_counters).unwrap(), cluster.ruleset(&cluster.nodes[0]).unwrap().rules);
     node.nft(&script_with_counts(&new, &before));
-    let after = node.enter(counts).unwrap();
+    let after = node.enter(read_counters).unwrap();
     assert_eq!((after[name], after[script::DROPPED[0]]), (before[name], before[name]));
     assert_eq!(after.len(), before.len() + 1);
 }

@@ -42,6 +42,8 @@ impl Gates {
         self.report(result, pid1)
     }
 
+    /// Extends the gate, if there is one, to BGP and BFD. Affects only ports to which it is
+    /// attached later.
     pub(super) fn guard_peerings(&mut self, pid1: &mut Link) -> Result<()> {
         let result = self.gate.as_mut().map_or(Ok(()), Gate::guard_peerings);
         self.report(result, pid1)

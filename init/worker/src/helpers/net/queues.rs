@@ -22,10 +22,11 @@ const RING: u32 = 2048;
 const MEMORY_SHARE: u64 = 64;
 const PAGE: u64 = 4096;
 
-fn in_sysfs(nic: &str, path: &str) -> PathBuf {
+fn sysfs_path(nic: &str, path: &str) -> PathBuf {
     Path::new("/sys/class/net").join(nic).join(path)
 }
 
+/// The names of a directory's entries. Yields none if the directory cannot be read.
 fn names_in(directory: PathBuf) -> impl Iterator<Item = String> {
     fs::read_dir(directory)
         .into_iter()
@@ -34,28 +35,32 @@ fn names_in(directory: PathBuf) -> impl Iterator<Item = String> {
         .filter_map(|entry| entry.file_name().into_string().ok())
 }
 
+/// The names of a NIC's receive queues in sysfs, such as `rx-0`.
 fn receive_queues(nic: &str) -> Vec<String> {
-    names_in(in_sysfs(nic, "queues")).filter(|name| name.starts_with("rx-")).collect()
+    names_in(sysfs_path(nic, "queues")).filter(|name| name.starts_with("rx-")).collect()
 }
 
-/// The files with the affinities of a NIC's interrupts. Those without MSI may be shared with other devices, and are left out.
+/// Returns the path of `smp_affinity_list` for each MSI interrupt of a NIC. Other interrupts may be
+/// shared with other devices, and are left out.
 fn interrupts(nic: &str) -> Vec<PathBuf> {
     // The device of a virtio NIC lies below its PCI device.
     let is_virtio =
-        fs::read_link(in_sysfs(nic, "device/subsystem")).is_ok_and(|bus| bus.ends_with("virtio"));
+        fs::read_link(sysfs_path(nic, "device/subsystem")).is_ok_and(|bus| bus.ends_with("virtio"));
     // The ports of some cards share their interrupts.
-    if names_in(in_sysfs(nic, "device/net")).count() > 1 {
+    if names_in(sysfs_path(nic, "device/net")).count() > 1 {
         return Vec::new();
     }
     let numbers =
-        names_in(in_sysfs(nic, if is_virtio { "device/../msi_irqs" } else { "device/msi_irqs" }));
+        names_in(sysfs_path(nic, if is_virtio { "device/../msi_irqs" } else { "device/msi_irqs" }));
     numbers
         .map(|number| PathBuf::from(format!("/proc/irq/{number}/smp_affinity_list")))
         .filter(|path| path.exists())
         .collect()
 }
 
-/// Sets the queues and rings of a NIC that is still down. Fails only if a size from the cluster file is refused.
+/// Sets the number of queues and the ring sizes of a NIC that is still down. `wanted` has the
+/// cluster file's `rx_ring` and `tx_ring`; every pair here is in that order. Fails only if the
+/// cluster file sets a size.
 pub(super) fn size(nic: &str, wanted: [Option<u32>; 2]) -> Result<()> {
     let unreserved = u32::try_from(processors::online().len())
         .ok()
@@ -91,7 +96,9 @@ struct Steering {
     spread: Processors,
 }
 
-/// `None` if threads are better. `turn` lets NICs with one queue take different processors.
+/// Chooses the processors for a LAN NIC with this number of receive queues. `near` has the
+/// processors of its NUMA node, and `turn` lets NICs with one queue take different processors.
+/// Returns `None` if the packets are better handled in kernel threads.
 fn plan(
     online: &Processors,
     near: Option<&Processors>,
@@ -118,14 +125,16 @@ fn plan(
         return Some(Steering { interrupts: all, spread });
     }
     let first = *local.iter().nth(turn % local.len())?;
-    // The driver's part is about a quarter of the work, so its processor takes a share only beside one other.
+    // The driver does about a quarter of the work. So the interrupt's processor also gets packets
+    // by RPS only if there is just one other processor.
     let spread =
         local.iter().copied().filter(|processor| local.len() == 2 || *processor != first).collect();
     Some(Steering { interrupts: Processors::from([first]), spread })
 }
 
-/// Keeps each interrupt on those of its processors that are allowed, because drivers choose them well.
-/// One that has none goes to a processor without an interrupt of its own, if there is one.
+/// Restricts interrupts, given by their affinity files, to the `allowed` processors. Each keeps the
+/// allowed part of its affinity, because drivers choose well. If no part is allowed, it gets the
+/// allowed processors that have no dedicated interrupt, or else all allowed ones.
 fn confine(interrupts: &[PathBuf], allowed: &Processors) -> Result<()> {
     let old = Vec::from_iter(interrupts.iter().map(processors::listed));
     let free = allowed - &old.iter().filter(|own| own.len() == 1).flatten().copied().collect();
@@ -136,8 +145,9 @@ fn confine(interrupts: &[PathBuf], allowed: &Processors) -> Result<()> {
     })
 }
 
-/// Writes a file of sysfs, unless it has this value. A write may wait for a driver.
-fn update(path: PathBuf, value: &str) -> Result<()> {
+/// Writes a hexadecimal number or mask to sysfs, unless the file has that value already: a write
+/// may wait for a driver. Leading zeros do not count as a difference.
+fn write_if_changed(path: PathBuf, value: &str) -> Result<()> {
     let digits = |text: &str| {
         text.trim()
             .split(',')
@@ -152,7 +162,8 @@ fn update(path: PathBuf, value: &str) -> Result<()> {
     }
 }
 
-/// Steers the packets of a NIC that is up. A driver may undo that when it resets the NIC.
+/// Sets the interrupt affinities, RPS and threading of a NIC that is up, and returns the resulting
+/// state. `turn` is passed to [`plan`]. A driver may undo the settings when it resets the NIC.
 pub(super) fn steer(nic: &str, wire: &WireSetup, turn: usize) -> NetQueues {
     let (online, queues, interrupts) = (processors::online(), receive_queues(nic), interrupts(nic));
     let (mut spread, mut threads, reserved) =
@@ -162,19 +173,20 @@ pub(super) fn steer(nic: &str, wire: &WireSetup, turn: usize) -> NetQueues {
         let steering = steering.filter(|steering| {
             !interrupts.is_empty() && confine(&interrupts, &steering.interrupts).is_ok()
         });
-        // Not every driver can.
-        threads = update(in_sysfs(nic, "threaded"), if steering.is_none() { "1" } else { "0" })
-            .is_ok()
-            && steering.is_none();
+        // Not every driver supports threads.
+        let threaded = if steering.is_none() { "1" } else { "0" };
+        threads =
+            write_if_changed(sysfs_path(nic, "threaded"), threaded).is_ok() && steering.is_none();
         spread = steering.map(|steering| steering.spread).unwrap_or_default();
         let set = |queue: &String| {
-            update(in_sysfs(nic, &format!("queues/{queue}/rps_cpus")), &processors::mask(&spread))
+            let path = sysfs_path(nic, &format!("queues/{queue}/rps_cpus"));
+            write_if_changed(path, &processors::mask(&spread))
         };
         if queues.iter().try_for_each(set).is_err() {
             spread.clear();
         }
     } else if online.len() > 1 {
-        // The report shows a failure.
+        // If this fails, the returned affinities show it.
         let _ = confine(&interrupts, &if wire.is_quiet { reserved } else { &online - &reserved });
     }
     NetQueues {

@@ -12,7 +12,8 @@ fn path(name: &str) -> String {
 }
 
 impl Sysctls {
-    /// Sets these, and restores all others. Returns a text for each one that the kernel refuses.
+    /// Sets the `wanted` sysctls, and restores the original values of those that only earlier calls
+    /// have set. Returns an error message for each sysctl that the kernel refuses.
     pub(super) fn apply(&mut self, wanted: &BTreeMap<String, String>) -> Vec<String> {
         for name in wanted.keys() {
             self.0

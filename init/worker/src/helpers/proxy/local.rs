@@ -42,7 +42,8 @@ pub(super) enum Progress {
     Refused,
 }
 
-/// Whether the newest worker has the files with this digest.
+/// Queries HAProxy's statistics port to learn whether its newest worker has loaded the files with
+/// this digest.
 fn has_loaded(port: u16, digest: &str) -> Result<bool> {
     let patience = Duration::from_secs(1);
     let (mut stream, mut text) =
@@ -102,7 +103,8 @@ impl Local {
         Ok(())
     }
 
-    /// Asks the HAProxy with this port how far it is.
+    /// Checks whether the HAProxy with this statistics port has loaded the written files. The
+    /// result `NeedsReload` counts as an attempt, so the caller must then request the reload.
     pub(super) fn progress(&mut self, now: Duration, port: u16) -> Progress {
         match if self.is_unconfirmed { has_loaded(port, &self.digest) } else { Ok(true) } {
             Ok(true) => {

@@ -45,12 +45,14 @@ struct Acme {
 }
 
 impl Acme {
+    /// Sends a message to the acme process. Returns false if that fails.
     fn send(&self, message: &ToAcme) -> bool {
         postcard::to_allocvec(message).is_ok_and(|bytes| self.channel.send(&bytes, None).is_ok())
     }
 
-    /// Each of its datagrams has a wish attached.
-    fn hear(&mut self) -> Option<Wish> {
+    /// Receives the next [`Wish`], which is in the memory attached to a datagram. Returns `None` if
+    /// the channel is closed or the wish is invalid.
+    fn receive_wish(&mut self) -> Option<Wish> {
         let attached = self.channel.receive(&mut [0; 8]).ok()?.descriptor?;
         self.wishes += 1;
         kodo_channel::decode(&memory::content(attached, 3 * STATE).ok()?)
@@ -89,14 +91,14 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         let is_done = helper.advance(&mut pid1)? & helper.report();
         poller.wait(&mut ready, pause.into_iter().chain((!is_done).then_some(LOOK)).min())?;
         if ready.iter().any(|event| event.key == KEY_ACME) {
-            match helper.acme.as_mut().and_then(Acme::hear) {
-                Some(wish) => helper.take(wish, &mut pid1)?,
+            match helper.acme.as_mut().and_then(Acme::receive_wish) {
+                Some(wish) => helper.handle_wish(wish, &mut pid1)?,
                 None => helper.acme = None,
             }
         } else if ready.iter().next().is_some() {
             match pid1.receive_one()? {
                 Incoming::Message(request, attached) => {
-                    helper.request(request, attached, &poller)?;
+                    helper.handle_request(request, attached, &poller)?;
                 }
                 Incoming::Ping => {}
                 Incoming::Closed => return Ok(()),
@@ -105,12 +107,15 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     }
 }
 
+/// The directory in an HAProxy's root that holds this node's local files.
 fn directory(instance: &Instance) -> PathBuf {
     format!("/srv/{}{LOCAL}", instance.service).into()
 }
 
 impl Helper {
-    /// Returns the time until this is needed again.
+    /// Polls the servers of each HAProxy: records the chosen servers and the unserved routes, and
+    /// applies the drains. Returns the time until the next poll, or `None` if there is nothing to
+    /// poll yet.
     fn follow_servers(&mut self) -> Option<Duration> {
         let marks = &self.situation.as_ref()?.marks;
         let follow = |instance: &Instance| {
@@ -121,7 +126,7 @@ impl Helper {
             local.chosen.extend(master.iter().flat_map(|master| master.chosen(instance)).flatten());
             let unknown =
                 || instance.compared.values().copied().fold(Unserved::default(), Unserved::and);
-            // The state stays while the master reloads.
+            // While the master reloads, the query fails and the previous counts stay.
             if let Ok(unserved) =
                 master.as_ref().map_or(Ok(unknown()), |master| master.unserved(instance))
             {
@@ -132,6 +137,7 @@ impl Helper {
         self.instances.iter().filter(|instance| !instance.servers.is_empty()).map(follow).min()
     }
 
+    /// Reports to PID 1 how many routes of each group lack servers, if that has changed.
     fn report_servers(&mut self, pid1: &mut Link) -> Result<()> {
         self.unserved.retain(|group, _| {
             self.instances
@@ -147,7 +153,7 @@ impl Helper {
         Ok(())
     }
 
-    fn request(
+    fn handle_request(
         &mut self,
         request: ToProxy,
         attached: Option<OwnedFd>,
@@ -182,8 +188,9 @@ impl Helper {
         Ok(())
     }
 
-    /// Takes a wish, and logs what is new in its report.
-    fn take(&mut self, wish: Wish, pid1: &mut Link) -> Result<()> {
+    /// Adopts and saves a new [`Wish`] of the acme process. Logs each new certificate and each new
+    /// problem in its report.
+    fn handle_wish(&mut self, wish: Wish, pid1: &mut Link) -> Result<()> {
         for new in wish.report.iter().take(kodo_settings::acme::CERTIFICATES) {
             let old = self.wish.report.iter().find(|report| report.proxy == new.proxy);
             let now = kodo_sys::time_of_day::now().as_secs().cast_signed();
@@ -213,7 +220,9 @@ impl Helper {
         Ok(())
     }
 
-    /// Brings the partition and each HAProxy up to date. Returns whether they are.
+    /// Brings the state partition, each HAProxy's local files and the acme process's [`Facts`] up
+    /// to date, as far as possible without waiting. Returns false if something is pending, so that
+    /// another call is needed soon.
     fn advance(&mut self, pid1: &mut Link) -> Result<bool> {
         let Some(situation) = &self.situation else { return Ok(true) };
         let (now, mut is_stored, mut is_read) = (clock::boottime(), true, true);
@@ -224,6 +233,7 @@ impl Helper {
                     Some(&self.wish.state).filter(|state| *is_own && !state.is_empty()),
                 );
                 is_stored = self.store.advance(now, device, state);
+                // Newly read content goes to the acme process. If that fails, it is read again.
                 self.store
                     .content
                     .take_if(|content| !was_read && !acme.send(&ToAcme::State(content.clone())));
@@ -273,7 +283,8 @@ impl Helper {
         Ok(is_loaded && is_read && is_stored && facts == acme.told)
     }
 
-    /// Sends the state of each certificate to the admin process. Returns whether it has it.
+    /// Sends the state of each certificate to the admin process, if it has changed. Returns false
+    /// if the report could not be sent, and must be repeated.
     fn report(&mut self) -> bool {
         let Some((admin, known)) = &mut self.admin else { return true };
         let pending = match &self.acme {

@@ -40,7 +40,8 @@ const MAINTENANCE: u8 = 1;
 pub(super) struct Master(PathBuf);
 
 impl Master {
-    /// That of a service, if it runs.
+    /// Finds the command socket of a service's HAProxy master. Returns `None` if the service does
+    /// not run.
     pub(super) fn of(service: &str) -> Option<Master> {
         let processes =
             fs::read_to_string(format!("/sys/fs/cgroup/services/{service}/cgroup.procs")).ok()?;
@@ -49,6 +50,7 @@ impl Master {
         paths.find(|path| path.exists()).map(Master)
     }
 
+    /// Sends a command to the master over a new connection, and returns its answer.
     fn ask(&self, command: &str) -> Result<String> {
         let (mut stream, mut answer) = (UnixStream::connect(&self.0)?, String::new());
         stream.set_read_timeout(Some(PATIENCE))?;
@@ -58,18 +60,22 @@ impl Master {
         stream.take(ANSWER).read_to_string(&mut answer).map(|_| answer)
     }
 
+    /// Queries the table of servers of one worker. `worker` is a command prefix, such as
+    /// [`NEWEST`].
     fn servers(&self, worker: &str) -> Result<Servers> {
         self.ask(&format!("{worker} {SERVERS}")).map(Servers::from)
     }
 
-    /// For each route that stays on a server: that server, if it takes clients.
+    /// Returns the current server of each route that stays on its server, by route name. A route is
+    /// left out if it has no such server, or if that server is down or in maintenance.
     pub(super) fn chosen(&self, instance: &Instance) -> Result<BTreeMap<String, String>> {
         let mut chosen = BTreeMap::new();
         for (route, _) in instance.exclusive.iter().filter(|(_, stays)| **stays) {
             let (table, servers) =
                 (self.ask(&format!("{NEWEST} show table {route}"))?, self.servers(NEWEST)?);
             let id = table.split_whitespace().find_map(|word| word.strip_prefix("server_id="));
-            let mut rows = servers.rows().filter(|(names, row)| names.0 == route && !is_out(*row));
+            let mut rows =
+                servers.rows().filter(|((backend, _), row)| *backend == route && !is_out(*row));
             let found = rows.find(|(_, row)| Some(row.get("sid")) == id);
             chosen.extend(found.map(|((_, name), _)| (route.clone(), name.to_owned())));
         }
@@ -91,7 +97,8 @@ impl Master {
             let is_regular = endpoint(name)
                 .is_some_and(|server| !instance.emergency.contains(&(route.to_owned(), server)));
             if let Some(unserved) = routes.get_mut(route).filter(|_| is_regular) {
-                // While checks contradict the state, it is followed by their count.
+                // While checks contradict a server's state, its status has their count appended,
+                // as in `UP 1/3`. The server then counts as neither up nor down.
                 unserved.certainly &= u16::from(row.get("status") == "DOWN");
                 unserved.possibly &= u16::from(!["UP", "no check"].contains(&row.get("status")));
             }
@@ -99,8 +106,10 @@ impl Master {
         Ok(routes.into_values().fold(Unserved::default(), Unserved::and))
     }
 
-    /// Brings the drains up to date. Returns the states of the other servers, as a file.
-    fn drain(&self, instance: &Instance, marks: &[u32]) -> Result<String> {
+    /// Drains or resumes each server of the newest worker, as `marks` demands. Returns the content
+    /// of the state file for the next worker, which has the servers that are checked and not
+    /// drained.
+    fn apply_drains(&self, instance: &Instance, marks: &[u32]) -> Result<String> {
         let answer = self.ask(&format!("{NEWEST} show servers state"))?;
         let lines = answer.strip_prefix(NO_STATES).ok_or(std::io::ErrorKind::InvalidData)?.lines();
         let mut states = NO_STATES.to_owned();
@@ -129,16 +138,18 @@ impl Master {
         Ok(states)
     }
 
-    /// Ends the connections to former servers. Returns whether others may need that later.
+    /// Ends the connections to former servers on routes that use one server at a time, in all
+    /// workers. Returns whether an old worker or a backup server has connections, which HAProxy
+    /// would not end by itself.
     fn disconnect(&self, instance: &Instance) -> Result<bool> {
         let (newest, mut is_needed) = (self.servers(NEWEST)?, false);
         let (mut former, mut served) = (BTreeSet::new(), BTreeSet::new());
         let chosen = self.chosen(instance)?;
         let is_backup = |row: Row<'_>| row.get("bck") == "1";
-        for (names @ (route, _), row) in newest.rows() {
+        for (names @ (route, name), row) in newest.rows() {
             let Some(&stays) = instance.exclusive.get(route) else { continue };
             let is_passed_over = match stays {
-                true => chosen.get(route).is_some_and(|server| server != names.1),
+                true => chosen.get(route).is_some_and(|server| server != name),
                 false => is_backup(row) && served.contains(route),
             };
             if is_out(row) || is_passed_over {
@@ -164,6 +175,7 @@ impl Master {
         Ok(is_needed)
     }
 
+    /// Closes all sessions that one worker has with a server of a route.
     fn end_sessions(&self, worker: &str, route: &str, server: &str) -> Result<()> {
         if worker == NEWEST {
             return self
@@ -184,25 +196,29 @@ impl Master {
     }
 }
 
+/// Whether a server is down or in maintenance.
 fn is_out(server: Row<'_>) -> bool {
     server.is_down() || server.get("status").starts_with("MAINT")
 }
 
-/// The inverse of [`kodo_config::haproxy::server_name`].
+/// Parses the name of a server in HAProxy. The inverse of [`kodo_config::haproxy::server_name`].
 fn endpoint(name: &str) -> Option<Endpoint> {
     let (address, port) = name.rsplit_once(':')?;
     Some(SocketAddr::new(address.parse().ok()?, port.parse().ok()?).into())
 }
 
-/// Takes one look at an HAProxy, whose local files are in `directory`. Returns the time until the next.
+/// Polls one HAProxy: applies the drains, saves the servers' states in `directory`, and ends the
+/// connections to former servers. `master` is `None` if HAProxy does not run. Returns the time
+/// until the next poll.
 pub(super) fn follow(
     master: Option<&Master>,
     directory: &Path,
     instance: &Instance,
     marks: &[u32],
 ) -> Duration {
-    // A master that reloads does not answer, and the saved states are for just that moment.
-    let states = master.map_or(Ok(NO_STATES.to_owned()), |master| master.drain(instance, marks));
+    // A master that reloads does not answer. The file then stays, because the new worker reads it.
+    let states =
+        master.map_or(Ok(NO_STATES.to_owned()), |master| master.apply_drains(instance, marks));
     let path = directory.join(SERVER_STATES);
     if let Ok(states) = states
         && fs::read_to_string(&path).ok().as_ref() != Some(&states)

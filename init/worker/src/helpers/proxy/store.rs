@@ -22,7 +22,9 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// Reads the partition, and then writes `state` if there is one. Returns whether that is done.
+    /// Advances the work on the disk without waiting: first reads the partition, and then writes
+    /// `state` if it is given and differs. Returns true when nothing is left to do. A failure is
+    /// recorded in `trouble`, and retried later.
     pub(super) fn advance(&mut self, now: Duration, device: &str, state: Option<&Vec<u8>>) -> bool {
         let was_read = self.content.is_some();
         match self.job.take_if(|job| job.is_finished()).and_then(|job| job.join().ok()) {
@@ -38,6 +40,7 @@ impl Store {
                 .content
                 .as_ref()
                 .is_some_and(|content| state.is_none_or(|state| state == content));
+        // No write starts in the call that completes the read, so the caller sees the content.
         if !is_done
             && self.job.is_none()
             && now >= self.due_at

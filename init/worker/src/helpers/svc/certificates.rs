@@ -17,12 +17,15 @@ const INTERVAL: Duration = Duration::from_secs(600);
 /// A service that was started or has new files, with its root.
 pub(super) type Changed = (ServiceId, PathBuf);
 
+/// Starts the thread, and returns the channel on which it learns of changed services.
 pub(super) fn start(pid1: Link) -> Result<Sender<Changed>> {
     let (sender, changes) = mpsc::channel();
     std::thread::Builder::new().spawn(move || serve(pid1, &changes))?;
     Ok(sender)
 }
 
+/// Reports to PID 1 the days that each known service's certificates have left: [`SETTLE`] after the
+/// last change, and then every [`INTERVAL`]. Ends when the channel is closed.
 fn serve(mut pid1: Link, changes: &Receiver<Changed>) -> Result<()> {
     // A large site has many directories.
     let _ = kodo_sys::schedule::yield_to_others();

@@ -41,6 +41,7 @@ impl Tree {
         Tree { root }
     }
 
+    /// The parent cgroup of all services.
     pub(super) fn services(&self) -> PathBuf {
         self.root.join("services")
     }
@@ -101,7 +102,8 @@ impl Tree {
         Cgroup::make(self.services().join(name), bounds)
     }
 
-    /// Makes the cgroup of one of the node's own processes, if the table gives it one.
+    /// Makes the cgroup of one of the node's own processes. Returns `None` if the table of
+    /// processes sets no limits for it.
     pub(super) fn make_own(&self, process: Process) -> Option<Result<Cgroup>> {
         let (spec, limits) = (process.spec(), process.spec().limits()?);
         let listens = matches!(spec.share, Share::Restrained(_));
@@ -117,8 +119,9 @@ fn limit(directory: &Path, file: &str, value: impl Display) -> Result<()> {
     if path.exists() { fs::write(path, value.to_string()) } else { Ok(()) }
 }
 
-/// The last number of the line that begins with `key` in a file of a cgroup.
-pub(super) fn figure(cgroup: &Path, file: &str, key: &str) -> Option<u64> {
+/// Reads a number from a file of a cgroup: the last field of the first line that begins with `key`.
+/// An empty key selects the first line. Returns `None` if there is no such number, as for `max`.
+pub(super) fn read_number(cgroup: &Path, file: &str, key: &str) -> Option<u64> {
     let text = fs::read_to_string(cgroup.join(file)).ok()?;
     let line = text.lines().find(|line| line.starts_with(key))?;
     line.rsplit([' ', '=']).next()?.parse().ok()
@@ -134,6 +137,7 @@ pub(super) struct Cgroup {
 }
 
 impl Cgroup {
+    /// Creates or reopens the cgroup at `path`, and sets its limits.
     fn make(path: PathBuf, bounds: Bounds) -> Result<Cgroup> {
         fs::create_dir_all(&path)?;
         // Half a service is worse than none, so the kernel kills all of it, and the supervisor
@@ -156,13 +160,15 @@ impl Cgroup {
         limit(&self.path, "cpu.max", format_args!("{} {CPU_PERIOD}", most(quota)))
     }
 
-    /// Confines it to the NUMA node of the first NIC in use, or frees it. Costs nothing on a machine with one node.
-    pub(super) fn place(&self, near_nic: bool) -> Result<()> {
+    /// With `near_nic`, restricts the cgroup to the processors of the NUMA node of the first NIC
+    /// that is up, preferring LAN ports. Otherwise, or on a machine with one NUMA node, allows all
+    /// processors.
+    pub(super) fn set_cpuset(&self, near_nic: bool) -> Result<()> {
         let links =
             fs::read_dir("/sys/class/net").into_iter().flatten().flatten().filter(|_| near_nic);
         let near = links.filter_map(|link| {
             let read = |file| fs::read_to_string(link.path().join(file)).unwrap_or_default();
-            // Its lowest flag is IFF_UP.
+            // The flags are hexadecimal, and their lowest bit is IFF_UP.
             let is_used = read("flags").trim().ends_with(['1', '3']);
             // The NIC of a bond or a VLAN has no alias.
             let rank = (!read("ifalias").starts_with("lan"), read("ifalias"), link.file_name());

@@ -7,7 +7,7 @@ use kodo_processes::{Process, spawn};
 use kodo_sys::threads::{self, Doing};
 use kodo_sys::{Result, process};
 
-use super::cgroup::{Cgroup, Tree, figure};
+use super::cgroup::{Cgroup, Tree, read_number};
 
 /// Processor time in which any child answers, unless it spins.
 const ANSWER: Duration = Duration::from_secs(2);
@@ -26,11 +26,13 @@ impl OwnChild {
         OwnChild { which, main: None, cgroup: None, used_when_late: Duration::ZERO }
     }
 
-    /// Whether a child that does not answer waits for a processor, and has had too little of one.
+    /// Whether a child whose answer is overdue only lacks processor time: it is runnable, and has
+    /// used less than [`ANSWER`] since it became late. `first` is true for the first overdue answer
+    /// in a row, and starts that measurement.
     pub(super) fn is_starved(&mut self, first: bool) -> bool {
         let Some(cgroup) = &self.cgroup else { return false };
         let used =
-            Duration::from_micros(figure(&cgroup.path, "cpu.stat", "usage_usec").unwrap_or(0));
+            Duration::from_micros(read_number(&cgroup.path, "cpu.stat", "usage_usec").unwrap_or(0));
         if first {
             self.used_when_late = used;
         }
@@ -46,8 +48,9 @@ impl OwnChild {
         self.main.as_ref().map(|main| main.pidfd.as_fd())
     }
 
-    /// Its main process has ended. Returns which child it was.
-    pub(super) fn ended(&mut self) -> Process {
+    /// Handles the exit of the child's main process by killing its other processes. Returns which
+    /// child it is.
+    pub(super) fn handle_exit(&mut self) -> Process {
         self.main = None;
         self.kill();
         self.which

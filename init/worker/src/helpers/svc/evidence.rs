@@ -13,7 +13,7 @@ use kodo_sys::sockets::{self, Socket, State};
 use kodo_sys::threads::{self, Doing};
 use kodo_sys::{Result, clock};
 
-use super::cgroup::figure;
+use super::cgroup::read_number;
 
 /// Limit for an answer of the kernel.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -44,9 +44,11 @@ pub(super) struct Sample {
     datagrams: Option<u64>,
 }
 
-fn datagrams(user: u32) -> Option<u64> {
+/// Returns how many UDP datagrams the whole node has sent, or `None` if `user` has no UDP socket.
+fn sent_datagrams(user: u32) -> Option<u64> {
     let read = |name| std::fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default();
     let number = |line: &str, at| line.split_ascii_whitespace().nth(at)?.parse::<u64>().ok();
+    // Column 7 is the socket's user, and column 4 of `Udp:` is `OutDatagrams`.
     (read("udp") + &read("udp6")).lines().find(|line| number(line, 7) == Some(user.into()))?;
     let sent = |name, key, at| {
         read(name).lines().filter(|line| line.starts_with(key)).find_map(|line| number(line, at))
@@ -58,11 +60,11 @@ impl Sample {
     /// Samples the service with this cgroup and user. `checks` is the health checks' cgroup.
     pub(super) fn take(cgroup: &Path, checks: &Path, user: u32) -> Result<Sample> {
         let time =
-            |cgroup, file, key| Duration::from_micros(figure(cgroup, file, key).unwrap_or(0));
+            |cgroup, file, key| Duration::from_micros(read_number(cgroup, file, key).unwrap_or(0));
         let waited = |cgroup, file| time(cgroup, file, "full");
         Ok(Sample {
             connections: clients(|listener| listener.user == Some(user))?,
-            datagrams: datagrams(user),
+            datagrams: sent_datagrams(user),
             at: clock::boottime(),
             used: time(cgroup, "cpu.stat", "usage_usec"),
             starved: waited(cgroup, "cpu.pressure"),
@@ -72,6 +74,7 @@ impl Sample {
         })
     }
 
+    /// Finds the connection whose socket has this cookie.
     fn find(&self, cookie: u64) -> Option<&Socket> {
         let at =
             self.connections.binary_search_by_key(&cookie, |connection| connection.cookie).ok()?;
@@ -79,7 +82,8 @@ impl Sample {
     }
 }
 
-/// The connections to the ports of some listeners, but not those to a proxy's command sockets.
+/// Returns the connections to the ports of the `selected` listeners, sorted by cookie. Those to a
+/// proxy's command sockets, on IPv4 loopback addresses other than 127.0.0.1, are left out.
 fn clients(selected: impl Fn(&Socket) -> bool) -> Result<Vec<Socket>> {
     let is_private = |address: IpAddr| {
         address.is_ipv4() && address.is_loopback() && address != Ipv4Addr::LOCALHOST
@@ -121,6 +125,7 @@ struct Traffic {
     abandoned: u32,
 }
 
+/// Counts a service's connections by what it did with them between two samples.
 fn traffic(before: &Sample, after: &Sample) -> Traffic {
     let mut count = Traffic::default();
     for new in &after.connections {
@@ -150,7 +155,9 @@ fn traffic(before: &Sample, after: &Sample) -> Traffic {
     count
 }
 
-/// Judges a service by two samples. `fruitless` is its processor time since it last served.
+/// Decides from two samples why a service has failed its health check with this symptom.
+/// `fruitless` is the processor time that it has used since it last served a client. The first
+/// matching rule decides.
 pub(super) fn judge(
     symptom: Symptom,
     before: &Sample,
@@ -163,10 +170,10 @@ pub(super) fn judge(
     let any = |doing| after.threads.contains(&doing);
     let running = after.threads.iter().filter(|doing| **doing == Doing::Runs).count();
     let started = after.threads.len().saturating_sub(before.threads.len());
-    let works = grown(|sample| sample.used) * 10 >= window * 3 || fruitless >= SPIN;
+    let is_busy = grown(|sample| sample.used) * 10 >= window * 3 || fruitless >= SPIN;
     let sent =
         after.datagrams.zip(before.datagrams).map_or(0, |(new, old)| new.saturating_sub(old));
-    let answers = !grown(|sample| sample.used).is_zero()
+    let answers_udp = !grown(|sample| sample.used).is_zero()
         && u128::from(sent) * 1000 > u128::from(DATAGRAMS) * window.as_millis();
     let connections = count.held;
     let (serving, full) = (Finding::Serving { connections }, Finding::Full { connections });
@@ -178,13 +185,13 @@ pub(super) fn judge(
         Symptom::Silent if count.written + count.passed > 0 => serving,
         _ if any(Doing::Stopped) => Finding::Stopped,
         // Other processes may have sent these datagrams, so `busy_timeout` must apply.
-        _ if answers => full,
+        _ if answers_udp => full,
         // Closing thousands of connections takes seconds.
         _ if count.closed >= CROWD => full,
         _ if running.max(started) >= CROWD as usize && fruitless < CROWD_SPIN => Finding::Starved,
         // What it writes to a client that has given up leaves no trace, but the end of the connection does.
-        _ if works && count.closed > 0 => full,
-        _ if works => Finding::Spinning,
+        _ if is_busy && count.closed > 0 => full,
+        _ if is_busy => Finding::Spinning,
         _ if grown(|sample| sample.starved) * 2 >= window => Finding::Starved,
         _ if grown(|sample| sample.stalled) * 2 >= window => Finding::Stalled,
         _ if after.threads.iter().all(|doing| *doing == Doing::Locked) => Finding::Stuck,

@@ -15,7 +15,7 @@ use kodo_processes::svc::FromSvc;
 use kodo_sys::threads::{self, Doing};
 use kodo_sys::{Result, clock};
 
-use super::cgroup::{Tree, figure};
+use super::cgroup::{Tree, read_number};
 use super::evidence::{Sample, judge};
 use crate::helpers::Index;
 
@@ -60,6 +60,8 @@ struct Examiner {
 }
 
 impl Examiner {
+    /// Handles tasks until their channel is closed. Sends the result of each examination to PID 1,
+    /// and the use of limits to the admin process every [`MEASURE`].
     fn serve(&mut self, tasks: &Receiver<Task>) -> Result<()> {
         let mut due = clock::boottime() + MEASURE;
         let (mut is_loaded, mut admin) = (false, None);
@@ -81,13 +83,15 @@ impl Examiner {
                 }
             }
             let now = clock::boottime();
-            // After the boot, and before the node is busy. A failure shows in the examination.
+            // Load the module after the boot, but before the node is busy. A failure shows in the
+            // examination.
             if !is_loaded && (now >= due || !wanted.is_empty()) {
                 is_loaded = true;
                 let _ = Index::of_this_kernel().load_with_dependencies("tcp_diag");
             }
             self.last.retain(|(_, sample, _)| now < sample.at + RECENT);
-            // A check that was not run says nothing about its service. PID 1 restarts that process.
+            // If the process that runs the checks is stopped, their failures prove nothing about
+            // the services. PID 1 restarts that process.
             wanted.retain(|_| !threads::of(&self.tree.checks()).contains(&Doing::Stopped));
             for (id, symptom) in wanted {
                 let message = match self.examine(id, symptom) {
@@ -107,6 +111,8 @@ impl Examiner {
         }
     }
 
+    /// Judges a service by two samples that are at least [`WINDOW`] apart, and sleeps if necessary.
+    /// The last sample of a recent examination serves as the first one.
     fn examine(&mut self, id: ServiceId, symptom: Symptom) -> Result<Finding> {
         let subject = self.subjects.get(usize::from(id.0)).ok_or(std::io::ErrorKind::NotFound)?;
         let sample = || Sample::take(&subject.cgroup, &self.tree.checks(), subject.user);
@@ -128,28 +134,31 @@ impl Examiner {
         Ok(finding)
     }
 
-    /// The use of every limit of the services that run.
+    /// Measures how much of its limits on open files, processes and memory each running service
+    /// uses, and the memory of all services together.
     fn limits(&self) -> Vec<Limit> {
-        let mut all = Vec::from_iter(memory(&self.tree.services(), ""));
+        let mut all = Vec::from_iter(memory_use(&self.tree.services(), ""));
         for Subject { name, cgroup, open_files, .. } in &self.subjects {
             let processes = fs::read_to_string(cgroup.join("cgroup.procs")).unwrap_or_default();
             // The size of that directory is the number of open files.
             let open = |pid| Some(fs::metadata(format!("/proc/{pid}/fd")).ok()?.len());
             let Some(open) = processes.lines().filter_map(open).max() else { continue };
             all.push(Limit::new(LimitKind::OpenFiles, name, open, *open_files));
-            let pids = figure(cgroup, "pids.current", "").zip(figure(cgroup, "pids.max", ""));
+            let pids =
+                read_number(cgroup, "pids.current", "").zip(read_number(cgroup, "pids.max", ""));
             all.extend(pids.map(|(used, most)| Limit::new(LimitKind::Processes, name, used, most)));
-            all.extend(memory(cgroup, name));
+            all.extend(memory_use(cgroup, name));
         }
         all
     }
 }
 
-/// The memory of a cgroup that has a limit, without the cache that the kernel can drop.
-fn memory(cgroup: &std::path::Path, service: &str) -> Option<Limit> {
-    let most = figure(cgroup, "memory.max", "")?;
+/// Measures a cgroup's memory against its limit, without the cache that the kernel can drop.
+/// Returns `None` if it has no limit.
+fn memory_use(cgroup: &std::path::Path, service: &str) -> Option<Limit> {
+    let most = read_number(cgroup, "memory.max", "")?;
     let cache = ["active_file", "inactive_file", "slab_reclaimable"];
-    let cache: u64 = cache.iter().filter_map(|key| figure(cgroup, "memory.stat", key)).sum();
-    let used = figure(cgroup, "memory.current", "")?.saturating_sub(cache);
+    let cache: u64 = cache.iter().filter_map(|key| read_number(cgroup, "memory.stat", key)).sum();
+    let used = read_number(cgroup, "memory.current", "")?.saturating_sub(cache);
     Some(Limit::new(LimitKind::Memory, service, used, most))
 }

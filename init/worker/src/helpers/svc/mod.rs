@@ -157,9 +157,9 @@ impl Helper {
                     user: service.setup.identity.user,
                     open_files: service.setup.open_files,
                 };
-                self.assign(Task::Setup(self.services.iter().map(subject).collect()))
+                self.send_to_examiner(Task::Setup(self.services.iter().map(subject).collect()))
             }
-            ToSvc::Examine(id, symptom) => self.assign(Task::Examine(id, symptom)),
+            ToSvc::Examine(id, symptom) => self.send_to_examiner(Task::Examine(id, symptom)),
             ToSvc::Overdue { child, first } => {
                 let starved = self.children[child as usize].is_starved(first);
                 self.pid1.send(&FromSvc::Late { child, starved })
@@ -191,7 +191,7 @@ impl Helper {
             }
             ToSvc::Observer(_) => {
                 self.observers.admin = descriptor.map(Link::from);
-                self.assign(Task::Admin(
+                self.send_to_examiner(Task::Admin(
                     self.observers.admin.as_ref().map(Link::try_clone).transpose()?,
                 ))
             }
@@ -209,12 +209,13 @@ impl Helper {
         }
     }
 
-    fn assign(&self, task: Task) -> Result<()> {
+    fn send_to_examiner(&self, task: Task) -> Result<()> {
         let examiner = self.examiner.as_ref();
         examiner.map_or(Ok(()), |examiner| examiner.send(task).map_err(std::io::Error::other))
     }
 
-    /// Has a service's certificates read soon.
+    /// Asks the certificates thread to read a service's certificates soon, and starts that thread
+    /// if necessary. Does nothing for a service whose certificates are not watched.
     fn read_certificates(&mut self, id: ServiceId) -> Result<()> {
         let service = self.services.get(usize::from(id.0));
         let Some(root) = service
@@ -314,6 +315,8 @@ impl Helper {
         Ok(())
     }
 
+    /// Starts one of the node's own processes, with `channel` as its link to PID 1. A failure is
+    /// reported to PID 1 as the end of that child.
     fn start_child(&mut self, child: Process, channel: Option<OwnedFd>) -> Result<()> {
         let started = match channel {
             Some(channel) => self.children[child as usize].start(&self.tree, &channel),
@@ -356,7 +359,9 @@ impl Helper {
         }
     }
 
-    /// Completes the kill of a service whose processes need long to exit, as large ones do.
+    /// Reports an overdue kill as done although the service's processes are still exiting, which
+    /// takes long for large ones. If a thread is in uninterruptible sleep, checks again later
+    /// instead.
     fn end_long_kill(&mut self, position: usize, now: Duration) -> Result<()> {
         let service = &mut self.services[position];
         let Some((token, _)) = service.killed.take_if(|(_, due)| now >= *due) else {
@@ -373,13 +378,15 @@ impl Helper {
         self.done(token, Ok(()))
     }
 
+    /// Handles the exit of a service's main process: reports its last output and its exit to PID 1,
+    /// and fails a start that still waits for its readiness.
     fn main_ended(&mut self, position: usize, exit: Exit) -> Result<()> {
         self.hang_up_talk(position)?;
         self.services[position].main_ended();
         let id = ServiceId(u8::try_from(position).unwrap_or(u8::MAX));
         // Its last output is reported before its end.
         self.output(position)?;
-        if let Some(text) = self.services[position].memory_kill() {
+        if let Some(text) = self.services[position].take_oom_message() {
             self.trouble(&text)?;
         }
         self.pid1.send(&FromSvc::LastOutput(self.observers.last.clone()))?;
@@ -415,7 +422,7 @@ impl Helper {
                     }
                 }
             } else if let Some(child) = self.children.iter_mut().find(|child| child.is_main(pid)) {
-                let which = child.ended();
+                let which = child.handle_exit();
                 let why = match ended {
                     Ended::Code(code) => format!("exit status {code}"),
                     Ended::Signal(signal) => format!("signal {signal}"),

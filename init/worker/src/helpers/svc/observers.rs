@@ -20,7 +20,9 @@ pub(super) struct Observers {
 }
 
 impl Observers {
-    /// Passes on a line, after `dropped` lost ones. False if the API did not take it.
+    /// Sends a line of a service's output to the console and the admin process, and remembers it in
+    /// `last`. `dropped` is the number of lines that were lost before it. Returns false if sending
+    /// to the admin process fails.
     pub(super) fn output(&mut self, service: &str, line: &str, dropped: u32) -> bool {
         let lost = match dropped {
             0 => String::new(),

@@ -25,7 +25,7 @@ use kodo_sys::root::{Home, Root};
 use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::threads::{self, Doing};
 
-use super::cgroup::{Cgroup, Tree, figure};
+use super::cgroup::{Cgroup, Tree, read_number};
 use super::output::Lines;
 use super::talk::Talk;
 use crate::helpers::volume::MOUNTED;
@@ -148,8 +148,9 @@ impl Service {
         if self.main.is_some() {
             return Ok(false);
         }
+        let near_nic = self.setup.root.as_ref().is_some_and(|root| root.stays_near_nic);
         // A failure only costs speed.
-        let _ = self.cgroup.place(self.setup.root.as_ref().is_some_and(|root| root.stays_near_nic));
+        let _ = self.cgroup.set_cpuset(near_nic);
         if !self.cgroup.is_empty() {
             return Err(std::io::Error::from_raw_os_error(EBUSY));
         }
@@ -257,9 +258,10 @@ impl Service {
         .start()
     }
 
-    /// Tells the main process that it is promoted, for this reason, or demoted. `token` is answered
-    /// when it has taken the role. If a hook tells it, returns the descriptor that signals the end
-    /// of the hook.
+    /// Promotes the service for the given reason, or demotes it if `promoted` is `None`, through
+    /// its agent or its hook. `token` is answered when the service has taken the role. For a hook,
+    /// returns the descriptor that signals its exit. Fails with `EBUSY` during another change of
+    /// role.
     pub(super) fn send_role(
         &mut self,
         token: Token,
@@ -268,8 +270,8 @@ impl Service {
         if let Some(talk) = &mut self.talk {
             return talk.send_role(token, promoted.is_some()).map(|()| None);
         }
-        let tells = |purpose: Purpose| matches!(purpose, Purpose::Role(..));
-        if self.companions.iter().any(|(purpose, _)| tells(*purpose)) {
+        let is_role_hook = |purpose: Purpose| matches!(purpose, Purpose::Role(..));
+        if self.companions.iter().any(|(purpose, _)| is_role_hook(*purpose)) {
             return Err(ActError::Errno(EBUSY));
         }
         self.accompany(Purpose::Role(token, promoted))?;
@@ -343,18 +345,20 @@ impl Service {
         (self.main, self.words, self.roles) = (None, None, None);
     }
 
-    /// The message if the kernel has killed the service for lack of memory since the last call.
-    pub(super) fn memory_kill(&mut self) -> Option<String> {
-        let event = |key| figure(&self.cgroup.path, "memory.events", key).unwrap_or(0);
-        let events = [event("oom_kill "), event("oom ")];
-        let [kills, at_own_limit] = std::mem::replace(&mut self.memory_events, events);
-        let cause = match events[1] > at_own_limit {
+    /// Returns a message for the log if the kernel has killed the service for lack of memory since
+    /// the last call.
+    pub(super) fn take_oom_message(&mut self) -> Option<String> {
+        let event = |key| read_number(&self.cgroup.path, "memory.events", key).unwrap_or(0);
+        let (kills, limit_hits) = (event("oom_kill "), event("oom "));
+        let [old_kills, old_limit_hits] =
+            std::mem::replace(&mut self.memory_events, [kills, limit_hits]);
+        let cause = match limit_hits > old_limit_hits {
             true => "it has reached its limit: raise `memory`, unless it leaks",
             false => {
                 "the services have used all of it: see `kodo processes`, and set `memory` or add some"
             }
         };
-        (events[0] > kills)
+        (kills > old_kills)
             .then(|| format!("service {} was killed for lack of memory; {cause}", self.setup.name))
     }
 

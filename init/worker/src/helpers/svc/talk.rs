@@ -44,6 +44,8 @@ impl Talk {
         self.send(ToAgent::Probe(token)).map_err(|_| ProbeError::Refused)
     }
 
+    /// Asks the agent to promote or demote the service. Its answer will carry `token`. Fails with
+    /// `EBUSY` while an earlier change of role is unanswered.
     pub(super) fn send_role(&mut self, token: Token, promoted: bool) -> Result<(), ActError> {
         if self.turn.is_some() {
             return Err(ActError::Errno(EBUSY));

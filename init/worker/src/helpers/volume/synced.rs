@@ -38,7 +38,8 @@ const ROOT: &str = "/run/sync";
 const PROGRAM: &str = "/worker";
 const HOME: &str = "/home";
 
-/// The child: does the rounds that its parent asks for.
+/// Runs the unprivileged child process: performs each round of synchronization that its parent
+/// requests, and answers with the result and the source of any new version.
 pub(crate) fn child(mut parent: Link) -> Result<()> {
     let Some((SyncSetup { size, peers, .. }, _)) = parent.receive()? else { return Ok(()) };
     let port = peers.first().map_or(0, SocketAddr::port);

@@ -55,7 +55,7 @@ fn explanations_agree_with_nftables() {
     let names = script::counters(&rules);
     let measure =
         || {
-            let counts = node.enter(counts).unwrap();
+            let counts = node.enter(read_counters).unwrap();
             Vec::from_iter(rules.iter().zip(&names).map(|(rule, name)| {
                 if rule.chain == Chain::RawOutput { 0 } else { counts[name][0] }
             }))

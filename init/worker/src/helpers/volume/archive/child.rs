@@ -285,6 +285,8 @@ impl Worker {
     }
 }
 
+/// Packs the files below `root` into an archive, and passes it to `report` piece by piece, each
+/// with the estimated total size.
 fn export(root: &Path, report: impl Fn(News) -> Result<()>) -> Result<Summary> {
     let before = pack::survey(root)?;
     let pieces = Outgoing(|piece| report(News::Piece(piece, before.bytes)));

@@ -343,7 +343,8 @@ impl Mirror {
         }
     }
 
-    /// Reports the copy here to PID 1, if something has changed.
+    /// Reports to PID 1 the state of this node's replica, and whether a question of the kernel
+    /// waits for an answer, if that has changed.
     fn publish(&self, state: &mut State) {
         let status = CopyStatus { state: state.copy, asks: !state.questions.is_empty() };
         let news = Some((status, state.number));
