@@ -99,7 +99,11 @@ impl Node {
 
     /// The names of the other nodes that run this program, and are alive.
     fn live_peers(&self, known: &Known) -> impl Iterator<Item = &String> {
-        self.setup.peers.iter().map(|(name, _)| name).filter(|peer| known.facts.peers.contains(peer))
+        self.setup
+            .peers
+            .iter()
+            .map(|(name, _)| name)
+            .filter(|peer| known.facts.peers.contains(peer))
     }
 
     /// Whether every live peer had this node's current state at the last exchange.
@@ -163,7 +167,9 @@ impl Node {
         let former = record.issued_for(self.subject(wanted)).map(|issued| &*issued.pem);
         let identity = authority::order(&account, &wanted.names, former).await?;
         let life = (identity.validity().from, identity.validity().until);
-        self.change_record(wanted, |record, subject| record.succeed(now(), subject, life, identity.pem()));
+        self.change_record(wanted, |record, subject| {
+            record.succeed(now(), subject, life, identity.pem())
+        });
         // Each change of the thumbprint reloads the proxy.
         if self.due_certificate(&self.known.borrow()).is_none() {
             self.change(|known| known.thumbprint.clear());
@@ -178,7 +184,10 @@ async fn renew(node: Arc<Node>) -> Result<()> {
     loop {
         node.wait_until(LOOK, |known| node.due_certificate(known).is_some()).await;
         // Another node may have the certificate, or know of a wait.
-        node.wait_until(PATIENCE, |known| node.is_shared(known) || node.due_certificate(known).is_none()).await;
+        node.wait_until(PATIENCE, |known| {
+            node.is_shared(known) || node.due_certificate(known).is_none()
+        })
+        .await;
         let Some(wanted) = node.due_certificate(&node.known.borrow()) else { continue };
         if let Err(why) = node.order(&client, wanted).await {
             let earliest = client.retry_at.swap(0, Ordering::Relaxed).max(now() + FIRST_WAIT);

@@ -44,8 +44,11 @@ pub(crate) async fn serve(node: Arc<Node>) -> Result<()> {
     let listener = TcpListener::bind(&any[..]).await?;
     loop {
         let Ok((mut stream, from)) = listener.accept().await else { continue };
-        if let Some((peer, _)) =
-            node.setup.peers.iter().find(|(_, addresses)| addresses.contains(&from.ip().to_canonical()))
+        if let Some((peer, _)) = node
+            .setup
+            .peers
+            .iter()
+            .find(|(_, addresses)| addresses.contains(&from.ip().to_canonical()))
         {
             // After a failure, the other node tries again.
             let _ = timeout(PATIENCE, async {

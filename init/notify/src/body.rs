@@ -17,7 +17,9 @@ pub(crate) fn of(hook: &Webhook, alert: &Alert) -> Value {
             json!({ "content": summary_as_code(alert), "allowed_mentions": { "parse": [] } })
         }
         // `<` begins a link or a mention, and cannot be escaped.
-        WebhookFormat::GoogleChat => json!({ "text": summary_as_code(alert).replace('<', "\u{2039}") }),
+        WebhookFormat::GoogleChat => {
+            json!({ "text": summary_as_code(alert).replace('<', "\u{2039}") })
+        }
         WebhookFormat::PagerDuty => pager_duty(hook, alert),
         WebhookFormat::Alertmanager => alertmanager(alert),
     }

@@ -67,7 +67,9 @@ impl Collector {
 
     /// Whether [`Collector::close`] needs the events of the other nodes.
     pub(crate) fn needs_peer_events(&self) -> bool {
-        self.has(EventKind::SplitBrain) || self.has(EventKind::Failover) || self.stop_after_failure().is_some()
+        self.has(EventKind::SplitBrain)
+            || self.has(EventKind::Failover)
+            || self.stop_after_failure().is_some()
     }
 
     /// The batch's first event in which a group stopped after one of this node's services had
@@ -88,7 +90,9 @@ impl Collector {
                 .is_some_and(|holder| *holder != status.node)
         };
         let mut failovers = self.batch.iter().filter(|event| event.kind == EventKind::Failover);
-        self.stop_after_failure().filter(has_moved).is_some_and(|stop| !was_taken_over(stop, others))
+        self.stop_after_failure()
+            .filter(has_moved)
+            .is_some_and(|stop| !was_taken_over(stop, others))
             || failovers.any(|failover| {
                 is_alive(status, &failover.peer)
                     && event_of_former_node(failover, EventKind::GroupStopped, others).is_none()
@@ -113,7 +117,8 @@ impl Collector {
         if now - first < limits::SERVER_WAIT && self.worst_rank() == rank(EventKind::ServerDown) {
             return None;
         }
-        let is_failover = self.stop_after_failure().is_some_and(|stop| was_taken_over(stop, others));
+        let is_failover =
+            self.stop_after_failure().is_some_and(|stop| was_taken_over(stop, others));
         self.arrived = None;
         let batch = std::mem::take(&mut self.batch);
         let mut causes = Vec::new();
@@ -213,7 +218,11 @@ fn was_taken_over(stop: &Event, others: &[Event]) -> bool {
 }
 
 /// The newest event of a kind that the formerly active node logged around a failover.
-fn event_of_former_node<'e>(failover: &Event, kind: EventKind, others: &'e [Event]) -> Option<&'e Event> {
+fn event_of_former_node<'e>(
+    failover: &Event,
+    kind: EventKind,
+    others: &'e [Event],
+) -> Option<&'e Event> {
     others.iter().rfind(|other| {
         other.kind == kind && other.node == failover.peer && is_near(other, failover)
     })

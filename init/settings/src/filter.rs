@@ -135,7 +135,8 @@ impl Translations {
     /// which the flow leaves.
     #[must_use]
     pub fn sources(&self, from: IpAddr, to: IpAddr) -> Vec<IpAddr> {
-        let applies = |rule: &&SourceNat| any_contains(&rule.from, from) && !any_contains(&rule.except, to);
+        let applies =
+            |rule: &&SourceNat| any_contains(&rule.from, from) && !any_contains(&rule.except, to);
         self.sources.iter().filter(applies).map(|rule| rule.address).collect()
     }
 }

@@ -95,8 +95,9 @@ fn connections_task(
     Selection { address, port, protocol, kind, limit }: &Selection,
 ) -> Result<ConnectionsTask, Failure> {
     let network = address.as_ref().map(|text| {
-        let wrong =
-            || bad_request(format!("{text:?} is neither an address nor a network such as 10.1.0.0/24"));
+        let wrong = || {
+            bad_request(format!("{text:?} is neither an address nor a network such as 10.1.0.0/24"))
+        };
         Network::read(text).map(|network| network.0).ok_or_else(wrong)
     });
     let protocol = protocol.as_deref().map(protocol_number).transpose().map_err(bad_request)?;
@@ -145,8 +146,10 @@ async fn delete(reader: Reader, Posted(selection): Posted<Selection>) -> Result<
     if selection.address.is_none() && selection.port.is_none() {
         return refused("this would delete all flows", "select them by address or port");
     }
-    let task =
-        connections_task(&reader.app, &Selection { kind: Some(ConnectionKind::Flow), ..selection.clone() })?;
+    let task = connections_task(
+        &reader.app,
+        &Selection { kind: Some(ConnectionKind::Flow), ..selection.clone() },
+    )?;
     let words =
         [selection.protocol, selection.address, selection.port.map(|port| format!("port {port}"))];
     log_command(
@@ -164,7 +167,9 @@ async fn net_test(reader: Reader, Posted(test): Posted<NetTest>) -> Result<Respo
     let command = match &test {
         NetTest::Ping { host, count: 1..=100, size: ..=9000, .. } => format!("ping {host}"),
         NetTest::Ping { .. } => {
-            return Err(bad_request("a ping has 1 to 100 requests, of at most 9,000 bytes".to_owned()));
+            return Err(bad_request(
+                "a ping has 1 to 100 requests, of at most 9,000 bytes".to_owned(),
+            ));
         }
         NetTest::Connect { host, port, .. } => format!("connect to port {port} of {host}"),
         NetTest::Lookup { host } => format!("look up {host}"),

@@ -170,7 +170,11 @@ async fn simulate(
         "standby" => Event::Standby,
         "online" => Event::Online,
         "maintenance" => Event::Maintenance,
-        other => return Err(bad_request(format!("{other:?} is not move, standby, online or maintenance"))),
+        other => {
+            return Err(bad_request(format!(
+                "{other:?} is not move, standby, online or maintenance"
+            )));
+        }
     };
     let status = app.bare_status().await?;
     let engine =

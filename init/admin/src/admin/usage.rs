@@ -51,7 +51,12 @@ pub(super) async fn watch(app: Arc<App>) {
         let config = app.config();
         let mut all: Vec<Limit> = {
             let told = app.node.told();
-            told.limits.iter().chain(&told.balancing.entries).cloned().chain(kernel_table_limits()).collect()
+            told.limits
+                .iter()
+                .chain(&told.balancing.entries)
+                .cloned()
+                .chain(kernel_table_limits())
+                .collect()
         };
         for proxy in &config.proxies {
             let is_its = |limit: &&Limit| {

@@ -63,9 +63,9 @@ impl Pid1 {
         match self.hear(Process::Proxy) {
             Some((FromProxy::Reload(name), _)) => {
                 let mut services = (0..).map(ServiceId).zip(&self.plan.duties.services);
-                if let Some((id, _)) = services.find(|(_, service)| {
-                    service.as_ref().is_some_and(|setup| setup.name == name)
-                }) {
+                if let Some((id, _)) = services
+                    .find(|(_, service)| service.as_ref().is_some_and(|setup| setup.name == name))
+                {
                     // The helper asks again if the service has not reloaded.
                     self.processes.try_send(Process::Svc, &ToSvc::Reload(id));
                 }

@@ -194,7 +194,8 @@ impl Rules<'_> {
             !covers(&self.other_lans_networks(nat.lan), &nat.inside())
                 || self.other_lans_networks(nat.lan).is_empty()
         };
-        let translated = self.filter.nat.iter().filter(may_stay_on_lan).flat_map(|nat| nat.leaving(node));
+        let translated =
+            self.filter.nat.iter().filter(may_stay_on_lan).flat_map(|nat| nat.leaving(node));
         let invalid = |packets| [vec![Condition::Tracked(Tracking::Invalid)], packets].concat();
         let matches = routed.into_iter().chain(translated).map(invalid).collect();
         self.add(own, "invalid", matches, Action::Drop);

@@ -71,7 +71,8 @@ impl Walk {
         let is_in = |side: &Side, networks: &[Network]| {
             networks.iter().any(|network| network.0.contains(side.choose(from, to).ip()))
         };
-        let has_port = |end: SocketAddr, ports: &[Ports]| Ports(end.port(), end.port()).overlaps_any(ports);
+        let has_port =
+            |end: SocketAddr, ports: &[Ports]| Ports(end.port(), end.port()).overlaps_any(ports);
         match condition {
             Condition::Link(side, links) => side
                 .choose(Some(self.arrives_on), self.leaves_on)

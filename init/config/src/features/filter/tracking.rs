@@ -43,9 +43,11 @@ impl Rules<'_> {
     /// The largest range of ports from 1024 on that source NAT may use on `address`. It avoids the
     /// untracked ports, because replies to those would not be translated.
     pub(super) fn free_ports(&self, address: IpAddr) -> Option<Ports> {
-        let mut taken =
-            [self.untracked_ports(address).concat(), vec![Ports(0, 1023), Ports(u16::MAX, u16::MAX)]]
-                .concat();
+        let mut taken = [
+            self.untracked_ports(address).concat(),
+            vec![Ports(0, 1023), Ports(u16::MAX, u16::MAX)],
+        ]
+        .concat();
         taken.sort();
         let gaps = taken.windows(2).map(|pair| {
             let (Ports(_, end), Ports(next, _)) = (pair[0], pair[1]);
@@ -87,8 +89,10 @@ impl Rules<'_> {
         ] {
             self.chain = chain;
             for address in &tracked {
-                let (vip, [tcp, udp]) =
-                    (Condition::Address(own, vec![(*address).into()]), self.untracked_ports(*address));
+                let (vip, [tcp, udp]) = (
+                    Condition::Address(own, vec![(*address).into()]),
+                    self.untracked_ports(*address),
+                );
                 let listeners =
                     [(IpProtocol::TCP, tcp), (IpProtocol::UDP, udp)].map(|(protocol, ports)| {
                         vec![vip.clone(), Condition::Port(protocol, own, ports)]

@@ -83,8 +83,8 @@ pub(super) fn of_rule(rule: &WrittenRule, cluster: &Cluster, filter: &Filter) ->
         ))
     } else if !forward
         && !denies
-        && let Some(key) =
-            lifted_restriction(traffic, cluster, filter).filter(|_| !earlier.any(|other| other.denies))
+        && let Some(key) = lifted_restriction(traffic, cluster, filter)
+            .filter(|_| !earlier.any(|other| other.denies))
     {
         Some((
             format!("this rule opens the port that `{key}` restricts"),
@@ -97,7 +97,11 @@ pub(super) fn of_rule(rule: &WrittenRule, cluster: &Cluster, filter: &Filter) ->
 
 /// The key, `admin_from` or `snmp_from`, whose restriction is lifted if `traffic` is allowed as
 /// input.
-fn lifted_restriction(traffic: &Traffic, cluster: &Cluster, filter: &Filter) -> Option<&'static str> {
+fn lifted_restriction(
+    traffic: &Traffic,
+    cluster: &Cluster,
+    filter: &Filter,
+) -> Option<&'static str> {
     let [tcp, udp] = traffic.ports();
     let api =
         cluster.admin.as_ref().map(|admin| ("admin_from", &filter.admin_from, admin.port, tcp));

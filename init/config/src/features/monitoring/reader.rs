@@ -95,7 +95,11 @@ impl<'r, 's> Reader<'r, 's> {
     }
 
     /// Checks and records a channel's `all_well_interval`, if it has one.
-    pub(super) fn add_all_well_interval(&mut self, channel: &str, interval: &Option<Text<Duration>>) {
+    pub(super) fn add_all_well_interval(
+        &mut self,
+        channel: &str,
+        interval: &Option<Text<Duration>>,
+    ) {
         let Some(interval) = interval.clone().and_then(|interval| take(self.sink, interval)) else {
             return;
         };

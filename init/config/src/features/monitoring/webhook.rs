@@ -166,7 +166,10 @@ fn parse(text: &str) -> Result<Url, &'static str> {
     let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
     let (login, authority) = match authority.rsplit_once('@') {
         Some((login, server)) => (
-            Some(basic_authorization(login).ok_or("its user must be written as USER:PASSWORD, with %25 for %")?),
+            Some(
+                basic_authorization(login)
+                    .ok_or("its user must be written as USER:PASSWORD, with %25 for %")?,
+            ),
             server,
         ),
         None => (None, authority),

@@ -49,7 +49,12 @@ pub(crate) fn validate(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
 
 /// Reports the first other node that has no route to `fence`, a BMC of the node `of`. Only warns if
 /// the BMC has a loopback address.
-fn check_bmc_reachable(sink: &mut Sink<'_>, nodes: &Nodes, of: &node::Node, fence: &Spanned<Fence>) {
+fn check_bmc_reachable(
+    sink: &mut Sink<'_>,
+    nodes: &Nodes,
+    of: &node::Node,
+    fence: &Spanned<Fence>,
+) {
     let address = fence.get_ref().address;
     if address.is_loopback() {
         sink.warning(

@@ -58,7 +58,8 @@ impl Outages {
             .flat_map(|group| &group.members)
             .filter_map(|member| member.service());
         let [_, takeover] = Bounds::new(cluster).takeover(group.guarded);
-        let withdrawal = routed::detection_time(cluster).filter(|_| routed::is_routed(cluster, group));
+        let withdrawal =
+            routed::detection_time(cluster).filter(|_| routed::is_routed(cluster, group));
         let node =
             takeover.max(withdrawal.map_or(Duration::ZERO, |time| time + cluster.timing.deadtime));
         let has_other_path = cluster.paths.iter().any(|path| !path.public);

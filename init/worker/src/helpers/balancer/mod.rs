@@ -225,7 +225,8 @@ impl Helper {
         request: Option<(ToBalancer, Option<OwnedFd>)>,
         is_tick: bool,
     ) -> Result<()> {
-        request.map_or(Ok(()), |(request, attached)| self.handle_request(now, request, attached))?;
+        request
+            .map_or(Ok(()), |(request, attached)| self.handle_request(now, request, attached))?;
         self.replicate(now)?;
         let becomes_ready = !self.is_ready && self.has_everything(now);
         if is_tick {

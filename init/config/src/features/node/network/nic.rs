@@ -133,7 +133,8 @@ pub(crate) fn port(sink: &mut Sink<'_>, entry: Entry<Table>, complete: &mut bool
     let role = take(sink, raw.role);
     let is_lan = role.as_ref().is_some_and(|role| *role.get_ref() == NicRole::Lan);
     let lacks_address = is_lan && (!addressed || dhcp.is_some());
-    *complete &= role.is_some() && !ids.is_empty() && !lacks_address && written == heartbeat.is_some();
+    *complete &=
+        role.is_some() && !ids.is_empty() && !lacks_address && written == heartbeat.is_some();
     let role = role?;
     too_many(sink, "addresses on one NIC", &addresses, kodo_netstack::limits::ADDRESSES);
     let unusable = addresses.iter().filter(|address| !usable(sink, address)).count();
