@@ -46,9 +46,18 @@ impl Pulled<'_> {
     }
 }
 
+/// One thing that the operator pulls from one node.
+#[derive(Clone, Copy)]
+struct Step<'a> {
+    node: &'a Node,
+    /// Another node, whose status shows that the operator has done so.
+    observer: &'a Node,
+    pulled: Pulled<'a>,
+}
+
 /// Runs one step: asks the operator to pull the power or a cable of `node`, waits until `observer`
 /// notices that and clients are served, and asks the operator to connect it again.
-fn pull(bench: &mut Bench<'_>, [node, observer]: [&Node; 2], pulled: Pulled<'_>) -> Outcome {
+fn pull(bench: &mut Bench<'_>, Step { node, observer, pulled }: Step<'_>) -> Outcome {
     let what = format!("the {} of {}", pulled.name(), node.name);
     bench.gather(node)?;
     bench.step(
@@ -78,8 +87,23 @@ fn pull(bench: &mut Bench<'_>, [node, observer]: [&Node; 2], pulled: Pulled<'_>)
 /// Runs the steps for each node's power and cables. Without `--by-hand`, it only lists them in the
 /// report as untested.
 pub(super) fn run_all(bench: &mut Bench<'_>) -> Outcome {
+    let steps = plan_steps(bench);
+    if bench.asked.by_hand {
+        return steps.into_iter().try_for_each(|step| pull(bench, step));
+    }
+    report_untested(bench, &steps);
+    Ok(())
+}
+
+/// The first node other than the one at `position`.
+fn first_other_node(nodes: &[Node], position: usize) -> &Node {
+    if position == 0 { &nodes[1] } else { &nodes[0] }
+}
+
+/// Returns the steps, node by node. Power and cables that no step can test are listed in the report
+/// as untested.
+fn plan_steps<'a>(bench: &mut Bench<'a>) -> Vec<Step<'a>> {
     let (nodes, cluster) = (bench.nodes, bench.cluster);
-    // Each step has the node, another node that observes it, and what is pulled.
     let mut steps = Vec::new();
     for (position, node) in nodes.iter().enumerate() {
         match cluster.split_brain {
@@ -87,7 +111,10 @@ pub(super) fn run_all(bench: &mut Bench<'_>) -> Outcome {
                 "{}: power; without it the BMC cannot confirm, and nothing fails over",
                 node.name
             )),
-            _ => steps.push(([node, &nodes[usize::from(position == 0)]], Pulled::Power)),
+            _ => {
+                let observer = first_other_node(nodes, position);
+                steps.push(Step { node, observer, pulled: Pulled::Power });
+            }
         }
         let own = &cluster.nodes[position];
         for (port, _) in
@@ -103,26 +130,30 @@ pub(super) fn run_all(bench: &mut Bench<'_>) -> Outcome {
             cluster.paths.iter().filter(|path| path.ends.iter().any(|end| end.node == position))
         {
             let Some(other) = path.ends.iter().find(|end| end.node != position) else { continue };
+            let observer = &nodes[other.node];
             match path.kind {
-                PathKind::Lan => steps.push(([node, &nodes[other.node]], Pulled::Lan(&path.name))),
+                PathKind::Lan => {
+                    steps.push(Step { node, observer, pulled: Pulled::Lan(&path.name) });
+                }
                 // One end of a cable is enough.
                 PathKind::Crossover | PathKind::Serial
                     if path.ends.len() > 2 || position < other.node =>
                 {
-                    steps.push(([node, &nodes[other.node]], Pulled::Heartbeat(&path.name)));
+                    steps.push(Step { node, observer, pulled: Pulled::Heartbeat(&path.name) });
                 }
                 PathKind::Crossover | PathKind::Serial | PathKind::Disk => {}
             }
         }
     }
-    if bench.asked.by_hand {
-        return steps.into_iter().try_for_each(|(nodes, pulled)| pull(bench, nodes, pulled));
-    }
-    for steps in steps.chunk_by(|([one, _], _), ([other, _], _)| one.name == other.name) {
-        let ([node, _], _) = &steps[0];
-        let pulled = Vec::from_iter(steps.iter().map(|(_, pulled)| pulled.name())).join(", ");
+    steps
+}
+
+/// Lists the `steps` in the report as untested, with one line for each node.
+fn report_untested(bench: &mut Bench<'_>, steps: &[Step<'_>]) {
+    for node_steps in steps.chunk_by(|one, other| one.node.name == other.node.name) {
+        let node = node_steps[0].node;
+        let pulled = Vec::from_iter(node_steps.iter().map(|step| step.pulled.name())).join(", ");
         let note = format!("{}: {pulled}; that needs a hand (--by-hand)", node.name);
         bench.report.untested.push(note);
     }
-    Ok(())
 }

@@ -20,7 +20,7 @@ use object::{Object as _, ObjectSection as _};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::precedence::{Configuration, expiring};
+use super::precedence::{Configuration, certificate_expiry_warnings};
 use crate::exit::Error;
 
 pub(super) const CLUSTER_FILE: &str = "etc/kodo/cluster.toml";
@@ -119,7 +119,8 @@ impl Image {
                 value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
             });
         let admin_from = written.filter_map(|value| Network::read(value.as_str()?)).collect();
-        let (configuration, warnings) = (Configuration::of(&files, &keys), expiring(&files));
+        let configuration = Configuration::of(&files, &keys);
+        let warnings = certificate_expiry_warnings(&files);
         Ok(Image {
             name,
             bytes,

@@ -114,20 +114,14 @@ fn applied(status: &Status) -> Option<&Active> {
     status.active.as_ref().filter(|active| active.number > 0)
 }
 
-/// A warning for each certificate among an image's applicable files that has expired or expires soon.
-pub(super) fn expiring(image: &Files) -> String {
-    let listed = image.iter().filter_map(|(path, bytes)| {
-        let service = path.strip_prefix(&files::DIRECTORY[1..])?.strip_prefix('/')?;
-        Some((service, Listing::from_bytes(bytes)?))
-    });
+/// A warning line for each certificate in the `files` of an image's services that has expired or
+/// expires soon.
+pub(super) fn certificate_expiry_warnings(image: &Files) -> String {
     let mut warnings = String::new();
-    for (service, listing) in listed {
+    for (service, listing) in service_listings(image) {
         for entry in listing.entries.iter().filter(|entry| is_certificate(&entry.path)) {
-            let (root, end) = (format!("srv/{service}/"), format!("/{}", entry.path));
-            let file =
-                image.iter().find(|(path, _)| path.starts_with(&root) && path.ends_with(&end));
-            let validity =
-                file.and_then(|(_, pem)| Validity::of_pem(&String::from_utf8_lossy(pem)));
+            let validity = service_file(image, service, entry)
+                .and_then(|pem| Validity::of_pem(&String::from_utf8_lossy(pem)));
             let name = format!("{} of service {service} in the image", entry.path);
             let warning =
                 validity.and_then(|validity| kodo_image::certificates::expiry(&name, validity));
@@ -135,4 +129,21 @@ pub(super) fn expiring(image: &Files) -> String {
         }
     }
     warnings
+}
+
+/// The listings of `files` in an image, each with the name of its service.
+fn service_listings(image: &Files) -> impl Iterator<Item = (&str, Listing)> {
+    image.iter().filter_map(|(path, bytes)| {
+        let service = path.strip_prefix(&files::DIRECTORY[1..])?.strip_prefix('/')?;
+        Some((service, Listing::from_bytes(bytes)?))
+    })
+}
+
+/// The content of a file in a service's listing. Its listed path is relative to a directory in the
+/// service's root, so this takes the first file in that root whose path ends with the listed one.
+fn service_file<'a>(image: &'a Files, service: &str, entry: &files::Entry) -> Option<&'a [u8]> {
+    let (root, end) = (format!("srv/{service}/"), format!("/{}", entry.path));
+    let (_, bytes) =
+        image.iter().find(|(path, _)| path.starts_with(&root) && path.ends_with(&end))?;
+    Some(bytes.as_slice())
 }

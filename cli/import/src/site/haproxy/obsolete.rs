@@ -46,6 +46,15 @@ fn split_header(word: &str) -> Option<(String, String)> {
         .then(|| (name.to_owned(), format!("'{value}'")))
 }
 
+/// The name in a regular expression that selects a header by its name alone, such as `^Name:` or
+/// `^Name:\ .*$`. `None` if the expression has another form, or the name is not plain.
+fn header_name_in_regex(pattern: &str) -> Option<&str> {
+    let without_value =
+        pattern.trim_end_matches('$').trim_end_matches(".*").trim_end_matches("\\ ");
+    let name = without_value.strip_prefix('^')?.strip_suffix(':')?;
+    is_token(name).then_some(name)
+}
+
 /// The kind of rule that replaces an obsolete directive such as `reqadd` or `rspdel`.
 fn direction(directive: &str) -> &'static str {
     if directive.starts_with("rsp") { "http-response" } else { "http-request" }
@@ -93,8 +102,9 @@ fn takes_send(lines: &[Vec<&str>]) -> bool {
 /// Decides what becomes of the line with these `words`; `None` if it is not obsolete. `lines` are
 /// the words of each line in its section.
 pub(super) fn rewrite(section: &str, lines: &[Vec<&str>], words: &[&str]) -> Option<Rewrite> {
-    // A `defaults` section without a name takes no rules.
-    let is_certain =
+    // Whether an `http-request` or `http-response` rule in place of the directive keeps its
+    // meaning. A `defaults` section without a name takes no rules.
+    let can_become_rule =
         |directive| section != "defaults" && is_in_old_order(lines, direction(directive));
     let line = |start: &str, rest: &[&str]| Rewrite::To(vec![[&[start], rest].concat().join(" ")]);
     Some(match words {
@@ -111,7 +121,7 @@ pub(super) fn rewrite(section: &str, lines: &[Vec<&str>], words: &[&str]) -> Opt
             line("timeout server", rest)
         }
         ["redispatch" | "redisp"] => line("option redispatch", &[]),
-        ["block", rest @ ..] if is_certain("block") => line("http-request deny", rest),
+        ["block", rest @ ..] if can_become_rule("block") => line("http-request deny", rest),
         ["option", "forceclose"] => line("option httpclose", &[]),
         ["bind-process", ..]
         | ["stats", "bind-process", ..]
@@ -128,20 +138,14 @@ pub(super) fn rewrite(section: &str, lines: &[Vec<&str>], words: &[&str]) -> Opt
             )
         }
         [directive @ ("reqadd" | "rspadd"), text, rest @ ..]
-            if is_certain(directive)
+            if can_become_rule(directive)
                 && let Some((name, value)) = split_header(text) =>
         {
             line(&format!("{} add-header {name} {value}", direction(directive)), rest)
         }
         [directive @ ("reqidel" | "rspidel" | "reqdel" | "rspdel"), pattern, rest @ ..]
-            if is_certain(directive)
-                && let Some(name) = pattern
-                    .trim_end_matches('$')
-                    .trim_end_matches(".*")
-                    .trim_end_matches("\\ ")
-                    .strip_prefix('^')
-                    .and_then(|name| name.strip_suffix(':'))
-                && is_token(name) =>
+            if can_become_rule(directive)
+                && let Some(name) = header_name_in_regex(pattern) =>
         {
             line(&format!("{} del-header {name}", direction(directive)), rest)
         }

@@ -12,6 +12,11 @@ use crate::firewall::ranges::{Ranges, network, number};
 use crate::firewall::{Hook, Rule, Verdict};
 use crate::network::Vip;
 
+/// The value of [`Field::Translated`] for a packet that still has its original destination.
+const UNTRANSLATED: u128 = 0;
+/// The value of [`Field::Translated`] for a packet whose destination was translated.
+const TRANSLATED: u128 = 1;
+
 pub(super) struct ForwardedPort {
     pub(super) rule: Rule,
     pub(super) vip: Vip,
@@ -30,8 +35,11 @@ impl ForwardedPort {
 
 /// The same packets marked as not translated, as if sent straight to the host. The rules of a
 /// cluster file do not distinguish the two.
-fn direct(packets: &[Packets]) -> Vec<Packets> {
-    packets.iter().map(|packets| packets.with(Field::Translated, Ranges::of([0]))).collect()
+fn as_untranslated(packets: &[Packets]) -> Vec<Packets> {
+    packets
+        .iter()
+        .map(|packets| packets.with(Field::Translated, Ranges::of([UNTRANSLATED])))
+        .collect()
 }
 
 /// Keeps the `parts` that have at least one packet outside `decided`. A part is not trimmed to
@@ -82,7 +90,7 @@ impl Writer<'_> {
         let fields = [
             (Field::In, lans.clone()),
             (Field::Out, self.lans_towards(to.address)),
-            (Field::Translated, Ranges::of([1])),
+            (Field::Translated, Ranges::of([TRANSLATED])),
             (Field::From, packets[Field::From].clone()),
             (Field::To, Ranges::host(to.address)),
             (Field::Protocol, packets[Field::Protocol].clone()),
@@ -105,7 +113,7 @@ impl Writer<'_> {
         let mut admitted = Vec::new();
         for port in ports {
             let [accepted, _] = judge(old, &[self.translated(port, &port.packets[Field::In])])?;
-            admitted.push(direct(&accepted));
+            admitted.push(as_untranslated(&accepted));
         }
         let decision = |port: &ForwardedPort, verdict, packets: Vec<Packets>| {
             // The host's address selects its LAN.
@@ -126,7 +134,7 @@ impl Writer<'_> {
         // Deny the packets that no port admitted before.
         let all_admitted = admitted.concat();
         for (port, admitted) in ports.iter().zip(&admitted) {
-            let all = direct(&[self.translated(port, &self.lans())]);
+            let all = as_untranslated(&[self.translated(port, &self.lans())]);
             let [allowed, denied] = judge(&new, &all)?;
             let unwanted = undecided(without(&all, &all_admitted)?, &[allowed, denied].concat())?;
             if !unwanted.is_empty() && !port.is_one_to_one {

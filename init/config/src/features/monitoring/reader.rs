@@ -19,8 +19,8 @@ use crate::shared::value::{Name, Text};
 const TABLES: usize = 4;
 /// Bytes of all `ca_file`s together. A node passes all settings on in one message of 96 KiB.
 const AUTHORITIES: usize = 32 * 1024;
-/// The shortest time between two periodic messages.
-const ALL_WELL: Duration = Duration::from_secs(10);
+/// The shortest time between two `all-well` messages.
+const MIN_ALL_WELL_INTERVAL: Duration = Duration::from_secs(10);
 /// Bytes of a password.
 pub(super) const PASSWORD: usize = 255;
 
@@ -94,7 +94,9 @@ impl<'r, 's> Reader<'r, 's> {
         name.into_inner()
     }
 
-    /// Checks and records a channel's `all_well_interval`, if it has one.
+    /// Checks and records a channel's `all_well_interval`, if it has one. That is the time between
+    /// the `all-well` messages that a healthy cluster sends to the channel, so that an external
+    /// service can raise an alarm when they stop.
     pub(super) fn add_all_well_interval(
         &mut self,
         channel: &str,
@@ -103,7 +105,7 @@ impl<'r, 's> Reader<'r, 's> {
         let Some(interval) = interval.clone().and_then(|interval| take(self.sink, interval)) else {
             return;
         };
-        if *interval.get_ref() < ALL_WELL {
+        if *interval.get_ref() < MIN_ALL_WELL_INTERVAL {
             self.sink
                 .error(&interval, "this interval is too short")
                 .help("write \"10s\" or more, such as \"5min\" or \"24h\"");

@@ -67,13 +67,16 @@ impl Transfer {
         (!part.is_empty()).then_some((part, sent))
     }
 
-    /// Handles the receiver's answer to the part with this tag. The next part is due at once if
-    /// this part arrived `whole`; otherwise its repetition is. An answer to an earlier try does not
-    /// move the transfer on.
+    /// Handles the receiver's answer to the part with this tag. If the part arrived `whole`, the
+    /// next part is due at once. Otherwise the same part is due again at once. An answer to an
+    /// earlier try only shows that the receiver sends acknowledgements.
     pub(super) fn handle_ack(&mut self, tag: u16, whole: bool) {
         self.unanswered = None;
         if tag == self.tag {
-            (self.begin, self.due) = (if whole { self.end } else { self.begin }, Duration::ZERO);
+            if whole {
+                self.begin = self.end;
+            }
+            self.due = Duration::ZERO;
         }
     }
 }
