@@ -114,6 +114,8 @@ struct Subject<'a> {
 
 impl Subject<'_> {
     /// Starts the service for a moment: check commands neither drop privileges nor open all files.
+    /// Passes if it keeps running. If it exits with an error that is not in [`NEVER_STARTS`], this host
+    /// may be the cause, so the start counts as untested.
     fn try_start(&self, command: &Command<'_>, tree: &Tree) -> Verdict {
         let Outcome { ended: Some(ended), mut output } = command.run(tree, START)? else {
             return Ok(None);

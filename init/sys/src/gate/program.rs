@@ -265,6 +265,7 @@ fn field(code: &mut Code, offset: i32, size: Size, short: Label) {
 /// table first, and the hash table only if that cannot decide.
 fn find_ipv4(code: &mut Code, tables: Tables<'_>, stranger: Label) {
     let [hashed, found] = [code.label(), code.label()];
+    // The address's last byte is the key. The entry tells whether no VIP, one, or several end with it.
     code.load(R1, Size::Byte, R10, ADDRESS_IPV4 + 3);
     code.store(Size::Word, R10, SLOT, R1);
     code.map(R1, tables.shortcuts.as_raw_fd());

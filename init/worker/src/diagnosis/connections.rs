@@ -163,7 +163,8 @@ impl List<'_> {
     /// lists.
     fn write_flows(&mut self) -> Result<()> {
         let mut deletions = Table::open(PATIENCE)?;
-        // A node without a standby has no spacers yet. Adding fails only while the table is full.
+        // Spacers are dummy entries that let the kernel pause while it lists a large table, so that no
+        // heartbeat is delayed. A node without a standby has none yet. Adding fails only while the table is full.
         let _ = crate::conntrack::add_spacers();
         Table::open(PATIENCE)?.list(|found| {
             let is_selected =
