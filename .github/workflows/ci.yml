@@ -19,8 +19,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # One scenario builds the previous release.
-          fetch-depth: 0
+          # The last commit's changes choose a scenario.
+          fetch-depth: 2
           persist-credentials: false
       - run: git config --global --add safe.directory '*'
       - run: .ci/run

@@ -8,7 +8,7 @@ use kodo_host_tools::{Host, Tools, image, lab};
 use kodo_image::program::Programs;
 
 use crate::access::Access;
-use crate::cli::{Alert, Apply, Cli, Command, Explain, Switch};
+use crate::cli::{Alert, Cli, Command, Explain, Switch};
 use crate::client::{Client, Failure};
 use crate::diagnose::{capture, connections, net_test, on_each, processes};
 use crate::exit::{DONE, Error};

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use itertools::Itertools as _;
 use kodo_config::Cluster;
-use kodo_config::cluster::{Mac, NicId, PathKind};
+use kodo_config::cluster::{Mac, Nic, NicId, PathKind};
 
 use crate::exit::Error;
 use crate::offline::loaded;
@@ -76,7 +76,7 @@ fn machine<'a>(cluster: &Cluster, asked: &'a Vm) -> Result<Machine<'a>, String> 
     })?;
     let node = &cluster.nodes[position];
     // VLANs share a NIC.
-    let ids = node.nics.iter().flat_map(|port| port.nics()).unique_by(ToString::to_string);
+    let ids = node.nics.iter().flat_map(Nic::nics).unique_by(ToString::to_string);
     let macs = ids.map(|id| match id {
         NicId::Mac(mac) => Ok(*mac),
         other => Err(format!(

@@ -269,12 +269,10 @@ pub(crate) fn read<'a>(
         for file in files.iter().filter(|file| !site.tree.uses(file)) {
             let why = match is_whole(&file) {
                 true => format!(
-                    "{} differs, and is the one imported: all nodes run the same files",
-                    main_path
+                    "{main_path} differs, and is the one imported: all nodes run the same files"
                 ),
                 false => format!(
-                    "no `include` of {} names it: pass a copy of the whole /etc/nginx",
-                    main_path
+                    "no `include` of {main_path} names it: pass a copy of the whole /etc/nginx"
                 ),
             };
             site.draft.lost(&Place::new(file.0, 1), "this file", &why);

@@ -168,7 +168,7 @@ impl Node {
         let identity = authority::order(&account, &wanted.names, former).await?;
         let life = (identity.validity().from, identity.validity().until);
         self.change_record(wanted, |record, subject| {
-            record.succeed(now(), subject, life, identity.pem())
+            record.succeed(now(), subject, life, identity.pem());
         });
         // Each change of the thumbprint reloads the proxy.
         if self.due_certificate(&self.known.borrow()).is_none() {

@@ -30,7 +30,8 @@ pub fn released(commit: &str, cluster: Cluster) -> PathBuf {
         return boot;
     }
     let run = |command: &mut Command| {
-        let status = command.status().expect("the program runs");
+        // On standard output, it would split the line with the test's result.
+        let status = command.stdout(std::io::stderr()).status().expect("the program runs");
         assert!(status.success(), "{command:?}: {status}");
     };
     if !tree.join("Cargo.toml").exists() {

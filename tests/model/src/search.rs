@@ -226,7 +226,7 @@ pub fn search(
     setting: &Setting,
     threads: usize,
     limit: Option<Duration>,
-    mut narrate: impl FnMut(usize),
+    mut report: impl FnMut(usize),
 ) -> Outcome {
     let model = Searched::new(setting);
     let counts = Arc::clone(&model.counts);
@@ -241,7 +241,7 @@ pub fn search(
     let mut checker = builder.spawn_dfs();
     for handle in checker.handles() {
         while !handle.is_finished() {
-            narrate(checker.unique_state_count());
+            report(checker.unique_state_count());
             std::thread::park_timeout(Duration::from_millis(200));
         }
         handle.join().expect("the checker itself does not panic");

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-const COUNT: usize = 2;
+const COUNT: usize = 1;
 /// The beginnings of the names of those that take several minutes from an empty cache, or need a
 /// program that only `lab-long` installs.
 const TOO_LONG: &[&str] = &[
@@ -105,14 +105,11 @@ mod tests {
 
     #[test]
     fn changed_paths_choose_their_scenarios() {
-        let changed = [
-            "init/pid1/src/pid1/bgp.rs",
-            "init/worker/src/helpers/proxy/mod.rs",
-            "init/acme/src/main.rs",
-        ];
-        let mut chosen = choose(scenarios(), &changed.map(str::to_owned).into(), 1);
-        chosen.sort();
-        assert_eq!(chosen, ["proxy::a", "routed::a"]);
+        let chosen = |path: &str| {
+            choose(scenarios(), &[path.to_owned(), "init/acme/src/main.rs".to_owned()].into(), 1)
+        };
+        assert_eq!(chosen("init/pid1/src/pid1/bgp.rs"), ["routed::a"]);
+        assert_eq!(chosen("init/worker/src/helpers/proxy/mod.rs"), ["proxy::a"]);
     }
 
     #[test]

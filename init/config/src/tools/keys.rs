@@ -25,7 +25,8 @@ pub enum Form {
 }
 
 const SAMPLES: [(Form, &str); 6] = [
-    (Form::String, "\"1\""),
+    // A NIC's `address` takes no other string.
+    (Form::String, "\"dhcp\""),
     (Form::Integer, "1"),
     (Form::Boolean, "true"),
     (Form::Strings, "[\"1\"]"),

@@ -1,6 +1,7 @@
 //! A gateway with a filter, NAT, IPv6, a TCP proxy and ACME at once.
 
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, RecvTimeoutError::Timeout};
 use std::time::{Duration, Instant};
 
 use kodo_tests_lab::hosts::{self, Daemon, Host};
@@ -207,11 +208,8 @@ fn loaded_gateway_is_updated_from_the_previous_release_and_back() {
     let text =
         || text().replace("requires_services = false", "").replace("[[node]]", peer) + ROUTED;
     let old_image = |cluster| Some(released(PREVIOUS, cluster).with_file_name("kodo.img"));
-    let Some(office @ Office { story, outside, inside, authority, .. }) =
-        &Office::start(text, old_image)
-    else {
-        return;
-    };
+    let Some(office) = Office::start(text, old_image) else { return };
+    let Office { story, outside, inside, authority, .. } = &office;
     let mut router = Router::join(&story.lab);
     router.start(&story.lab, "");
     let (old, new) =
@@ -224,13 +222,17 @@ fn loaded_gateway_is_updated_from_the_previous_release_and_back() {
     let routed = Requests::start(&router.host, address("203.0.113.80:8080"), 10);
     for image in [&new, &old] {
         let start = Instant::now();
-        let printed = std::thread::scope(|scope| {
-            let update = scope.spawn(|| office.update(image));
-            while !update.is_finished() {
-                assert_eq!(Echo::working(&mut translated), 40);
-                std::thread::sleep(Duration::from_millis(500));
-            }
-            update.join().expect("the update")
+        let (finished, has_finished) = mpsc::channel::<()>();
+        let connections = &mut translated;
+        let office = &office;
+        let printed = std::thread::scope(move |scope| {
+            scope.spawn(move || {
+                while has_finished.recv_timeout(Duration::from_millis(500)) == Err(Timeout) {
+                    assert_eq!(Echo::working(connections), 40);
+                }
+            });
+            let _finished = finished;
+            office.update(image)
         });
         assert_eq!(printed.matches("runs the new image, and is healthy").count(), 2, "{printed}");
         assert!(
@@ -252,5 +254,5 @@ fn loaded_gateway_is_updated_from_the_previous_release_and_back() {
             routed.counts(start)
         );
     }
-    story.measured();
+    office.story.measured();
 }

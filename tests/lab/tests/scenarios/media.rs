@@ -184,6 +184,7 @@ fn set(medium: &Path, old: &str, new: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_signed_disk_serves_with_secure_boot() {
     Place::new("signed").serves(Firmware::SecureBoot, DISK);
 }

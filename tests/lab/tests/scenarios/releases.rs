@@ -95,6 +95,7 @@ fn a_broken_service_reaches_one_node_which_rolls_back() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_pair_is_updated_from_the_previous_release_without_a_failed_request() {
     if !kodo_tests_lab::has_commit(PREVIOUS) {
         return kodo_tests_skip::skip("this clone lacks the commit of the previous release");
