@@ -107,7 +107,10 @@ fn description(key: &Key) -> Option<String> {
 /// Replaces each Markdown link by its text.
 fn without_links(text: &str) -> String {
     let Some((before, after)) = text.split_once("](") else { return text.to_owned() };
-    let (start, label) = before.rsplit_once('[').unwrap_or((before, ""));
+    // A label may contain brackets itself, as in [`[timing]`](#timing).
+    let is_balanced = |label: &str| label.matches('[').count() == label.matches(']').count();
+    let mut splits = before.rmatch_indices('[').map(|(at, _)| (&before[..at], &before[at + 1..]));
+    let (start, label) = splits.find(|(_, label)| is_balanced(label)).unwrap_or((before, ""));
     let rest = after.split_once(')').map_or("", |(_, rest)| rest);
     format!("{start}{label}{}", without_links(rest))
 }
@@ -122,6 +125,11 @@ mod tests {
             assert!(!key.forms.is_empty(), "{key:?}");
             assert!(description(&key).is_some_and(|text| !text.is_empty()), "{key:?}");
         }
+    }
+
+    #[test]
+    fn links_become_their_text() {
+        assert_eq!(without_links("[a] in [`[timing]`](#timing), [b](c)"), "[a] in `[timing]`, b");
     }
 
     #[test]

@@ -157,7 +157,7 @@ impl Need {
             Self::Npm => in_path("npm").is_some(),
             Self::Mmdebstrap => in_path("mmdebstrap").is_some(),
             Self::JsonSchema => output("/usr/bin/python3", &["-c", "import jsonschema"]).is_some(),
-            Self::ReleaseTests => ["lintian", "podman", "newuidmap", "virsh"]
+            Self::ReleaseTests => ["lintian", "podman", "runc", "newuidmap", "virsh"]
                 .iter()
                 .all(|program| in_path(program).is_some()),
             Self::Rustfmt => cargo_knows("fmt"),
@@ -197,7 +197,7 @@ impl Need {
             Self::Mmdebstrap => Remedy::Packages("mmdebstrap"),
             Self::JsonSchema => Remedy::Packages("python3-jsonschema"),
             Self::ReleaseTests => Remedy::Packages(
-                "lintian podman crun uidmap libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu",
+                "lintian podman runc uidmap libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu",
             ),
             Self::Rustfmt => Remedy::Line("rustup component add rustfmt"),
             Self::Clippy => Remedy::Line("rustup component add clippy"),
