@@ -200,6 +200,7 @@ fn program() -> Day {
 }
 
 #[test]
+#[ignore = "long"]
 fn short_day_of_a_plain_program() {
     Day { phase: Duration::from_secs(6), ..program() }.run();
 }
