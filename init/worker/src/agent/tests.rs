@@ -1,5 +1,5 @@
 //! Tests with agents that are short shell scripts. The runner reaps all processes below this one,
-//! so only one test runs at a time, on a thread of its own.
+//! so each test runs in a process of its own.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -12,7 +12,7 @@ use kodo_sys::seqpacket;
 use super::program::{Agent, Times};
 use super::runner::Runner;
 use crate::agent::messages::{FromAgent, ToAgent};
-use crate::helpers::REAPING;
+use crate::helpers::has_run_in_own_process;
 
 /// Long enough for a loaded machine.
 const LONG: Duration = Duration::from_secs(20);
@@ -33,7 +33,6 @@ fn bench(actions: &str, times: Times, test: impl FnOnce(&mut Bench)) -> bool {
 
 /// Runs an agent of any kind.
 fn bench_of(name: &str, actions: &str, times: Times, test: impl FnOnce(&mut Bench)) -> bool {
-    let _one = REAPING.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let directory = tempfile::tempdir().unwrap();
     let at = directory.path().join("resource.d/test");
     std::fs::create_dir_all(&at).unwrap();
@@ -124,6 +123,9 @@ impl Bench {
 
 #[test]
 fn an_agent_starts_is_asked_and_stops() {
+    if has_run_in_own_process() {
+        return;
+    }
     let well = bench("*) exit 0;;", times(), |bench| {
         assert_eq!(bench.probe(1), Ok(-1), "no score is set");
         bench.stop();
@@ -134,6 +136,9 @@ fn an_agent_starts_is_asked_and_stops() {
 
 #[test]
 fn an_agent_is_told_what_pacemaker_tells() {
+    if has_run_in_own_process() {
+        return;
+    }
     let tells = "monitor) env > $STATE/told;;";
     let times = Times { monitor: Duration::from_secs(7), ..times() };
     bench(tells, times, |bench| {
@@ -159,6 +164,9 @@ fn an_agent_is_told_what_pacemaker_tells() {
 
 #[test]
 fn an_init_script_is_asked_by_its_status() {
+    if has_run_in_own_process() {
+        return;
+    }
     let script = "status) [ -e $STATE/dead ] && exit 3; echo $# > $STATE/told;;";
     let well = bench_of("lsb:agent", script, times(), |bench| {
         assert_eq!(bench.probe(1), Ok(-1));
@@ -173,6 +181,9 @@ fn an_init_script_is_asked_by_its_status() {
 
 #[test]
 fn a_resource_script_has_parameters_and_is_judged_by_its_words() {
+    if has_run_in_own_process() {
+        return;
+    }
     let script = "status) echo \"$#,$1,$2\" > $STATE/told; cat $STATE/answer; exit 1;;";
     let well = bench_of("resource_d:agent", script, times(), |bench| {
         std::fs::write(bench.state.join("answer"), "it is running\n").unwrap();
@@ -187,6 +198,9 @@ fn a_resource_script_has_parameters_and_is_judged_by_its_words() {
 
 #[test]
 fn a_start_that_fails_ends_the_runner() {
+    if has_run_in_own_process() {
+        return;
+    }
     let well = bench("start) exit 5;;", times(), |bench| {
         bench.ask(ToAgent::Probe(Token(1)));
         assert_eq!(bench.hear(), None);
@@ -197,6 +211,9 @@ fn a_start_that_fails_ends_the_runner() {
 
 #[test]
 fn nobody_is_asked_before_the_start_is_over() {
+    if has_run_in_own_process() {
+        return;
+    }
     let waits = "start) while ! [ -e $STATE/go ]; do sleep 0.01; done;;\nmonitor) exit 0;;";
     bench(waits, times(), |bench| {
         bench.ask(ToAgent::Probe(Token(1)));
@@ -211,6 +228,9 @@ fn nobody_is_asked_before_the_start_is_over() {
 
 #[test]
 fn a_monitor_that_fails_is_told_with_its_code() {
+    if has_run_in_own_process() {
+        return;
+    }
     bench("monitor) exit 7;;", times(), |bench| {
         let said = bench.probe(1).unwrap_err();
         assert_eq!(said, ProbeError::Agent(AgentCode(7)));
@@ -221,6 +241,9 @@ fn a_monitor_that_fails_is_told_with_its_code() {
 
 #[test]
 fn a_monitor_that_hangs_is_killed_with_what_it_started() {
+    if has_run_in_own_process() {
+        return;
+    }
     let hangs = "monitor) sleep 1000 & echo $! > $STATE/sleeper; wait;;";
     let times = Times { monitor: Duration::from_millis(300), ..times() };
     bench(hangs, times, |bench| {
@@ -243,6 +266,9 @@ fn a_monitor_that_hangs_is_killed_with_what_it_started() {
 
 #[test]
 fn a_stop_waits_for_nothing() {
+    if has_run_in_own_process() {
+        return;
+    }
     for hangs in ["start", "monitor", "promote"] {
         let actions = format!("{hangs}) sleep 1000;;");
         let well = bench(&actions, times(), |bench| {
@@ -261,11 +287,17 @@ fn a_stop_waits_for_nothing() {
 
 #[test]
 fn a_stop_that_fails_is_told_by_the_end() {
+    if has_run_in_own_process() {
+        return;
+    }
     assert!(!bench("stop) exit 1;;", times(), Bench::stop));
 }
 
 #[test]
 fn a_stop_that_hangs_goes_on_until_all_is_killed() {
+    if has_run_in_own_process() {
+        return;
+    }
     let well = bench("stop) exec sleep 1000;;", times(), |bench| {
         bench.ask(ToAgent::Stop);
         bench.until_begun("stop");
@@ -278,6 +310,9 @@ fn a_stop_that_hangs_goes_on_until_all_is_killed() {
 
 #[test]
 fn a_role_is_taken_and_monitors_must_agree_with_it() {
+    if has_run_in_own_process() {
+        return;
+    }
     // The instance is promoted while the file exists.
     let agent = "promote) touch $STATE/promoted; echo 7 > $KODO_PROMOTION_SCORE;;\n\
         demote) rm $STATE/promoted;;\n\
@@ -302,6 +337,9 @@ fn a_role_is_taken_and_monitors_must_agree_with_it() {
 
 #[test]
 fn nothing_promoted_is_stopped() {
+    if has_run_in_own_process() {
+        return;
+    }
     bench("*) exit 0;;", times(), |bench| {
         assert_eq!(bench.send_request(ToAgent::Promote, 1), Ok(()));
         bench.stop();
@@ -311,6 +349,9 @@ fn nothing_promoted_is_stopped() {
 
 #[test]
 fn a_role_that_is_not_taken_is_told() {
+    if has_run_in_own_process() {
+        return;
+    }
     bench("promote) exit 1;;\ndemote) kill -9 $$;;", times(), |bench| {
         assert_eq!(bench.send_request(ToAgent::Promote, 1), Err(Exit::Code(1)));
         assert_eq!(bench.send_request(ToAgent::Demote, 2), Err(Exit::Signal(9)));
@@ -320,6 +361,9 @@ fn a_role_that_is_not_taken_is_told() {
 
 #[test]
 fn a_change_of_role_does_not_wait_for_a_monitor() {
+    if has_run_in_own_process() {
+        return;
+    }
     let slow = "monitor) [ -e $STATE/fast ] || sleep 1000; exit 8;;\npromote) touch $STATE/fast;;";
     bench(slow, times(), |bench| {
         bench.ask(ToAgent::Probe(Token(1)));
@@ -334,7 +378,9 @@ fn a_change_of_role_does_not_wait_for_a_monitor() {
 
 #[test]
 fn an_agent_that_is_not_there_cannot_start() {
-    let _one = REAPING.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    if has_run_in_own_process() {
+        return;
+    }
     let agent = Agent::new("test:none", [], times(), None, Path::new("/nowhere")).unwrap();
     let (_ours, theirs) = seqpacket::pair().unwrap();
     let words = std::fs::File::open("/dev/null").unwrap();
@@ -344,6 +390,9 @@ fn an_agent_that_is_not_there_cannot_start() {
 
 #[test]
 fn this_program_knows_its_names_in_a_root() {
+    if has_run_in_own_process() {
+        return;
+    }
     use super::{AgentProgram, role};
     assert_eq!(role("/usr/lib/kodo/ocf"), Some(AgentProgram::Runner));
     assert_eq!(role("/usr/sbin/crm_master"), Some(AgentProgram::Score));

@@ -27,9 +27,28 @@ use std::path::{Path, PathBuf};
 use kodo_node::io::Exit;
 use kodo_sys::process::Ended;
 
-/// Tests of helpers that reap all processes below this one take this lock, so that only one runs.
+/// Runs the calling test again in a process of its own, and returns true. In that process, returns false.
+///
+/// Some helpers reap every child of their process, which would take the children of other tests.
 #[cfg(test)]
-pub(crate) static REAPING: std::sync::Mutex<()> = std::sync::Mutex::new(());
+pub(crate) fn has_run_in_own_process() -> bool {
+    const IS_INNER: &str = "KODO_TEST_IN_OWN_PROCESS";
+    static ONE_AT_A_TIME: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    if std::env::var_os(IS_INNER).is_some() {
+        return false;
+    }
+    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let mut test = std::process::Command::new(std::env::current_exe().expect("its program"));
+    test.arg("--exact").args(std::thread::current().name()).env(IS_INNER, "1");
+    let output = test.output().expect("it starts");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        printed.contains("ok. 1 passed"),
+        "{printed}{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    true
+}
 
 /// The entries of a directory. None if it does not exist.
 fn children(directory: &Path) -> Vec<PathBuf> {

@@ -1,5 +1,5 @@
 //! Tests of the helper with real processes in real cgroups. The helper reaps all processes below
-//! this one, so only one test runs at a time, on a thread of its own.
+//! this one, so each test runs in a process of its own.
 
 use std::io::ErrorKind::BrokenPipe;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use kodo_sys::seqpacket;
 
 use super::Helper;
 use super::cgroup::Tree;
-use crate::helpers::REAPING;
+use crate::helpers::has_run_in_own_process;
 
 const WEB: ServiceId = ServiceId(0);
 const REASON: Reason = Reason::Failover;
@@ -49,7 +49,6 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
     if !kodo_tests_skip::require_root() {
         return;
     }
-    let _one = REAPING.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let tree = hierarchy().join(format!("kodo-test-{}", std::process::id()));
     let (ours, theirs) = seqpacket::pair().unwrap();
     let at = tree.clone();
@@ -178,6 +177,9 @@ fn said(heard: &[FromSvc]) -> Vec<&str> {
 
 #[test]
 fn a_service_knows_why_it_runs_and_its_words_and_end_are_told() {
+    if has_run_in_own_process() {
+        return;
+    }
     bench("echo $KODO_EVENT on $KODO_NODE as $(id -u) in $(id -G) >&2; exit 3", |bench| {
         bench.spawn(1);
         let before = bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(3))));
@@ -187,6 +189,9 @@ fn a_service_knows_why_it_runs_and_its_words_and_end_are_told() {
 
 #[test]
 fn a_service_is_asked_to_end_by_the_signal_that_it_knows() {
+    if has_run_in_own_process() {
+        return;
+    }
     bench("trap 'exit 0' USR1; echo ready; while :; do sleep 0.01; done", |bench| {
         bench.spawn(1);
         bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
@@ -204,6 +209,9 @@ fn a_service_is_asked_to_end_by_the_signal_that_it_knows() {
 
 #[test]
 fn a_service_reads_its_files_again_when_it_is_asked_to() {
+    if has_run_in_own_process() {
+        return;
+    }
     let script = "trap 'echo again' HUP; echo ready; while :; do sleep 0.01; done";
     bench(script, |bench| {
         bench.spawn(1);
@@ -215,6 +223,9 @@ fn a_service_reads_its_files_again_when_it_is_asked_to() {
 
 #[test]
 fn kill_takes_a_whole_family_that_does_not_listen() {
+    if has_run_in_own_process() {
+        return;
+    }
     // Two generations ignore TERM. One of them has left its parent's session.
     let script =
         "trap '' TERM; (trap '' TERM; setsid sleep 1000 & sleep 1000) & echo ready; sleep 1000";
@@ -235,6 +246,9 @@ fn kill_takes_a_whole_family_that_does_not_listen() {
 
 #[test]
 fn a_service_that_left_something_behind_does_not_start_beside_it() {
+    if has_run_in_own_process() {
+        return;
+    }
     bench("(sleep 1000 >&0 2>&0 &) ; exit 0", |bench| {
         bench.spawn(1);
         bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(0))));
@@ -246,6 +260,9 @@ fn a_service_that_left_something_behind_does_not_start_beside_it() {
 /// A tracer holds the killed process at its exit, as the sockets of a large service would.
 #[test]
 fn slow_exit_does_not_delay_the_end_of_a_kill_and_the_next_start_waits_for_it() {
+    if has_run_in_own_process() {
+        return;
+    }
     // ptrace(PTRACE_SEIZE, pid, 0, PTRACE_O_TRACEEXIT)
     const TRACER: &str =
         "syscall(101, 0x4206, 0 + shift, 0, 0x40) and die $!; close STDOUT; <STDIN>";
@@ -275,6 +292,9 @@ fn slow_exit_does_not_delay_the_end_of_a_kill_and_the_next_start_waits_for_it() 
 
 #[test]
 fn every_action_may_be_asked_twice() {
+    if has_run_in_own_process() {
+        return;
+    }
     bench("exec sleep 1000", |bench| {
         bench.spawn(1);
         bench.spawn(2);
@@ -291,6 +311,9 @@ fn every_action_may_be_asked_twice() {
 
 #[test]
 fn a_drill_kills_the_main_process_only() {
+    if has_run_in_own_process() {
+        return;
+    }
     bench("(sleep 1000 >&0 2>&0 &); echo ready; exec sleep 1000", |bench| {
         bench.spawn(1);
         bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
@@ -303,6 +326,9 @@ fn a_drill_kills_the_main_process_only() {
 
 #[test]
 fn a_hook_runs_as_the_service_and_its_end_is_the_answer() {
+    if has_run_in_own_process() {
+        return;
+    }
     let promote = |token| ToSvc::Act(Token(token), Action::Promote(WEB, REASON));
     bench("echo ready; exec sleep 1000", |bench| {
         bench.send_request(&promote(1));
@@ -325,6 +351,9 @@ fn a_hook_runs_as_the_service_and_its_end_is_the_answer() {
 
 #[test]
 fn a_hook_that_hangs_dies_with_its_service_and_has_failed() {
+    if has_run_in_own_process() {
+        return;
+    }
     let demote = |token| ToSvc::Act(Token(token), Action::Demote(WEB));
     bench("exec sleep 1000", |bench| {
         bench.spawn(1);
@@ -354,6 +383,9 @@ fn speaker(bytes: &str) -> String {
 
 #[test]
 fn what_runs_an_agent_is_asked_on_its_channel() {
+    if has_run_in_own_process() {
+        return;
+    }
     // The encoded form of Probed(Token(2), Ok(5)).
     bench_of(&speaker("\\000\\002\\000\\012"), has_agent, |bench| {
         bench.send_request(&ToSvc::Probe(Token(1), WEB));
@@ -371,6 +403,9 @@ fn what_runs_an_agent_is_asked_on_its_channel() {
 
 #[test]
 fn what_speaks_out_of_turn_is_not_heard_any_more() {
+    if has_run_in_own_process() {
+        return;
+    }
     // An answer without a request, and answers that do not decode.
     for bytes in ["\\000\\143\\000\\012", "\\377", "\\001\\002\\000"] {
         bench_of(&speaker(bytes), has_agent, |bench| {
@@ -383,6 +418,9 @@ fn what_speaks_out_of_turn_is_not_heard_any_more() {
 
 #[test]
 fn a_role_that_is_not_told_when_it_ends_has_failed() {
+    if has_run_in_own_process() {
+        return;
+    }
     bench_of(&format!("{HEARS}; {HEARS}; exit 0"), has_agent, |bench| {
         bench.spawn(1);
         bench.send_request(&ToSvc::Act(Token(2), Action::Promote(WEB, REASON)));
@@ -401,6 +439,9 @@ const READY: &str = r#"perl -MSocket -e 'socket(S, AF_UNIX, SOCK_DGRAM, 0);
 
 #[test]
 fn a_start_is_over_when_the_main_process_itself_says_so() {
+    if has_run_in_own_process() {
+        return;
+    }
     let notifies = |setup: &mut ServiceSetup| setup.notifies = true;
     let started = |heard: &FromSvc| matches!(heard, FromSvc::Done(Token(1), Ok(())));
     bench_of(
@@ -439,6 +480,9 @@ fn answers(token: u32, wanted: Result<i16, ProbeError>) -> impl Fn(&FromSvc) -> 
 
 #[test]
 fn a_program_beside_a_service_says_whether_it_is_well() {
+    if has_run_in_own_process() {
+        return;
+    }
     let asks = |setup: &mut ServiceSetup| setup.probe = beside("echo asked as $(id -u); exit 3");
     bench_of("sleep 1000", asks, |bench| {
         bench.send_request(&ToSvc::Probe(Token(1), WEB));
@@ -452,6 +496,9 @@ fn a_program_beside_a_service_says_whether_it_is_well() {
 
 #[test]
 fn a_program_that_hangs_gives_way_to_the_next_one() {
+    if has_run_in_own_process() {
+        return;
+    }
     let asks = |setup: &mut ServiceSetup| {
         setup.probe = beside("echo asked; exec sleep 1000");
     };
@@ -471,6 +518,9 @@ fn a_program_that_hangs_gives_way_to_the_next_one() {
 
 #[test]
 fn what_runs_before_a_service_is_asked_to_end_has_its_time() {
+    if has_run_in_own_process() {
+        return;
+    }
     let asks = |setup: &mut ServiceSetup| setup.before_stop = beside("echo $KODO_EVENT");
     let script = "trap 'echo asked; exit 0' USR1; echo up; while :; do sleep 0.01; done";
     bench_of(script, asks, |bench| {
