@@ -13,10 +13,10 @@ const PACKAGES: &str =
 /// The user's own directory is mounted here. The cache lies in it, so that it outlasts the container.
 const CONFIGURATION: [&str; 5] = [
     "--config.entrypoint=/usr/bin/kodo",
-    "--config.workingdir=/work",
+    "--config.workingdir=/cluster",
     "--config.env=PATH=/usr/sbin:/usr/bin",
     "--config.env=HOME=/tmp",
-    "--config.env=XDG_CACHE_HOME=/work/.cache",
+    "--config.env=XDG_CACHE_HOME=/cluster/.cache",
 ];
 
 pub(super) fn build(package: &Path, archive: &Path) -> Result {
@@ -28,7 +28,7 @@ pub(super) fn build(package: &Path, archive: &Path) -> Result {
     let include = format!("--include={PACKAGES}");
     let hooks = [
         "--customize-hook=copy-in kodo.deb /",
-        "--customize-hook=chroot \"$1\" sh -ec 'dpkg -i /kodo.deb; rm /kodo.deb; mkdir /work'",
+        "--customize-hook=chroot \"$1\" sh -ec 'dpkg -i /kodo.deb; rm /kodo.deb; mkdir /cluster'",
     ];
     run(
         "mmdebstrap",
