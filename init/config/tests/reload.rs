@@ -356,3 +356,19 @@ fn names_keep_their_numbers() {
     let why = second.node_after("node1", &running).unwrap_err();
     assert!(why.starts_with("too many services or VIPs"), "{why}");
 }
+
+#[test]
+fn each_changed_setting_of_a_route_is_named() {
+    let old = include_str!("../../../image/examples/tcp-proxy.toml");
+    let route = "[[proxy.route]]\n";
+    for (was, becomes, expected) in [
+        ("backup = true", "", "3306 weight 1 backup] -> [to"),
+        ("port = 9200", "port = 9201", "proxy sql: route 1: probe: HTTP / at port 9200"),
+        (route, "[[proxy.route]]\nfailover = 'keep'\n", "route 1: failover: none -> keep"),
+        (route, "[[proxy.route]]\nsend_proxy = 'v2'\n", "route 1: send_proxy: none -> v2"),
+        (route, "[[proxy.route]]\nschedule = 'wlc'\n", "route 1: schedule: wrr -> wlc"),
+    ] {
+        let lines = told(old, &old.replace(was, becomes));
+        assert!(lines[0].contains(expected), "{lines:?}");
+    }
+}

@@ -2,13 +2,18 @@
 
 use crate::cluster::Cluster;
 use crate::cluster::identity::spec_hash;
-use crate::cluster::{Proxy, ProxyRoute};
+use crate::cluster::proxy::Affinity;
+use crate::cluster::{Backend, Proxy, ProxyRoute};
 use crate::shared::changes::List;
-use crate::shared::changes::{Named, Row, Takes, each, or_none, time};
+use crate::shared::changes::{Named, Row, Takes, each, or_none, time, word};
 
 /// Adds the differences in `[[proxy]]` and `[acme]` to `list`.
 pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
     list.named("proxy", &old.proxies, &new.proxies);
+    for proxy in &new.proxies {
+        let before = old.proxies.iter().find(|before| before.name == proxy.name);
+        compare_routes(list, proxy, before.map_or(&[], |before| &before.routes));
+    }
     let [was, becomes] = both.map(|file| {
         let authority = file.acme.as_ref()?;
         Some(format!("{} ({:08x})", authority.directory, spec_hash(&authority.trust)))
@@ -86,13 +91,73 @@ impl Named for Proxy {
     }
 }
 
-/// A route's conditions and servers, and a hash for all its other settings.
+/// Compares the settings of the routes that have the same conditions in both files.
+fn compare_routes(list: &mut List, proxy: &Proxy, old: &[ProxyRoute]) {
+    let mut unpaired = Vec::from_iter(old);
+    for (number, new) in (1..).zip(&proxy.routes) {
+        if let Some(at) = unpaired.iter().position(|old| conditions(old) == conditions(new)) {
+            let place = format!("proxy {}: route {number}", proxy.name);
+            list.rows(&place, [unpaired.remove(at), new].map(route_rows));
+        }
+    }
+}
+
+fn conditions(route: &ProxyRoute) -> String {
+    let plain = route.hosts.iter().chain(&route.path).cloned();
+    let path = route.path_regex.iter().map(|regex| format!("~{regex}"));
+    let headers = route.header_regex.iter().map(|(name, regex)| format!("{name}~{regex}"));
+    plain.chain(path).chain(headers).map(|text| format!("{} ", text.escape_debug())).collect()
+}
+
+/// A route's conditions, and where it leads.
 fn route(route: &ProxyRoute) -> String {
-    let conditions = route.hosts.iter().chain(&route.path).chain(route.regexes());
-    let conditions: String =
-        conditions.map(|condition| format!("{} ", condition.escape_debug())).collect();
-    let servers =
-        route.servers.iter().map(|server| format!("{} weight {}", server.address, server.weight));
-    let to = route.redirect.as_ref().map_or_else(|| each(servers), |(url, _)| url.clone());
-    format!("[{conditions}to {to} ({:08x})]", spec_hash(route))
+    let to = match &route.redirect {
+        Some((url, status)) => format!("{url} status {status}"),
+        None => each(route.servers.iter().map(server)),
+    };
+    format!("[{}to {to}]", conditions(route))
+}
+
+fn server(Backend { address, weight, tls, emergency, backup, verified }: &Backend) -> String {
+    let flags = [(tls, " tls"), (backup, " backup"), (emergency, " emergency")];
+    let flags = String::from_iter(flags.iter().filter(|(set, _)| **set).map(|(_, word)| *word));
+    let verified = verified.as_ref().map(|(file, name)| format!(" verified by {file} as {name}"));
+    format!("{address} weight {weight}{flags}{}", verified.unwrap_or_default())
+}
+
+/// The settings that [`route`] does not show.
+fn route_rows(route: &ProxyRoute) -> Vec<Row> {
+    let ProxyRoute {
+        hosts: _,
+        path: _,
+        path_regex: _,
+        header_regex: _,
+        redirect: _,
+        servers: _,
+        timeout,
+        schedule,
+        sticky,
+        check,
+        send_proxy,
+        failover,
+    } = route;
+    let sticky_by = sticky.as_ref().map(|(by, _)| match by {
+        Affinity::Address => "address".to_owned(),
+        Affinity::Cookie(name) => format!("cookie {name}"),
+        Affinity::Header(name) => format!("header {name}"),
+        Affinity::Parameter(name) => format!("parameter {name}"),
+        Affinity::PathParameter => "path-parameter".to_owned(),
+        Affinity::Login => "login".to_owned(),
+    });
+    let rows = [
+        ("timeout", time(*timeout)),
+        ("schedule", word(*schedule)),
+        ("sticky", each(sticky.iter().map(|(_, lasts)| time(*lasts)))),
+        ("sticky_by", each(sticky_by)),
+        ("probe", check.to_string()),
+        ("send_proxy", each(send_proxy.map(|(version, _)| word(version)))),
+        ("probe_send_proxy", send_proxy.is_some_and(|(_, probes)| probes).to_string()),
+        ("failover", each(failover.map(word))),
+    ];
+    rows.map(|(key, value)| (key, Takes::Nothing, value)).into()
 }
