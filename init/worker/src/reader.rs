@@ -175,8 +175,9 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     let mut update = match source {
         Source::Operator => AnyUpdate::open(sealed, &old.keys, old.file_hash())?,
         Source::Image => return Err("an image's configuration is only compared".into()),
-        Source::Disk => AnyUpdate::kept(sealed, image, active.image)
-            .map_err(|_| "it was applied to another image than this node's")?,
+        Source::Disk => AnyUpdate::kept(sealed, image, active.image).map_err(
+            |_| "it was applied to another image, which is normal after an update or a rollback",
+        )?,
         Source::Peer => {
             let keys = [peer_key(image, &old.keys), kodo_sealed::peer_key(&old.keys)];
             AnyUpdate::kept(sealed, &keys, active.image).map_err(|_| {

@@ -47,6 +47,7 @@ const KEY_BUTTON: u64 = 0x100;
 const UEVENT_BUFFER: usize = 4 << 20;
 /// Time after coldplug in which a watchdog may still appear. Some are on a slow bus.
 const GRACE: Duration = Duration::from_secs(3);
+const ENOENT: i32 = 2;
 const ENODEV: i32 = 19;
 const ENXIO: i32 = 6;
 
@@ -257,12 +258,17 @@ impl Helper {
             self.work.push_back(module);
             return Ok(());
         }
+        let mut lacks_device = false;
         for name in self.index.with_dependencies(&module) {
             match self.index.load(&name) {
                 Ok(true) => self.loaded += 1,
                 Ok(false) => {}
                 // The driver found no device.
-                Err(error) if matches!(kodo_sys::errno(&error), ENODEV | ENXIO) => {}
+                Err(error) if matches!(kodo_sys::errno(&error), ENODEV | ENXIO) => {
+                    lacks_device = true;
+                }
+                // It needs the symbols of such a driver, as amd64_edac does in a virtual machine.
+                Err(error) if lacks_device && kodo_sys::errno(&error) == ENOENT => break,
                 Err(error) => {
                     self.trouble(&format!("cannot load kernel module {name}: {error}"))?;
                     break;
