@@ -29,7 +29,7 @@ pub(crate) struct Access {
     /// File with your token on its first line. Without it, the token is read from KODO_TOKEN. There
     /// is no option for the token itself, because other users can see the command line.
     #[arg(long, global = true, value_name = "FILE")]
-    token_file: Option<PathBuf>,
+    pub(crate) token_file: Option<PathBuf>,
     /// Use HTTPS, and trust this certificate authority: tls/authority.crt beside the cluster file.
     #[arg(long, global = true, env = "KODO_CA", value_name = "FILE", value_parser = clap::builder::OsStringValueParser::new())]
     ca: Option<std::ffi::OsString>,
@@ -101,7 +101,7 @@ impl Access {
         Ok(Login::new(self.token()?, authority.map(trust).transpose()?))
     }
 
-    fn token(&self) -> Result<String, Error> {
+    pub(crate) fn token(&self) -> Result<String, Error> {
         let token = match (&self.token_file, env::var(TOKEN)) {
             (Some(file), _) => {
                 let text = kodo_config::text::read(file).map_err(|error| {

@@ -127,8 +127,13 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         Command::Apply(asked) => apply::run(&asked, apply::Mode::Apply, access).map(drop),
         Command::Image(asked) => image::run(&asked.args, &tools(asked.no_install))
             .map_err(|why| Error::Refused(why.to_string())),
-        Command::Lab(asked) => lab::run(&asked.args, &tools(asked.no_install))
-            .map_err(|why| Error::Refused(why.to_string())),
+        Command::Lab(mut asked) => {
+            if asked.args.token.is_none() && access.token_file.is_some() {
+                asked.args.token = Some(access.token()?);
+            }
+            lab::run(&asked.args, &tools(asked.no_install))
+                .map_err(|why| Error::Refused(why.to_string()))
+        }
         Command::Update(asked) => update::run(&asked, access.named()?, &access.login()?),
         Command::Resize(asked) => crate::resize::run(&asked.args, access, &tools(asked.no_install)),
         Command::Rotate(asked) => crate::rotate::run(&asked.args, access, &tools(asked.no_install)),

@@ -275,7 +275,8 @@ impl fmt::Display for Snapshot {
         }
         for row in &self.rows {
             for concern in &row.concerns {
-                writeln!(f, "{}: {concern}", row.node)?;
+                let prefix = format!("{}: ", row.node);
+                writeln!(f, "{prefix}{}", concern.strip_prefix(&prefix).unwrap_or(concern))?;
             }
         }
         Ok(())

@@ -20,6 +20,8 @@ const EXAMPLE_TOKEN: &str = "kodo-example-token";
 const WITNESS_HOLD_OFF: &str = "10s";
 /// The environment variable with an operator's token.
 const TOKEN_VARIABLE: &str = "KODO_TOKEN";
+/// The file in which `kodo init` stores the operator's token, beside the cluster file.
+pub const TOKEN_FILE: &str = "operator.token";
 
 /// Run a cluster in QEMU: no root, no bridges, virtual cables to pull
 ///
@@ -59,9 +61,10 @@ pub struct Args {
     /// Seed of the random faults on cables
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Operator's token for the nodes' API; by default KODO_TOKEN, or that of the example
+    /// Operator's token for the nodes' API; by default KODO_TOKEN, operator.token beside the
+    /// cluster file, or that of the examples
     #[arg(long)]
-    token: Option<String>,
+    pub token: Option<String>,
     /// Keep running after the end of the input, for a lab in the background
     #[arg(long)]
     stay: bool,
@@ -146,7 +149,7 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
         machine: args.machine.clone(),
         accel: args.accel,
         nic_model: args.nic,
-        token: Some(token(args)),
+        token: Some(token(args.token.as_deref(), cluster.as_deref())),
         ..Options::default()
     };
     let boot = Boot::read(&boot)?;
@@ -231,11 +234,35 @@ fn fit(options: &mut Options, path: &Path, boot: &Boot) {
     if cluster.services.is_empty() {
         options.service_ports.clear();
     }
-    for volume in cluster.volumes.iter().filter(|volume| volume.is_shared()) {
-        eprintln!("the lab has no disk with reservations: {} will not start", volume.name);
+    for limit in limits(&cluster) {
+        eprintln!("  note: {limit}");
     }
     lab_servers::fit(options, &cluster, boot.vips.first().map(|vip| vip.addr));
     options.gateway = cluster.ping;
+}
+
+/// What will look like a fault, because the lab lacks something that the file needs.
+fn limits(cluster: &Cluster) -> Vec<String> {
+    let mut nics = cluster.nodes.iter().flat_map(|node| &node.nics);
+    let general = [
+        (
+            !cluster.bgp.is_empty(),
+            "the lab's gateway has no BGP: the nodes report their peers as down, and a routed VIP on several nodes shows as AT ONCE",
+        ),
+        (
+            cluster.acme.is_some(),
+            "the lab reaches no certificate authority: the proxy gets no certificate by ACME",
+        ),
+        (
+            cluster.filter.is_some() && nics.any(|nic| nic.forward),
+            "the lab tests forwarding with UDP port 9: a direction that the filter closes shows as nobody",
+        ),
+    ];
+    let shared = cluster.volumes.iter().filter(|volume| volume.is_shared()).map(|volume| {
+        format!("the lab has no disk with reservations: {} will not start", volume.name)
+    });
+    let general = general.into_iter().filter(|(applies, _)| *applies);
+    general.map(|(_, text)| text.to_owned()).chain(shared).collect()
 }
 
 /// The service behind the first VIP: the one on port 80, or the last one of its group.
@@ -249,12 +276,24 @@ fn served(cluster: &Cluster) -> Option<&Service> {
     services.max_by_key(|service| service.port == 80)
 }
 
-fn token(args: &Args) -> String {
-    // An operator's own token does not apply to the example cluster.
-    let is_example = args.cluster.is_none() && args.boot.is_none();
-    let own = || std::env::var(TOKEN_VARIABLE).ok().filter(|_| !is_example);
-    let given = args.token.clone().or_else(own);
-    given.unwrap_or_else(|| EXAMPLE_TOKEN.to_owned())
+/// The first of the operator's tokens that the cluster file accepts.
+fn token(given: Option<&str>, path: Option<&Path>) -> String {
+    let read = |path: &Path| kodo_config::text::read(path).ok();
+    let stored = path.and_then(|path| read(&path.with_file_name(TOKEN_FILE)));
+    let own = [given.map(str::to_owned), std::env::var(TOKEN_VARIABLE).ok(), stored];
+    let all = own.iter().flatten().map(|token| token.trim()).chain([EXAMPLE_TOKEN]);
+    let admin = path.and_then(|path| parse(path, &read(path)?)?.admin);
+    let is_accepted = |token: &&str| {
+        let hash = kodo_config::secrets::sha256(token);
+        admin.iter().all(|admin| admin.tokens.iter().any(|known| known.sha256 == hash))
+    };
+    let token = all.into_iter().find(is_accepted).unwrap_or_else(|| {
+        eprintln!(
+            "  note: without a token of this file, the lab shows the nodes as silent; set KODO_TOKEN"
+        );
+        EXAMPLE_TOKEN
+    });
+    token.to_owned()
 }
 
 /// Quotes an argument from the second terminal for the syntax of the lab's commands.
@@ -267,7 +306,7 @@ fn quoted(word: &String) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Path, parse, slowed};
+    use super::{EXAMPLE, EXAMPLE_TOKEN, Path, TOKEN_FILE, parse, slowed, token};
 
     #[test]
     fn the_lab_slows_an_example_and_never_quickens_a_file() {
@@ -279,5 +318,18 @@ mod tests {
         assert_eq!(deadtime("image/examples/web.toml"), 2_000);
         assert_eq!(deadtime("image/examples/postgresql.toml"), 2_000);
         assert_eq!(deadtime("cli/import/samples/made-heartbeat-pair/cluster.toml"), 6_000);
+    }
+
+    #[test]
+    fn the_lab_takes_the_token_that_the_file_accepts() {
+        use kodo_config::secrets::{hex, sha256};
+        let home = tempfile::tempdir().unwrap();
+        let file = home.path().join("cluster.toml");
+        std::fs::write(file.with_file_name(TOKEN_FILE), "stored\r\n").unwrap();
+        for accepted in ["given", "stored", EXAMPLE_TOKEN] {
+            let text = EXAMPLE.replace(&hex(&sha256(EXAMPLE_TOKEN)), &hex(&sha256(accepted)));
+            std::fs::write(&file, text).unwrap();
+            assert_eq!(token(Some("given"), Some(&file)), accepted);
+        }
     }
 }

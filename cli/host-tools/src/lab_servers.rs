@@ -17,10 +17,8 @@ pub(crate) fn fit(options: &mut Options, cluster: &Cluster, first_vip: Option<Ip
     let proxies = cluster.proxies.iter().flat_map(|proxy| {
         // A redirect is not a good answer.
         let pages = proxy.routes.last().is_some_and(|route| !route.servers.is_empty());
-        proxy
-            .addresses
-            .iter()
-            .map(move |address| (*address, proxy.port, pages && proxy.certificates.is_empty()))
+        let plain = proxy.certificates.is_empty() && proxy.acme.is_empty();
+        proxy.addresses.iter().map(move |address| (*address, proxy.port, pages && plain))
     });
     let balancers = balancers(Transport::Tcp).chain(balancers(Transport::Ftp));
     let balancers = balancers
@@ -58,9 +56,11 @@ fn servers(cluster: &Cluster) -> Vec<RealServer> {
             server.vips.extend((balancer.forward != Forward::Nat).then_some(balancer.address));
         }
     }
-    let routes = cluster.proxies.iter().flat_map(|proxy| &proxy.routes);
-    for address in routes.flat_map(|route| &route.servers).map(|server| server.address) {
-        entry(&mut all, address.ip()).ports.insert((address.port(), Protocol::Http));
+    for route in cluster.proxies.iter().flat_map(|proxy| &proxy.routes) {
+        for address in route.servers.iter().map(|server| server.address) {
+            let ports = route.check.port.into_iter().chain([address.port()]);
+            entry(&mut all, address.ip()).ports.extend(ports.map(|port| (port, Protocol::Http)));
+        }
     }
     all
 }
@@ -89,5 +89,13 @@ mod tests {
         assert_eq!(options.servers[1].ports, [(21, Protocol::Ftp), (80, Protocol::Http)].into());
         assert_eq!(options.ftp, "192.168.0.33:21".parse().ok());
         assert_eq!((options.service_ports, options.probe.balanced), (vec![80], true));
+    }
+
+    #[test]
+    fn server_of_a_proxy_answers_at_the_port_of_its_health_check() {
+        let text = include_str!("../../../image/examples/tcp-proxy.toml");
+        let cluster = Cluster::parse("", text, &|_, _| Err(String::new())).unwrap();
+        let ports = [(3306, Protocol::Http), (9200, Protocol::Http)];
+        assert_eq!(super::servers(&cluster)[0].ports, ports.into());
     }
 }

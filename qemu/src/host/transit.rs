@@ -52,7 +52,7 @@ impl Transit {
         if now >= self.next {
             self.next = now + EVERY;
             let [from, to] = self.endpoints();
-            let packet = frames::datagram(from, to, b"kodo lab");
+            let packet = frames::datagram(from, to, self.name.as_bytes());
             hosts[self.from.0].send_via(now, self.via.into(), EtherType::IPV4, &packet);
         }
     }
@@ -63,9 +63,11 @@ impl Transit {
 
     /// Handles a frame that arrived at a host. `None` if it is not one of these datagrams.
     pub(crate) fn take(&mut self, now: LabTime, at: usize, frame: &[u8]) -> Option<()> {
-        let (from, to, _) = frames::datagram_in(frame).filter(|_| at == self.to.0)?;
+        // NAT may have changed its source.
+        let (_, to, payload) = frames::datagram_in(frame).filter(|_| at == self.to.0)?;
         let sender = mac::source(frame)?;
-        ([from, to] == self.endpoints()).then(|| self.last = Some((now, sender)))
+        (to == self.endpoints()[1] && payload == self.name.as_bytes())
+            .then(|| self.last = Some((now, sender)))
     }
 
     /// The node that forwards now.
