@@ -10,7 +10,7 @@ use crate::access::Access;
 use crate::apply::{self, Mode};
 use crate::cli::Apply;
 use crate::exit::{DIFFERENT, DONE, Error};
-use crate::offline::{loaded, warnings};
+use crate::offline::{load_without_secrets, loaded, warnings};
 use crate::terminal::say;
 
 /// Arguments of `kodo diff`.
@@ -26,6 +26,9 @@ pub(crate) struct Diff {
     /// Exit with 3 instead of 0 if there are differences.
     #[arg(long)]
     exit_code: bool,
+    /// Compare two files without reading their secrets, or the files of their services.
+    #[arg(long, requires = "new")]
+    without_secrets: bool,
 }
 
 /// The output of `--json`.
@@ -54,7 +57,7 @@ impl Report {
 
 pub(crate) fn run(asked: &Diff, access: &Access) -> Result<u8, Error> {
     let differs = match &asked.new {
-        Some(new) => of_files(&asked.file, new, asked.json)?,
+        Some(new) => of_files(&asked.file, new, asked)?,
         None => {
             let look = Apply { file: asked.file.clone(), yes: false, without: Vec::new() };
             apply::run(&look, Mode::Look { json: asked.json }, access)?
@@ -64,15 +67,22 @@ pub(crate) fn run(asked: &Diff, access: &Access) -> Result<u8, Error> {
 }
 
 /// Prints the differences, and returns whether there are any. Fails if running nodes could not switch.
-fn of_files(old_path: &Path, new_path: &Path, json: bool) -> Result<bool, Error> {
-    let old = loaded(old_path).map_err(Error::Drawn)?;
-    let new = loaded(new_path).map_err(Error::Drawn)?;
+fn of_files(old_path: &Path, new_path: &Path, asked: &Diff) -> Result<bool, Error> {
+    let load = |path| match asked.without_secrets {
+        true => load_without_secrets(path).map(|(cluster, ..)| cluster),
+        false => loaded(path).map_err(Error::Drawn),
+    };
+    let (old, new) = (load(old_path)?, load(new_path)?);
     eprint!("{}", warnings(new_path, &new));
     let changes = new.changes(&old);
     let mut lines = Vec::from_iter(changes.iter().map(Change::to_string));
-    lines.extend(apply::file_differences((old_path, &old), (new_path, &new)));
+    if asked.without_secrets {
+        eprintln!("Not compared: the secrets, and the files of services.");
+    } else {
+        lines.extend(apply::file_differences((old_path, &old), (new_path, &new)));
+    }
     let (differs, fitness) = (!lines.is_empty(), new.unfit(&old, &changes));
-    if json {
+    if asked.json {
         let changes = lines.into_iter().map(|text| Difference { text, node: None }).collect();
         Report { differs, refusal: fitness.clone().err(), changes }.print();
     } else if differs {

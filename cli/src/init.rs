@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use itertools::Itertools as _;
 use kodo_config::secrets;
+use kodo_host_tools::lab::TOKEN_FILE;
 
 use crate::exit::Error;
 use crate::offline::{SECRET_MODE, TOKEN_BYTES, random};
@@ -23,8 +24,6 @@ const EXAMPLES: Embedded = include!(concat!(env!("OUT_DIR"), "/examples.rs"));
 const RECIPES: Embedded = include!(concat!(env!("OUT_DIR"), "/recipes.rs"));
 
 const TOKENS_FILE: &str = "operators.tokens";
-/// The file with the token itself, for `--token-file`.
-const TOKEN_FILE: &str = "operator.token";
 /// Outside the lab, tokens are encrypted.
 const TLS: &str =
     "tls = \"required\"                # `kodo keygen --tls FILE` creates the certificates";
@@ -150,12 +149,18 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
     );
     let secrets = files[1..].iter().map(|file| file.path.display()).join(", ");
     let token = files.iter().find(|file| file.path.ends_with(TOKEN_FILE));
-    let token =
-        token.map(|file| format!("To operate it: kodo --token-file {}\n", file.path.display()));
+    let token = token.map(|file| {
+        format!("Commands for running nodes need the option --token-file {}\n", file.path.display())
+    });
+    let password = match files[0].mode {
+        SECRET_MODE => format!("{} contains a password, so it is a secret too.\n", path.display()),
+        _ => String::new(),
+    };
     Ok(format!(
         "Wrote {path} from the example {name}, and new secrets: {secrets}.\n\
-         {ignored}\n\
-         Enter the MAC and IP addresses of your machines, then run: {certificates}kodo check {path}\n{}",
+         {password}{ignored}\n\
+         Enter the MAC and IP addresses of your machines, then run: {certificates}kodo check {path}\n\
+         Try it with `kodo lab --cluster {path}`, or build it with `kodo image --cluster {path} --out out`.\n{}",
         token.unwrap_or_default(),
         path = path.display(),
     ))

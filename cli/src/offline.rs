@@ -43,6 +43,26 @@ pub(crate) fn check(path: &Path) -> Result<(), Error> {
 
 /// `kodo check --without-secrets FILE`: as [`check`], and lists the files that it did not read.
 pub(crate) fn check_without_secrets(path: &Path) -> Result<(), Error> {
+    let (cluster, remarks, mut unread) = load_without_secrets(path)?;
+    say(&remarks);
+    say(&warnings_of_haproxy_files(path, &cluster));
+    say(&ends_of_support(&cluster));
+    unread.extend(cluster.proxies.iter().flat_map(|proxy| proxy.certificates.clone()));
+    if !unread.is_empty() {
+        say(&format!("Not read: {}.\n", unread.iter().join(", ")));
+    }
+    say(
+        "Not checked: whatever depends on the secrets, and whether a service's `files` would publish one.\n",
+    );
+    say(&format!("{}; without its secrets\n", verdict(path, &cluster)));
+    Ok(())
+}
+
+/// Reads a cluster file with stand-ins for its secrets. Also returns its remarks, and the names of
+/// the secret files.
+pub(crate) fn load_without_secrets(
+    path: &Path,
+) -> Result<(Cluster, String, BTreeSet<String>), Error> {
     let unread = RefCell::new(BTreeSet::new());
     let loader = |secret, name: &str| {
         if secret == Secret::Recipe {
@@ -53,19 +73,7 @@ pub(crate) fn check_without_secrets(path: &Path) -> Result<(), Error> {
     };
     let (cluster, remarks) =
         load_with(path, style(io::stdout().is_terminal()), &loader).map_err(Error::Drawn)?;
-    say(&remarks);
-    say(&warnings_of_haproxy_files(path, &cluster));
-    say(&ends_of_support(&cluster));
-    let mut unread = unread.take();
-    unread.extend(cluster.proxies.iter().flat_map(|proxy| proxy.certificates.clone()));
-    if !unread.is_empty() {
-        say(&format!("Not read: {}.\n", unread.iter().join(", ")));
-    }
-    say(
-        "Not checked: whatever depends on the secrets, and whether a service's `files` would publish one.\n",
-    );
-    say(&format!("{}; without its secrets\n", verdict(path, &cluster)));
-    Ok(())
+    Ok((cluster, remarks, unread.take()))
 }
 
 /// One warning for each line in the services' own `haproxy.cfg` files that is unsuitable for a
@@ -143,7 +151,7 @@ pub(crate) fn keygen(path: &Path) -> Result<(), Error> {
         })
     })?;
     say(&format!(
-        "Wrote a new cluster key to {path}. Keep it out of version control, and set in `[cluster]`:\n\n    key_file = \"{path}\"\n\nThe path is relative to the cluster file. All nodes need images with the same key; use `kodo apply` to change the key of running nodes.\n"
+        "Wrote a new key to {path}. Keep it out of version control, and set in `[cluster]`, or for a witness's key in `[witness]`:\n\n    key_file = \"{path}\"\n\nThe path is relative to the cluster file. All nodes need images with the same key; use `kodo apply` to change the key of running nodes.\n"
     ));
     Ok(())
 }

@@ -9,7 +9,7 @@ use kodo_config::Cluster;
 use kodo_config::cluster::{Mac, Nic, NicId, PathKind};
 
 use crate::exit::Error;
-use crate::offline::loaded;
+use crate::offline::load_without_secrets;
 use crate::terminal::print;
 
 /// The first UDP port of serial links. Each link takes two.
@@ -27,7 +27,7 @@ pub(crate) struct Vm {
     /// The host's bridges, one for each NIC of the node, in the order of the cluster file.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', required = true)]
     bridges: Vec<String>,
-    /// The path of this node's own copy of kodo.img on the host.
+    /// The absolute path of this node's own copy of kodo.img on the host.
     #[arg(long, value_name = "PATH")]
     disk: String,
     /// Memory in MiB.
@@ -60,8 +60,14 @@ struct SerialLink {
 }
 
 pub(crate) fn run(asked: &Vm) -> Result<(), Error> {
-    let cluster = loaded(&asked.file).map_err(Error::Drawn)?;
+    if !asked.disk.starts_with('/') {
+        return Err(Error::Usage("--disk needs an absolute path on the hypervisor".to_owned()));
+    }
+    let (cluster, ..) = load_without_secrets(&asked.file)?;
     let machine = machine(&cluster, asked).map_err(Error::Refused)?;
+    for volume in &cluster.volumes {
+        eprintln!("note: the definition has no disk for the volume {}; add one", volume.name);
+    }
     print(&match asked.hypervisor {
         Hypervisor::Libvirt => libvirt(&machine, asked),
         Hypervisor::Proxmox => proxmox(&machine, asked).map_err(Error::Refused)?,

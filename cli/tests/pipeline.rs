@@ -124,6 +124,11 @@ fn clone_without_the_ignored_secrets_can_be_checked() {
         assert!(unread.contains(name), "{unread}");
     }
     assert!(!printed.contains("no certificate"), "{printed}");
+    fs::write(clone.path().join("new.toml"), text.replace("4096", "8192")).unwrap();
+    let (code, printed, errors) =
+        kodo(clone.path(), "diff cluster.toml new.toml --exit-code --without-secrets");
+    assert!(code == 3 && printed.lines().count() == 1, "{printed}{errors}");
+    assert_eq!(kodo(clone.path(), "vm libvirt new.toml node1 --bridges a,b --disk /d").0, 0);
     let (code, _, errors) =
         check(&text.replace("user = \"nms\"", "user = \"other\""), " --without-secrets");
     assert!(code == 1 && errors.contains("other"), "{errors}");

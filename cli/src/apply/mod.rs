@@ -71,7 +71,7 @@ pub(crate) fn run(asked: &Apply, mode: Mode, access: &Access) -> Result<bool, Er
     let served = Served::read(&asked.file, &cluster).map_err(Error::Refused)?;
     let places = nodes::places(&cluster, &access.addresses()?).map_err(Error::Refused)?;
     let nodes = nodes::find(&cluster, places, &login)?;
-    check_missing(asked, &nodes)?;
+    check_missing(asked, look_only, &nodes)?;
     let differs = change(asked, mode, (&cluster, bundle, &served), &nodes, &login)?;
     for node in nodes.found.iter().filter(|node| node.status.certificate_due && !look_only) {
         if node.client.status().is_ok_and(|status| status.certificate_due)
@@ -262,7 +262,7 @@ fn read(path: &Path, renew: bool) -> Result<(Cluster, Bundle), String> {
 }
 
 /// A node that does not answer would keep the old file, so the operator must name it to go on.
-fn check_missing(asked: &Apply, nodes: &Nodes) -> Result<(), Error> {
+fn check_missing(asked: &Apply, look_only: bool, nodes: &Nodes) -> Result<(), Error> {
     let silent = nodes.silent.join("\n  ");
     if nodes.found.is_empty() {
         return Err(Error::Unknown(format!(
@@ -273,6 +273,12 @@ fn check_missing(asked: &Apply, nodes: &Nodes) -> Result<(), Error> {
     let left_out: Vec<&String> = nodes.missing.iter().filter(is_left_out).collect();
     if left_out.is_empty() {
         return Ok(());
+    }
+    if look_only {
+        return Err(Error::Unknown(format!(
+            "{} did not answer, so the differences are unknown\n  {silent}\n  try: again when all nodes are back",
+            and(&left_out)
+        )));
     }
     let mut flags = left_out.iter().map(|name| format!("--without {name}"));
     Err(Error::Unknown(format!(

@@ -100,7 +100,7 @@ pub(crate) fn read(
         Err(why) => {
             sink.error(span, format!("the {whose} key is not usable"))
                 .because(why)
-                .help(format!("create one with `kodo keygen {name}`; a key is 64 hex digits"));
+                .help(format!("restore it from a backup, or for a new cluster run `kodo keygen {name}`; a key is 64 hex digits"));
             Vec::new()
         }
     }
