@@ -154,6 +154,7 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
         }
     };
     lay_over(&mut tree, &over);
+    add_hosts(&mut tree)?;
     if let Some(agent) = &root.agent {
         prepare(&mut tree, agent, &wanted.name, progress)?;
     }
@@ -183,6 +184,16 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
         })?;
     }
     Ok(Built { name: wanted.name.clone(), tree, start, launch, sources })
+}
+
+/// Lets the name `localhost` resolve, unless the root has its own `/etc/hosts`.
+fn add_hosts(tree: &mut Tree) -> Result<()> {
+    const HOSTS: &[u8] = b"127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
+    // Container engines leave an empty file where they mount their own.
+    if tree.content("etc/hosts").is_some_and(|own| !own.trim_ascii().is_empty()) {
+        return Ok(());
+    }
+    put(tree, "etc/hosts", 0o644, HOSTS.to_vec(), "the name localhost")
 }
 
 /// The files on top of the origin: links, the recipe's overlay, the service's own files.

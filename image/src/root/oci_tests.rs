@@ -157,23 +157,17 @@ fn of_several_processors_the_one_that_every_node_has_is_chosen() {
 }
 
 #[test]
-fn what_engines_add_is_there_unless_the_image_has_it() {
+fn home_is_set_unless_the_image_sets_it() {
     let read = |files: &[Made<'_>], own: &[&str]| {
         let layers = [archive(files)];
         let mut config = config(&layers);
         config["config"]["Env"] = json!(own);
         let image = parse(tar_of(&layout(&layers, &config, gzip))).expect("reads");
-        let hosts = image.tree.content("etc/hosts").expect("a file").to_vec();
-        let environment = image.run.env.expect("variables");
-        (environment, String::from_utf8(hosts).expect("text"))
+        image.run.env.expect("variables")
     };
-    let passwd = file("etc/passwd", b"web:x:7:7::/srv/web:/bin/sh");
-    let (environment, hosts) = read(&[passwd, file("etc/hosts", b"\n")], &[]);
-    assert_eq!(environment, ["HOME=/srv/web"]);
-    assert!(hosts.starts_with("127.0.0.1 localhost\n"), "{hosts}");
-    let (environment, hosts) = read(&[file("etc/hosts", b"::1 me")], &["HOME=/data"]);
-    assert_eq!((&*environment[0], &*hosts), ("HOME=/data", "::1 me"));
-    assert_eq!(environment.len(), 1);
+    let passwd = [file("etc/passwd", b"web:x:7:7::/srv/web:/bin/sh")];
+    assert_eq!(read(&passwd, &[]), ["HOME=/srv/web"]);
+    assert_eq!(read(&passwd, &["HOME=/data"]), ["HOME=/data"]);
 }
 
 #[test]

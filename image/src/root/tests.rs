@@ -46,6 +46,16 @@ fn overlays_win_and_stay_inside() {
 }
 
 #[test]
+fn hosts_file_is_replaced_only_if_it_is_empty() {
+    for (own, expected) in [("\n", "127.0.0.1 localhost\n"), ("::1 me", "::1 me")] {
+        let mut root = tree();
+        root.file("etc/hosts", 0o644, own.into(), "p 1");
+        add_hosts(&mut root).expect("added");
+        assert!(root.content("etc/hosts").expect("a file").starts_with(expected.as_bytes()));
+    }
+}
+
+#[test]
 fn mount_points_are_no_links() {
     let mut root = tree();
     root.symlink("var/run", "/run", "p 1");
@@ -98,6 +108,7 @@ fn a_program_a_recipe_and_files_become_a_root() {
         |path: &str| String::from_utf8_lossy(built.tree.content(path).expect(path)).into_owned();
     assert_eq!(text("/etc/conf"), "port 80 of web\n");
     assert_eq!(text("/site/index.html"), "hello");
+    assert!(text("/etc/hosts").starts_with("127.0.0.1 localhost\n"));
     assert!(built.tree.content("/etc/ld.so.conf").is_some());
     assert!(built.tree.content("/bin/sh").is_some(), "the script's interpreter");
     assert!(built.tree.get("run/x").is_some() && built.tree.get("proc").is_some());

@@ -1,12 +1,9 @@
-//! Adds what container engines provide besides the image: a working directory, `HOME`, and a name
-//! for the loopback address.
+//! Adds what container engines provide besides the image: a working directory and `HOME`.
 
 use super::super::identity;
 use super::super::unpack::clean;
 use super::Run;
 use crate::archive::Tree;
-
-const HOSTS: &str = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
 
 /// Adds the parts that the image lacks.
 pub(super) fn complete(tree: &mut Tree, run: &mut Run) {
@@ -17,12 +14,6 @@ pub(super) fn complete(tree: &mut Tree, run: &mut Run) {
     let environment = run.env.get_or_insert_default();
     if !environment.iter().any(|one| one.starts_with("HOME=")) {
         environment.push(format!("HOME={}", identity::home(tree, user)));
-    }
-    // Engines leave an empty file where they mount their own.
-    let hosts = tree.content("etc/hosts");
-    if hosts.is_none_or(|hosts| hosts.trim_ascii().is_empty()) {
-        let hosts = HOSTS.as_bytes().to_vec();
-        tree.file("etc/hosts", 0o644, hosts, "what container engines add");
     }
 }
 
