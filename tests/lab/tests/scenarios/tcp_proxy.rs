@@ -63,6 +63,7 @@ fn postgresql_the_proxy_protocol_and_a_drain() {
         let host = Host::join(&story.lab, "lan", name, &[address]);
         (echo_server(&host, 143, name), host)
     });
+    let began = story.now();
     story.lab.power_on_all().expect("power");
     story.serving(SLOW);
     let prints = |command: &mut Command, text: &str| {
@@ -77,6 +78,8 @@ fn postgresql_the_proxy_protocol_and_a_drain() {
         "5432\n",
     );
     prints(&mut curl("-m5 192.168.0.33"), "192.168.0.50");
+    let warns = |node: &String| story.said(node, "config : 'option", began);
+    assert!(!story.nodes().iter().any(warns), "HAProxy warns about the generated file");
     drain(&story, &client);
     story.measured();
 }

@@ -303,7 +303,8 @@ fn write_frontend(out: &mut String, proxy: &Proxy) {
 
 /// Writes the rules by which a TCP proxy chooses a route, from the server name in TLS.
 fn write_tcp_rules(out: &mut String, proxy: &Proxy) {
-    line!(out, "  mode tcp");
+    // HAProxy warns about an inherited option that concerns only HTTP.
+    line!(out, "  mode tcp\n  no option idle-close-on-response");
     let sni = if proxy.has_tls() { "ssl_fc_sni" } else { "req.ssl_sni" };
     // The wait would stall a protocol in which the server speaks first.
     if !proxy.has_tls() && proxy.routes.iter().any(|route| !route.hosts.is_empty()) {
