@@ -41,8 +41,8 @@ const SCRIPTS: Variant = &[
         "[[vip]]\n",
         concat!(
             "[[service]]\nname = \"pages\"\nport = 81\nrecipe = \"lsb\"\nlsb = \"mortal\"\n\
-             debian = [\"mini-httpd\"]\nkeep = [\"/etc/init.d/mini-httpd\", \"/usr/sbin/mini_httpd\", \
-             \"/usr/share/mini-httpd/html\"]\nfiles_at = \"/etc\"\nfiles = \"",
+             debian = [\"mini-httpd\"]\nkeep = [\"/etc/init.d/mini-httpd\", \"/usr/sbin/mini_httpd\"]\n\
+             files_at = \"/etc\"\nfiles = \"",
             env!("CARGO_MANIFEST_DIR"),
             "/recipes/scripts/etc\"\n\n[service.probe]\ninterval = \"1s\"\n\n\
              [[service]]\nname = \"delay\"\nport = 82\nstart_timeout = \"60s\"\nrecipe = \"resource-d\"\nresource_d = \"forgetful\"\n\
