@@ -26,6 +26,7 @@ fn clients_cannot_get_around_a_proxy() {
     let tables = "[filter]\n[[proxy]]\nname = 'site'\nvip = 'vip'\nport = 8080\n\
         [[proxy.route]]\nserver = [{ service = 'web' }]";
     assert_eq!(admitted(tables, "80"), [""; 0]);
+    assert_eq!(admitted(tables, "5600"), [""; 0], "the port of the proxy's health check");
     assert_eq!(admitted(tables, "8080")[0], "ip daddr 192.168.0.33 tcp dport 8080");
 }
 
