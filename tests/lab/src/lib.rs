@@ -17,6 +17,7 @@ mod http;
 mod image;
 pub mod load;
 mod operator;
+pub mod pauses;
 pub mod records;
 mod released;
 pub mod resizing;

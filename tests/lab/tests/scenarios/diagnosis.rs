@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use kodo_config::secrets::{hex, sha256};
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::load::{Flood, Packet, saturate};
+use kodo_tests_lab::pauses::Pauses;
 use kodo_tests_lab::traffic::{Echo, Running, echo_server, web_server};
 use kodo_tests_lab::{Cluster, DIRECTORS, Story, TOKEN, Told, command};
 use serde_json::Value;
@@ -227,12 +228,11 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
     let prompt = GATEWAY.changed().with(&[("profile = \"lab\"", "profile = \"prompt\"")]);
     let Some(site) = Site::start(prompt, 1400) else { return };
     let Site { story, outside, inside, .. } = &site;
-    let undisturbed = |before| {
-        assert!(story.nodes().iter().all(|node| {
-            ["is dead", "failover", "director: stop"]
-                .iter()
-                .all(|text| !story.said(node, text, before))
-        }));
+    let mut pauses = Pauses::watch(story);
+    let mut undisturbed = |before| {
+        for node in story.nodes() {
+            pauses.assert_unsaid(story, &node, &["is dead", "failover", "director: stop"], before);
+        }
     };
 
     let (before, flood) = (story.now(), saturate(outside, VIP.into()));

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::load::Requests;
+use kodo_tests_lab::pauses::Pauses;
 use kodo_tests_lab::site::curl;
 use kodo_tests_lab::{Cluster, PAIR, Story};
 
@@ -32,6 +33,7 @@ fn prompt_pair_under_load_stays_put_while_its_standby_boots() {
     let story = story.up();
     let (active, standby) = story.roles(SOON);
     let (began, before) = (Instant::now(), story.now());
+    let mut pauses = Pauses::watch(&story);
     let requests = Requests::start(&client, (story.vip(), 80).into(), RATE);
     for _ in 0..10 {
         let off = story.now();
@@ -53,9 +55,9 @@ fn prompt_pair_under_load_stays_put_while_its_standby_boots() {
     println!("answered and unanswered requests: {:?}", requests.counts(began));
     drop(requests);
     story.settled();
-    for text in ["www: stopping", "www: starting", "killed"] {
-        assert!(!story.nodes().iter().any(|node| story.said(node, text, before)), "{text}");
+    for node in story.nodes() {
+        pauses.assert_unsaid(&story, &node, &["www: stopping", "www: starting", "killed"], before);
     }
-    assert!(!story.said(&standby, "is dead", before));
+    pauses.assert_unsaid(&story, &standby, &["is dead"], before);
     story.measured();
 }

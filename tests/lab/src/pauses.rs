@@ -1,0 +1,59 @@
+//! Notices when the host itself stands still, as a virtual machine does now and then.
+//!
+//! All nodes stand still with it. With the times for real machines, their leases then expire, as they must.
+
+use std::sync::mpsc::{self, Receiver};
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+use kodo_qemu::Mark;
+
+use crate::Story;
+
+const LOOK: Duration = Duration::from_millis(5);
+/// Half of what the profile `prompt` tolerates.
+const PAUSE: Duration = Duration::from_millis(50);
+/// The time around the end of a pause in which nodes report its effects.
+const EFFECTS: Duration = Duration::from_millis(500);
+/// With more pauses than this, too little of a scenario would be judged.
+const MOST: usize = 20;
+
+/// The pauses of the host, from now until this is dropped.
+#[derive(Debug)]
+pub struct Pauses {
+    /// The end of each in the lab's time, or `None` for a look that saw no pause.
+    looks: Receiver<Option<Duration>>,
+    seen: Vec<Duration>,
+}
+
+impl Pauses {
+    /// Begins to watch, at the priority of the lab.
+    pub fn watch(story: &Story) -> Pauses {
+        let (report, looks) = mpsc::channel();
+        let (origin, began) = (story.now().at, Instant::now());
+        thread::spawn(move || {
+            let mut previous = began;
+            loop {
+                sleep(LOOK);
+                let (now, gap) = (Instant::now(), previous.elapsed());
+                previous = now;
+                if report.send((gap > PAUSE).then(|| origin + (now - began))).is_err() {
+                    return;
+                }
+            }
+        });
+        Pauses { looks, seen: Vec::new() }
+    }
+
+    /// Asserts that a node has logged none of these texts since a mark, except right at a pause.
+    pub fn assert_unsaid(&mut self, story: &Story, node: &str, texts: &[&str], since: Mark) {
+        let lines = story.lab.console(node, since);
+        self.seen.extend(self.looks.try_iter().flatten());
+        assert!(self.seen.len() <= MOST, "this host pauses too often: at {:?}", self.seen);
+        for (at, line) in lines {
+            let is_explained = self.seen.iter().any(|end| end.abs_diff(at) < EFFECTS);
+            let is_harm = texts.iter().any(|text| line.contains(text));
+            assert!(!is_harm || is_explained, "{node}: {line}; the host paused at {:?}", self.seen);
+        }
+    }
+}
