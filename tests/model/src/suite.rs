@@ -40,7 +40,7 @@ pub fn quick() -> Vec<Setting> {
     ]
 }
 
-/// The models of `cargo xtask model --deep`: half an hour.
+/// The models of `cargo xtask model --deep`, which take hours.
 #[must_use]
 pub fn deep() -> Vec<Setting> {
     let casts = vec![Cast::EQUAL, Cast::SLOW_HOLDER, Cast::FAST_HOLDER];

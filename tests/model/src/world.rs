@@ -281,7 +281,9 @@ impl World<'_> {
     ) -> (Option<T>, Vec<Effect>) {
         let local = self.local(n);
         let taken = self.engines[n].take();
-        let mut engine = taken.unwrap_or_else(|| Box::new(Engine::clone(self.engine(n))));
+        // An engine is large. The clone of its box is written in place, not through the stack.
+        let stored = || Some(self.state.nodes[n].brain.as_ref()?.engine.clone());
+        let mut engine = taken.or_else(stored).expect("a running node");
         let mut effects = Vec::new();
         let work = AssertUnwindSafe(|| {
             let result = give(&mut engine, local);

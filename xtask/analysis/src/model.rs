@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Check the engine with an explicit-state model checker
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Use the large limits: takes about an hour on two processors
+    /// Use the large limits: takes hours
     #[arg(long)]
     deep: bool,
     /// Model to search; can be repeated [default: all]
