@@ -1,5 +1,9 @@
 //! Scheduling classes.
 
+use std::fs;
+
+use rustix::process::Pid;
+
 use crate::{Result, check};
 
 /// Makes this process real-time (`SCHED_FIFO`, 1 low to 99 high). Its children are not
@@ -23,5 +27,19 @@ pub fn yield_to_others() -> Result<()> {
 /// with a normal thread.
 pub fn go_before_others() -> Result<()> {
     rustix::process::nice(-10)?;
+    Ok(())
+}
+
+/// Sets the nice value of the kernel's threads whose names begin so.
+pub fn renice_kernel_threads(prefix: &str, nice: i32) -> Result<()> {
+    // Any process can take such a name, but only the kernel's threads are children of kthreadd.
+    let children = fs::read_to_string("/proc/2/task/2/children")?;
+    let is_meant = |pid: &&str| {
+        fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name.starts_with(prefix))
+    };
+    let meant = children.split_whitespace().filter(is_meant);
+    for pid in meant.filter_map(|pid| Pid::from_raw(pid.parse().ok()?)) {
+        rustix::process::setpriority_process(Some(pid), nice)?;
+    }
     Ok(())
 }

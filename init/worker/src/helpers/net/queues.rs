@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use kodo_api::NetQueues;
 use kodo_processes::net::WireSetup;
 use kodo_sys::processors::{self, Processors, RESERVED};
-use kodo_sys::{Result, ethtool};
+use kodo_sys::{Result, ethtool, schedule};
 
 /// More queues take memory, and do not receive more.
 const QUEUES: u32 = 32;
@@ -21,6 +21,9 @@ const RING: u32 = 2048;
 /// The rings of one NIC take at most this part of the memory. Each entry has a page.
 const MEMORY_SHARE: u64 = 64;
 const PAGE: u64 = 4096;
+/// Gives the receiving threads three quarters of a processor that they share with services. With half
+/// of it, ping replies wait in a full ring. With more, a flood would starve the API and replication.
+const THREADS_NICE: i32 = -5;
 
 fn sysfs_path(nic: &str, path: &str) -> PathBuf {
     Path::new("/sys/class/net").join(nic).join(path)
@@ -177,6 +180,10 @@ pub(super) fn steer(nic: &str, wire: &WireSetup, turn: usize) -> NetQueues {
         let threaded = if steering.is_none() { "1" } else { "0" };
         threads =
             write_if_changed(sysfs_path(nic, "threaded"), threaded).is_ok() && steering.is_none();
+        if threads {
+            // If this fails, packets are still received.
+            let _ = schedule::renice_kernel_threads("napi/", THREADS_NICE);
+        }
         spread = steering.map(|steering| steering.spread).unwrap_or_default();
         let set = |queue: &String| {
             let path = sysfs_path(nic, &format!("queues/{queue}/rps_cpus"));
