@@ -190,7 +190,12 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
 fn add_hosts(tree: &mut Tree) -> Result<()> {
     const HOSTS: &[u8] = b"127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
     // Container engines leave an empty file where they mount their own.
-    if tree.content("etc/hosts").is_some_and(|own| !own.trim_ascii().is_empty()) {
+    let has_own = match tree.get("etc/hosts").map(|entry| &entry.node) {
+        Some(Node::File(own)) => !own.trim_ascii().is_empty(),
+        // A link may lead to a file that is written at the start.
+        other => other.is_some(),
+    };
+    if has_own {
         return Ok(());
     }
     put(tree, "etc/hosts", 0o644, HOSTS.to_vec(), "the name localhost")

@@ -53,6 +53,10 @@ fn hosts_file_is_replaced_only_if_it_is_empty() {
         add_hosts(&mut root).expect("added");
         assert!(root.content("etc/hosts").expect("a file").starts_with(expected.as_bytes()));
     }
+    let mut root = tree();
+    root.symlink("etc/hosts", "/run/hosts", "links");
+    add_hosts(&mut root).expect("kept");
+    assert!(matches!(root.get("etc/hosts").expect("a link").node, Node::Symlink(_)));
 }
 
 #[test]
