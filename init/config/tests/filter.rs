@@ -30,6 +30,18 @@ fn clients_cannot_get_around_a_proxy() {
     assert_eq!(admitted(tables, "8080")[0], "ip daddr 192.168.0.33 tcp dport 8080");
 }
 
+#[test]
+fn service_that_would_open_a_proxys_own_port_causes_a_warning() {
+    let text = include_str!("../../../image/examples/web.toml").to_owned()
+        + "[[service]]\nname = 'more'\nrecipe = 'nginx'\nport = 81\nother_ports = [5601]\n\
+           [[proxy]]\nname = 'site'\nvip = 'vip'\nport = 8080\n\
+           [[proxy.route]]\nserver = [{ service = 'web' }]";
+    let text = text.replace("members = [\"web\",", "members = [\"web\", \"more\",");
+    let cluster = Cluster::parse("web.toml", &text, &|_, _| Ok("monitoring".to_owned())).unwrap();
+    let notes: String = cluster.notes.iter().map(ToString::to_string).collect();
+    assert!(notes.contains("the proxy needs the ports 5600 and 5601"), "{notes}");
+}
+
 /// The directors as a gateway, with a second outside address.
 fn gateway(tables: &str) -> Result<Cluster, String> {
     let example = include_str!("../../../image/examples/directors.toml");

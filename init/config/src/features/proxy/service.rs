@@ -52,13 +52,14 @@ pub(crate) fn add(
             !guarded && !has_volume && group.promotes.is_none() && group.clones.is_none();
         let port = ports.next().unwrap_or(FIRST_PORT);
         let place = first.span.clone();
-        if let Some(other) =
-            all.services.iter().find(|service| [port, port + 1].contains(&service.port))
-        {
-            sink.error(
-                &place,
-                format!("the proxy needs the ports {port} and {} for itself", port + 1),
-            )
+        let is_needed = |used: u16| [port, port + 1].contains(&used);
+        for other in all.services.iter().filter(|service| service.ports().any(is_needed)) {
+            let clash = format!("the proxy needs the ports {port} and {} for itself", port + 1);
+            // Earlier releases accept such `other_ports`.
+            match is_needed(other.port) {
+                true => sink.error(&place, clash),
+                false => sink.warning(&place, clash),
+            }
             .help(format!("give the service `{}` another port", other.name));
         }
         let stem = &group_name[..group_name.len().min(NAME_MAX - SUFFIX.len())];
