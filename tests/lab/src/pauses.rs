@@ -2,6 +2,7 @@
 //!
 //! All nodes stand still with it. With the times for real machines, their leases then expire, as they must.
 
+use std::ops::Range;
 use std::sync::mpsc::{self, Receiver};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
@@ -13,17 +14,17 @@ use crate::Story;
 const LOOK: Duration = Duration::from_millis(5);
 /// Half of what the profile `prompt` tolerates.
 const PAUSE: Duration = Duration::from_millis(50);
-/// The time around the end of a pause in which nodes report its effects.
+/// The time after a pause in which nodes report its effects.
 const EFFECTS: Duration = Duration::from_millis(500);
-/// With more pauses than this, too little of a scenario would be judged.
+/// More pauses than this excuse nothing, because too little of a scenario would be judged.
 const MOST: usize = 20;
 
 /// The pauses of the host, from now until this is dropped.
 #[derive(Debug)]
 pub struct Pauses {
-    /// The end of each in the lab's time, or `None` for a look that saw no pause.
-    looks: Receiver<Option<Duration>>,
-    seen: Vec<Duration>,
+    /// Each in the lab's time, or `None` for a look that saw no pause.
+    looks: Receiver<Option<Range<Duration>>>,
+    seen: Vec<Range<Duration>>,
 }
 
 impl Pauses {
@@ -32,12 +33,12 @@ impl Pauses {
         let (report, looks) = mpsc::channel();
         let (origin, began) = (story.now().at, Instant::now());
         thread::spawn(move || {
-            let mut previous = began;
+            let mut previous = origin;
             loop {
                 sleep(LOOK);
-                let (now, gap) = (Instant::now(), previous.elapsed());
-                previous = now;
-                if report.send((gap > PAUSE).then(|| origin + (now - began))).is_err() {
+                let now = origin + began.elapsed();
+                let gap = std::mem::replace(&mut previous, now)..now;
+                if report.send((now > gap.start + PAUSE).then_some(gap)).is_err() {
                     return;
                 }
             }
@@ -49,11 +50,12 @@ impl Pauses {
     pub fn assert_unsaid(&mut self, story: &Story, node: &str, texts: &[&str], since: Mark) {
         let lines = story.lab.console(node, since);
         self.seen.extend(self.looks.try_iter().flatten());
-        assert!(self.seen.len() <= MOST, "this host pauses too often: at {:?}", self.seen);
+        let seen = Vec::from_iter(self.seen.iter().filter(|pause| pause.end + EFFECTS > since.at));
         for (at, line) in lines {
-            let is_explained = self.seen.iter().any(|end| end.abs_diff(at) < EFFECTS);
+            let is_explained = seen.len() <= MOST
+                && seen.iter().any(|pause| (pause.start..pause.end + EFFECTS).contains(&at));
             let is_harm = texts.iter().any(|text| line.contains(text));
-            assert!(!is_harm || is_explained, "{node}: {line}; the host paused at {:?}", self.seen);
+            assert!(!is_harm || is_explained, "{node}: {line}; the host paused at {seen:?}");
         }
     }
 }

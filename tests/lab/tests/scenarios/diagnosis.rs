@@ -252,16 +252,18 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
 
     // A stray segment from the inside is taken for a connection.
     let tables = [
-        ("flow", "conntrack-table", inside, [192, 168, 0, 50], Packet::Ack),
-        ("balanced", "ipvs-table", outside, VIP, Packet::Udp),
+        ("flow", "conntrack-table", inside, [10, 1, 0, 1], [192, 168, 0, 50], Packet::Ack),
+        ("balanced", "ipvs-table", outside, VIP, VIP, Packet::Udp),
     ];
     for host in [inside, outside] {
         host.ip("route add blackhole 172.16.0.0/16");
     }
-    for (kind, table, host, to, packet) in tables {
+    for (kind, table, host, gateway, to, packet) in tables {
+        let pings = host.enter(|| kodo_sys::icmp::Echo::open(gateway.into(), None));
+        let pings = pings.expect("a socket");
         let mut packets = Flood::new(host, SocketAddrV4::new(to.into(), 7000), packet);
         story.waits("a large table", 10 * SOON, |_| {
-            packets.send(20_000, 3000);
+            packets.send_gently(20_000, &pings);
             let status = story.admin("node1").status().ok()?;
             status["limits"]
                 .as_array()?
