@@ -192,6 +192,8 @@ pub enum Packet {
     Udp,
     /// A TCP segment with only the flag ACK.
     Ack,
+    /// A packet of an unassigned IP protocol. Its number takes the place of the port.
+    Unknown,
 }
 
 /// Sends packets, each from another address and port of 172.16.0.0/16.
@@ -254,6 +256,7 @@ impl Flood {
         let ports = [[64, port], self.to.port().to_be_bytes()].concat();
         let (protocol, segment) = match self.packet {
             Packet::Udp => (17, [&ports[..], &[0, 8, 0, 0]].concat()),
+            Packet::Unknown => (240 + port % 12, vec![0; 8]),
             Packet::Ack => {
                 let head = [&ports[..], &[0, 0, 0, 1, 0, 0, 0, 1, 0x50, 0x10, 1, 0]].concat();
                 let sum = checksum(&[&addresses[..], &[0, 6, 0, 20], &head].concat());

@@ -258,9 +258,17 @@ fn power_loss_passes_a_deleted_mailbox_and_a_forgotten_connection_and_is_resolve
     syslog.wait("\"msgid\": \"failover\"", 1);
     assert_eq!(paged.json("kodo-failover")["body"]["status"], "firing");
     let before = story.now();
-    story.power_back(&active);
-    story.says(&standby, "end of the failover alert was accepted", before, 3 * ALERT);
+    story.simulate(&format!("--join {active}"));
+    story.lab.power_on(&active).expect("power");
+    story.says(&standby, "end of the failover alert was accepted", before, 5 * ALERT);
     assert!(paged.wait("kodo-failover", 2)[1].contains("resolved"));
+
+    // The cluster is degraded until the mailbox is removed from the file.
+    assert!(story.kodo(&["status"]).text.contains("refused only deleted@example.org"));
+    let words: Variant = [words, &[("\"deleted@example.org\", ", "")]].concat().leak();
+    let applied = Desk::kodo(&story, &["apply", "--yes"], &desk.file(words, ""));
+    assert_eq!(applied.code, 0, "{}", applied.text);
+    story.settled();
 
     // The site's own certificates for the API, near their end.
     let (certificate, key) = crate::reload::certificate(3);

@@ -10,7 +10,7 @@ use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
 use kodo_program::Effort;
 use kodo_tests_lab::hosts::{Host, obstacle};
-use kodo_tests_lab::{Desk, PAIR, Story, TOKEN, Variant, command, disk, released};
+use kodo_tests_lab::{BOOKWORM, Desk, PAIR, Story, TOKEN, Variant, command, disk, released};
 use serde_json::Value;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
@@ -165,7 +165,9 @@ fn the_command_of_the_previous_release_operates_these_nodes() {
         "kodo",
     ]);
     assert!(build.status().expect("cargo").success());
-    let (story, desk) = (Story::of(PAIR), Desk::new("previous", PAIR));
+    // That release does not know the key `suite`.
+    let pair = PAIR.with(&[BOOKWORM]).changed();
+    let (story, desk) = (Story::of(pair), Desk::new("previous", pair));
     let file = desk.file(&[(OFF, ""), ("migration_threshold = 3", "migration_threshold = 4")], "");
     let nodes = story.nodes().into_iter().map(|node| story.admin(&node).address().to_string());
     let nodes = nodes.collect::<Vec<_>>().join(",");
