@@ -4,6 +4,7 @@
 //! Every node has all rules, whether it holds a VIP or not. The checker process, which is
 //! unprivileged, talks to the servers. A restarted helper adopts the kernel's rules and connections.
 
+mod flush;
 mod kernel;
 pub(crate) mod listing;
 mod peers;
@@ -22,7 +23,7 @@ use kodo_channel::{Incoming, Link};
 use kodo_config::cluster::Balancer;
 use kodo_engine::surface::Level;
 use kodo_node::fact::{EventKind, Fact};
-use kodo_node::io::{Token, Unserved};
+use kodo_node::io::Unserved;
 use kodo_node::status::Name;
 use kodo_processes::balancer::{BalancerSetup, FromBalancer, Situation, ToBalancer};
 use kodo_processes::checker::{Checked, Target, target, targets};
@@ -30,6 +31,7 @@ use kodo_sys::ipvs::Ipvs;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::{Result, clock};
 
+use self::flush::Flush;
 use self::peers::{Peers, SILENCE};
 use self::relay::Relay;
 use self::rules::{Health, Rules};
@@ -39,8 +41,6 @@ use self::transfer::Transfer;
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Interval of reports to the API and to the other nodes.
 const TICK: Duration = Duration::from_secs(1);
-/// Time for handshakes to end before a planned move. The kernel copies a connection only after that.
-const HANDSHAKE: Duration = Duration::from_millis(200);
 /// How long after a takeover unknown connections are adopted: if all nodes are there, and if the
 /// newest connections may have been lost with one.
 const ADOPT: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
@@ -95,8 +95,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         peers: Peers::new(kodo_sys::machine::unique()?),
         relay: relay.transpose()?,
         connected_at: None,
-        flushes: Vec::new(),
-        flush_at: None,
+        flush: Flush::default(),
         taken_over_at: clock::boottime(),
         adopts: true,
         is_full: false,
@@ -133,9 +132,7 @@ struct Helper {
     relay: Option<Relay>,
     /// Since when it has the crossover.
     connected_at: Option<Duration>,
-    /// The planned moves that wait for the newest connections, and when those are sent.
-    flushes: Vec<Token>,
-    flush_at: Option<Duration>,
+    flush: Flush,
     taken_over_at: Duration,
     /// Whether the kernel adopts unknown connections.
     adopts: bool,
@@ -158,7 +155,7 @@ impl Helper {
         loop {
             let now = clock::boottime();
             let relay = self.relay.as_ref().and_then(|relay| relay.deadline(now));
-            let until = relay.into_iter().chain(self.flush_at).fold(due, Duration::min);
+            let until = relay.into_iter().chain(self.flush.deadline()).fold(due, Duration::min);
             self.poller.wait(&mut ready, Some(until.saturating_sub(now)))?;
             if ready.iter().any(|wake| wake.key == KEY_CHECKER) {
                 self.receive_verdicts()?;
@@ -289,12 +286,18 @@ impl Helper {
         if news.loading && !self.is_ready {
             self.pid1.send(&FromBalancer::Loading)?;
         }
-        if news.flushed && self.flush_at.is_none() {
-            self.flushes
-                .drain(..)
-                .try_for_each(|token| self.pid1.send(&FromBalancer::Flushed(token)))?;
+        self.advance_flush(now, news.flushed, news.confirmations)
+    }
+
+    /// Takes the next steps of planned moves. `is_sent` and `confirmations` are the relay's news.
+    fn advance_flush(&mut self, now: Duration, is_sent: bool, confirmations: usize) -> Result<()> {
+        for token in self.flush.finish(now, confirmations) {
+            self.pid1.send(&FromBalancer::Flushed(token))?;
         }
-        self.flush_at.take_if(|at| now >= *at).map_or(Ok(()), |_| Relay::flush())
+        if is_sent && self.flush.sent(now, self.peers.count_heard(now)) {
+            self.relay.iter_mut().for_each(Relay::ask_for_confirmation);
+        }
+        if self.flush.push(now) { Relay::flush() } else { Ok(()) }
     }
 
     /// Lets the kernel adopt unknown connections only for a while after a takeover. A standby has no
@@ -373,12 +376,11 @@ impl Helper {
                 self.taken_over_at = now;
                 return self.set_adoption(true);
             }
-            ToBalancer::Flush(token) if !self.peers.hears_any(now) => {
+            ToBalancer::Flush(token) if self.peers.count_heard(now) == 0 => {
                 return self.pid1.send(&FromBalancer::Flushed(token));
             }
             ToBalancer::Flush(token) => {
-                self.flushes.push(token);
-                self.flush_at = Some(now + HANDSHAKE);
+                self.flush.begin(now, token);
                 return Ok(());
             }
         }

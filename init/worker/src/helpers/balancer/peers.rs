@@ -119,9 +119,9 @@ impl Peers {
         }
     }
 
-    /// Whether any other node has sent a report within [`SILENCE`].
-    pub(super) fn hears_any(&self, now: Duration) -> bool {
-        self.heard(now).next().is_some()
+    /// The number of other nodes that have sent a report within [`SILENCE`].
+    pub(super) fn count_heard(&self, now: Duration) -> usize {
+        self.heard(now).count()
     }
 
     fn heard(&self, now: Duration) -> impl Iterator<Item = &Report> {
@@ -129,7 +129,7 @@ impl Peers {
     }
 
     pub(super) fn hears_all(&self, now: Duration, setup: &BalancerSetup) -> bool {
-        self.heard(now).count() == setup.peers.len()
+        self.count_heard(now) == setup.peers.len()
     }
 
     /// Whether every node that is not silent has answered this node's newest request.
@@ -139,7 +139,9 @@ impl Peers {
 
     /// Whether this node has the connections of every node that is heard.
     pub(super) fn is_complete(&self, now: Duration) -> bool {
-        (!self.is_stale || !self.hears_any(now)) && self.is_answered(now) && !self.is_behind(now)
+        (!self.is_stale || self.count_heard(now) == 0)
+            && self.is_answered(now)
+            && !self.is_behind(now)
     }
 
     /// Forgets all reports, and allows a new request at once. For a new crossover, on which no

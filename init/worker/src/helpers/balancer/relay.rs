@@ -65,6 +65,10 @@ pub(super) struct Relay {
     arrived: BTreeMap<u16, usize>,
     /// An answer that waits until the kernel has worked off what has arrived.
     answer: Option<Control>,
+    /// The number of this node's newest flush. The first is random.
+    own_flush: u64,
+    /// Another node's flush, which is confirmed when the kernel has read all that has arrived.
+    other_flush: Option<u64>,
     buffer: Vec<u8>,
 }
 
@@ -73,6 +77,8 @@ pub(super) struct Relay {
 pub(super) struct News {
     /// The connections before [`Relay::flush`] have been sent.
     pub(super) flushed: bool,
+    /// The number of answers to [`Relay::ask_for_confirmation`].
+    pub(super) confirmations: usize,
     /// A part of the table has arrived.
     pub(super) loading: bool,
     pub(super) reports: Vec<Report>,
@@ -130,6 +136,8 @@ impl Relay {
             transfer: None,
             arrived: BTreeMap::new(),
             answer: None,
+            own_flush: kodo_sys::machine::unique()?,
+            other_flush: None,
             buffer: vec![0; 1 << 16],
         })
     }
@@ -170,6 +178,16 @@ impl Relay {
         clients.iter().try_for_each(|client| client.send_to(&[], (FILLER, OWN_PORT)).map(drop))
     }
 
+    /// Asks the other nodes to answer when their kernels have the connections sent so far.
+    pub(super) fn ask_for_confirmation(&mut self) {
+        self.own_flush = self.own_flush.wrapping_add(1);
+        if let Some(crossover) = &self.crossover {
+            // A kernel that has taken this from its socket has entered all messages before it.
+            let _ = crossover.sync.send_to(&table::empty_message(self.id), (GROUP, SYNC_PORT));
+            send(&crossover.control, CONTROL_PORT, &Control::Flushed { number: self.own_flush });
+        }
+    }
+
     /// The time at which the relay has work even if no datagram arrives. `None` if it only waits
     /// for datagrams.
     pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
@@ -177,7 +195,7 @@ impl Relay {
         self.transfer
             .iter()
             .map(|transfer| transfer.due)
-            .chain(self.answer.map(|_| now + LOOK))
+            .chain((self.answer.is_some() || self.other_flush.is_some()).then_some(now + LOOK))
             .chain(reads)
             .min()
     }
@@ -228,11 +246,18 @@ impl Relay {
                     transfer.handle_ack(tag, whole);
                 }
                 (Control::Got { .. }, _) => {}
+                (Control::Flushed { number }, _) => self.other_flush = Some(number),
+                (Control::Confirmed { number }, _) => {
+                    news.confirmations += usize::from(number == self.own_flush);
+                }
             }
         }
         // Delaying the acknowledgement slows the sender down while the kernel is behind.
         if let Some(answer) = self.answer.take_if(|_| backlog() < ipvs::BUFFER / 4) {
             send(&crossover.control, CONTROL_PORT, &answer);
+        }
+        if let Some(number) = self.other_flush.take_if(|_| backlog() == 0) {
+            send(&crossover.control, CONTROL_PORT, &Control::Confirmed { number });
         }
         news.reports = receive_messages(&crossover.reports);
         news

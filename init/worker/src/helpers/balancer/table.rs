@@ -200,6 +200,17 @@ fn mapped(address: IpAddr) -> Address {
     }
 }
 
+/// The header of a sync message of `size` bytes with `count` entries.
+fn header(id: u8, size: u16, count: u8) -> [u8; HEADER] {
+    let [high, low] = size.to_be_bytes();
+    [0, id, high, low, count, 1, 0, 0]
+}
+
+/// A sync message without entries.
+pub(super) fn empty_message(id: u8) -> [u8; HEADER] {
+    header(id, HEADER.try_into().unwrap_or_default(), 0)
+}
+
 /// Reads the tag that [`Table::write`] has put into a message. In the kernel's own messages, the
 /// value is below [`FIRST_TAG`].
 pub(super) fn tag(message: &[u8]) -> u16 {
@@ -323,8 +334,8 @@ impl Table {
                 count += 1;
             }
         }
-        let [high, low] = u16::try_from(message.len()).ok()?.to_be_bytes();
-        message[..HEADER].copy_from_slice(&[0, self.id, high, low, count, 1, 0, 0]);
+        let size = message.len().try_into().ok()?;
+        message[..HEADER].copy_from_slice(&header(self.id, size, count));
         message.get_mut(TAG..TAG + 2)?.copy_from_slice(&tag.to_be_bytes());
         Some(message)
     }

@@ -16,13 +16,17 @@ const TRIES: u8 = 3;
 /// Time between two parts for such a node.
 const PACE: Duration = Duration::from_millis(50);
 
-/// A message about the part with a tag.
+/// A message about the part with a tag, or about a flush. A release ignores those that it lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Control {
     /// Follows its datagrams.
     Sent { request: u64, tag: u16, datagrams: usize },
     /// The answer: whether they all arrived.
     Got { request: u64, tag: u16, whole: bool },
+    /// Follows the connections that a planned move has flushed.
+    Flushed { number: u64 },
+    /// The answer: the kernel has read all that has arrived.
+    Confirmed { number: u64 },
 }
 
 #[derive(Debug)]
