@@ -21,6 +21,7 @@ use kodo_sys::netlink::Route;
 use kodo_sys::{AsFd, Result, link};
 
 use self::gate::Gates;
+use super::Index;
 
 pub(crate) use self::ip::host_prefix;
 use self::vips::Bound;
@@ -87,8 +88,11 @@ impl Helper {
             ToNet::GatePeerings => gates.guard_peerings(pid1)?,
             ToNet::Disconnect(addresses) => {
                 // Many sockets take seconds. After a failure, they last until their programs' timeouts.
-                let _ = std::thread::Builder::new()
-                    .spawn(move || kodo_sys::sockets::reset(&addresses, PATIENCE));
+                let _ = std::thread::Builder::new().spawn(move || {
+                    // Another helper loads it too, but only some seconds after the boot.
+                    let _ = Index::of_this_kernel().load_with_dependencies("tcp_diag");
+                    kodo_sys::sockets::reset(&addresses, PATIENCE)
+                });
             }
             ToNet::Ungate => gates.take_off(),
             ToNet::Nic(index, wire) => {
