@@ -376,6 +376,33 @@ pub fn signal(pidfd: impl AsFd, what: Send) -> Result<()> {
     unless(Errno::SRCH, pidfd_send_signal(pidfd, signal))
 }
 
+/// What a process does with a signal: see signal(7).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disposition {
+    /// It has a handler.
+    Handled,
+    /// The kernel discards the signal.
+    Ignored,
+    /// Neither, or the process is gone.
+    Default,
+}
+
+/// Reads what a child does with a signal at this moment.
+#[must_use]
+pub fn disposition(child: &Child, what: Send) -> Disposition {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", child.pid)).unwrap_or_default();
+    let is_in = |set: &str| {
+        let bits = status.lines().find_map(|line| line.strip_prefix(set));
+        let bits = bits.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok());
+        bits.is_some_and(|bits| bits & 1 << (what as i32 - 1) != 0)
+    };
+    match () {
+        () if is_in("SigCgt:") => Disposition::Handled,
+        () if is_in("SigIgn:") => Disposition::Ignored,
+        () => Disposition::Default,
+    }
+}
+
 /// Sends SIGKILL to a child and to all its descendants that are still in its session. If they are
 /// gone, that is success.
 pub fn kill_session(child: &Child) -> Result<()> {

@@ -185,6 +185,10 @@ fn proxy_beside_balancers_is_moved_drained_and_loses_its_servers() {
         };
         let (typo, _) = apply("10.1.0.21:80\", weight = 1", "10.1.0.12:81\", weight = 1");
         assert!(typo.code == 1 && typo.text.contains("no server of the route site.1"));
+        story.status("node1", "the server of the restored files", SOON, |status| {
+            let server = &named(&status["balancers"], "site.1")?["servers"][0];
+            (server["address"] == "10.1.0.21:80" && server["state"] == "up").then_some(())
+        });
 
         let mut download = client.enter(|| connect(vip(PROXY).into())).expect("a connection");
         Page::get(&mut download, "/clock", "").expect("the beginning");

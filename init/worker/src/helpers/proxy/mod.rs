@@ -126,11 +126,13 @@ impl Helper {
             local.chosen.extend(master.iter().flat_map(|master| master.chosen(instance)).flatten());
             let unknown =
                 || instance.compared.values().copied().fold(Unserved::default(), Unserved::and);
-            // While the master reloads, the query fails and the previous counts stay.
-            if let Ok(unserved) =
-                master.as_ref().map_or(Ok(unknown()), |master| master.unserved(instance))
-            {
-                self.unserved.insert(instance.group.clone(), unserved);
+            match master.as_ref().map_or(Ok(unknown()), |master| master.unserved(instance)) {
+                Ok(unserved) => _ = self.unserved.insert(instance.group.clone(), unserved),
+                // The master reloads, perhaps to undo the change that has cost a route its servers.
+                Err(_) => {
+                    let previous = self.unserved.get_mut(&instance.group);
+                    previous.into_iter().for_each(|previous| previous.certainly = 0);
+                }
             }
             servers::follow(master.as_ref(), &directory(instance), instance, marks)
         };

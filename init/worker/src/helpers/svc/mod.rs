@@ -14,6 +14,7 @@ mod evidence;
 mod examiner;
 mod observers;
 mod output;
+mod reload;
 mod room;
 mod service;
 mod talk;
@@ -102,7 +103,8 @@ impl Helper {
             let now = kodo_sys::clock::boottime();
             let kills = self.services.iter().filter_map(|service| service.killed);
             let kills = kills.map(|(_, due)| due.saturating_sub(now));
-            let look = kills.fold(self.rooms.wake_in(now), Duration::min);
+            let reloads = self.services.iter().filter_map(|service| service.reloads.wake_in());
+            let look = kills.chain(reloads).fold(self.rooms.wake_in(now), Duration::min);
             self.poller.wait(&mut ready, Some(look))?;
             for wake in ready.iter() {
                 match wake.key {
@@ -123,6 +125,7 @@ impl Helper {
             }
             let now = kodo_sys::clock::boottime();
             (0..self.services.len()).try_for_each(|position| self.end_long_kill(position, now))?;
+            self.services.iter_mut().for_each(|service| service.advance_reload(now));
             for alert in self.rooms.look(now, &self.services) {
                 self.trouble(&alert)?;
             }
@@ -180,8 +183,8 @@ impl Helper {
                 }
             }
             ToSvc::Reload(id) => {
-                if let Some(service) = self.services.get(usize::from(id.0)) {
-                    service.reload();
+                if let Some(service) = self.services.get_mut(usize::from(id.0)) {
+                    service.reloads.request(kodo_sys::clock::boottime());
                 }
                 self.read_certificates(id)
             }

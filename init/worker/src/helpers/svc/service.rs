@@ -27,6 +27,7 @@ use kodo_sys::threads::{self, Doing};
 
 use super::cgroup::{Cgroup, Tree, read_number};
 use super::output::Lines;
+use super::reload::Reloads;
 use super::talk::Talk;
 use crate::helpers::volume::MOUNTED;
 
@@ -45,6 +46,7 @@ pub(super) struct Service {
     pub(super) cgroup: Cgroup,
     /// Its main process, while it runs.
     pub(super) main: Option<process::Child>,
+    pub(super) reloads: Reloads,
     /// The kill that is answered when no process can run again, and when to look for that next.
     pub(super) killed: Option<(Token, Duration)>,
     /// Its kill was answered, and the kernel is still freeing what its processes had.
@@ -112,6 +114,7 @@ impl Service {
             setup,
             cgroup,
             main: None,
+            reloads: Reloads::default(),
             killed: None,
             is_exiting: false,
             next: None,
@@ -176,7 +179,7 @@ impl Service {
         )?;
         self.awaited = listener.map(|listener| (token, listener));
         self.words = Some(writer);
-        self.main = Some(child);
+        (self.main, self.reloads) = (Some(child), Reloads::default());
         self.output = Some((reader, Lines::new(kodo_sys::clock::boottime())));
         match ours {
             Some(channel) if self.setup.agent => self.talk = Some(Talk::new(channel)),
@@ -366,6 +369,7 @@ impl Service {
     /// `before_stop` program has to run first, starts it and returns the descriptor that signals
     /// its end.
     pub(super) fn terminate(&mut self) -> Result<Option<BorrowedFd<'_>>> {
+        self.reloads = Reloads::default();
         if let Some(talk) = &mut self.talk {
             return talk.stop().map(|()| None);
         }
@@ -386,12 +390,9 @@ impl Service {
             .map_or(Ok(()), |main| process::signal(&main.pidfd, ask(self.setup.stop_signal)))
     }
 
-    /// Sends the main process its reload signal, if it has one.
-    pub(super) fn reload(&self) {
-        if let Some((main, signal)) = self.main.as_ref().zip(self.setup.reload_signal) {
-            // This fails only if the process is gone.
-            let _ = process::signal(&main.pidfd, ask(signal));
-        }
+    /// Sends the main process a requested reload signal, if it has one and can take it now.
+    pub(super) fn advance_reload(&mut self, now: Duration) {
+        self.reloads.advance(now, self.main.as_ref().zip(self.setup.reload_signal.map(ask)));
     }
 
     /// Kills all its processes. `token` is answered when none can run again.

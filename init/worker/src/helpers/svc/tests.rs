@@ -222,6 +222,24 @@ fn a_service_reads_its_files_again_when_it_is_asked_to() {
 }
 
 #[test]
+fn a_reload_during_another_is_not_lost() {
+    if has_run_in_own_process() {
+        return;
+    }
+    let script = "second() { echo second; }; \
+                  first() { trap '' HUP; echo first; sleep 0.5; trap second HUP; }; \
+                  trap first HUP; echo ready; while :; do sleep 0.01; done";
+    bench(script, |bench| {
+        bench.spawn(1);
+        bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
+        for word in ["first", "second"] {
+            bench.send_request(&ToSvc::Reload(WEB));
+            bench.until(|heard| matches!(heard, FromSvc::LastOutput(line) if line[0] == word));
+        }
+    });
+}
+
+#[test]
 fn kill_takes_a_whole_family_that_does_not_listen() {
     if has_run_in_own_process() {
         return;
