@@ -11,7 +11,7 @@ use kodo_tests_lab::records::{SOON, cluster};
 use kodo_tests_lab::router::{self, Router, VIP};
 use kodo_tests_lab::site::{Monitor, WEBHOOK};
 use kodo_tests_lab::traffic::{Echo, Running, echo_server, web_server};
-use kodo_tests_lab::{Cluster, Story, sabotage};
+use kodo_tests_lab::{Cluster, GROUP, Story, sabotage};
 
 use crate::pebble::{self, Authority};
 
@@ -228,7 +228,11 @@ fn resets(story: &Story) {
 #[ignore = "long"]
 fn each_process_dies_and_hangs_as_the_table_declares() {
     let story = machines(["", ""]);
-    story.served_by(ACTIVE, 2 * SOON);
+    // At the first start, a group goes to the node whose new replica is ready first.
+    if story.serving(2 * SOON) != ACTIVE {
+        story.admin(STANDBY).move_group(GROUP, ACTIVE).expect("accepted");
+    }
+    story.served_by(ACTIVE, SOON);
     story.says(ACTIVE, "spooling: started", story.began(), SOON);
     let before = story.now();
     restarts(&story);

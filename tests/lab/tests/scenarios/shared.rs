@@ -53,6 +53,8 @@ fn a_preempted_node_cannot_write() {
     let (target, disks) = target(home.path());
     let story = Story::on(cluster(SHARED), |machines| {
         (machines.memory_mb, machines.qemu_args) = (MEMORY_MB, disks);
+        // A stuck PID 1 occupies one processor. The service writes on with the other.
+        machines.qemu_args.extend(["-smp", "2"].map(str::to_owned));
     });
     let reserved = |disk: &str, node: &str| {
         let ask = |file| target.run(&format!("cat core/iblock_0/{disk}/pr/{file}"));
