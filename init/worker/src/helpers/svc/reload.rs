@@ -34,21 +34,56 @@ impl Reloads {
     /// Sends the requested signal if its time has come. `target` is `None` if the service does not
     /// run or has no reload signal.
     pub(super) fn advance(&mut self, now: Duration, target: Option<(&Child, Send)>) {
-        let Some((requested_at, (main, signal))) = self.requested_at.take().zip(target) else {
+        let Some((main, signal)) = target.filter(|_| self.requested_at.is_some()) else {
+            self.requested_at = None;
             return;
         };
-        let disposition = process::disposition(main, signal);
+        if self.take_due(now, process::disposition(main, signal)) {
+            // This fails only if the process is gone.
+            let _ = process::signal(&main.pidfd, signal);
+        }
+    }
+
+    /// Whether to signal a process with this disposition now. If so, the request ends.
+    fn take_due(&mut self, now: Duration, disposition: Disposition) -> bool {
         let is_busy = match disposition {
             Disposition::Handled => false,
             Disposition::Ignored => true,
             Disposition::Default => self.had_handler,
         };
-        if is_busy && now < requested_at + LIMIT {
-            self.requested_at = Some(requested_at);
-            return;
+        let is_due = self.requested_at.take_if(|at| !is_busy || now >= *at + LIMIT).is_some();
+        if is_due {
+            self.had_handler = disposition == Disposition::Handled;
         }
-        self.had_handler = disposition == Disposition::Handled;
-        // This fails only if the process is gone.
-        let _ = process::signal(&main.pidfd, signal);
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_requests_do_not_extend_the_wait() {
+        let mut reloads = Reloads::default();
+        reloads.request(Duration::ZERO);
+        reloads.request(LIMIT / 2);
+        assert!(!reloads.take_due(LIMIT / 2, Disposition::Ignored));
+        assert!(reloads.take_due(LIMIT, Disposition::Ignored));
+        assert_eq!(reloads.wake_in(), None);
+    }
+
+    #[test]
+    fn a_missing_handler_is_awaited_only_if_there_was_one() {
+        let mut reloads = Reloads::default();
+        for (disposition, is_sent) in [
+            (Disposition::Default, true),
+            (Disposition::Handled, true),
+            (Disposition::Default, false),
+            (Disposition::Handled, true),
+        ] {
+            reloads.request(Duration::ZERO);
+            assert_eq!(reloads.take_due(LOOK, disposition), is_sent, "{disposition:?}");
+        }
     }
 }

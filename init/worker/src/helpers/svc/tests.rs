@@ -3,6 +3,7 @@
 
 use std::io::ErrorKind::BrokenPipe;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use kodo_channel::Link;
 use kodo_config::cluster::{Bounds, Signal};
@@ -18,6 +19,8 @@ use crate::helpers::has_run_in_own_process;
 
 const WEB: ServiceId = ServiceId(0);
 const REASON: Reason = Reason::Failover;
+/// The longest wait for a message.
+const SILENCE: Duration = Duration::from_secs(60);
 
 /// The mount point of cgroup v2 on this machine, which is not always the standard one.
 fn hierarchy() -> PathBuf {
@@ -103,9 +106,10 @@ impl Bench {
 
     /// The next message. A line of the service is returned as a `LastOutput` of its own.
     fn hear(&mut self) -> FromSvc {
+        let begun = Instant::now();
         loop {
-            let has_message =
-                self.link.is_readable_within(Some(std::time::Duration::from_millis(5))).unwrap();
+            assert!(begun.elapsed() < SILENCE, "neither the helper nor the service says anything");
+            let has_message = self.link.is_readable_within(Some(Duration::from_millis(5))).unwrap();
             if let Ok(Some(kodo_processes::admin::FromNode::Output { line, .. })) =
                 self.admin.take()
             {
@@ -130,6 +134,15 @@ impl Bench {
             }
             before.push(heard);
         }
+    }
+
+    /// Waits until the helper has been through its whole loop, and returns what was heard meanwhile.
+    fn await_helper(&mut self) -> Vec<FromSvc> {
+        let ask = |token| {
+            self.send_request(&ToSvc::Probe(token, ServiceId(9)));
+            self.until(|heard| matches!(heard, FromSvc::Probed(t, _) if *t == token))
+        };
+        [Token(997), Token(998)].into_iter().flat_map(ask).collect()
     }
 
     /// Checks that the channel is closed after this number of messages.
@@ -221,21 +234,52 @@ fn a_service_reads_its_files_again_when_it_is_asked_to() {
     });
 }
 
+/// A service that ignores its reload signal until it gets USR2 or its stop signal.
+const BUSY: &str = r#"trap '' HUP; trap 'trap "echo reloaded" HUP; echo listening' USR1 USR2
+    trap 'echo last' WINCH; echo $$; while :; do sleep 0.01; done"#;
+
+/// Starts [`BUSY`] and requests a reload. Returns a function that sends the service a signal.
+fn reload_while_busy(bench: &mut Bench) -> impl Fn(&str) + use<> {
+    bench.spawn(1);
+    let FromSvc::LastOutput(pid) = bench.hear() else { panic!("no process id") };
+    bench.send_request(&ToSvc::Reload(WEB));
+    bench.await_helper();
+    move |signal| {
+        let mut kill = std::process::Command::new("sh");
+        kill.args(["-c", "kill -s $0 $1", signal, &pid[0]]).stdout(std::process::Stdio::piped());
+        // The helper reaps it.
+        std::io::read_to_string(kill.spawn().map(|child| child.stdout).unwrap().unwrap()).unwrap();
+    }
+}
+
+fn says(word: &str) -> impl Fn(&FromSvc) -> bool {
+    move |heard| matches!(heard, FromSvc::LastOutput(line) if line[0] == word)
+}
+
 #[test]
-fn a_reload_during_another_is_not_lost() {
+fn a_reload_waits_until_the_service_takes_it() {
     if has_run_in_own_process() {
         return;
     }
-    let script = "second() { echo second; }; \
-                  first() { trap '' HUP; echo first; sleep 0.5; trap second HUP; }; \
-                  trap first HUP; echo ready; while :; do sleep 0.01; done";
-    bench(script, |bench| {
-        bench.spawn(1);
-        bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
-        for word in ["first", "second"] {
-            bench.send_request(&ToSvc::Reload(WEB));
-            bench.until(|heard| matches!(heard, FromSvc::LastOutput(line) if line[0] == word));
-        }
+    bench(BUSY, |bench| {
+        reload_while_busy(bench)("USR2");
+        bench.until(says("reloaded"));
+    });
+}
+
+#[test]
+fn a_stop_drops_a_waiting_reload() {
+    if has_run_in_own_process() {
+        return;
+    }
+    bench(BUSY, |bench| {
+        let signal = reload_while_busy(bench);
+        bench.send_request(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
+        bench.until(says("listening"));
+        let mut before = bench.await_helper();
+        signal("WINCH");
+        before.extend(bench.until(says("last")));
+        assert!(said(&before).is_empty(), "{before:?}");
     });
 }
 
