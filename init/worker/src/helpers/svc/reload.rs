@@ -1,7 +1,8 @@
 //! Sends a service its reload signal at a time when the service takes it.
 //!
 //! HAProxy's master discards the signal until its start or its previous reload has ended. A rollback
-//! that closely follows a trial would leave it running with the refused files.
+//! that closely follows a trial would leave it running with the refused files. Early in its start,
+//! before it has read its configuration, the signal even ends it.
 
 use std::time::Duration;
 
@@ -9,6 +10,8 @@ use kodo_sys::process::{self, Child, Disposition, Send};
 
 /// The longest time for which a signal waits.
 const LIMIT: Duration = Duration::from_secs(30);
+/// The time that a new process has to install its handler.
+const START: Duration = Duration::from_secs(10);
 /// Interval of looks at a process for which a signal waits.
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -19,9 +22,14 @@ pub(super) struct Reloads {
     requested_at: Option<Duration>,
     /// Whether the previous signal found a handler. A process that reads a signalfd never has one.
     had_handler: bool,
+    starting_until: Duration,
 }
 
 impl Reloads {
+    pub(super) fn started_at(now: Duration) -> Self {
+        Self { starting_until: now + START, ..Self::default() }
+    }
+
     pub(super) fn request(&mut self, now: Duration) {
         self.requested_at.get_or_insert(now);
     }
@@ -49,7 +57,7 @@ impl Reloads {
         let is_busy = match disposition {
             Disposition::Handled => false,
             Disposition::Ignored => true,
-            Disposition::Default => self.had_handler,
+            Disposition::Default => self.had_handler || now < self.starting_until,
         };
         let is_due = self.requested_at.take_if(|at| !is_busy || now >= *at + LIMIT).is_some();
         if is_due {
@@ -74,16 +82,18 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_handler_is_awaited_only_if_there_was_one() {
-        let mut reloads = Reloads::default();
+    fn a_missing_handler_is_awaited_during_the_start_or_if_there_was_one() {
+        let mut reloads = Reloads::started_at(Duration::ZERO);
+        reloads.request(Duration::ZERO);
+        assert!(!reloads.take_due(START / 2, Disposition::Default));
         for (disposition, is_sent) in [
             (Disposition::Default, true),
             (Disposition::Handled, true),
             (Disposition::Default, false),
             (Disposition::Handled, true),
         ] {
-            reloads.request(Duration::ZERO);
-            assert_eq!(reloads.take_due(LOOK, disposition), is_sent, "{disposition:?}");
+            reloads.request(START);
+            assert_eq!(reloads.take_due(START, disposition), is_sent, "{disposition:?}");
         }
     }
 }

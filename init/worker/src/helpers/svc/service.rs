@@ -179,8 +179,9 @@ impl Service {
         )?;
         self.awaited = listener.map(|listener| (token, listener));
         self.words = Some(writer);
-        (self.main, self.reloads) = (Some(child), Reloads::default());
-        self.output = Some((reader, Lines::new(kodo_sys::clock::boottime())));
+        let now = kodo_sys::clock::boottime();
+        (self.main, self.reloads) = (Some(child), Reloads::started_at(now));
+        self.output = Some((reader, Lines::new(now)));
         match ours {
             Some(channel) if self.setup.agent => self.talk = Some(Talk::new(channel)),
             ours => self.roles = ours,

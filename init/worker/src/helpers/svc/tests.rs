@@ -234,9 +234,10 @@ fn a_service_reads_its_files_again_when_it_is_asked_to() {
     });
 }
 
-/// A service that ignores its reload signal until it gets USR2 or its stop signal.
-const BUSY: &str = r#"trap '' HUP; trap 'trap "echo reloaded" HUP; echo listening' USR1 USR2
-    trap 'echo last' WINCH; echo $$; while :; do sleep 0.01; done"#;
+/// A service that has no handler for its reload signal until it gets USR2 or its stop signal.
+const BUSY: &str = r#"listen() { trap 'echo reloaded' HUP; }; trap listen USR2
+    trap 'listen; echo listening' USR1; trap 'echo last' WINCH
+    echo $$; while :; do sleep 0.01; done"#;
 
 /// Starts [`BUSY`] and requests a reload. Returns a function that sends the service a signal.
 fn reload_while_busy(bench: &mut Bench) -> impl Fn(&str) + use<> {
@@ -261,10 +262,13 @@ fn a_reload_waits_until_the_service_takes_it() {
     if has_run_in_own_process() {
         return;
     }
-    bench(BUSY, |bench| {
-        reload_while_busy(bench)("USR2");
-        bench.until(says("reloaded"));
-    });
+    // The signal would end the first, and the second would discard it.
+    for script in [BUSY, &format!("trap '' HUP; {BUSY}")] {
+        bench(script, |bench| {
+            reload_while_busy(bench)("USR2");
+            bench.until(says("reloaded"));
+        });
+    }
 }
 
 #[test]
