@@ -116,6 +116,7 @@ impl Binary {
         let mut tests = 0;
         let mut last = start;
         let mut output = Vec::new();
+        let mut running = None;
         let stdout = BufReader::new(child.stdout.take().ok_or("no output")?);
         let (printed, lines) = mpsc::channel();
         std::thread::spawn(move || {
@@ -133,18 +134,17 @@ impl Binary {
                 }
             };
             let text = String::from_utf8_lossy(&line);
-            let verdict = text.strip_prefix("test ").and_then(|test| test.rsplit_once(" ... "));
-            match verdict {
-                Some((test, result @ ("ok" | "FAILED"))) => {
+            match result_in(&text, &mut running) {
+                Some((test, is_ok)) => {
                     let skips = std::fs::read_to_string(skips.path())?;
                     let mut skips = skips.lines().filter_map(|line| line.split_once('\t'));
-                    let verdict = match (result, skips.find(|(name, _)| *name == test)) {
-                        ("ok", None) => {
+                    let verdict = match (is_ok, skips.find(|(name, _)| *name == test)) {
+                        (true, None) => {
                             (tests, tally.passed) = (tests + 1, tally.passed + 1);
                             tally.record.add(&format!("{} {test}", self.name))?;
                             Verdict::Passed
                         }
-                        ("ok", Some((_, reason))) => {
+                        (true, Some((_, reason))) => {
                             accepted &= tally.skip(format!("{}: {test}", self.name), reason);
                             Verdict::Skipped
                         }
@@ -154,11 +154,10 @@ impl Binary {
                         }
                     };
                     if show == Show::EachTest {
-                        println!("{}", row(last.elapsed(), verdict, test));
+                        println!("{}", row(last.elapsed(), verdict, &test));
                     }
                     last = Instant::now();
                 }
-                Some(_) => {}
                 None => output.push(text.into_owned()),
             }
         }
@@ -172,6 +171,16 @@ impl Binary {
         }
         Ok(passed)
     }
+}
+
+/// The test that this line of a test program ends, and whether it has passed. What a test's child
+/// process prints comes between the test's name and its result, so `running` keeps the name.
+fn result_in(line: &str, running: &mut Option<String>) -> Option<(String, bool)> {
+    let mut rest = line;
+    if let Some((test, after)) = line.strip_prefix("test ").and_then(|it| it.split_once(" ... ")) {
+        (*running, rest) = (Some(test.to_owned()), after);
+    }
+    running.take_if(|_| matches!(rest, "ok" | "FAILED")).map(|test| (test, rest == "ok"))
 }
 
 /// The result of a test, a test program or a part.
@@ -196,4 +205,19 @@ pub(crate) fn row(time: Duration, verdict: impl Into<Verdict>, what: &str) -> St
         Verdict::Failed => "FAILED",
     };
     format!("{:>7.1} s  {verdict:7} {what}", time.as_secs_f32())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_whose_child_process_prints_is_counted() {
+        let printed = "running 4 tests\ntest quiet ... ok\ntest long ... ignored, long\n\
+                       test loud ... one\ntwo\nok\ntest bad ... one\nFAILED\nok\n";
+        let mut running = None;
+        let results: Vec<_> =
+            printed.lines().filter_map(|line| result_in(line, &mut running)).collect();
+        assert_eq!(results, [("quiet".into(), true), ("loud".into(), true), ("bad".into(), false)]);
+    }
 }
