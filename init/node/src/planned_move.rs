@@ -147,7 +147,7 @@ impl Node {
         }
     }
 
-    /// The group whose VIP has just moved away, and whose clients use this service.
+    /// The group whose VIP has just moved away, and whose clients may go on using this service.
     fn clients_of(&self, service: ServiceId) -> Option<GroupId> {
         let own = [Target::Service(service), Target::Role(service)]
             .map(|target| self.resource_of(target));
@@ -156,9 +156,12 @@ impl Node {
             Target::Vip(index) => self.vips[usize::from(index.0)] == Vip::Aside,
             _ => false,
         };
-        let mut groups = self.config.engine.groups.iter();
-        let found = groups
-            .position(|group| group.members.iter().any(serves) && group.members.iter().any(aside));
+        // A role before the service stops after it. The group's release would wait for both.
+        let is_role = |member: &ResourceId| matches!(self.target(*member), Target::Role(_));
+        let found = self.config.engine.groups.iter().position(|group| {
+            let first = group.members.iter().find(|member| serves(member) || is_role(member));
+            first.is_some_and(serves) && group.members.iter().any(aside)
+        });
         found.map(GroupId::from_index)
     }
 

@@ -79,3 +79,19 @@ fn reversed_move_is_prompt_and_keeps_the_running_service() {
         assert!(world.ends.iter().all(|(_, node)| *node == 1), "{delay:?}: {:?}", world.ends);
     }
 }
+
+/// The hot standby's role stops after the other service, and the group's release waits for it.
+#[test]
+fn an_ordinary_service_beside_a_hot_standby_does_not_delay_the_move() {
+    let mut world = World::new();
+    let hot = "[[service]]\nname = \"hot\"\nkind = \"builtin\"\nport = 81\nmode = \"everywhere\"\n";
+    world.file = world.file.replace("members = [", "members = [\"hot\", ") + hot;
+    world.boot(0);
+    world.boot(1);
+    world.run(Duration::from_secs(30));
+    assert_eq!(world.role(0), NodeRole::Active);
+    world.command(0, Command::Move(GroupId(0), NodeId(1), false));
+    world.run(Duration::from_secs(1));
+    let (.., gate) = world.gates.iter().rfind(|(_, node, _)| *node == 1).expect("a gate");
+    assert!(gate.until > world.now, "the VIP has not moved");
+}
