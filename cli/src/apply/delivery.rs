@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use kodo_api::{self as api, FileRead, GroupState};
 use kodo_config::Cluster;
-use kodo_config::cluster::Service;
+use kodo_config::cluster::{Group, Member, Service};
 use kodo_config::files::Id;
 use kodo_engine::Key;
 use kodo_sealed::transfer::{Extent, Message, Range, Trial};
@@ -74,7 +74,7 @@ impl Delivery<'_> {
         for (node, bytes) in self.nodes.iter().zip(sent).filter(|(_, bytes)| *bytes > 0) {
             say(&format!("{}: sent {} kB of files\n", node.name, bytes.div_ceil(1024)));
         }
-        affected.into_iter().try_for_each(|service| self.try_service(service, served))
+        affected.into_iter().try_for_each(|service| self.try_service(cluster, service, served))
     }
 
     /// Has the nodes drop the content and restore files that are on trial. A node that misses this
@@ -116,16 +116,23 @@ impl Delivery<'_> {
         }
     }
 
-    /// Has one node try the files: if possible one that runs the service, and serves no clients.
-    fn try_service(&self, service: &Service, served: &Served) -> Result<(), Error> {
+    /// Has one node try the files: if possible one that runs the service, and has none of its clients.
+    fn try_service(
+        &self,
+        cluster: &Cluster,
+        service: &Service,
+        served: &Served,
+    ) -> Result<(), Error> {
         let name = &service.name;
+        let users = groups_that_use(cluster, name);
         let rank = |node: &&Node| {
             let groups = &node.status.groups;
             let mut members = groups.iter().flat_map(|group| &group.members);
             let runs =
                 members.any(|member| member.name == *name && member.state == GroupState::Started);
-            let is_active = groups.iter().any(|group| group.holder.as_ref() == Some(&node.name));
-            (!served.differ_on(name, &node.status), !runs, is_active)
+            let held = groups.iter().filter(|group| group.holder.as_ref() == Some(&node.name));
+            let has_clients = held.clone().any(|group| users.contains(&group.name.as_str()));
+            (!served.differ_on(name, &node.status), !runs, has_clients, held.count() > 0)
         };
         let Some(node) = self.nodes.iter().min_by_key(rank) else { return Ok(()) };
         let deadline =
@@ -195,4 +202,30 @@ fn failed(node: &Node, failure: Failure) -> Error {
 
 fn unexpected(node: &Node) -> Error {
     Error::Unknown(format!("{} sent an unexpected response about the files", node.name))
+}
+
+/// The groups that run on one node and bring clients to a service: as a member, or by its role.
+fn groups_that_use<'a>(cluster: &'a Cluster, service: &str) -> Vec<&'a str> {
+    let is_it = |member: &Member| matches!(member, Member::Service(at) if cluster.services[*at].name == service);
+    let has_it = |group: &Group| group.members.iter().any(is_it);
+    let uses = |group: &&Group| {
+        has_it(group) || group.promotes.is_some_and(|clone| has_it(&cluster.groups[clone]))
+    };
+    let single = cluster.groups.iter().filter(|group| group.clones.is_none());
+    single.filter(uses).map(|group| group.name.as_str()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hot_standby_has_clients_only_through_its_own_group() {
+        let text = include_str!("../../../image/examples/web.toml")
+            .replace("kind = \"builtin\"", "mode = \"everywhere\"\nkind = \"builtin\"")
+            + "[[vip]]\nname = \"second\"\naddress = \"192.168.0.34/24\"\n\
+               [[group]]\nname = \"other\"\nmembers = [\"second\"]\n";
+        let cluster = Cluster::parse("test", &text, &|_| unreachable!("it names no file")).unwrap();
+        assert_eq!(groups_that_use(&cluster, "web"), ["www"]);
+    }
 }
