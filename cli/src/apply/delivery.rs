@@ -225,7 +225,8 @@ mod tests {
             .replace("kind = \"builtin\"", "mode = \"everywhere\"\nkind = \"builtin\"")
             + "[[vip]]\nname = \"second\"\naddress = \"192.168.0.34/24\"\n\
                [[group]]\nname = \"other\"\nmembers = [\"second\"]\n";
-        let cluster = Cluster::parse("test", &text, &|_| unreachable!("it names no file")).unwrap();
+        let cluster =
+            Cluster::parse("test", &text, &|_, _| unreachable!("it names no file")).unwrap();
         assert_eq!(groups_that_use(&cluster, "web"), ["www"]);
     }
 }
