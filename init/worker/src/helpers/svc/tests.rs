@@ -148,7 +148,7 @@ impl Bench {
     /// Checks that the channel is closed after this number of messages.
     fn is_deaf_to(&mut self, spoken: usize) {
         let last = format!("said {spoken}");
-        self.until(|heard| matches!(heard, FromSvc::LastOutput(line) if line[0] == last));
+        self.until(says(&last));
         // Output and messages arrive independently, so ask until the channel is closed.
         for token in (100..).step_by(2) {
             let (probe, done) = (Token(token), Token(token + 1));
@@ -230,7 +230,7 @@ fn a_service_reads_its_files_again_when_it_is_asked_to() {
         bench.spawn(1);
         bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
         bench.send_request(&ToSvc::Reload(WEB));
-        bench.until(|heard| matches!(heard, FromSvc::LastOutput(line) if line[0] == "again"));
+        bench.until(says("again"));
     });
 }
 
