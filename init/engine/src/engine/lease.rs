@@ -22,7 +22,7 @@
 //! When grants end, pings take over only if they had no gap since. To go on holding by pings, the
 //! newest answer is enough. So while at most one side reaches the arbiter at a time, at most one
 //! holds a lease. The reachable side may change as often as it likes, if not faster than a gap
-//! shows (two and a half heartbeats).
+//! shows (two and a half heartbeats, or a lease if that is shorter).
 
 use heapless::Vec;
 
@@ -291,9 +291,10 @@ impl Engine {
     }
 
     /// The longest time between two answers without a gap. Pings go out once or twice per keepalive,
-    /// and some may get lost.
+    /// and some may get lost. A silence longer than a lease is always a gap.
     pub(super) fn ping_patience(&self) -> Now {
-        self.config.timing.keepalive * 5 / 2
+        let timing = &self.config.timing;
+        (timing.keepalive * 5 / 2).min(timing.lease)
     }
 
     /// Whether this node may decide together with `set`: they have enough votes, or the arbiter
