@@ -156,10 +156,11 @@ impl Node {
             Target::Vip(index) => self.vips[usize::from(index.0)] == Vip::Aside,
             _ => false,
         };
-        // A role before the service stops after it. The group's release would wait for both.
-        let is_role = |member: &ResourceId| matches!(self.target(*member), Target::Role(_));
+        // A role or VIP before the service stops after it. The group's release would wait for both.
+        let resources = &self.config.engine.resources;
+        let is_awaited = |member: &ResourceId| resources[member.index()].exclusivity.is_exclusive();
         let found = self.config.engine.groups.iter().position(|group| {
-            let first = group.members.iter().find(|member| serves(member) || is_role(member));
+            let first = group.members.iter().find(|member| serves(member) || is_awaited(member));
             first.is_some_and(serves) && group.members.iter().any(aside)
         });
         found.map(GroupId::from_index)

@@ -86,6 +86,19 @@ fn an_ordinary_service_beside_a_hot_standby_does_not_delay_the_move() {
     let mut world = World::new();
     let hot = "[[service]]\nname = \"hot\"\nkind = \"builtin\"\nport = 81\nmode = \"everywhere\"\n";
     world.file = world.file.replace("members = [", "members = [\"hot\", ") + hot;
+    moves_within_a_second(world);
+}
+
+/// That VIP stops after the service, and the group's release waits for it.
+#[test]
+fn a_service_after_a_vip_does_not_delay_the_move() {
+    let mut world = World::new();
+    let early = "[[vip]]\nname = \"early\"\naddress = \"192.168.0.34/24\"\n";
+    world.file = world.file.replace("members = [", "members = [\"early\", ") + early;
+    moves_within_a_second(world);
+}
+
+fn moves_within_a_second(mut world: World) {
     world.boot(0);
     world.boot(1);
     world.run(Duration::from_secs(30));
