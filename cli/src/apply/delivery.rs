@@ -209,7 +209,8 @@ fn groups_that_use<'a>(cluster: &'a Cluster, service: &str) -> Vec<&'a str> {
     let is_it = |member: &Member| matches!(member, Member::Service(at) if cluster.services[*at].name == service);
     let has_it = |group: &Group| group.members.iter().any(is_it);
     let uses = |group: &&Group| {
-        has_it(group) || group.promotes.is_some_and(|clone| has_it(&cluster.groups[clone]))
+        let clone = group.promotes.or(group.optional_clone);
+        has_it(group) || clone.is_some_and(|clone| has_it(&cluster.groups[clone]))
     };
     let single = cluster.groups.iter().filter(|group| group.clones.is_none());
     single.filter(uses).map(|group| group.name.as_str()).collect()
@@ -225,8 +226,11 @@ mod tests {
             .replace("kind = \"builtin\"", "mode = \"everywhere\"\nkind = \"builtin\"")
             + "[[vip]]\nname = \"second\"\naddress = \"192.168.0.34/24\"\n\
                [[group]]\nname = \"other\"\nmembers = [\"second\"]\n";
-        let cluster =
-            Cluster::parse("test", &text, &|_, _| unreachable!("it names no file")).unwrap();
-        assert_eq!(groups_that_use(&cluster, "web"), ["www"]);
+        for option in ["", "requires_services = false\n"] {
+            let text = text.replacen("members = ", &format!("{option}members = "), 1);
+            let cluster =
+                Cluster::parse("test", &text, &|_, _| unreachable!("it names no file")).unwrap();
+            assert_eq!(groups_that_use(&cluster, "web"), ["www"], "{option}");
+        }
     }
 }
