@@ -178,7 +178,7 @@ impl Binary {
 fn result_in(line: &str, running: &mut Option<String>) -> Option<(String, bool)> {
     let mut rest = line;
     if let Some((test, after)) = line.strip_prefix("test ").and_then(|it| it.split_once(" ... ")) {
-        (*running, rest) = (Some(test.to_owned()), after);
+        (*running, rest) = ((!after.starts_with("ignored")).then(|| test.to_owned()), after);
     }
     running.take_if(|_| matches!(rest, "ok" | "FAILED")).map(|test| (test, rest == "ok"))
 }
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn a_test_whose_child_process_prints_is_counted() {
-        let printed = "running 4 tests\ntest quiet ... ok\ntest long ... ignored, long\n\
+        let printed = "running 4 tests\ntest quiet ... ok\ntest long ... ignored, long\nok\n\
                        test loud ... one\ntwo\nok\ntest bad ... one\nFAILED\nok\n";
         let mut running = None;
         let results: Vec<_> =
