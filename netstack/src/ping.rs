@@ -65,7 +65,7 @@ impl Target {
         let is_answered = self.hop.is_known() && self.waiting[slot(self.seq)].is_none();
         let usual = match is_answered && last < until {
             true => (last + longer, longer / 2),
-            // This makes up for the request that was left out, so that as many may get lost in a row.
+            // This makes up for the request that was left out.
             false if self.was_calm => (last + self.interval / 2, Now::ZERO),
             false => (due, self.interval / 8),
         };
