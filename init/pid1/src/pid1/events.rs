@@ -111,6 +111,7 @@ impl Pid1 {
             FromSvc::Certificate(service, days) => {
                 self.reload.files.record_file_expiry(service, days);
             }
+            FromSvc::ReloadWaits(service) => self.delay_trial(service),
             FromSvc::Trouble(text) => self.note(Level::Alert, &text),
         }
     }

@@ -299,6 +299,14 @@ impl Pid1 {
         }
     }
 
+    /// Tells a trial that the service still runs with its previous files.
+    pub(super) fn delay_trial(&mut self, id: ServiceId) {
+        if self.reload.files.watching {
+            // The svc helper repeats its message.
+            let _ = self.send_to_files(&ToFiles::ReloadWaits(id), None);
+        }
+    }
+
     /// Keeps the status up to date, and logs an expiring certificate once a day.
     fn certificate_seen(&mut self, id: ServiceId, days: Option<i64>) {
         let Some(name) = self.plan.duties.service(id).map(|setup| &setup.name) else {

@@ -25,6 +25,8 @@ pub enum ToFiles {
     Transfer(Token),
     /// The result of a service's health check, or its exit. Sent only while a report asks for it.
     Health(ServiceId, Result<crate::probe::Routes, String>),
+    /// The service has not got its reload signal yet. Sent under the same condition.
+    ReloadWaits(ServiceId),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

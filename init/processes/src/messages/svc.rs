@@ -118,4 +118,6 @@ pub enum FromSvc {
     Trouble(String),
     /// The days left of the first certificate among a service's files to expire, if they are few.
     Certificate(ServiceId, Option<i64>),
+    /// The service cannot take its reload signal yet. Repeated while that lasts.
+    ReloadWaits(ServiceId),
 }

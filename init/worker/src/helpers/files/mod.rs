@@ -259,6 +259,7 @@ impl Helper {
                 self.advance()?;
                 self.pid1.send(&FromFiles::Done(token, result))?;
             }
+            ToFiles::ReloadWaits(service) => self.delay_trial(service),
             ToFiles::Health(service, result) => self.advance_trials(Some(&(service, result))),
         }
         Ok(())

@@ -167,6 +167,16 @@ impl Helper {
         }
     }
 
+    /// Keeps a service's trial from passing while its reload signal waits.
+    pub(super) fn delay_trial(&mut self, id: ServiceId) {
+        let Some(offer) = &mut self.offer else { return };
+        let delivery = offer.update.plan.services.iter().find(|delivery| delivery.id == id);
+        let phase = delivery.and_then(|delivery| offer.trials.get_mut(&delivery.service));
+        if let Some(Phase::Watching(watch)) = phase {
+            watch.handle_reload_waits(clock::boottime());
+        }
+    }
+
     fn follow(&mut self, delivery: &Delivery, mut watch: Watch, verdict: Verdict) {
         let passed =
             |probed| Phase::Ended(Trial::Passed { checked: delivery.check.is_some(), probed });

@@ -16,8 +16,9 @@ pub(super) struct Watch {
     period: Duration,
     /// When the next result is overdue.
     deadline: Duration,
-    /// When the new files were installed. Before that, the service must prove healthy with the old
-    /// ones: otherwise a failure would say nothing, and a repair would be rolled back.
+    /// When the new files were installed, or their reload signal last waited. Before the
+    /// installation, the service must prove healthy with the old ones: otherwise a failure would say
+    /// nothing, and a repair would be rolled back.
     installed: Option<Duration>,
     successes: u8,
     /// The routes of a proxy that had no server with the old files.
@@ -74,6 +75,11 @@ impl Watch {
         (self.installed, self.deadline) = (Some(now), now + self.period + SLACK);
     }
 
+    /// The service still runs with the old files, so its successes until now prove nothing.
+    pub(super) fn handle_reload_waits(&mut self, now: Duration) {
+        (self.installed, self.successes) = (self.installed.and(Some(now)), 0);
+    }
+
     pub(super) fn handle_time(&self, now: Duration) -> Verdict {
         match self.installed {
             _ if now < self.deadline => Verdict::Wait,
@@ -101,6 +107,21 @@ mod tests {
         }
         assert!(matches!(watch.handle_time(7 * SECOND), Verdict::Unhealthy(_)));
         assert_eq!(watch.handle_health(5 * SECOND, Ok(Routes::default())), Verdict::Healthy);
+    }
+
+    #[test]
+    fn checks_count_from_the_reload_signal_if_that_waits() {
+        let mut watch = Watch::new(Duration::ZERO, SECOND);
+        watch.handle_reload_waits(Duration::ZERO);
+        assert_eq!(watch.handle_health(SECOND, Ok(Routes::default())), Verdict::Install);
+        watch.handle_installed(SECOND);
+        for second in 2..14 {
+            if second <= 10 {
+                watch.handle_reload_waits(second * SECOND);
+            }
+            assert_eq!(watch.handle_health(second * SECOND, Ok(Routes::default())), Verdict::Wait);
+        }
+        assert_eq!(watch.handle_health(14 * SECOND, Ok(Routes::default())), Verdict::Healthy);
     }
 
     #[test]

@@ -125,7 +125,12 @@ impl Helper {
             }
             let now = kodo_sys::clock::boottime();
             (0..self.services.len()).try_for_each(|position| self.end_long_kill(position, now))?;
-            self.services.iter_mut().for_each(|service| service.advance_reload(now));
+            for (service, id) in self.services.iter_mut().zip(0..=u8::MAX) {
+                service.advance_reload(now);
+                if service.reloads.take_report(now) {
+                    self.pid1.send(&FromSvc::ReloadWaits(ServiceId(id)))?;
+                }
+            }
             for alert in self.rooms.look(now, &self.services) {
                 self.trouble(&alert)?;
             }

@@ -14,6 +14,8 @@ const LIMIT: Duration = Duration::from_secs(30);
 const START: Duration = Duration::from_secs(10);
 /// Interval of looks at a process for which a signal waits.
 const LOOK: Duration = Duration::from_millis(20);
+/// Interval of reports that a signal waits.
+const REPORT: Duration = Duration::from_millis(200);
 
 /// The reloads of one run of a service.
 #[derive(Debug, Default)]
@@ -23,6 +25,7 @@ pub(super) struct Reloads {
     /// Whether the previous signal found a handler. A process that reads a signalfd never has one.
     had_handler: bool,
     starting_until: Duration,
+    next_report: Duration,
 }
 
 impl Reloads {
@@ -50,6 +53,15 @@ impl Reloads {
             // This fails only if the process is gone.
             let _ = process::signal(&main.pidfd, signal);
         }
+    }
+
+    /// Whether to report now that a signal waits. If so, the next report is scheduled.
+    pub(super) fn take_report(&mut self, now: Duration) -> bool {
+        let is_due = self.requested_at.is_some() && now >= self.next_report;
+        if is_due {
+            self.next_report = now + REPORT;
+        }
+        is_due
     }
 
     /// Whether to signal a process with this disposition now. If so, the request ends.

@@ -244,7 +244,7 @@ fn reload_while_busy(bench: &mut Bench) -> impl Fn(&str) + use<> {
     bench.spawn(1);
     let FromSvc::LastOutput(pid) = bench.hear() else { panic!("no process id") };
     bench.send_request(&ToSvc::Reload(WEB));
-    bench.await_helper();
+    bench.until(|heard| matches!(heard, FromSvc::ReloadWaits(WEB)));
     move |signal| {
         let mut kill = std::process::Command::new("sh");
         kill.args(["-c", "kill -s $0 $1", signal, &pid[0]]).stdout(std::process::Stdio::piped());
