@@ -18,7 +18,7 @@ const GATHER: Duration = Duration::from_millis(50);
 /// Connections in one message.
 const BATCH: usize = 512;
 /// The pause after a check or a copy of all entries, as a multiple of the time that it took.
-const REST: u32 = 20;
+pub(super) const REST: u32 = 20;
 /// The wait after a copy that was incomplete.
 const REPAIR: Duration = Duration::from_secs(5);
 

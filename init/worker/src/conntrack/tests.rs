@@ -128,8 +128,11 @@ impl Site {
 
 /// Waits until a process reports that the standby has the table, or lacks it.
 fn await_table(link: &mut Link, is_complete: bool) {
+    // The pause between two checks grows with the time that the first took.
+    let longest_pause = serve::REST * PATIENCE;
     loop {
-        assert!(link.is_readable_within(Some(SOON)).unwrap(), "no report");
+        let has_report = link.is_readable_within(Some(longest_pause)).unwrap();
+        assert!(has_report, "no report with is_complete = {is_complete}");
         if matches!(link.expect().unwrap().0, FromConntrack::Table(table) if table.lacking.is_empty() == is_complete)
         {
             return;
