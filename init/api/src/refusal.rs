@@ -80,8 +80,8 @@ impl From<Refused> for Error {
 fn hint(refused: Refused) -> &'static str {
     match refused {
         Refused::NothingToReload => {
-            "wait until `kodo status` shows the service as started, and send it to that node; the \
-             `[[service]]` needs a `reload_signal`"
+            "wait until `kodo status` shows the service as started, and send it to that node; if the \
+             `[[service]]` has no `reload_signal`, add one"
         }
         Refused::NothingToRestart => {
             "`kodo status` shows the services of each group, and their node"

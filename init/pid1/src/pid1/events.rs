@@ -112,6 +112,7 @@ impl Pid1 {
                 self.reload.files.record_file_expiry(service, days);
             }
             FromSvc::ReloadWaits(service) => self.delay_trial(service),
+            FromSvc::ReloadIgnored(service) => self.reload_ignored(service),
             FromSvc::Trouble(text) => self.note(Level::Alert, &text),
         }
     }

@@ -307,6 +307,17 @@ impl Pid1 {
         }
     }
 
+    /// Logs that a service has not reloaded, and fails its trial.
+    pub(super) fn reload_ignored(&mut self, id: ServiceId) {
+        const WHY: &str =
+            "it ignores its `reload_signal`: name the signal that the program handles";
+        let Some(setup) = self.plan.duties.service(id) else { return };
+        self.note(Level::Warn, &format!("service {}: {WHY}", setup.name));
+        if self.reload.files.watching {
+            let _ = self.send_to_files(&ToFiles::Health(id, Err(WHY.to_owned())), None);
+        }
+    }
+
     /// Keeps the status up to date, and logs an expiring certificate once a day.
     fn certificate_seen(&mut self, id: ServiceId, days: Option<i64>) {
         let Some(name) = self.plan.duties.service(id).map(|setup| &setup.name) else {

@@ -120,4 +120,6 @@ pub enum FromSvc {
     Certificate(ServiceId, Option<i64>),
     /// The service cannot take its reload signal yet. Repeated while that lasts.
     ReloadWaits(ServiceId),
+    /// The service has ignored its reload signal for as long as that waits.
+    ReloadIgnored(ServiceId),
 }

@@ -178,6 +178,18 @@ fn new_pages_alone_are_served_at_once() {
         assert_eq!(matches!(next(&bench.svc), Some((ToSvc::Reload(_), None))), reloads);
         assert_eq!(bench.pid1.reload.active.applied.certificates.get("web"), days.as_ref());
     }
+
+    // A trial learns that the reload signal waits, and that it was ignored.
+    let report = Report { serial: 1, watching: true, ..Report::default() };
+    send_message(&files, &FromFiles::Report(report)).unwrap();
+    bench.turn();
+    assert!(matches!(next(&files), Some((ToFiles::Partition(None), None))));
+    for message in [FromSvc::ReloadWaits, FromSvc::ReloadIgnored] {
+        send_message(&bench.svc, &message(ServiceId(0))).unwrap();
+        bench.turn();
+    }
+    assert!(matches!(next(&files), Some((ToFiles::ReloadWaits(ServiceId(0)), None))));
+    assert!(matches!(next(&files), Some((ToFiles::Health(ServiceId(0), Err(_)), None))));
 }
 
 #[test]

@@ -127,8 +127,8 @@ impl Helper {
             (0..self.services.len()).try_for_each(|position| self.end_long_kill(position, now))?;
             for (service, id) in self.services.iter_mut().zip(0..=u8::MAX) {
                 service.advance_reload(now);
-                if service.reloads.take_report(now) {
-                    self.pid1.send(&FromSvc::ReloadWaits(ServiceId(id)))?;
+                if let Some(report) = service.reloads.take_report(now, ServiceId(id)) {
+                    self.pid1.send(&report)?;
                 }
             }
             for alert in self.rooms.look(now, &self.services) {

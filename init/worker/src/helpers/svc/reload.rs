@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use kodo_node::io::ServiceId;
+use kodo_processes::svc::FromSvc;
 use kodo_sys::process::{self, Child, Disposition, Send};
 
 /// The longest time for which a signal waits.
@@ -26,6 +28,8 @@ pub(super) struct Reloads {
     had_handler: bool,
     starting_until: Duration,
     next_report: Duration,
+    /// The previous signal was ignored, and that has not been reported yet.
+    was_ignored: bool,
 }
 
 impl Reloads {
@@ -55,13 +59,14 @@ impl Reloads {
         }
     }
 
-    /// Whether to report now that a signal waits. If so, the next report is scheduled.
-    pub(super) fn take_report(&mut self, now: Duration) -> bool {
-        let is_due = self.requested_at.is_some() && now >= self.next_report;
-        if is_due {
-            self.next_report = now + REPORT;
+    /// The report to PID 1 that is due now, if any.
+    pub(super) fn take_report(&mut self, now: Duration, id: ServiceId) -> Option<FromSvc> {
+        if core::mem::take(&mut self.was_ignored) {
+            return Some(FromSvc::ReloadIgnored(id));
         }
-        is_due
+        self.requested_at.filter(|_| now >= self.next_report)?;
+        self.next_report = now + REPORT;
+        Some(FromSvc::ReloadWaits(id))
     }
 
     /// Whether to signal a process with this disposition now. If so, the request ends.
@@ -74,6 +79,7 @@ impl Reloads {
         let is_due = self.requested_at.take_if(|at| !is_busy || now >= *at + LIMIT).is_some();
         if is_due {
             self.had_handler = disposition == Disposition::Handled;
+            self.was_ignored = disposition == Disposition::Ignored;
         }
         is_due
     }
@@ -91,6 +97,21 @@ mod tests {
         assert!(!reloads.take_due(LIMIT / 2, Disposition::Ignored));
         assert!(reloads.take_due(LIMIT, Disposition::Ignored));
         assert_eq!(reloads.wake_in(), None);
+    }
+
+    #[test]
+    fn a_wait_is_reported_while_it_lasts_and_an_ignored_signal_once() {
+        let mut reloads = Reloads::default();
+        reloads.request(Duration::ZERO);
+        let mut report = |now| {
+            reloads.take_due(now, Disposition::Ignored);
+            reloads.take_report(now, ServiceId(1))
+        };
+        assert!(matches!(report(Duration::ZERO), Some(FromSvc::ReloadWaits(ServiceId(1)))));
+        assert!(report(LOOK).is_none());
+        assert!(matches!(report(REPORT), Some(FromSvc::ReloadWaits(_))));
+        assert!(matches!(report(LIMIT), Some(FromSvc::ReloadIgnored(ServiceId(1)))));
+        assert!(report(LIMIT + REPORT).is_none());
     }
 
     #[test]
