@@ -120,6 +120,11 @@ impl Node {
     /// When `now` goes back, which is a bug of the caller.
     pub fn handle(&mut self, now: Now, input: Input<'_>) {
         assert!(now >= self.now, "time went back: {:?} after {:?}", now, self.now);
+        let gap = now.saturating_sub(self.engine.poll_deadline().max(self.now));
+        if gap >= self.config.engine.timing.warntime {
+            self.supervisor.handle_stall(gap);
+            self.requests.stalled(gap);
+        }
         self.now = now;
         match input {
             Input::Packet(port, frame) => self.packet(port, frame),

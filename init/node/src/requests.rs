@@ -57,6 +57,18 @@ impl Requests {
         Some(self.waiting.swap_remove(at).action)
     }
 
+    /// This node could not read answers for `gap`. Only requests that start something get that time
+    /// back, because other nodes rely on the deadline of a stop.
+    pub(crate) fn stalled(&mut self, gap: Now) {
+        use Action::{Bind, Mount, Promote, Rebind, Spawn};
+        for waiting in &mut self.waiting {
+            if matches!(waiting.action, Bind(..) | Rebind(..) | Spawn(..) | Promote(..) | Mount(..))
+            {
+                waiting.until += gap;
+            }
+        }
+    }
+
     /// Removes one request whose answer is overdue.
     pub(crate) fn overdue(&mut self, now: Now) -> Option<Action> {
         let overdue = |waiting: &Waiting| waiting.until <= now;
@@ -67,5 +79,23 @@ impl Requests {
     /// When the next answer becomes overdue.
     pub(crate) fn deadline(&self) -> Option<Now> {
         self.waiting.iter().map(|waiting| waiting.until).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kodo_engine::surface::Reason;
+
+    use super::*;
+    use crate::io::ServiceId;
+
+    #[test]
+    fn a_stall_extends_a_start_but_no_stop() {
+        let mut requests = Requests::default();
+        requests.ask(Action::Spawn(ServiceId(0), Reason::Start), Now::from_secs(10));
+        requests.ask(Action::Kill(ServiceId(1)), Now::from_secs(10));
+        requests.stalled(Now::from_secs(11));
+        assert!(matches!(requests.overdue(Now::from_secs(12)), Some(Action::Kill(_))));
+        assert_eq!(requests.deadline(), Some(Now::from_secs(21)));
     }
 }

@@ -174,6 +174,26 @@ fn rise_asks_for_successes_in_a_row() {
 }
 
 #[test]
+fn a_stall_of_the_caller_extends_a_start_and_a_promotion_but_no_stop() {
+    let mut story = Story::new(web(None));
+    let deadline_after_stall = |story: &mut Story| {
+        story.supervisor.handle_stall(ms(8_000));
+        story.supervisor.poll_deadline()
+    };
+    story.start(0);
+    assert_eq!(deadline_after_stall(&mut story), Some(ms(13_000)));
+    story.did(9_000, Did::Spawn, Ok(()));
+    story.promote(10_000);
+    assert_eq!(deadline_after_stall(&mut story), Some(ms(23_000)));
+    story.did(19_000, Did::Promote, Ok(()));
+    story.demote(20_000, false);
+    assert_eq!(deadline_after_stall(&mut story), Some(ms(21_000)));
+    story.did(20_500, Did::Demote, Ok(()));
+    story.stop(30_000);
+    assert_eq!(deadline_after_stall(&mut story), Some(ms(31_000)));
+}
+
+#[test]
 fn not_ready_in_time_is_killed_before_it_is_said() {
     let mut story = Story::probed();
     story.start(0);

@@ -351,6 +351,15 @@ impl Service {
         }
     }
 
+    pub(crate) fn stalled(&mut self, gap: Now) {
+        if let Phase::Spawning { until, .. } | Phase::Starting { until, .. } = &mut self.phase {
+            *until = after(*until, gap);
+        }
+        if let Promotion::Promoting { until, .. } = &mut self.role {
+            *until = after(*until, gap);
+        }
+    }
+
     pub(crate) fn timer(&mut self, now: Now) {
         match &mut self.phase {
             Phase::Backoff { until } if *until <= now => self.spawn(now),

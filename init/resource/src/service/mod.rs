@@ -282,6 +282,12 @@ impl Supervisor {
         self.services[usize::from(service.0)].busy()
     }
 
+    /// The caller did not run for `gap`, and could not check any service. That time does not count
+    /// against a start or a promotion. Stops keep their deadlines, because other nodes rely on them.
+    pub fn handle_stall(&mut self, gap: Now) {
+        self.services.iter_mut().for_each(|service| service.stalled(gap));
+    }
+
     /// Runs all timers. Early and repeated calls have no effect.
     pub fn handle_timer(&mut self, now: Now) {
         for service in &mut self.services {
