@@ -9,6 +9,8 @@
 //! older releases ignore them. A group that promotes uses the line of its clone. One with mirrored data has no
 //! room there, and takes no part.
 
+use core::cmp::Reverse;
+
 use super::Engine;
 use crate::codec::Standing;
 use crate::limits;
@@ -21,9 +23,12 @@ use crate::types::{GroupId, NodeId, NodeSet, Now};
 pub(crate) struct Servers {
     /// `None` if the group has no balancer and no route.
     own: Option<Unserved>,
-    /// The lowest number of the other nodes, and when it last fell.
-    best: Option<u16>,
+    /// The lowest number of the other nodes, and how many have it.
+    best: Option<(u16, Reverse<u8>)>,
+    /// When that number last fell, or one more node reached it.
     improved_at: Now,
+    /// Since when it is certainly worse than another node.
+    worse_since: Option<Now>,
     /// When it gives way, unless the other nodes are no better by then.
     due_at: Option<Now>,
     gives_way: bool,
@@ -41,25 +46,34 @@ impl Servers {
         Some(count << 1 | i16::from(self.gives_way))
     }
 
-    /// Updates whether this node gives way. `best` is the lowest count of unserved balancers and
-    /// routes among the other nodes that do not give way.
-    fn compare(&mut self, now: Now, best: Option<u16>) {
-        if best.unwrap_or(u16::MAX) < core::mem::replace(&mut self.best, best).unwrap_or(u16::MAX) {
+    /// Updates whether this node gives way. `counts` are those of unserved balancers and routes on
+    /// the other nodes that do not give way.
+    fn compare(&mut self, now: Now, counts: impl Iterator<Item = u16>) {
+        let best = counts.fold(None, |best, count| match best {
+            Some((lowest, Reverse(nodes))) if lowest == count => Some((count, Reverse(nodes + 1))),
+            Some((lowest, _)) if lowest < count => best,
+            _ => Some((count, Reverse(1))),
+        });
+        let before = core::mem::replace(&mut self.best, best);
+        if best.is_some() && (before.is_none() || best < before) {
             self.improved_at = now;
         }
-        let Some((own, best)) = self.own.zip(best) else {
-            (self.gives_way, self.due_at) = (false, None);
+        let Some((own, (best, _))) = self.own.zip(best) else {
+            (self.gives_way, self.worse_since, self.due_at) = (false, None, None);
             return;
         };
         if !self.gives_way {
+            self.worse_since = (own.certainly > best).then(|| self.worse_since.unwrap_or(now));
             // Nodes notice a failure of the servers nearly at once, and their return up to a round apart.
-            let may_have_returned = now < self.improved_at + own.round + limits::SERVERS_NEWS;
-            let wait = limits::SERVERS_NEWS
-                + if may_have_returned || own.is_hasty { own.round } else { Now::ZERO };
-            self.due_at = (own.certainly > best).then(|| self.due_at.unwrap_or(now + wait));
+            self.due_at = self.worse_since.map(|since| {
+                let may_have_returned = since < self.improved_at + own.round + limits::SERVERS_NEWS;
+                let longer = if may_have_returned || own.is_hasty { own.round } else { Now::ZERO };
+                since + limits::SERVERS_NEWS + longer
+            });
             if self.due_at.take_if(|at| now >= *at).is_none() {
                 return;
             }
+            self.worse_since = None;
             let is_repeat =
                 !self.held_until.is_zero() && now < self.held_until + limits::GIVE_WAY_LONGEST;
             self.repeats = if is_repeat { self.repeats.saturating_add(1) } else { 0 };
@@ -127,11 +141,11 @@ impl Engine {
     pub(super) fn watch_servers(&mut self, now: Now, id: GroupId) {
         let compares = self.groups[id.index()].servers.own.is_some()
             && self.config.groups[id.index()].may_run(self.config.me);
-        let best =
-            compares.then(|| self.serving_fellows(id).map(|(_, count)| count).min()).flatten();
-        let servers = &mut self.groups[id.index()].servers;
+        let mut servers = self.groups[id.index()].servers;
         let before = servers.gives_way;
-        servers.compare(now, best);
+        let others = compares.then(|| self.serving_fellows(id).map(|(_, count)| count));
+        servers.compare(now, others.into_iter().flatten());
+        self.groups[id.index()].servers = servers;
         if let Some(at) = servers.due_at {
             self.schedule.set(Timer::Run, at);
         }
@@ -161,5 +175,29 @@ impl Engine {
         self.groups[id.index()].servers.gives_way
             && !self.is_pinned(id)
             && self.serving_fellows(id).any(|(node, _)| serves(node))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The second node sees the servers return before the first has reported their failure, so the
+    /// lowest count never changes.
+    #[test]
+    fn a_return_that_another_node_hides_earns_one_more_round() {
+        let (round, since) = (Now::from_secs(4), Now::from_secs(100));
+        let own = Unserved { certainly: 1, possibly: 1, round, is_hasty: false };
+        let mut servers = Servers::default();
+        servers.compare(Now::ZERO, [0, 1].into_iter());
+        servers.own = Some(own);
+        servers.compare(since, [0, 1].into_iter());
+        assert_eq!(servers.due_at, Some(since + limits::SERVERS_NEWS));
+        for counts in [[0, 0], [1, 0], [0, 0]] {
+            servers.compare(since + limits::SERVERS_NEWS / 2, counts.into_iter());
+            assert_eq!(servers.due_at, Some(since + limits::SERVERS_NEWS + round));
+        }
+        servers.compare(since + limits::SERVERS_NEWS + round, [0, 0].into_iter());
+        assert!(servers.gives_way);
     }
 }
