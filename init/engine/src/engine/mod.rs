@@ -256,6 +256,12 @@ impl Engine {
             }
             if overdue >= timing.warntime {
                 self.outbox.log(Event::Stalled { gap: overdue });
+                // Nothing could report its start meanwhile. Stops keep their deadlines.
+                for member in &mut self.resources {
+                    if let Member::Starting { by } = member {
+                        *by += overdue;
+                    }
+                }
             }
         }
         self.resist_waking(overdue);

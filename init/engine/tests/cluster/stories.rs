@@ -684,6 +684,19 @@ fn an_overdue_start_is_stopped_before_it_counts_as_down() {
 }
 
 #[test]
+fn a_stall_does_not_make_a_start_overdue() {
+    let mut world = World::new(|_| {});
+    world.machines[A].manners[WEB.index()].start = ms(9000);
+    world.power_on(A);
+    world.until("node1 starts", ms(60_000), |w| !w.machines[A].starts[WEB.index()].is_empty());
+    world.stall(A);
+    world.run(ms(8000));
+    world.unstall(A);
+    world.until("node1 serves", ms(2000), |w| w.serves(A));
+    assert!(world.machines[A].stops[WEB.index()].is_empty());
+}
+
+#[test]
 fn stuck_stop() {
     let mut world = World::running(|_| {});
     world.machines[A].manners[VIP.index()].stuck = true;
