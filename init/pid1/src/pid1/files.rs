@@ -314,7 +314,7 @@ impl Pid1 {
         let Some(setup) = self.plan.duties.service(id) else { return };
         self.note(Level::Warn, &format!("service {}: {WHY}", setup.name));
         if self.reload.files.watching {
-            let _ = self.send_to_files(&ToFiles::Health(id, Err(WHY.to_owned())), None);
+            let _ = self.send_to_files(&ToFiles::ReloadIgnored(id, WHY.to_owned()), None);
         }
     }
 

@@ -27,6 +27,8 @@ pub enum ToFiles {
     Health(ServiceId, Result<crate::probe::Routes, String>),
     /// The service has not got its reload signal yet. Sent under the same condition.
     ReloadWaits(ServiceId),
+    /// The service has ignored its reload signal, in words for the operator. The same condition.
+    ReloadIgnored(ServiceId, String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

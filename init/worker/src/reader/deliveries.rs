@@ -31,7 +31,7 @@ pub(super) fn of(
         let redefines = |change: &Change| {
             let key = change.place.strip_prefix(&format!("service {}", service.name));
             key.is_some_and(|key| {
-                matches!(key, "" | ": probe")
+                matches!(key, "" | ": probe" | ": reload_signal")
                     || (key.starts_with(':') && change.takes != Takes::Nothing)
             })
         };

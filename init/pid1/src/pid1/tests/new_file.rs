@@ -189,7 +189,7 @@ fn new_pages_alone_are_served_at_once() {
         bench.turn();
     }
     assert!(matches!(next(&files), Some((ToFiles::ReloadWaits(ServiceId(0)), None))));
-    assert!(matches!(next(&files), Some((ToFiles::Health(ServiceId(0), Err(_)), None))));
+    assert!(matches!(next(&files), Some((ToFiles::ReloadIgnored(ServiceId(0), _), None))));
 }
 
 #[test]

@@ -260,6 +260,7 @@ impl Helper {
                 self.pid1.send(&FromFiles::Done(token, result))?;
             }
             ToFiles::ReloadWaits(service) => self.delay_trial(service),
+            ToFiles::ReloadIgnored(service, why) => self.reload_ignored(service, why),
             ToFiles::Health(service, result) => self.advance_trials(Some(&(service, result))),
         }
         Ok(())

@@ -169,11 +169,24 @@ impl Helper {
 
     /// Keeps a service's trial from passing while its reload signal waits.
     pub(super) fn delay_trial(&mut self, id: ServiceId) {
-        let Some(offer) = &mut self.offer else { return };
-        let delivery = offer.update.plan.services.iter().find(|delivery| delivery.id == id);
-        let phase = delivery.and_then(|delivery| offer.trials.get_mut(&delivery.service));
-        if let Some(Phase::Watching(watch)) = phase {
+        if let Some(watch) = self.watch_of(id) {
             watch.handle_reload_waits(clock::boottime());
+        }
+    }
+
+    /// Fails a service's trial. Before its files are installed, the signal was an earlier one's.
+    pub(super) fn reload_ignored(&mut self, id: ServiceId, why: String) {
+        if self.watch_of(id).is_some_and(|watch| watch.is_installed()) {
+            self.advance_trials(Some(&(id, Err(why))));
+        }
+    }
+
+    fn watch_of(&mut self, id: ServiceId) -> Option<&mut Watch> {
+        let offer = self.offer.as_mut()?;
+        let delivery = offer.update.plan.services.iter().find(|delivery| delivery.id == id)?;
+        match offer.trials.get_mut(&delivery.service)? {
+            Phase::Watching(watch) => Some(watch),
+            _ => None,
         }
     }
 

@@ -242,6 +242,20 @@ fn failed_health_check_restores_the_previous_files_and_those_of_the_recipe() {
 }
 
 #[test]
+fn ignored_reload_signal_fails_a_trial_only_once_its_files_are_installed() {
+    let mut node = Node::boot(Path::new(""));
+    let (plan, _) = node.upload(1, &changed(&[("html/index.html", b"new")]));
+    let (ask, ignored) = (Message::Try("web".into()), ToFiles::ReloadIgnored(WEB, "deaf".into()));
+    node.ask(&plan, &ask).unwrap();
+    node.until(|report| report.watching);
+    node.helper.send(&ignored).unwrap();
+    assert!(matches!(node.ask(&plan, &ask), Ok(Message::Trial(Trial::Running))));
+    node.helper.send(&ToFiles::Health(WEB, Ok(kodo_processes::probe::Routes::default()))).unwrap();
+    node.helper.send(&ignored).unwrap();
+    assert_eq!(node.trial(&plan), Trial::Failed("with the new files deaf".into()));
+}
+
+#[test]
 fn passed_trial_is_undone_by_a_cancellation() {
     let mut node = Node::boot(Path::new(""));
     let (plan, _) = node.upload(1, &changed(&[("html/index.html", b"second")]));

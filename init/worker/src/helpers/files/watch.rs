@@ -80,6 +80,10 @@ impl Watch {
         (self.installed, self.successes) = (self.installed.and(Some(now)), 0);
     }
 
+    pub(super) fn is_installed(&self) -> bool {
+        self.installed.is_some()
+    }
+
     pub(super) fn handle_time(&self, now: Duration) -> Verdict {
         match self.installed {
             _ if now < self.deadline => Verdict::Wait,
