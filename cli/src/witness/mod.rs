@@ -1,15 +1,16 @@
 //! `kodo witness`: when a cluster splits, grants one part at a time the right to go on.
 //!
-//! Owns the socket, the clock and the log. [`kodo_engine::witness::Granter`] decides on grants, one
+//! Owns the socket and the clock. [`kodo_engine::witness::Granter`] decides on grants, one
 //! for each cluster. One thread handles one datagram at a time and stores nothing on disk. A
 //! restart is safe because of the hold-off. A question without the signature of a known cluster
 //! gets no answer.
 
 mod clusters;
+mod log;
 mod server;
 
 use std::convert::Infallible;
-use std::io::{self, Write as _};
+use std::io;
 use std::net::UdpSocket;
 use std::time::Duration;
 
@@ -53,7 +54,9 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
     let start = clock::boottime();
     let mut life = || machine::unique().map_err(|error| format!("no random number: {error}"));
     let mut server = Server::new(clusters, options.hold_off, start, &mut life)?;
-    let log = |line: &Line| say(clock::boottime().saturating_sub(start), line);
+    let mut log =
+        log::Log::start(io::stdout()).map_err(|error| format!("cannot start a thread: {error}"))?;
+    let mut log = |line: &Line| log.write(clock::boottime().saturating_sub(start), line);
     log(&Line {
         level: Level::Info,
         text: format!(
@@ -90,16 +93,4 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
 fn is_nothing(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionRefused, Interrupted, TimedOut, WouldBlock};
     matches!(error.kind(), WouldBlock | TimedOut | Interrupted | ConnectionRefused)
-}
-
-/// Writes one line of the log in the format of a node's console, with the time since the start. A
-/// closed log does not stop the witness.
-fn say(at: Duration, line: &Line) {
-    let (level, text) = (line.level.word(), &line.text);
-    let _ = writeln!(
-        io::stdout().lock(),
-        "kodo[{:>5}.{:06}] {level:<5} {text}",
-        at.as_secs(),
-        at.subsec_micros()
-    );
 }
