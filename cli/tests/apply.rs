@@ -383,7 +383,7 @@ fn a_node_that_does_not_answer_stops_it_unless_it_is_left_out() {
 #[test]
 fn to_look_changes_nothing() {
     let [one, two] = pair();
-    let text = example().replace("profile = \"prompt\"", "profile = \"lab\"");
+    let text = example().replace("profile = \"steady\"", "profile = \"lab\"");
     let file = written("look.toml", &text);
     let (code, text) = kodo(&[&one, &two], &["diff"], &file);
     assert_eq!(code, 1);

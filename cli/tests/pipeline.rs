@@ -151,7 +151,7 @@ fn diff_gives_json_and_an_exit_status() {
     let changed = json!({"differs": true, "refusal": null, "changes": [{"text": "cluster: drills: true -> false"}]});
     assert_eq!(diff("drills = true", "drills = false", ""), (0, changed.clone()));
     assert_eq!(diff("drills = true", "drills = false", " --exit-code"), (3, changed));
-    let (code, report) = diff("\"prompt\"", "\"lab\"", " --exit-code");
+    let (code, report) = diff("\"steady\"", "\"lab\"", " --exit-code");
     assert!(code == 1 && report["refusal"].as_str().unwrap().contains("kodo update"), "{report}");
 }
 

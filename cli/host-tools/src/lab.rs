@@ -37,7 +37,7 @@ pub struct Args {
     /// An existing boot.json, instead of a new build
     #[arg(long, value_name = "FILE")]
     boot: Option<PathBuf>,
-    /// Keep the times of profile "prompt" or "instant"; otherwise it runs with those of "lab"
+    /// Keep the times of the file's profile; otherwise most profiles run with those of "lab"
     #[arg(long, conflicts_with = "boot")]
     real_times: bool,
     /// Loopback port that leads to the first VIP; 0 for any free port

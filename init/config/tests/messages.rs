@@ -91,7 +91,10 @@ fn example(name: &str, expected: &[(&str, &str)]) {
     let said: Vec<_> =
         said.iter().map(|(severity, message)| (severity.as_str(), *message)).collect();
     assert_eq!(said, expected, "{name}");
-    assert_eq!(cluster.timing.profile.word(), "prompt", "{name}");
+    let stall = kodo_engine::timing::survived_stall(cluster.timing.lease, cluster.timing.keepalive);
+    let least =
+        if text.contains("\n[[volume]]") || text.contains("\npromotes") { 900 } else { 260 };
+    assert!(stall.as_millis() >= least, "{name} survives a stall of {stall:?}");
 }
 
 #[test]
@@ -136,10 +139,22 @@ fn the_example_for_real_servers_has_no_warning() {
 #[test]
 fn a_release_too_short_for_a_kill_is_warned_of() {
     let text = include_str!("../../../image/examples/postgresql.toml");
-    let text = text.replace("\nrelease =", "\n# release =");
+    let text = text.replace("\"patient\"", "\"prompt\"");
     let notes = Cluster::parse("postgresql.toml", &text, &no_secrets).unwrap().notes;
     let warning = "profile \"prompt\" leaves 5ms to kill a promoted instance";
     assert!(notes.iter().any(|note| note.message == warning), "{notes:#?}");
+}
+
+#[test]
+fn prompt_is_warned_of_where_a_failover_is_expensive() {
+    let warns = |text: &str| {
+        let text = text.replace("\"patient\"", "\"prompt\"").replace("\"steady\"", "\"prompt\"");
+        let notes = Cluster::parse("cluster.toml", &text, &no_secrets).unwrap().notes;
+        notes.iter().any(|note| note.message == "profile \"prompt\" survives a stall of only 105ms")
+    };
+    assert!(warns(include_str!("../../../image/examples/database.toml")));
+    assert!(warns(include_str!("../../../image/examples/promotable.toml")));
+    assert!(!warns(include_str!("../../../image/examples/web.toml")));
 }
 
 #[test]

@@ -245,7 +245,7 @@ fn what_a_running_cluster_takes_over() {
 fn what_needs_new_images() {
     for (old, new, says) in [
         ("name = \"web\"\n", "name = \"web2\"\n", "cluster: name: web -> web2"),
-        ("profile = \"prompt\"", "profile = \"lab\"", "timing: keepalive: 100ms -> 250ms"),
+        ("profile = \"steady\"", "profile = \"lab\"", "timing: keepalive: 100ms -> 250ms"),
         (
             "split_brain = \"ping\"",
             "split_brain = \"accept\"",

@@ -37,6 +37,12 @@ pub fn spare_beats(lease: Now, keepalive: Now) -> u128 {
     beats.saturating_sub(1)
 }
 
+/// The longest stall of a healthy holder that never ends its lease. It may begin just before a
+/// heartbeat is due, or just before the confirmation of one arrives.
+pub fn survived_stall(lease: Now, keepalive: Now) -> Now {
+    lease.saturating_sub(keepalive * if wants_answers(lease, keepalive) { 1 } else { 2 })
+}
+
 /// W: after this long without a fresh heartbeat from a holder, its lease `lease` has ended and its
 /// release within `release` is over, by any two clocks within the bound. Rounded up.
 pub fn wait_bound(lease: Now, release: Now) -> Now {

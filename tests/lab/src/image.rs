@@ -179,7 +179,7 @@ pub(crate) fn text(cluster: Cluster) -> String {
     } else if cluster.imported.is_empty() {
         let example = workspace().join("image/examples").join(cluster.file);
         let text = std::fs::read_to_string(example).expect("the example cluster file");
-        kodo_config::lab::slowed(&text).expect("an example has the profile `prompt`")
+        kodo_config::lab::slowed(&text).expect("an example has a profile for real machines")
     } else {
         kodo_config::lab::plain(&import(cluster.imported))
     };

@@ -61,6 +61,8 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
         crate::features::volume::group::in_group,
     );
     let mut promotes = role::read(sink, promotes, &nodes, &resources, &mut groups);
+    // Before hot standbys get their roles, which cost nothing to lose.
+    let has_roles = !promotes.is_empty();
     locations::read(sink, file.locations, &nodes, &mut groups);
     everywhere::split(sink, &resources, &mut groups, &mut promotes);
     let paths = paths::derive(sink, &nodes, timing.as_ref(), groups.list.len());
@@ -78,6 +80,9 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
     image::validate(sink, &general.image, &nodes);
     fencing::validate(sink, &general, &nodes);
     remarks::add(sink, &general, &nodes, &groups, clocks);
+    if let Some(timing) = &timing {
+        remarks::hiccups(sink, &general, &timing.value, !resources.volumes.is_empty(), has_roles);
+    }
     if sink.failed() {
         return None;
     }

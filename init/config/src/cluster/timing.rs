@@ -57,11 +57,15 @@ pub enum Profile {
     Lab,
     /// For hardware that was measured to keep these times: 40 ms and 200 ms.
     Fast,
-    /// For new clusters: as many heartbeats as the default, and the shortest deadtime that
+    /// For quiet physical machines: as many heartbeats as the default, and the shortest deadtime that
     /// tolerates the loss of one.
     Prompt,
     /// For dedicated hardware: 10 ms and 45 ms.
     Instant,
+    /// For new clusters: 100 ms and 600 ms.
+    Steady,
+    /// For new clusters with volumes, roles or fencing: 200 ms and 1.5 s.
+    Patient,
 }
 
 /// The hardware watchdog.

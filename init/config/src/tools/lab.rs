@@ -15,14 +15,14 @@ const TIMES: [(&str, &str); 5] = [
     ("release", "250ms"),
 ];
 
-/// The text with the profile `lab` and its times; `None` unless its profile is `prompt` or `instant`. Only
+/// The text with the profile `lab` and its times; `None` unless its profile is one for real machines. Only
 /// values change, so messages about it name the lines of the original.
 #[must_use]
 pub fn slowed(text: &str) -> Option<String> {
     let file = DeTable::parse(text).ok()?.into_inner();
     let find = |table: &str, key: &str| file.get(table)?.get_ref().get(key);
     let profile = find("cluster", "profile")?;
-    if ![Profile::Prompt, Profile::Instant]
+    if ![Profile::Prompt, Profile::Instant, Profile::Steady, Profile::Patient]
         .map(Profile::word)
         .contains(&profile.get_ref().as_str()?)
     {

@@ -6,13 +6,15 @@ use toml::Spanned;
 
 use super::split::{Clocks, total};
 use crate::cluster::timing::guard;
-use crate::cluster::{EvenSplit, SplitBrain};
+use crate::cluster::{EvenSplit, SplitBrain, Timing};
 use crate::diagnostic::Sink;
 use crate::features::general::General;
 use crate::features::group::Groups;
 use crate::features::node::Nodes;
 use crate::features::timing;
 
+/// Stalls up to this length are common. keepalived survives them at ten advertisements a second.
+const COMMON_STALL: core::time::Duration = core::time::Duration::from_millis(260);
 const SPREAD: &str =
     "spread the nodes over switches and power feeds, so that the loss of one leaves a majority";
 
@@ -89,6 +91,33 @@ pub(crate) fn add(
              then waits for {}",
             Show(timing::ceil_ms(wait_bound(timing.value.lease, guard)))
         ));
+    }
+}
+
+/// Warns of a tight profile where a needless failover is expensive.
+pub(crate) fn hiccups(
+    sink: &mut Sink<'_>,
+    general: &General,
+    timing: &Timing,
+    has_volumes: bool,
+    has_roles: bool,
+) {
+    let Some(profile) = general.profile.as_ref().filter(|profile| profile.get_ref().is_tight())
+    else {
+        return;
+    };
+    let fences =
+        general.split_brain.as_ref().is_some_and(|policy| *policy.get_ref() == SplitBrain::Fence);
+    let costs = [
+        (has_volumes, "a volume's services are restarted, or their node is reset"),
+        (has_roles, "the promoted instance loses its role"),
+        (fences, "the node counts as dead, and is fenced if the stall lasts"),
+    ];
+    let stall = timing.survived_stall();
+    if let Some((_, cost)) = costs.iter().find(|(applies, _)| *applies && stall < COMMON_STALL) {
+        sink.warning(profile, format!("profile \"{}\" survives a stall of only {}", timing.profile.word(), Show(stall)))
+.because(format!("firmware, a hypervisor or load can stall a node for longer; then {cost}"))
+.help("write `profile = \"patient\"`, without `deadtime` in [timing]; a running cluster needs `kodo update` for that");
     }
 }
 

@@ -7,7 +7,9 @@ use core::ops::Range;
 use core::time::Duration;
 
 use kodo_engine::limits::BEATS_PER_DEADTIME;
-use kodo_engine::timing::{ANSWER, RHO_PERCENT, largest_lease, spare_beats, wait_bound};
+use kodo_engine::timing::{
+    ANSWER, RHO_PERCENT, largest_lease, spare_beats, survived_stall, wait_bound,
+};
 use kodo_settings::time::Show;
 use serde::Deserialize;
 use toml::Spanned;
@@ -48,6 +50,8 @@ impl Choice for Profile {
         ("fast", Self::Fast),
         ("prompt", Self::Prompt),
         ("instant", Self::Instant),
+        ("steady", Self::Steady),
+        ("patient", Self::Patient),
     ];
 }
 
@@ -69,6 +73,8 @@ impl Profile {
             Self::Prompt => (100, 215, 5),
             // A lease of four heartbeats: one for the acknowledgement, two until pings count, one for a ping.
             Self::Instant => (10, 45, 2),
+            Self::Steady => (100, 600, 50),
+            Self::Patient => (200, 1_500, 100),
         };
         Preset {
             keepalive: Duration::from_millis(keepalive),
@@ -91,6 +97,11 @@ impl Profile {
 }
 
 impl Timing {
+    /// The longest stall that an active node always survives, in whole milliseconds.
+    pub(crate) fn survived_stall(&self) -> Duration {
+        floor_ms(survived_stall(self.lease, self.keepalive))
+    }
+
     /// The time between two pings while a reply is missing, or while no member renews the lease.
     ///
     /// A reply renews the lease as a heartbeat does, but needs both directions of a lossy LAN, so
@@ -142,7 +153,7 @@ pub(crate) fn read(
     let late = match profile {
         // A heartbeat that is only a little late is not worth a warning.
         Profile::Prompt => (deadtime / 2).max(keepalive * 3 / 2),
-        Profile::Default | Profile::Lab | Profile::Fast | Profile::Instant => deadtime / 2,
+        _ => deadtime / 2,
     };
     let largest = largest_lease(deadtime, release).unwrap_or_default();
     let value = Timing {

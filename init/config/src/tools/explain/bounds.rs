@@ -178,6 +178,12 @@ impl Bounds {
             ),
         );
         page.row(
+            "survived stall",
+            &Show(cluster.timing.survived_stall()).to_string(),
+            "The longest time for which the active node may stand still without losing its lease. \
+             After a longer stall its groups resume, unless another node has taken over.",
+        );
+        page.row(
             "address probe",
             &Show(SEARCH).to_string(),
             "Interval at which nodes probe for a foreign host that uses a VIP they may take \
